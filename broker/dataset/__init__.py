@@ -18,5 +18,5 @@ An *epoch* identifies each opening of a journal, so that followers notice when a
 
 A broker can restart on a full disk. The new epoch is then stored just before the first record is appended, the disk
 engine opens read-only (read_only_store.py), and histories wait while the journal keeps their records (`Part.postpone`).
-While space is short, the journal is pruned without a new snapshot.
+Pruning needs no new snapshot, so it also works while space is short.
 """

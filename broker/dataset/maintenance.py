@@ -140,7 +140,7 @@ class DatasetMaintenance:
         storage = persistence.storage
         if now >= self._next_pruning_at:  # first, because the other tasks may need the space
             if not persistence.is_directory_in_doubt:
-                self._run_task("disk", "pruning the journal", persistence.prune_if_short_of_space)
+                self._run_task("disk", "pruning the journal", persistence.prune_journal)
             self._next_pruning_at = _compute_next_run_time(now, _PRUNING_INTERVAL_S)
         if persistence.has_write_failure and now >= self._next_write_recovery_at:
             persistence.recover_from_write_failure()

@@ -19,7 +19,6 @@ from triplewire.broker.journal.segment import MAX_SEQUENCE_NUMBER
 from triplewire.broker.journal.snapshot_writer import prune, take_snapshot
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.deletion_clock import DeletionClock
-from triplewire.broker.runtime.disk_space import is_nearly_full
 
 from .current_store import OxigraphStoreHolder
 from .disk_engine import DiskStoreManager
@@ -232,20 +231,20 @@ class DurableWriter:
         )
         return snapshot.manifest.sequence
 
-    def prune_if_short_of_space(self) -> None:
-        """Delete the files that the settings do not keep, if writes fail or the disk is nearly full.
-
-        Normally, files are pruned only after a new snapshot, and a snapshot needs both updates and space.
+    def prune_journal(self) -> None:
+        """Delete the files that the settings do not keep. This needs neither updates nor free space.
 
         Raises:
-            JournalDamaged, OSError: The newest snapshot is damaged, or a file cannot be deleted.
+            JournalDamaged, StoreError, OSError: The newest snapshot is damaged, or a file cannot be written or deleted.
         """
-        storage = self.storage
-        if not (self.has_write_failure or is_nearly_full(storage.directory, storage.min_free_bytes)):
-            return
         disk = self.disk_store_manager
         last_deletable = MAX_SEQUENCE_NUMBER if disk is None else disk.read_durable_sequence_number()
-        prune(self._journal, storage.config, self._deletion_clock.read_s(), last_deletable)
+        try:
+            prune(self._journal, self.storage.config, self._deletion_clock.read_s(), last_deletable)
+        finally:  # A damaged snapshot must not prevent the next one.
+            with self._store_holder.write_lock:
+                if not self.has_write_failure:
+                    self._journal.prepare_pruning_by_age(self._deletion_clock.read_s())
 
     def list_health_problems(self) -> dict[str, str]:
         """Return a description of each current durability problem, by its name in the health report."""

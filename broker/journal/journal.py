@@ -29,7 +29,7 @@ from .receipts import read_checkpoint_sequence_number
 from .record import JournalRecord, encode_record
 from .repair import quarantine_all_segments
 from .segment import MAX_SEQUENCE_NUMBER, SEGMENTS_FOLDER
-from .segments import SegmentFiles
+from .segments import SegmentFiles, count_deletable_segments
 from .snapshot import Snapshot, list_snapshot_sequence_numbers
 
 log = logging.getLogger("triplewire.broker.journal")
@@ -40,6 +40,9 @@ _MIN_CLOCK_JUMP_MS = 5_000
 _MAX_CLOCK_SETBACK_MS = 24 * 3600 * 1000
 # A snapshot's cost grows with its quads. Above this number, so does the amount of changes between two snapshots.
 _QUADS_PER_SNAPSHOT_INTERVAL = 1_000_000
+# Only whole segments are pruned, so a quiet journal starts this many in `keep_s`, but at most about one an hour.
+_SEGMENTS_PER_RETENTION = 7
+_MIN_SEGMENT_AGE_S = 3600.0
 
 
 class Journal:
@@ -54,6 +57,8 @@ class Journal:
         self.get_first_needed_sequence: Callable[[], int] | None = None
         self._config = config
         self._lock = lock
+        self._max_segment_age_s = max(config.keep_s / _SEGMENTS_PER_RETENTION, _MIN_SEGMENT_AGE_S)
+        self._has_old_records_after_snapshot = False
         self._segment_files = SegmentFiles(directory, config)
         end = self._segment_files.open_for_appending()
         snapshots = list_snapshot_sequence_numbers(directory)
@@ -286,7 +291,9 @@ class Journal:
         return JournalReader(self.directory, after, get_committed_sequence=lambda: self._committed_sequence_number)
 
     def is_snapshot_due(self) -> bool:
-        """Return whether enough bytes were appended since the last snapshot to require a new snapshot."""
+        """Return whether the records since the last snapshot are large or old enough to require a new snapshot."""
+        if self._has_old_records_after_snapshot:
+            return True
         scale = max(1, self._snapshot_quad_count / _QUADS_PER_SNAPSHOT_INTERVAL)
         return self._appended_bytes - self._bytes_at_last_snapshot >= self._config.snapshot_bytes * scale
 
@@ -299,14 +306,40 @@ class Journal:
         """Record that a snapshot of `quad_count` quads covers the first `appended_bytes` bytes since the opening."""
         self._snapshot_quad_count = quad_count
         self._bytes_at_last_snapshot = appended_bytes
+        self._has_old_records_after_snapshot = False
+
+    def prepare_pruning_by_age(self, now: float) -> None:
+        """End an old segment, and make a snapshot due if none covers the old records, however few they are.
+
+        The caller must prevent concurrent appends.
+
+        Raises:
+            StoreError: A new segment cannot be written.
+        """
+        cutoff_ms = (now - self._max_segment_age_s) * 1000
+        # The next record must not be older than its segment's header, as it could be while the clock is in doubt.
+        if self.last_record_time_ms <= now * 1000:
+            self._segment_files.end_old_segment(cutoff_ms, self._last_sequence_number + 1, self.last_record_time_ms)
+        covered = max(list_snapshot_sequence_numbers(self.directory), default=0)
+        self._has_old_records_after_snapshot = self._segment_files.find_last_record_before(cutoff_ms) > covered
+
+    def find_last_expired_record(self, now: float) -> int:
+        """Return the last record of the segments that are too old to keep even for a spare snapshot, or 0."""
+        return self._segment_files.find_last_record_before(
+            (now - _SEGMENTS_PER_RETENTION * self._max_segment_age_s) * 1000
+        )
 
     def apply_retention(self, now: float, last_deletable: int = MAX_SEQUENCE_NUMBER) -> int:
-        """Delete the journal files beyond the age or size limit that no snapshot needs, and return how many.
+        """Delete the segments that `count_deletable_segments` counts, and return how many."""
+        return self._segment_files.delete_oldest(self.count_deletable_segments(now, last_deletable))
+
+    def count_deletable_segments(self, now: float, last_deletable: int) -> int:
+        """Return the number of segments beyond the age or size limit that no snapshot needs.
 
         The records after `last_deletable` are always kept.
         """
         covered = min(last_deletable, self._last_deletable_sequence_number())
-        return self._segment_files.apply_retention(covered, int(now * 1000))
+        return count_deletable_segments(self._segment_files.list_segments(), covered, self._config, int(now * 1000))
 
     def statistics(self) -> JournalStatistics:
         """Return the journal's current sequence numbers, sizes and counters."""

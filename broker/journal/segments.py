@@ -186,6 +186,25 @@ class SegmentFiles:
             writer = self._start_segment(sequence, time_ms)
         writer.append(data)
 
+    def end_old_segment(self, cutoff_ms: float, next_sequence: int, time_ms: int) -> None:
+        """Start an empty segment if the last one has records and began before `cutoff_ms`. No `append` may be running.
+
+        Raises:
+            StoreError: The new segment cannot be written.
+        """
+        for last in self.list_segments()[-1:]:
+            if last.first_record_time_ms < cutoff_ms and last.size > SEGMENT_HEADER_BYTES:
+                self._start_segment(next_sequence, time_ms)
+
+    def find_last_record_before(self, cutoff_ms: float) -> int:
+        """Return the last record of the oldest segments that ended before `cutoff_ms`, or 0 if there are none."""
+        sequence = 0
+        for successor in self.list_segments()[1:]:
+            if successor.first_record_time_ms >= cutoff_ms:
+                break
+            sequence = successor.first_sequence_number - 1
+        return sequence
+
     def check_free_space(self, size: int) -> None:
         """Check that `size` bytes could be appended. This must not run concurrently with `append`.
 
@@ -297,12 +316,6 @@ class SegmentFiles:
         fsync_folder(folder)
         fsync_folder(self._directory)
 
-    def apply_retention(self, covered_sequence: int, now_ms: int) -> int:
-        """Delete the segments up to `covered_sequence` that exceed the retention limits, and return their number."""
-        return self._delete_oldest(
-            count_deletable_segments(self.list_segments(), covered_sequence, self._config, now_ms)
-        )
-
     @property
     def write_error_message(self) -> str:
         """The error that blocks appending, or an empty string."""
@@ -345,7 +358,8 @@ class SegmentFiles:
             previous.close()
         return writer
 
-    def _delete_oldest(self, count: int) -> int:
+    def delete_oldest(self, count: int) -> int:
+        """Delete the `count` oldest segments, and return how many there were."""
         with self._segments_lock:
             dropped = self._stored_segments[:count]
             self._stored_segments[:count] = []

@@ -6,6 +6,7 @@ import hashlib
 import shutil
 import time
 import zlib
+from bisect import bisect_right
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -182,7 +183,7 @@ def take_snapshot(
     except JournalDamaged:  # no intact snapshot with this number exists yet
         snapshot = None
     snapshot = snapshot or _publish_draft(journal, create_draft(journal.directory, store, sequence), now)
-    for old_sequence in _list_surplus_snapshots(journal.directory, config):
+    for old_sequence in _list_surplus_snapshots(journal, config, now):
         remove_snapshot(journal.directory, old_sequence)
     journal.mark_snapshot_taken(appended_bytes, snapshot.manifest.quads)
     journal.apply_retention(now)
@@ -195,19 +196,24 @@ def prune(journal: Journal, config: JournalConfig, now: float, last_deletable: i
     The records after `last_deletable` are always kept. This function must not run concurrently with `take_snapshot`.
 
     Raises:
-        JournalDamaged: The newest snapshot is damaged, so that the older ones are needed. Nothing was deleted.
+        JournalDamaged: The newest snapshot is damaged, so that the older files are needed. Nothing was deleted.
         OSError: A file cannot be deleted.
     """
     directory = journal.directory
-    if surplus := _list_surplus_snapshots(directory, config):
-        Snapshot.open_verified(directory, list_snapshot_sequence_numbers(directory)[-1])
+    surplus = _list_surplus_snapshots(journal, config, now)
+    if not (surplus or journal.count_deletable_segments(now, last_deletable)):
+        return
+    Snapshot.open_verified(directory, max(list_snapshot_sequence_numbers(directory), default=0))
     for sequence in surplus:
         remove_snapshot(directory, sequence)
     journal.apply_retention(now, last_deletable)
 
 
-def _list_surplus_snapshots(directory: Path, config: JournalConfig) -> list[int]:
-    return list_snapshot_sequence_numbers(directory)[: -max(config.snapshots_kept, 1)]
+def _list_surplus_snapshots(journal: Journal, config: JournalConfig, now: float) -> list[int]:
+    """Return the snapshots beyond `snapshots_kept`, and those that only expired records separate from a newer one."""
+    sequences = list_snapshot_sequence_numbers(journal.directory)
+    expired_count = bisect_right(sequences, journal.find_last_expired_record(now))
+    return sequences[: max(len(sequences) - max(config.snapshots_kept, 1), expired_count - 1, 0)]
 
 
 def _publish_draft(journal: Journal, draft: SnapshotDraft, now: float) -> Snapshot:

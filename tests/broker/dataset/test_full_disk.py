@@ -64,7 +64,7 @@ def list_retained(dataset):
         (JournalConfig(), True, (1, [3, 6])),
         (JournalConfig(keep_bytes=0), True, (4, [3, 6])),
         (KEEP_LEAST, True, (7, [6])),
-        (KEEP_LEAST, False, (1, [3, 6])),
+        (KEEP_LEAST, False, (7, [6])),
     ],
 )
 def test_full_disk_is_pruned_to_the_settings_and_no_further(disk, config, is_full, expected):

@@ -49,12 +49,11 @@ def test_append_starts_a_new_segment_file_when_the_current_one_is_full(segments,
     ]
 
 
-def test_retention_deletes_segment_files_up_to_the_given_record_but_keeps_the_newest(segments, tmp_path):
-    assert segments.apply_retention(0, 9000) == 0
-    assert segments.apply_retention(1, 9000) == 1
+def test_oldest_segment_files_are_deleted_first(segments, tmp_path):
+    assert segments.delete_oldest(0) == 0
+    assert segments.delete_oldest(1) == 1
     assert segments.first_sequence_number == 2
-    assert segments.apply_retention(3, 9000) == 1
-    assert segments.apply_retention(3, 9000) == 0
+    assert segments.delete_oldest(1) == 1
     assert list_segment_start_sequences(tmp_path) == [3]
 
 

@@ -1,0 +1,107 @@
+"""A journal with too few changes for a snapshot is pruned by age, under a simulated clock."""
+
+from __future__ import annotations
+
+import random
+import time
+
+import pytest
+from pyoxigraph import Literal, NamedNode, Quad
+
+from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers, snapshot_path
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.deletion_clock import DeletionClock, save_clock_state
+
+DAY_S = 86_400
+
+
+class Site:
+    """A dataset with one value, and the times at which that value was replaced."""
+
+    def __init__(self, folder, monkeypatch):
+        self.folder = folder
+        self.now = self.running_s = float(int(time.time()))
+        self.written_at = []
+        self.dataset = None
+        monkeypatch.setattr(time, "time", lambda: self.now)
+        monkeypatch.setattr("triplewire.broker.dataset.maintenance._compute_next_run_time", lambda *_: 0.0)
+
+    def restart(self, engine="memory"):
+        if self.dataset is not None:
+            save_clock_state(self.folder, self.dataset.deletion_clock)
+            self.dataset.close()
+        clock = DeletionClock("", lambda: int(self.now * 1e9), lambda: self.running_s)
+        self.dataset = open_dataset(StoreConfig(data=str(self.folder), engine=engine), JournalConfig(), clock)
+        self.journal = self.dataset.persistent_storage.journal
+
+    def write(self):
+        self.written_at.append(self.now)
+        quad = Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(len(self.written_at)))
+        self.dataset.write_delta(QuadDelta(frozenset({quad}), frozenset(self.dataset.store)))
+
+    def wait(self, days):
+        for _ in range(int(days * 4)):
+            self.now += DAY_S / 4
+            self.running_s += DAY_S / 4
+            self.dataset.run_maintenance()
+
+    def count_records_older_than(self, days):
+        return sum(at < self.now - days * DAY_S for at in self.written_at)
+
+    def read_value(self):
+        (quad,) = self.dataset.store
+        return int(quad.object.value)
+
+
+@pytest.fixture
+def site(tmp_path, monkeypatch):
+    site = Site(tmp_path, monkeypatch)
+    yield site
+    site.dataset.close()
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("engine", ["memory", "disk"])
+def test_records_are_kept_for_a_week_and_then_pruned(site, engine):
+    rng = random.Random(engine)
+    site.restart(engine)
+    for is_idle in [False] * 60 + [True] * 45 + [False] * 10 + [True] * 45:
+        if not is_idle and rng.random() < 0.6:
+            site.write()
+        site.wait(0.25)
+        if rng.random() < 0.05:
+            site.restart(engine)
+        pruned_count = site.journal.first_sequence_number - 1
+        assert site.count_records_older_than(9) <= pruned_count <= site.count_records_older_than(7)
+        assert not site.dataset.health_problems()
+    assert list_snapshot_sequence_numbers(site.folder) == [len(site.written_at)]
+    site.restart(engine)
+    assert site.read_value() == len(site.written_at)
+
+
+def test_site_with_daily_changes_keeps_a_spare_snapshot(site):
+    site.restart()
+    for day in range(16):
+        site.write()
+        site.wait(1)
+        assert day < 6 or len(list_snapshot_sequence_numbers(site.folder)) == 2
+
+
+@pytest.mark.parametrize("reason", ["clock", "history", "damage"])
+def test_old_records_stay_while_they_may_be_needed(site, reason):
+    site.restart()
+    site.write()
+    site.write()
+    site.wait(3)
+    if reason == "clock":
+        site.now += 365 * DAY_S
+    elif reason == "history":
+        site.journal.get_first_needed_sequence = lambda: 2
+    else:
+        next(snapshot_path(site.folder, 2).glob("*.gz")).write_bytes(b"damage")
+    site.wait(3 if reason == "clock" else 7)
+    assert site.journal.first_sequence_number == 1
+    assert ("disk" in site.dataset.health_problems()) == (reason == "damage")
