@@ -10,7 +10,7 @@ import pyoxigraph
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad
 
-from triplewire.broker.dataset import churn, current_store
+from triplewire.broker.dataset import churn, current_store, maintenance
 from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.journal.line_sets import QuadLines
@@ -39,7 +39,8 @@ def replace(dataset, old_quads, new_quads):
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_dead_text_stays_in_proportion_to_the_live_text(dataset, seed):
+def test_dead_text_stays_in_proportion_to_the_live_text(dataset, monkeypatch, seed):
+    monkeypatch.setattr(maintenance, "_TASK_PAUSE_TO_DURATION_RATIO", 1e9)  # as after a very slow compaction
     chance = random.Random(seed)
     live = [make_quad(chance, 20_000) for _ in range(10)]
     replace(dataset, [], live)

@@ -153,6 +153,7 @@ def test_caches_do_not_keep_replaced_long_values(monkeypatch):
     monkeypatch.setattr(neighbors, "_MAX_CACHED_TERMS", 500)
     core = CountingCore([":a :in :hall ; :v 0"])
     core.subscribe("SELECT ?s { ?s :v ?v . ?t :w ?v ; :in :hall }")
+    core.subscribe("SELECT ?s { ?s :v ?v . ?t :w ?v }")
     core.subscribe("SELECT ?s { ?s :v ?v FILTER(?v > NOW()) }")
     core.update("INSERT DATA { :b :w 1 ; :in :hall }")
     for number in range(30):
