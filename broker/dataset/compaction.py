@@ -24,6 +24,7 @@ import pyoxigraph
 
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.quad_sets import BYTES_PER_QUAD
+from triplewire.broker.runtime.gc import release_free_memory
 
 from .churn import DeletedQuadTracker
 from .current_store import OxigraphStoreHolder
@@ -84,7 +85,7 @@ class MemoryStoreCompactor:
             if self._missed_weight > tracker.tolerated_weight:
                 block_core()
 
-        self.old_store = None
+        self._free_old_store()
         with current.write_lock:
             missed_deltas = self._missed_deltas = deque()
             self._missed_weight = 0
@@ -113,4 +114,9 @@ class MemoryStoreCompactor:
             now - last_write_at > _IDLE_BEFORE_FREEING_OLD_STORE_S
             or now - self._store_swapped_at > _MAX_WAIT_TO_FREE_OLD_STORE_S
         ):
+            self._free_old_store()
+
+    def _free_old_store(self) -> None:
+        if self.old_store is not None:
             self.old_store = None
+            release_free_memory()  # each thread has its own heap, so the next store may not reuse this memory

@@ -60,7 +60,7 @@ def weigh_quads(quads: Collection[Quad]) -> int:
 
     A limit on memory counts this *weight*, because a literal or an IRI can have any length.
     """
-    if type(quads) is not frozenset and isinstance(quads, LargeQuadSet):  # the first test is only faster
+    if not isinstance(quads, (set, frozenset)) and isinstance(quads, LargeQuadSet):  # the second test is slow
         size = sum(map(len, quads.iter_nquads()))
     else:
         size = 0

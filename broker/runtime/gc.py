@@ -79,3 +79,10 @@ def tune_allocator() -> None:
     if mallopt is not None:
         mallopt(_M_MMAP_THRESHOLD, _MALLOC_LARGE_BLOCK_BYTES)
         mallopt(_M_TRIM_THRESHOLD, _MALLOC_LARGE_BLOCK_BYTES)
+
+
+def release_free_memory() -> None:
+    """Make glibc return the free pages between its small blocks to the system. Do nothing with other C libraries."""
+    malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+    if malloc_trim is not None:
+        malloc_trim(ctypes.c_size_t(0))
