@@ -109,9 +109,7 @@ def open_dataset(
         else "",
     )
     flush_s = config.flush_s if is_on_disk else None
-    storage = PersistentStorage(
-        directory, journal, epochs, journal_config, flush_s, continued_epoch_id, config.min_free_bytes
-    )
+    storage = PersistentStorage(directory, journal, epochs, journal_config, flush_s, continued_epoch_id)
     dataset = Dataset(store, DeletedQuadTracker(quad_count), storage, deletion_clock=clock)
     if dataset.disk_store_manager is not None:
         dataset.disk_store_manager.needs_reopening = is_read_only

@@ -45,7 +45,6 @@ class PersistentStorage:
 
     `flush_interval_s` is the interval between flushes of an on-disk store, or None if the store is in memory.
     `continued_epoch_id` is the previous epoch, if the dataset is certainly a state that it had in that epoch.
-    `min_free_bytes` is the free space below which the disk counts as nearly full.
     """
 
     directory: Path
@@ -54,7 +53,6 @@ class PersistentStorage:
     config: JournalConfig
     flush_interval_s: float | None = None
     continued_epoch_id: str | None = None
-    min_free_bytes: int = 0
 
     def free_bytes(self) -> int | None:
         """Return the free space on the directory's disk, or None if the system does not report it."""

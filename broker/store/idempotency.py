@@ -179,7 +179,7 @@ class IdempotencyTracker:
             return self._dataset.last_sequence_number, self._receipts.list_receipts()
 
     def is_checkpoint_due(self) -> bool:
-        """Return whether the journal has grown enough to save the idempotency keys again. Any thread may call this."""
+        """Return whether the journal has grown or aged enough to save the keys again. Any thread may call this."""
         storage = self._dataset.persistent_storage
         if (
             storage is None
@@ -191,6 +191,8 @@ class IdempotencyTracker:
         return (
             self._dataset.last_sequence_number - self._checkpoint_sequence_number >= MAX_RECORDS_BETWEEN_CHECKPOINTS
             or storage.journal.appended_bytes - self._journal_bytes_at_checkpoint >= storage.config.segment_bytes
+            or storage.journal.find_last_expired_record(self._dataset.deletion_clock.read_s())
+            > self._checkpoint_sequence_number
         )
 
     def checkpoint_if_due(self) -> None:

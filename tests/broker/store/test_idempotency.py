@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import time
 
 import pytest
 from pyoxigraph import NamedNode, Quad
@@ -80,6 +81,18 @@ def test_idempotency_keys_survive_journal_pruning_and_backup(open_store, tmp_pat
         store = open_store(name)
         assert not any(try_update(store, f"key-{number}") for number in range(30))
         store.close()
+
+
+def test_few_idempotency_keys_do_not_keep_a_quiet_journal(open_store, monkeypatch):
+    monkeypatch.setattr("triplewire.broker.dataset.maintenance._compute_next_run_time", lambda *_: 0.0)
+    store = open_store()
+    try_update(store, "key")
+    later_s = time.time() + 9 * 86_400
+    monkeypatch.setattr(type(store.dataset.deletion_clock), "read_s", lambda _: later_s)
+    for _ in range(4):
+        store.run_maintenance()
+    assert store.dataset.persistent_storage.journal.first_sequence_number == 2
+    store.close()
 
 
 @pytest.mark.parametrize(("update_count", "checkpoint"), [(9, 0), (10, 10)])
