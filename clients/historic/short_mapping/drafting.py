@@ -69,6 +69,9 @@ _ENTITY_HEADER_REGEX: Final = re.compile(r"(?i)entity(?:[ _]?id)?")
 # HOBOware ends a header with `(LGR S/N: 1, SEN S/N: 2, LBL: north)`.
 _PROBE_LABEL_REGEX: Final = re.compile(r"\bLBL: *(\S.*)\)$")
 _PROBE_SERIAL_REGEX: Final = re.compile(r"\bSEN S/N: *([^,()\s]+)")
+_ONE_LOGGER_REMARK: Final = (
+    "# This mapping is for this one logger. For another one, change `sensor`, or its readings will replace these."
+)
 _TABLE_HEADER_REGEX: Final = re.compile(r"\[+([\w.]+)\]")
 _GUESSED_ZONE_REGEX: Final = re.compile(r'^zone = "UTC"  # guess: the zone of the clock', re.MULTILINE)
 
@@ -359,7 +362,8 @@ def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path, corr
         value = format_name_from_columns("sensor", sheet, roles.sensor_columns, corrections.sensor_separator)
         return [mark_guess(f"sensor = {value}", roles.sensor_doubt)]
     if sensor_name := corrections.sensor_name:
-        return [f"sensor = {to_toml_string('sensor/' + encode_template_value(sensor_name, PercentEncoding.IRI))}"]
+        name = encode_template_value(sensor_name, PercentEncoding.IRI)
+        return [_ONE_LOGGER_REMARK, f"sensor = {to_toml_string('sensor/' + name)}"]
     is_one_workbook = path.suffix.lower() in SPREADSHEET_SUFFIXES and path.is_file()
     if len(sheet.files) > 1 and not is_one_workbook:
         return [mark_guess(f'sensor = {{ column = "{FILE_NAME_FIELD}" }}', "each file is named after its sensor")]
@@ -369,7 +373,7 @@ def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path, corr
     else:
         name = re.sub(r"[^A-Za-z0-9]+", "-", path.name.partition(".")[0]).strip("-").lower() or "1"
         reason = "one for all rows, because no sensor column was recognized"
-    lines = [mark_guess(f"sensor = {to_toml_string('sensor/' + name)}", reason)]
+    lines = [_ONE_LOGGER_REMARK, mark_guess(f"sensor = {to_toml_string('sensor/' + name)}", reason)]
     for index in roles.unused_columns:
         cells = list(filter(None, sheet.column_cells(index)))
         if 1 < len(set(cells)) < len(cells):  # The names of several sensors both differ and repeat.

@@ -236,3 +236,10 @@ def test_guesses_are_reported_until_their_marks_are_removed(tmp_path):
     assert "sensor, time.zone" in note
     mapping.write_text(re.sub("# guess:.*", "", draft))
     assert describe_unchecked_guesses(mapping) == ()
+
+
+@pytest.mark.parametrize(("header", "is_constant"), [("remark", True), ("sensor_id", False)])
+def test_draft_has_a_comment_above_a_constant_sensor(tmp_path, header, is_constant):
+    (tmp_path / "data.csv").write_text(f"t,{header},v\n2024-01-01,{'' if is_constant else 'a'},1.5\n")
+    line_above = draft_mapping_from_csv(tmp_path / "data.csv").partition("\nsensor = ")[0].splitlines()[-1]
+    assert ("`sensor`" in line_above) == is_constant
