@@ -21,6 +21,7 @@ from typing import Any, Final
 
 from pydantic import TypeAdapter, ValidationError
 
+from triplewire.clients.historic.loading.corrections import build_removal
 from triplewire.clients.historic.plain.preview import ImportPreview, preview_files
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
 from triplewire.clients.historic.short_mapping.drafting import MappingDraft, draft_mapping
@@ -32,7 +33,7 @@ from triplewire.clients.historic.sources.spreadsheets import list_filled_sheets
 from .errors import HistoryError
 from .reading_table import build_reading_table, describe_reading_count
 from .register import Register
-from .upload_updates import build_insertion, build_removal, split_into_batches
+from .upload_updates import build_insertion, split_into_batches
 
 MAX_IMPORTED_READINGS: Final = 50_000
 _MAX_CHECKED_VALUES: Final = 2 * MAX_IMPORTED_READINGS  # Some cells are empty.

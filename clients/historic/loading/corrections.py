@@ -10,7 +10,8 @@ to which the import itself links.
 
 Corrections are sent before the parts. Each one deletes the old result and inserts the new one in the same update, so
 an observation never has two results or none. They are computed from the dataset, so a resumed import finds those that
-remain.
+remain. The process that reads the web interface's file cannot query the broker, so `build_removal` applies the rule
+within the update. A test compares the two.
 """
 
 from __future__ import annotations
@@ -51,6 +52,7 @@ NUMERIC_VALUE: Final = NamedNode(f"{QUDT}numericValue")
 _UNIT: Final = NamedNode(f"{QUDT}unit")
 _QUANTITY_CLASS: Final = (NamedNode(f"{RDF}type"), NamedNode(f"{QUDT}QuantityValue"))
 _SINGLE_VALUED_PREDICATES: Final = (SIMPLE_RESULT, HAS_RESULT, NUMERIC_VALUE, _UNIT)
+_OWN_QUANTITY_RENAMING: Final = ("observation/", "result/")
 _OBSERVATIONS_PER_QUERY: Final = 1000
 _CORRECTIONS_PER_UPDATE: Final = 50
 
@@ -88,7 +90,7 @@ class Correction:
 
 def _name_as_result(subject: object) -> str:
     """Return a text that is equal for an observation of a short mapping and for its quantity."""
-    return str(subject).replace("observation/", "result/")
+    return str(subject).replace(*_OWN_QUANTITY_RENAMING)
 
 
 @dataclass(slots=True)
@@ -167,6 +169,27 @@ def apply_result(old: Result, new: Result) -> Result:
     """Return the result that an observation has after `new` is imported over `old`."""
     replaced = omit_other_quantities(old, new) if _contradicts(new, old) else frozenset()
     return (old - replaced) | new
+
+
+def build_removal(triples: Sequence[tuple[str, ...]]) -> str:
+    """Return the operation that deletes the stored results which a short mapping's `triples` replace.
+
+    A result with a quantity is always deleted, because the update then inserts all its parts again.
+    """
+    link, simple_result = str(HAS_RESULT), str(SIMPLE_RESULT)
+    subjects_with_quantities = {subject for subject, predicate, _ in triples if predicate == link}
+    rows = " ".join(
+        f"({subject} {'UNDEF' if subject in subjects_with_quantities else value})"
+        for subject, predicate, value in triples
+        if predicate == simple_result
+    )
+    quantity = f"?o {link} ?r . ?r a {_QUANTITY_CLASS[1]} ; {NUMERIC_VALUE} ?number ; {_UNIT} ?unit"
+    is_own = 'REPLACE(STR(?o), "{0}", "{1}") = REPLACE(STR(?r), "{0}", "{1}")'.format(*_OWN_QUANTITY_RENAMING)
+    return (
+        f"DELETE {{ ?o {simple_result} ?old . {quantity} }} WHERE {{ VALUES (?o ?new) {{ {rows} }} "
+        f"?o {simple_result} ?old FILTER (!BOUND(?new) || !sameTerm(?old, ?new)) "
+        f"OPTIONAL {{ {quantity} FILTER ({is_own}) }} }}"
+    )
 
 
 def read_results(quads: ImportedQuads, subjects: Collection[bytes]) -> dict[Observation, Result]:

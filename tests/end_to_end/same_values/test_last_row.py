@@ -1,13 +1,18 @@
 """Within one import, the last row gives an observation its whole result: in both engines, and on the page."""
 
+from itertools import product
 from random import Random
 
 import pytest
 from pyoxigraph import RdfFormat, Store
 
+from triplewire.clients.historic.loading.corrections import apply_result, build_removal
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.historic.plain.preview import map_all_rows
+from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
+from triplewire.clients.historic.upload import preview_upload
+from triplewire.clients.historic.upload_updates import build_insertion
 
 MAPPING = """
 base = "http://e/"
@@ -101,3 +106,39 @@ def test_rml_keeps_the_values_of_all_rows(engine, tmp_path):
     report = engine(mapping, {}, str(tmp_path / "out"))
 
     assert (report.quads, report.conflicts.observations, report.conflicts.files) == (3, 1, ())
+
+
+def test_page_imports_the_last_row(tmp_path):
+    (tmp_path / "a.csv").write_text("time,Temp (K)\n2024-01-01T00:00Z,115.5\n2024-01-01T00:00Z,11.5\n")
+    preview = preview_upload(tmp_path / "a.csv", DraftCorrections(value_columns=("Temp (K)",)), with_updates=True)
+    store = Store()
+    store.update(" ;\n".join(preview["updates"]))
+    assert [row[0].value for row in store.query("SELECT ?v { ?s ?p ?v FILTER isNumeric(?v) }")] == ["11.5"] * 2
+    assert preview["warning"]
+
+
+def list_triples(value, unit, quantity="<http://e/result/1>"):
+    observation, sosa, qudt = "<http://e/observation/1>", "http://www.w3.org/ns/sosa/", "http://qudt.org/schema/qudt/"
+    triples = [
+        (observation, f"<{sosa}hasSimpleResult>", value),
+        (observation, f"<{sosa}hasResult>", quantity),
+        (quantity, "<http://www.w3.org/1999/02/22-rdf-syntax-ns#type>", f"<{qudt}QuantityValue>"),
+        (quantity, f"<{qudt}numericValue>", value),
+        (quantity, f"<{qudt}unit>", unit),
+    ]
+    return triples if unit else triples[:1]
+
+
+def test_page_and_command_correct_a_stored_result_alike():
+    def create_store(triples):
+        store = Store()
+        store.update(build_insertion(triples))
+        return store
+
+    results = [list_triples(*result) for result in product(("1", "2"), ("", "<urn:V>", "<urn:W>"))]
+    other_quantity = list_triples("68", "<urn:F>", "<urn:other>")[1:]
+    for old, others, new in product(results, ([], other_quantity, list_triples("3", "")), results):
+        store = create_store(old + others)
+        expected = apply_result(frozenset(store), frozenset(create_store(new)))
+        store.update(f"{build_removal(new)} ;\n{build_insertion(new)}")
+        assert set(store) == expected
