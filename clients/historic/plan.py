@@ -31,8 +31,10 @@ MESSAGE_FIELD: Final = "$message"
 BUILT_IN_FORMATS: Final = ("csv", "json", "jsonl", "parquet", "orc", "items", "journal")
 RDF_FORMATS: Final = frozenset(("ntriples", "nquads"))
 
-MAX_SCALED_VALUE: Final = 10**17
-"""The limit of Spark's arithmetic for a value with a factor. With an offset or a fraction, it is a hundredth."""
+MAX_PRODUCT_DIGITS: Final = 25
+"""Spark's limit for the whole digits of a value times a `Scale.multiplier`, if there is an offset or a fraction."""
+HUGE_EXPONENT_PATTERN: Final = r"[eE][+-]?0*[1-9][0-9]{3}"
+"""An exponent with which a value is not scaled, because the product would have too many digits."""
 
 
 def _format_with_set_fields(instance: Any, *later_names: str) -> str:
@@ -166,9 +168,9 @@ class NumberFormat:
     and otherwise an xsd:double. A native number (JSON, Parquet) is taken by value: 5.0 is a valid integer and
     5.5 is not, and an xsd:decimal is rounded half up to 18 fractional digits. Booleans are not numbers.
 
-    `scale_factor` and `offset` convert the value (`broker/values/scales.py`), which is first rounded to nine
-    fractional digits, and must be below `MAX_SCALED_VALUE`. `suffix` is a text that may follow the number, such as its
-    unit. The minus sign U+2212 is read as `-`.
+    `scale_factor` and `offset` convert the value (`broker/values/scales.py`). Unless the datatype is a floating one,
+    the result is then rounded as a native xsd:decimal is, or for an integer to nine fractional digits. `suffix` is a
+    text that may follow the number, such as its unit. The minus sign U+2212 is read as `-`.
     """
 
     decimal_separator: str = "."

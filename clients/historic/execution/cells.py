@@ -214,13 +214,13 @@ class CellToLexicalConverter:
         normalized = text if is_native_number is True else normalize_number_text(text, value_format)
         if isinstance(is_native_number, Column):
             normalized = F.when(is_native_number, text).otherwise(normalized)
-        if is_native_number is not False and not is_double:
+        if is_native_number is not False and not is_double and value_format.scale is None:
             normalized = F.when(
                 F.lit(is_native_number) & text.rlike("[Ee.]"), _to_plain_decimal_notation(text)
             ).otherwise(normalized)
         if (scale := value_format.scale) is not None:
-            normalized = apply_scale(normalized, scale)
-        normalized = self.store_intermediate_column(2, f"spelled {value_format} {is_double}", normalized)
+            normalized = apply_scale(normalized, scale, self.target_datatype)
+        normalized = self.store_intermediate_column(2, f"spelled {value_format} {self.target_datatype}", normalized)
         if is_double or self.target_datatype is None:
             canonical = self._format_double(normalized, f"{value_format}{is_native_number is False}{is_double}")
         else:

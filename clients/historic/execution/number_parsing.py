@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from decimal import Decimal
+from decimal import Context, Decimal
 from typing import Final
 
 from pyspark.sql import Column
@@ -15,7 +15,7 @@ from pyspark.sql import functions as F
 
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.scales import MAX_ADDEND_DIGITS, MAX_MULTIPLIER_DIGITS, SCALED_PLACES, Scale
-from triplewire.clients.historic.plan import NumberFormat
+from triplewire.clients.historic.plan import HUGE_EXPONENT_PATTERN, MAX_PRODUCT_DIGITS, NumberFormat
 
 FLOAT_DATATYPES: Final = frozenset((f"{XSD}double", f"{XSD}float"))
 XSD_DECIMAL: Final = f"{XSD}decimal"
@@ -53,21 +53,49 @@ def normalize_number_text(text: Column, number_format: NumberFormat) -> Column:
     return normalized if is_invalid is None else F.when(~is_invalid, normalized)
 
 
-def apply_scale(text: Column, scale: Scale) -> Column:
+def apply_scale(text: Column, scale: Scale, datatype: str | None) -> Column:
     """Convert the text of a number in decimal arithmetic, like `Scale.apply`. Non-numeric texts stay unchanged.
 
-    The number is first rounded to nine fractional digits. One that is too large gives null.
+    A number that is too large gives null.
     """
+    result = _multiply(text, scale.multiplier)
     if scale.is_rounded:
-        # With these precisions, the sum is exact, and Spark rounds the quotient to nine fractional digits.
-        multiplier = F.lit(scale.multiplier).cast(f"decimal({MAX_MULTIPLIER_DIGITS},0)")
-        divisor = F.lit(Decimal(scale.divisor)).cast(f"decimal({MAX_MULTIPLIER_DIGITS},0)")
+        # Ten fractional digits decide the rounding, and an eleventh stands for all others.
+        shortened = F.regexp_replace(result, r"(?<=\.[0-9]{10})0*[1-9][0-9]*", "1")
         addend = F.lit(Decimal(scale.addend)).cast(f"decimal({MAX_ADDEND_DIGITS},0)")
-        result = F.round((text.try_cast("decimal(24,9)") * multiplier + addend) / divisor, SCALED_PLACES)
-    else:
-        result = text.try_cast("decimal(26,9)") * F.lit(scale.multiplier)
-    result_text = F.regexp_replace(result.cast("string"), r"(\.[0-9]*[1-9])0+\z|\.0+\z", "$1")
+        total = shortened.try_cast(f"decimal({MAX_PRODUCT_DIGITS + 11},11)") + addend
+        # Spark would round the quotient to eleven digits first, unless the division has no remainder.
+        remainder = total % F.lit(Decimal(scale.divisor).scaleb(-11))
+        divisor = F.lit(Decimal(scale.divisor)).cast(f"decimal({MAX_MULTIPLIER_DIGITS},0)")
+        result = F.round((total - remainder) / divisor, SCALED_PLACES).cast("string")
+    if datatype not in FLOAT_DATATYPES:
+        result = result.try_cast("decimal(38,18)" if datatype == XSD_DECIMAL else "decimal(38,9)").cast("string")
+    result_text = F.regexp_replace(result, r"(\.[0-9]*[1-9])0+\z|\.0*\z|^-(?=[0.]*\z)", "$1")
     return F.when(text.rlike(_DOUBLE_PATTERN), result_text).otherwise(text)
+
+
+def _multiply(text: Column, multiplier: Decimal) -> Column:
+    """Return the text of a product. Digits and exponents are multiplied apart, because a decimal has only 38 digits."""
+    is_negative, factor_digits, factor_exponent = Context(prec=19).normalize(multiplier).as_tuple()
+    max_digits = 38 - len(factor_digits)
+    digits = F.ltrim(F.regexp_replace(text, r"\.|[eE].*", ""), F.lit("+-0"))
+    kept_digits = F.concat(F.lit("0"), F.substring(digits, 1, max_digits)).try_cast(f"decimal({max_digits},0)")
+    product = (kept_digits * F.lit(Decimal((0, factor_digits, 0)))).cast("string")
+    exponent = (
+        F.coalesce(F.regexp_extract(text, "[eE](.*)", 1).try_cast("int"), F.lit(0))
+        - F.length(F.regexp_extract(text, r"\.([0-9]*)", 1))
+        + F.greatest(F.length(digits) - max_digits, F.lit(0))
+        + factor_exponent
+    )
+    padded = F.concat(F.repeat(F.lit("0"), 1 - exponent), product, F.repeat(F.lit("0"), exponent))
+    unsigned = F.reverse(F.overlay(F.reverse(padded), F.lit("."), F.greatest(1 - exponent, F.lit(1)), 0))
+    sign = F.when(text.startswith("-") != bool(is_negative), "-").otherwise("")
+    result = F.when(~text.rlike(HUGE_EXPONENT_PATTERN), F.concat(sign, unsigned))
+    if len(f"{multiplier:f}") > 13:
+        return result
+    # Nearly all measurements fit a decimal, and so take a fast path.
+    short_product = (text.try_cast("decimal(24,9)") * F.lit(multiplier)).cast("string")
+    return F.when(text.rlike(r"^-?[0-9]{1,15}(?:\.[0-9]{0,9})?\z"), short_product).otherwise(result)
 
 
 def infer_number_datatype(text: Column, as_double: Column) -> Column:

@@ -17,7 +17,8 @@ from triplewire.broker.values.reading_values import is_failed_number
 from triplewire.broker.values.scales import Scale
 from triplewire.clients.historic.geometries import convert_to_wkt
 from triplewire.clients.historic.plan import (
-    MAX_SCALED_VALUE,
+    HUGE_EXPONENT_PATTERN,
+    MAX_PRODUCT_DIGITS,
     GeometryFormat,
     MixedFormat,
     NumberFormat,
@@ -122,7 +123,7 @@ def parse_number(value: object, number_format: NumberFormat, datatype: str | Non
         value = value.strip(SPACE).removesuffix(number_format.suffix).replace("\u2212", "-")
     text = _normalize_separators(value.strip(SPACE), number_format) if isinstance(value, str) else repr(value)
     if scale is not None and re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", text):
-        text = _apply_scale(text, scale)
+        text = _apply_scale(text, scale, datatype)
     kind = datatype or f"{XSD}{_infer_number_type(text)}"
     if kind in (f"{XSD}double", f"{XSD}float"):
         return _parse_double(text), kind
@@ -153,14 +154,19 @@ def parse_state(value: object, state_format: StateFormat) -> tuple[str, str | No
     return format_natural_value(state)
 
 
-def _apply_scale(text: str, scale: Scale) -> str:
+def _apply_scale(text: str, scale: Scale, datatype: str | None) -> str:
+    if re.search(HUGE_EXPONENT_PATTERN, text):
+        raise RowRejected(RowRejectionReason.BAD_NUMBER)
     try:
-        number = _round_to_places(Decimal(text), Decimal("1e-9"))  # Spark rounds so too.
+        number = Decimal(text)
+        if scale.is_rounded and abs(number * scale.multiplier) >= 10**MAX_PRODUCT_DIGITS:
+            raise RowRejected(RowRejectionReason.BAD_NUMBER)
+        result = scale.apply(number)
+        if datatype not in (f"{XSD}double", f"{XSD}float"):
+            result = _round_to_places(result, Decimal("1e-18" if datatype == f"{XSD}decimal" else "1e-9"))
     except ArithmeticError:
         raise RowRejected(RowRejectionReason.BAD_NUMBER) from None
-    if number.copy_abs() >= (MAX_SCALED_VALUE // 100 if scale.is_rounded else MAX_SCALED_VALUE):
-        raise RowRejected(RowRejectionReason.BAD_NUMBER)
-    return f"{scale.apply(number):f}"
+    return f"{result:f}"
 
 
 def _convert_native_number(value: float, datatype: str | None) -> tuple[str, str]:

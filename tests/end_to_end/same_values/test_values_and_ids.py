@@ -76,6 +76,11 @@ VALUE_CASES = {
         "factor = 0.001",
         [(815051, 815.051), ("-1.1", -0.0011), (0, 0), ("1e-6", 1e-9), (1000, 1), ("heat", REFUSED), *NO_NUMBERS],
     ),
+    "a large factor": (
+        "factor = 1e9",
+        "factor = 1e9",
+        [("4.6e-10", 0.46), (1.2449e-8, 12.449), ("-0.0000000000005", -0.0005), ("-0e-12", 0), ("1e17", 1e26)],
+    ),
     "words in place of a number": ("range = [0, 1]", "", [(1, 1), *((text, GAP) for text in STATE_LIKE_GAPS)]),
     "an offset": ("offset = -273.15", "offset = -273.15", [(293.25, 20.1), (273.15, 0), ("0", -273.15), (373.15, 100)]),
     "fractions": (
@@ -198,9 +203,9 @@ def test_values_that_an_input_and_an_import_read_differently(engine, tmp_path):
     mixed = partial(read_as_import, engine, tmp_path / "a" / "rows.jsonl", observation='datatype = "mixed"')
     assert_values(mixed, [case[::2] for case in cases])
     assert_values(partial(read_as_input, quantity='on = "a", off = "b"'), [(text, REFUSED) for text in STATE_LIKE_GAPS])
-    cases = [("0.1234567896", 1.234567896, 1.2345679), ("1e17", 1e18, REFUSED)]
-    assert_values(partial(read_as_input, quantity="factor = 10"), [case[:2] for case in cases])
-    scaled = partial(read_as_import, engine, tmp_path / "b" / "rows.jsonl", observation="factor = 10")
+    cases = [("1e24", 1e24, 1e24), ("1e25", 1e25, REFUSED)]
+    assert_values(partial(read_as_input, quantity="offset = 1"), [case[:2] for case in cases])
+    scaled = partial(read_as_import, engine, tmp_path / "b" / "rows.jsonl", observation="offset = 1")
     assert_values(scaled, [case[::2] for case in cases])
 
 
@@ -219,6 +224,20 @@ def test_conversions_equal_those_of_fractions(engine, tmp_path, factor, offset):
     settings = f'factor = "{factor}", offset = "{offset}"'
     assert_values(partial(read_as_input, quantity=settings), cases)
     assert_values(partial(read_as_import, engine, tmp_path / "rows.csv", observation=settings), cases)
+
+
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize(
+    "settings", ["factor = 1e9", 'factor = "-1000000/3", offset = 0.5', "factor = -0.5555555555555556", "offset = -1"]
+)
+def test_conversions_keep_all_digits_as_an_input_does(engine, tmp_path, settings):
+    random = Random(settings)
+    numbers = [random.uniform(-1, 1) * 10 ** random.randint(-25, 12) for _ in range(200)]
+    texts = [*map(repr, numbers), *(f"{Decimal(repr(number)):f}" for number in numbers), "+.5E-9", "5.e1", "0.0e5"]
+    texts += ["0.00000000049999999999", "0.00000000050000000001", f"{Decimal(0.1)}"]  # noqa: RUF032 - 55 digits
+    rows = [("s", text) for text in texts]
+    assert read_as_import(engine, tmp_path / "rows.csv", rows, settings) == read_as_input(rows, settings)
 
 
 @pytest.mark.parametrize("trims", [False, True])
