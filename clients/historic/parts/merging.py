@@ -24,7 +24,7 @@ from triplewire.clients.historic.execution.records import (
     SOURCE_ROW_COUNT_COLUMN,
     SUBJECT_COLUMN,
 )
-from triplewire.clients.historic.lexical import SOSA_RESULT, SOSA_SIMPLE_RESULT
+from triplewire.clients.historic.lexical import SOSA_OBSERVED_PROPERTY, SOSA_RESULT, SOSA_SIMPLE_RESULT
 from triplewire.clients.historic.part_files import NQUADS_FORMAT, POINTS_FORMAT
 from triplewire.clients.historic.plan import ConstantTerm, MappingPlan
 from triplewire.clients.historic.sources.table import FILE_URI_COLUMN, ROW_ORDER_COLUMNS
@@ -131,15 +131,7 @@ class ReadingMerger(QuadMerger):
             line_ends = F.transform(F.split(QUADS_COLUMN, "\n"), lambda line: F.substring_index(line, " ", -2))
             graphs = F.array_join(F.array_distinct(line_ends), "")
         records = records.withColumn(_GRAPHS_COLUMN, graphs)
-        with_value, with_quantity = (
-            {
-                (rule.subject, rule.skip_if_null_fields)
-                for rule in self._plan.rules
-                if rule.predicate.expression == ConstantTerm(predicate[1:-1])
-            }
-            for predicate in (SOSA_SIMPLE_RESULT, SOSA_RESULT)
-        )
-        if not with_quantity or with_quantity == with_value:
+        if not self._can_lose_quantity():
             return records
         observation_prefix, quantity_prefix = self._plan.reading_prefixes
         quantity = F.overlay(SUBJECT_COLUMN, F.lit(quantity_prefix), 1, len(observation_prefix))
@@ -149,6 +141,22 @@ class ReadingMerger(QuadMerger):
         lacks_quantity = F.col(IS_OBSERVATION_COLUMN) & ~F.col(QUADS_COLUMN).contains(f"> {SOSA_RESULT} <")
         record = F.struct(*records.columns)
         return records.select(F.inline(F.when(lacks_quantity, F.array(record, empty)).otherwise(F.array(record))))
+
+    def _can_lose_quantity(self) -> bool:
+        """Return whether one property can have readings both with a quantity and without."""
+        values, links, properties = (
+            {
+                (rule.subject, rule.skip_if_null_fields): rule.object.expression
+                for rule in self._plan.rules
+                if rule.predicate.expression == ConstantTerm(predicate[1:-1])
+            }
+            for predicate in (SOSA_SIMPLE_RESULT, SOSA_RESULT, SOSA_OBSERVED_PROPERTY)
+        )
+        linked_subjects = {subject for subject, _ in links}
+        with_quantity = {term for (subject, _), term in properties.items() if subject in linked_subjects}
+        without = {term for series, term in properties.items() if series in values and series not in links}
+        are_constant = all(isinstance(term, ConstantTerm) for term in with_quantity | without)
+        return bool(with_quantity & without if are_constant else with_quantity and without)
 
     def merge(self, records: DataFrame, keys: Sequence[str], *aggregates: Column) -> DataFrame:
         """Empty the records that a later row replaces, and merge the others. The window needs no further sort."""
