@@ -32,6 +32,7 @@ from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option
 from .preview import print_notes
 from .progress import progress_bar
 from .terminal import print_warning
+from .turns import lock_target
 
 _OPTIONS_FOR_QUADS = ("engine", "graph", "chunk_ms", "chunk_min", "chunk_max")
 _MAX_PRINTED_EDITS = 10
@@ -89,10 +90,14 @@ class HistoryDestination:
             ClientError, OSError: The backfill failed. The message says what to do.
         """
         files = open_part_files(directory, spark.start_session)
-        progress_file = locate_progress_file(files.directory, files.manifest_hash, self.display_name, os.environ)
-        if pace.restart_from_beginning:
-            progress_file.save(START_POSITION)
-        with self.broker.create_client() as client, self.broker.create_recorder(origin) as recorder:
+        with (
+            lock_target(self.name),
+            self.broker.create_client() as client,
+            self.broker.create_recorder(origin) as recorder,
+        ):
+            progress_file = locate_progress_file(files.directory, files.manifest_hash, self.display_name, os.environ)
+            if pace.restart_from_beginning:
+                progress_file.save(START_POSITION)
             self._warn_of_other_keys(client, files.read_lines, "run `triplewire import undo`, and correct the mapping")
             editor = client.edit_history(self.name)
             recorder.start_backfill(files, self.name, editor)

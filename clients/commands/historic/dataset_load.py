@@ -24,6 +24,7 @@ from .options import LoadDestination, LoadPacingOptions, SparkOptions
 from .progress import progress_bar
 from .recording import ImportRecorder
 from .terminal import print_warning
+from .turns import lock_target
 
 if TYPE_CHECKING:
     from triplewire.broker.dataset.offline import OfflineRdfLoader
@@ -49,7 +50,7 @@ def load_into_dataset(
     files = open_part_files(directory, spark.start_session)
     if files.has_points:
         raise PartFilesError(f"{directory} has the points of a history: repeat the import with --history")
-    with destination.create_recorder(origin or ImportOrigin()) as recorder:
+    with lock_target(None), destination.create_recorder(origin or ImportOrigin()) as recorder:
         load = _DatasetLoad(files, destination, None if origin is None else recorder)
         if destination.data is None:
             load.load_into_running_broker(pace)

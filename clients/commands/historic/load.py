@@ -62,6 +62,7 @@ from .preview import (
 from .progress import show_spinner
 from .register import RegisterDestination, needs_parts
 from .terminal import is_interactive
+from .turns import lock_parts
 from .undo import undo
 
 if TYPE_CHECKING:
@@ -276,13 +277,14 @@ def load(  # noqa: PLR0917 - one for each option
         rejected_row_limit=_parse_rejection_limit(max_rejected),
         points=None if backfill is None else backfill.points,
     )
-    notes = _run_mapping_unless_cached(job, pace, spark)
-    _check_zone(mapping_file, notes, may_ask=should_load and not force)
-    if should_load:
-        _load_parts(job, target, pace, spark)
-    if temporary_folder is not None:
-        shutil.rmtree(job.output_folder, ignore_errors=True)
-        InputFingerprintFile(job.output_folder, os.environ).remove()
+    with lock_parts(job.output_folder):
+        notes = _run_mapping_unless_cached(job, pace, spark)
+        _check_zone(mapping_file, notes, may_ask=should_load and not force)
+        if should_load:
+            _load_parts(job, target, pace, spark)
+        if temporary_folder is not None:
+            shutil.rmtree(job.output_folder, ignore_errors=True)
+            InputFingerprintFile(job.output_folder, os.environ).remove()
 
 
 def _load_parts(

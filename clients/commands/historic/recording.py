@@ -100,10 +100,12 @@ class ImportRecorder:
 
     def _open(self, parts: NQuadsPartFiles, history: str | None, graph: str | None) -> ImportRecord | None:
         log = ImportLog(os.environ)
-        has_earlier_imports = bool(log.list_records())
+        earlier_count = len(log.list_records())
         self._record = log.open_record(parts, self._origin, self._destination, history, graph)
         if self._record is None:
-            subject = "neither this import nor the earlier ones can" if has_earlier_imports else "this import cannot"
+            subject = "this import cannot"
+            if len(log.list_records()) < earlier_count:
+                subject = "neither this import nor the earlier ones into the same graph or history can"
             print(f"note: the parts are remote or too large to be kept, so {subject} be undone", file=sys.stderr)
         return self._record
 

@@ -20,6 +20,7 @@ from triplewire.clients.sparql import SparqlClient
 from .options import LoadDestination
 from .progress import show_spinner
 from .recording import format_start
+from .turns import lock_target
 
 _RETRY_TIMEOUT_S = OnlineLoadSettings().retry_timeout_s
 
@@ -56,18 +57,21 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
     changes_dataset = any(record.history is None for record in records if record.id in ids)
     with LoadDestination(url, None, None, None, access).create_client() as client:
         # The newest comes first, so that no readings are handed to an import that is undone next.
-        for record in reversed(records.copy()):
+        for record in reversed(records):
             if record.id in ids:
-                with show_spinner("removing"):
-                    summary = _undo_import(record, records, client, redact_url(url).rstrip("/"))
-                record.remove()
-                records.remove(record)
+                with lock_target(record.history), show_spinner("removing"):
+                    summary = _undo_import(record.id, client, redact_url(url).rstrip("/"))
+                    record.remove()
                 print(f"the import {record.id} is undone: {summary}", file=sys.stderr)
     if changes_dataset:
         print("note: if you keep an archive, read it with --as-of now to leave these readings out", file=sys.stderr)
 
 
-def _undo_import(record: ImportRecord, records: list[ImportRecord], client: SparqlClient, url: str) -> str:
+def _undo_import(id_: str, client: SparqlClient, url: str) -> str:
+    records = ImportLog(os.environ).list_records()  # The log may have changed during the wait for the lock.
+    record = next((record for record in records if record.id == id_), None)
+    if record is None:
+        raise click.ClickException(f"another command has removed the import {id_} from the list")
     if record.history is None:
         counts = undo_import(record, records, client, url, _RETRY_TIMEOUT_S)
         summary = f"{counts.removed_quads:,} quads removed"

@@ -132,7 +132,7 @@ def undo_import(
             raise HistoryError(
                 f"this broker has no readings of the import {record.id}, which went to {record.destination}"
             )
-    record.save_undo_url(url)
+    record.start_undo(url)
 
     withdrawal = Withdrawal(record, later_records)
     corrections = list(withdrawal.find_corrections(lookup))

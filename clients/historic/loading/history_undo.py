@@ -53,7 +53,7 @@ def undo_backfills(
     if not record.displaced_ids:
         record.displaced_ids = _find_displaced_imports(record, record_by_edit, edits)
         record.save()
-    record.save_undo_url(url)
+    record.start_undo(url)
 
     for edit in edits:
         owner = record_by_edit.get(edit.edit)

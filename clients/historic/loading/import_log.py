@@ -10,6 +10,8 @@ The broker does not know which file a reading came from. So each import leaves a
 - `edits.txt` has the IDs of the backfills, if the parts are the points of a history.
 - `undone.txt` has those of the IDs that have been undone, and `undo-url.txt` the broker at which an undo has started.
 - `requests.txt` has a line `sent` before each request for a backfill, and a line `answered` after its response.
+- `manifests.txt` has the hash of the manifest of each run, because a further run may have divided its parts otherwise.
+- `replay/` has the points that an unfinished undo must send again (`history_undo.py`).
 
 To undo an import safely, the log must have all later ones. It therefore deletes the oldest records first.
 """
@@ -34,7 +36,7 @@ from triplewire.clients.historic.parts.output import hash_mapping_plan
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.sources.local_files import list_local_files
 
-from .resume import ensure_state_folder, short_hash
+from .resume import ensure_state_folder, forget_progress, short_hash
 from .stored_readings import ImportedQuads
 
 MAX_RECORDS: Final = 1000
@@ -46,6 +48,7 @@ _EDITS_FILE: Final = "edits.txt"
 _UNDONE_FILE: Final = "undone.txt"
 _UNDO_URL_FILE: Final = "undo-url.txt"
 _REQUESTS_FILE: Final = "requests.txt"
+_MANIFESTS_FILE: Final = "manifests.txt"
 _READ_BYTES: Final = 1 << 20
 
 
@@ -201,8 +204,10 @@ class ImportRecord:
         """Return the URL of the broker at which an undo of the import has started, or an empty string."""
         return "".join(self._read_lines(_UNDO_URL_FILE))
 
-    def save_undo_url(self, url: str) -> None:
-        """Record that an undo of the import starts at a broker."""
+    def start_undo(self, url: str) -> None:
+        """Record that an undo of the import starts at a broker, and forget the progress of all its runs."""
+        for manifest in {self.open_parts().manifest_hash, *self._read_lines(_MANIFESTS_FILE)}:
+            forget_progress(self.folder.parent.parent, manifest)
         write_atomically(self.folder / _UNDO_URL_FILE, url.encode(), private=True)
 
     def _read_lines(self, name: str) -> list[str]:
@@ -212,6 +217,13 @@ class ImportRecord:
     def _append_lines(self, name: str, lines: Iterable[str]) -> None:
         with (self.folder / name).open("a", encoding="utf-8") as file:
             file.writelines(f"{line}\n" for line in lines)
+
+    def start_run(self, manifest: str, now_ns: int) -> None:
+        """Record that a run starts with the parts whose manifest has the given hash. That resets an unfinished undo."""
+        (self.folder / _UNDO_URL_FILE).unlink(missing_ok=True)
+        self._append_lines(_MANIFESTS_FILE, [manifest])
+        self.last_run_ns = now_ns
+        self.save()
 
     def record_run(self) -> None:
         """Record that the import is running now."""
@@ -249,12 +261,14 @@ class ImportLog:
     ) -> ImportRecord | None:
         """Return the record of an import that is about to run, and create it unless this is a further run.
 
-        Return None if the parts are remote or too large to be kept. All records are then deleted.
+        Return None if the parts are remote or too large to be kept. The records with the same target are then deleted.
         """
         records = self.list_records()
         size = _measure_parts(parts) if is_local_path(parts.directory) else MAX_BYTES + 1
         if size > MAX_BYTES:
-            shutil.rmtree(self._folder, ignore_errors=True)
+            for earlier in records:
+                if (earlier.destination, earlier.history, earlier.graph) == (destination, history, graph):
+                    earlier.remove()
             return None
         # The name of a file counts, because a mapping can read it.
         content = [(file.name, file.digest) for file in origin.files] or parts.manifest_hash
@@ -268,9 +282,7 @@ class ImportLog:
             _make_room(records, size)
             _copy_parts(parts, folder / "parts")
             record = ImportRecord(folder, destination, history, graph, origin, key, now_ns, now_ns)
-        (folder / _UNDO_URL_FILE).unlink(missing_ok=True)  # A new run resets any unfinished undo.
-        record.last_run_ns = now_ns
-        record.save()
+        record.start_run(parts.manifest_hash, now_ns)
         return record
 
 

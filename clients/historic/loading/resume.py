@@ -2,6 +2,9 @@
 
 The progress file lists only lines that the broker has acknowledged. Later lines are sent again after a crash.
 That changes nothing, because adding quads without blank nodes is idempotent.
+
+An undo cannot find all progress files, because they move with their parts. So it leaves a random *undo mark* for the
+parts in the state folder. A progress file repeats the mark that existed when its load began, and is void under another.
 """
 
 from __future__ import annotations
@@ -12,9 +15,11 @@ import json
 import math
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
+from uuid import uuid4
 
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.clients.historic.errors import HistoryError
@@ -50,15 +55,16 @@ class LoadProgressFile:
     It is replaced atomically and synced, so a power loss leaves the old or the new content.
     """
 
-    def __init__(self, path: Path, manifest_hash: str, destination: str) -> None:
+    def __init__(self, path: Path, manifest_hash: str, destination: str, undo_mark: str = "") -> None:
         self.path = path
+        self._undo_mark = undo_mark
         self._manifest_hash = manifest_hash
         self._destination = destination
 
     def read(self) -> LoadPosition:
         """Return the saved position at which to resume the load.
 
-        Return the start if the progress file is missing, or was written for other N-Quads files.
+        Return the start if the progress file is missing, was written for other N-Quads files, or precedes an undo.
 
         Raises:
             HistoryError: The file is malformed, or belongs to another destination.
@@ -80,7 +86,7 @@ class LoadProgressFile:
             lines = -1
         if destination != self._destination or not _is_non_negative_int(part) or not _is_non_negative_int(lines):
             raise HistoryError(f"{self.path} is not a valid progress file for this load: remove it to start again")
-        if manifest != self._manifest_hash:
+        if manifest != self._manifest_hash or document.get("undo", "") != self._undo_mark:
             return START_POSITION
         return LoadPosition(part, lines, document.get("expired") is True)
 
@@ -91,6 +97,8 @@ class LoadProgressFile:
             OSError: The file cannot be written.
         """
         document = {"manifest": self._manifest_hash, "destination": self._destination, **asdict(position)}
+        if self._undo_mark:
+            document["undo"] = self._undo_mark
         write_atomically(self.path, f"{json.dumps(document)}\n".encode(), private=True)
 
 
@@ -104,16 +112,33 @@ def locate_progress_file(
     Raises:
         OSError: The state directory cannot be created.
     """
+    undo_mark = ""
+    with suppress(OSError, RuntimeError):  # The latter says that there is no home folder.
+        undo_mark = _locate_undo_mark(_locate_state_folder(environment), manifest).read_text("utf-8")
     destination_hash = short_hash(destination)
     if is_local_path(directory) and os.access(to_local_path(directory), os.W_OK):
         # Spark ignores files whose names start with a dot.
-        return LoadProgressFile(to_local_path(directory) / f".loading-{destination_hash}.json", manifest, destination)
-    directory_hash = short_hash(directory.rstrip("/"))
-    return LoadProgressFile(
-        ensure_state_folder(environment) / f"loading-{directory_hash}-{destination_hash}.json",
-        manifest,
-        destination,
-    )
+        path = to_local_path(directory) / f".loading-{destination_hash}.json"
+    else:
+        directory_hash = short_hash(directory.rstrip("/"))
+        path = ensure_state_folder(environment) / f"loading-{directory_hash}-{destination_hash}.json"
+    return LoadProgressFile(path, manifest, destination, undo_mark)
+
+
+def forget_progress(state_folder: Path, manifest: str) -> None:
+    """Make all loads of the parts with the hash `manifest` start from the beginning. Raises `OSError`."""
+    path = _locate_undo_mark(state_folder, manifest)
+    path.parent.mkdir(exist_ok=True)
+    write_atomically(path, uuid4().hex.encode(), private=True)
+
+
+def _locate_undo_mark(state_folder: Path, manifest: str) -> Path:
+    return state_folder / "undone" / short_hash(manifest)
+
+
+def _locate_state_folder(environment: Mapping[str, str]) -> Path:
+    state_home = Path(environment.get("XDG_STATE_HOME", ""))
+    return (state_home if state_home.is_absolute() else Path.home() / ".local" / "state") / "triplewire"
 
 
 def ensure_state_folder(environment: Mapping[str, str]) -> Path:
@@ -122,9 +147,7 @@ def ensure_state_folder(environment: Mapping[str, str]) -> Path:
     Raises:
         OSError: The folder cannot be created.
     """
-    state_home = environment.get("XDG_STATE_HOME", "")
-    state = Path(state_home) if Path(state_home).is_absolute() else Path.home() / ".local" / "state"
-    folder = state / "triplewire"
+    folder = _locate_state_folder(environment)
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     return folder
 
