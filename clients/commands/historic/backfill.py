@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +13,7 @@ from pathlib import Path
 import click
 
 from triplewire.broker.errors import BrokerRefused
+from triplewire.clients.commands.common import format_count
 from triplewire.clients.historic.loading.backfill import PointUploader, find_history
 from triplewire.clients.historic.loading.history_keys import find_differently_padded_keys, find_disjoint_keys
 from triplewire.clients.historic.loading.history_units import (
@@ -21,11 +22,12 @@ from triplewire.clients.historic.loading.history_units import (
     find_mapped_units,
 )
 from triplewire.clients.historic.loading.import_log import ImportOrigin
+from triplewire.clients.historic.loading.import_points import compare_points
 from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.resume import START_POSITION, locate_progress_file
-from triplewire.clients.historic.plain.preview import Reading
+from triplewire.clients.historic.plain.preview import ImportPreview
 from triplewire.clients.historic.plan import MappingPlan
-from triplewire.clients.historic.point_mapping import PointMapping, plan_points
+from triplewire.clients.historic.point_mapping import TIME_PREDICATE, VALUE_PREDICATE, PointMapping, plan_points
 from triplewire.clients.sparql import SparqlClient
 
 from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
@@ -116,14 +118,23 @@ class HistoryDestination:
                 summary = self._summarize(uploader, time.monotonic() - started_at, recorder.undo_command)
                 print(*summary, sep="\n", file=sys.stderr)
 
-    def check_preview(self, readings: Iterable[Reading]) -> None:
-        """Warn if the readings of a dry run continue none of the history's series."""
-        variables = self.points.key_variables
-        if set(variables) <= set(Reading._fields):
-            keys = ("\t".join(f"<{getattr(reading, name)}>" for name in variables) for reading in readings)
-            lines = [f"{key}\t\t".encode() for key in dict.fromkeys(keys)]
-            with self.broker.create_client() as client:
-                self._warn_of_other_keys(client, lambda: iter(lines), "correct the mapping")
+    def check_preview(self, preview: ImportPreview) -> None:
+        """Warn if a dry run continues none of the history's series, and print how many points it would replace."""
+        objects = {(quad[0], quad[1]): quad[2] for quad in preview.quads}
+        predicates = (*self.points.key_predicates, TIME_PREDICATE)
+        line_by_point = {}
+        for subject, predicate, value, *_ in preview.quads:
+            if predicate == f"<{VALUE_PREDICATE}>":
+                cells = [objects.get((subject, f"<{iri}>"), "") for iri in predicates]
+                if all(cells):
+                    line_by_point[tuple(cells)] = "\t".join([*cells, value]).encode()
+        lines = sorted(line_by_point.values())
+        with self.broker.create_client() as client, suppress(BrokerRefused):
+            self._warn_of_other_keys(client, lambda: iter(lines), "correct the mapping")
+            stored_points = compare_points(lines, client, find_history(client, self.name))
+            if count := sum(not stored.is_equal for stored in stored_points):
+                scope = "" if preview.is_complete else ", among the first readings alone"
+                print(f"the import would replace the value of {format_count(count, 'point')}{scope}", file=sys.stderr)
 
     def _warn_of_other_keys(self, client: SparqlClient, read_lines: Callable[[], Iterator[bytes]], remedy: str) -> None:
         with suppress(BrokerRefused):  # A limit on reads must not stop an import.

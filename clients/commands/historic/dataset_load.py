@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -15,7 +16,14 @@ from triplewire.clients.historic.loading.corrections import Correction, Overlap,
 from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.loading import load_into_broker, load_into_data_directory, open_part_files
 from triplewire.clients.historic.loading.online import RETENTION_RAN_WARNING, OnlineLoadSettings
-from triplewire.clients.historic.loading.stored_readings import BrokerLookup, ImportedQuads, QuadLookup, StoreLookup
+from triplewire.clients.historic.loading.other_series import describe_other_series
+from triplewire.clients.historic.loading.stored_readings import (
+    ImportedQuads,
+    QuadLookup,
+    StoreLookup,
+    has_observations,
+    read_subjects,
+)
 from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
 from triplewire.clients.historic.plain.evaluation import format_quad
 from triplewire.clients.historic.plain.preview import ImportPreview
@@ -66,6 +74,7 @@ class _DatasetLoad:
         self._destination = destination
         self._recorder = recorder
         self._overlap = Overlap()
+        self._has_compared = False
 
     def load_into_running_broker(self, pace: LoadPacingOptions) -> None:
         destination = self._destination
@@ -73,7 +82,7 @@ class _DatasetLoad:
             chunk_settings=pace.chunk_settings, retry_timeout_s=pace.retry_timeout_s, target_graph=destination.graph
         )
         with destination.create_client() as client:
-            self._compare_and_record(BrokerLookup(client, pace.retry_timeout_s))
+            self._compare_and_record(destination.create_lookup(client, pace.retry_timeout_s))
             if self._estimate_memory_bytes() >= _MIN_CHECKED_MEMORY_BYTES:
                 with suppress(ClientError):  # Another server, or a secure broker, does not report its memory.
                     health = fetch_health(destination.url, destination.access)
@@ -86,6 +95,7 @@ class _DatasetLoad:
                     settings,
                     corrections=self._overlap.corrections,
                     restart=pace.restart_from_beginning,
+                    has_lines=self._has_first_observations,
                     on_progress=on_progress,
                 )
         if summary.restarted_after_data_loss:
@@ -127,7 +137,7 @@ class _DatasetLoad:
             return
         overlap = None
         try:
-            overlap = compare_with_dataset(ImportedQuads(self._files.read_blocks, self._destination.graph), lookup)
+            overlap = _compare_and_warn(ImportedQuads(self._files.read_blocks, self._destination.graph), lookup)
         except ConnectionLost:
             raise
         except (ClientError, SyntaxError) as error:
@@ -137,7 +147,16 @@ class _DatasetLoad:
             )
         else:
             self._overlap = overlap
+            self._has_compared = True
         self._recorder.start_load(self._files, self._destination.graph, lookup, overlap)
+
+    def _has_first_observations(self, line_count: int) -> bool:
+        """Return whether the observations in the first lines are intact. Other imports and undos can change them."""
+        if not self._has_compared:
+            return True
+        present = set(map(hash, self._overlap.read_present_lines()))
+        quads = ImportedQuads(lambda: islice(self._files.read_lines(), line_count), self._destination.graph)
+        return all(present.issuperset(map(hash, lines)) for lines in read_subjects(quads, has_observations))
 
     def _estimate_memory_bytes(self) -> int:
         return (self._files.total_lines - self._overlap.present_line_count) * _MEMORY_BYTES_PER_QUAD
@@ -155,6 +174,15 @@ class _DatasetLoad:
         _print_status(text)
         if count := len(self._overlap.corrections):
             _print_status(f"replaced the result of {format_count(count, 'observation')}")
+            if self._recorder is not None and self._recorder.undo_command:
+                _print_status(f"to undo this import: {self._recorder.undo_command}")
+
+
+def _compare_and_warn(quads: ImportedQuads, lookup: QuadLookup) -> Overlap:
+    overlap = compare_with_dataset(quads, lookup)
+    if warning := describe_other_series(quads, overlap.corrections, lookup):
+        print_warning(warning)
+    return overlap
 
 
 def print_expected_corrections(preview: ImportPreview, destination: LoadDestination) -> None:
@@ -167,7 +195,7 @@ def print_expected_corrections(preview: ImportPreview, destination: LoadDestinat
     quads = ImportedQuads(lambda: [b"".join(lines)], destination.graph)
     try:
         with destination.create_client(retries=0) as client:
-            count = len(compare_with_dataset(quads, BrokerLookup(client, 0)).corrections)
+            count = len(_compare_and_warn(quads, destination.create_lookup(client, 0)).corrections)
     except ClientError as error:
         _print_status(f"note: the results that the import would replace are not counted: {error}")
         return

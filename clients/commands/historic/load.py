@@ -311,7 +311,8 @@ def _run_dry(
     target: HistoryDestination | LoadDestination | None,
 ) -> None:
     if isinstance(target, HistoryDestination):
-        target.check_preview(print_mapping_preview(mapping_file, mapping, paths, spark, as_points=True).readings)
+        preview = print_mapping_preview(mapping_file, mapping, paths, spark, as_points=True, keeps_all_quads=True)
+        target.check_preview(preview)
         return
     preview = print_mapping_preview(mapping_file, mapping, paths, spark, keeps_all_quads=target is not None)
     if target is not None and preview.readings:

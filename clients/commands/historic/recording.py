@@ -6,12 +6,13 @@ import os
 import shlex
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import Final, Self
 
 from triplewire.broker.errors import ClientError, ConnectionLost
+from triplewire.clients.historic.loading.backfill import Span
 from triplewire.clients.historic.loading.corrections import Overlap
 from triplewire.clients.historic.loading.dataset_undo import has_unreplaced_readings, record_overlap
 from triplewire.clients.historic.loading.import_log import ImportLog, ImportOrigin, ImportRecord
@@ -37,7 +38,7 @@ class ImportRecorder:
         self._origin = origin
         self._destination = destination
         self._record: ImportRecord | None = None
-        self._unrecorded_edits: set[str] = set()
+        self._unrecorded_edits: dict[str, Span] = {}
 
     @property
     def undo_command(self) -> str | None:
@@ -81,7 +82,7 @@ class ImportRecorder:
             with suppress(OSError):  # `add_edits` reports a record that cannot be written.
                 self._record.add_request()
 
-    def add_edits(self, edits: Iterable[str]) -> None:
+    def add_edits(self, edits: Mapping[str, Span]) -> None:
         """Record the IDs of backfills that the broker has acknowledged."""
         if self._record is not None:
             self._unrecorded_edits.update(edits)

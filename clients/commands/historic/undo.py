@@ -55,25 +55,28 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
     if unknown := set(ids) - {record.id for record in records}:
         raise click.UsageError(f"there is no import {min(unknown)}; `triplewire import undo` lists the imports")
     changes_dataset = any(record.history is None for record in records if record.id in ids)
-    with LoadDestination(url, None, None, None, access).create_client() as client:
+    destination = LoadDestination(url, None, None, None, access)
+    with destination.create_client() as client:
         # The newest comes first, so that no readings are handed to an import that is undone next.
         for record in reversed(records):
             if record.id in ids:
                 with lock_target(record.history), show_spinner("removing"):
-                    summary = _undo_import(record.id, client, redact_url(url).rstrip("/"))
+                    summary = _undo_import(record.id, destination, client)
                     record.remove()
                 print(f"the import {record.id} is undone: {summary}", file=sys.stderr)
     if changes_dataset:
         print("note: if you keep an archive, read it with --as-of now to leave these readings out", file=sys.stderr)
 
 
-def _undo_import(id_: str, client: SparqlClient, url: str) -> str:
+def _undo_import(id_: str, destination: LoadDestination, client: SparqlClient) -> str:
+    url = redact_url(destination.url).rstrip("/")
     records = ImportLog(os.environ).list_records()  # The log may have changed during the wait for the lock.
     record = next((record for record in records if record.id == id_), None)
     if record is None:
         raise click.ClickException(f"another command has removed the import {id_} from the list")
     if record.history is None:
-        counts = undo_import(record, records, client, url, _RETRY_TIMEOUT_S)
+        lookup = destination.create_lookup(client, _RETRY_TIMEOUT_S)
+        counts = undo_import(record, records, client, lookup, url=url, retry_timeout_s=_RETRY_TIMEOUT_S)
         summary = f"{counts.removed_quads:,} quads removed"
         if counts.restored_results:
             summary += f", {format_count(counts.restored_results, 'result')} restored"

@@ -7,9 +7,9 @@ request is simply repeated, and the progress file may lag behind. A history is a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple
 
 from triplewire.clients.historic.errors import HistoryError, format_did_you_mean
 from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
@@ -36,11 +36,19 @@ def find_history(client: SparqlClient, name: str) -> History:
     return histories[name]
 
 
+class Span(NamedTuple):
+    """The least and the greatest line of a chunk. `edits` are its backfills, of which a split request has several."""
+
+    first: str
+    last: str
+    edits: Sequence[str]
+
+
 class PointUploader:
     """A sender of lines of TSV, each with the columns of the key, a time and a value, to one history.
 
-    `on_request` is called before each attempt to send a chunk, and `on_edits` receives the IDs of the chunk's
-    backfills.
+    `on_request` is called before each attempt to send a chunk, and `on_edits` receives the chunk's span under the ID of
+    each of its backfills.
 
     Attributes:
         result: The sum of the broker's responses so far.
@@ -54,7 +62,7 @@ class PointUploader:
         retry_timeout_s: float = _DEFAULT_RETRY_TIMEOUT_S,
         *,
         on_request: Callable[[], None] = lambda: None,
-        on_edits: Callable[[Sequence[str]], None] = lambda _: None,
+        on_edits: Callable[[Mapping[str, Span]], None] = lambda _: None,
     ) -> None:
         self._on_request = on_request
         self._on_edits = on_edits
@@ -103,7 +111,7 @@ class PointUploader:
                 lambda: "a part of the points is stored, so run this again",
             )
             self.result += result
-            self._on_edits(result.edits)
+            self._on_edits(dict.fromkeys(result.edits, Span(min(chunk).decode(), max(chunk).decode(), result.edits)))
             yield len(chunk)
 
     def _send_chunk(self, chunk: list[bytes]) -> Backfill:

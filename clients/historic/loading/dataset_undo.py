@@ -25,7 +25,17 @@ from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.short_mapping.names import QUDT
 from triplewire.clients.sparql import SparqlClient
 
-from .corrections import HAS_RESULT, NUMERIC_VALUE, SIMPLE_RESULT, Overlap, send_corrections
+from .corrections import (
+    HAS_RESULT,
+    NUMERIC_VALUE,
+    SIMPLE_RESULT,
+    Observation,
+    Overlap,
+    fetch_results,
+    omit_other_quantities,
+    read_results,
+    send_corrections,
+)
 from .import_log import ImportRecord
 from .insert_data import build_insert_updates
 from .previous_results import (
@@ -37,7 +47,6 @@ from .previous_results import (
 )
 from .retries import send_with_retries
 from .stored_readings import (
-    BrokerLookup,
     QuadLookup,
     StoreLookup,
     batch_readings,
@@ -73,16 +82,12 @@ def record_overlap(
         ClientError: The broker did not answer a query.
     """
     is_first_run = not record.knows_present_lines
-    if not is_first_run and overlap.corrections:
-        # This run puts the import above those that have corrected its earlier run.
-        later_records = _list_later_imports(record, all_records, lookup)
-        observations = {correction.observation for correction in overlap.corrections}
-        Withdrawal(record, later_records, observations).update_later_records()
+    confirmed_results = {} if is_first_run else _move_above_later_imports(record, overlap, all_records, lookup)
     if not is_first_run and not _has_any_line(_read_owned_readings(record), lookup):
         is_first_run = True  # The broker has lost the earlier run, or has never got it.
         record.created_ns = record.last_run_ns
         record.save()
-    previous_results = {} if is_first_run else read_previous_results(record)
+    previous_results = {} if is_first_run else read_previous_results(record) | confirmed_results
     # If the result of an earlier run is intact, it is not a previous result, or the undo would restore it.
     intact = set() if is_first_run else {each.observation for each in overlap.corrections if not each.added_quads}
     original_results = read_original_results(record, intact)
@@ -95,6 +100,42 @@ def record_overlap(
     save_previous_results(record, previous_results.values())
     if is_first_run:
         record.save_present_lines(overlap.read_present_lines())
+
+
+def _move_above_later_imports(
+    record: ImportRecord, overlap: Overlap, all_records: Sequence[ImportRecord], lookup: QuadLookup
+) -> dict[Observation, PreviousResult]:
+    """Put a further run above the imports that have corrected its earlier run.
+
+    Return the results that those imports have changed, and that this run does not correct, because it agrees with them.
+    """
+    later_records = _list_later_imports(record, all_records, lookup)
+    own_times = {observation: result.time_ns for observation, result in read_previous_results(record).items()}
+    changed = {
+        observation
+        for later in later_records
+        for observation, result in read_previous_results(later).items()
+        if result.time_ns > own_times.get(observation, record.created_ns)
+    }
+    corrected = {correction.observation for correction in overlap.corrections}
+    if not changed and not corrected:
+        return {}
+    withdrawal = Withdrawal(record, later_records, changed | corrected)
+    withdrawal.update_later_records()
+    subjects = {str(subject).encode() for subject, _ in changed}
+    if subjects:
+        subjects |= {result for subject, result in read_result_links(record.open_quads()) if subject in subjects}
+        owned = _hash_lines(lines for lines in _read_owned_readings(record) if lines and get_subject(lines) in subjects)
+        for later in later_records:
+            _transfer_shared_lines(owned, later)
+    own = read_results(record.open_quads(), subjects) if changed - corrected else {}
+    return {
+        observation: PreviousResult(
+            withdrawal.final_results.get(observation) or omit_other_quantities(stored, own[observation]),
+            record.last_run_ns,
+        )
+        for observation, stored in fetch_results((changed - corrected).intersection(own), lookup)
+    }
 
 
 def has_unreplaced_readings(earlier: ImportRecord, record: ImportRecord, overlap: Overlap, lookup: QuadLookup) -> bool:
@@ -113,7 +154,13 @@ def has_unreplaced_readings(earlier: ImportRecord, record: ImportRecord, overlap
 
 
 def undo_import(
-    record: ImportRecord, all_records: Sequence[ImportRecord], client: SparqlClient, url: str, retry_timeout_s: float
+    record: ImportRecord,
+    all_records: Sequence[ImportRecord],
+    client: SparqlClient,
+    lookup: QuadLookup,
+    *,
+    url: str,
+    retry_timeout_s: float,
 ) -> UndoCounts:
     """Undo an import into the dataset of the broker at `url`. Call this again if it is interrupted.
 
@@ -123,7 +170,6 @@ def undo_import(
     """
     if not record.knows_present_lines:
         raise HistoryError(f"the import {record.id} could not query the broker, so what it has added is not known")
-    lookup = BrokerLookup(client, retry_timeout_s)
     owned = _hash_lines(_read_owned_readings(record))
     later_records = _list_later_imports(record, all_records, lookup)
     if owned and record.read_undo_url() != url:

@@ -2,7 +2,7 @@
 
 Undoing a backfill removes the points that it added, and restores those that it replaced. That would also take away
 points of a later import. So the later imports with points at the same keys and times are *displaced*: their backfills
-are undone first, and their points are sent again at the end.
+are undone first, and their points are sent again at the end, as are later live values (`history_replay.py`).
 
 The undo is complete if each request of the import has returned the ID of its backfill, and each of those is undone.
 Otherwise, for example after an interrupted import or when backfills have expired, the history is searched for the
@@ -12,13 +12,15 @@ points that remain.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from itertools import chain, groupby
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.history_editor import HistoryEditor
 from triplewire.clients.protocol.history_edits import HistoryEdit
 from triplewire.clients.sparql import SparqlClient
 
-from .backfill import PointUploader, find_history
+from .backfill import find_history
+from .history_replay import Replay
 from .import_log import ImportRecord
 from .import_points import Point, find_emptied_key, find_overlapping_imports, find_stored_points
 
@@ -50,24 +52,23 @@ def undo_backfills(
                 f"the points of the import {record.id} for {' '.join(key):.300} may have another key now, and would "
                 f"remain: first undo the renames {' '.join(renames)} with `triplewire points {history.name} --undo`"
             )
+    replay = Replay(record, client, history)
+    replay.start(record_by_id)
     if not record.displaced_ids:
         record.displaced_ids = _find_displaced_imports(record, record_by_edit, edits)
         record.save()
     record.start_undo(url)
 
-    for edit in edits:
-        owner = record_by_edit.get(edit.edit)
-        if owner is not None and (owner is record or owner.id in record.displaced_ids):
+    ids = {record.id, *record.displaced_ids}
+    backfills = [edit for edit in edits if edit.edit in record_by_edit and record_by_edit[edit.edit].id in ids]
+    for owner, group in groupby(backfills, lambda edit: record_by_edit[edit.edit]):
+        for edit in chain.from_iterable(replay.save_steps(owner, group)):
             editor.undo(edit.edit)
             owner.add_undone_edit(edit.edit)
-    for other in filter(None, map(record_by_id.get, record.displaced_ids)):
-        uploader = PointUploader(
-            editor, history.key_columns, retry_timeout_s, on_request=other.add_request, on_edits=other.add_edits
-        )
-        for _ in uploader.upload_lines(other.open_parts().read_lines()):
-            pass
+    replay.send(record_by_id, retry_timeout_s)
     record.displaced_ids = ()
     record.save()
+    replay.remove()
 
     if record.read_edits() or record.has_unanswered_request():
         others = [other for other in record_by_id.values() if other.destination == record.destination]

@@ -8,10 +8,11 @@ The broker does not know which file a reading came from. So each import leaves a
 - `previous.jsonl.gz` has a line for each result that the import has replaced: a JSON list of the run's time in
   nanoseconds, and the result as N-Quads.
 - `edits.txt` has the IDs of the backfills, if the parts are the points of a history.
+- `spans.jsonl` has the `Span` of each of those backfills. Version 0.9.0 did not write it.
 - `undone.txt` has those of the IDs that have been undone, and `undo-url.txt` the broker at which an undo has started.
 - `requests.txt` has a line `sent` before each request for a backfill, and a line `answered` after its response.
 - `manifests.txt` has the hash of the manifest of each run, because a further run may have divided its parts otherwise.
-- `replay/` has the points that an unfinished undo must send again (`history_undo.py`).
+- `replay/` has the points that an unfinished undo must send again (`history_replay.py`).
 
 To undo an import safely, the log must have all later ones. It therefore deletes the oldest records first.
 """
@@ -36,6 +37,7 @@ from triplewire.clients.historic.parts.output import hash_mapping_plan
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.sources.local_files import list_local_files
 
+from .backfill import Span
 from .resume import ensure_state_folder, forget_progress, short_hash
 from .stored_readings import ImportedQuads
 
@@ -45,6 +47,7 @@ _RECORD_FILE: Final = "record.json"
 _PRESENT_FILE: Final = "present.nq.gz"
 _PREVIOUS_FILE: Final = "previous.jsonl.gz"
 _EDITS_FILE: Final = "edits.txt"
+_SPANS_FILE: Final = "spans.jsonl"
 _UNDONE_FILE: Final = "undone.txt"
 _UNDO_URL_FILE: Final = "undo-url.txt"
 _REQUESTS_FILE: Final = "requests.txt"
@@ -161,7 +164,7 @@ class ImportRecord:
 
     def save_present_lines(self, lines: Iterable[bytes]) -> None:
         """Replace the list of quads that were already in the dataset. If `lines` raises, nothing changes."""
-        self._replace_compressed_file(_PRESENT_FILE, lines)
+        replace_compressed_file(self.folder / _PRESENT_FILE, lines)
 
     def read_previous_results(self) -> Iterator[tuple[int, str]]:
         """Yield the time and the N-Quads of each result that the import has replaced."""
@@ -170,24 +173,28 @@ class ImportRecord:
 
     def save_previous_results(self, results: Iterable[tuple[int, str]]) -> None:
         """Replace the list of results that the import has replaced."""
-        self._replace_compressed_file(_PREVIOUS_FILE, (f"{json.dumps(result)}\n".encode() for result in results))
-
-    def _replace_compressed_file(self, name: str, lines: Iterable[bytes]) -> None:
-        temporary = self.folder / f"{name}.{os.getpid()}"
-        with gzip.open(temporary, "wb", compresslevel=1) as file:
-            file.writelines(lines)
-        temporary.replace(self.folder / name)
+        replace_compressed_file(self.folder / _PREVIOUS_FILE, (f"{json.dumps(each)}\n".encode() for each in results))
 
     def read_edits(self) -> set[str]:
         """Return the IDs of the import's backfills, apart from those that are recorded as undone."""
         return set(self._read_lines(_EDITS_FILE)).difference(self._read_lines(_UNDONE_FILE))
 
+    def read_spans(self) -> dict[str, Span]:
+        """Return the known spans of the import's backfills, by ID."""
+        spans: dict[str, Span] = {}
+        for line in self._read_lines(_SPANS_FILE):
+            with suppress(ValueError):  # A full disk can cut a line off.
+                span = Span(*json.loads(line))
+                spans |= dict.fromkeys(span.edits, span)
+        return spans
+
     def add_request(self) -> None:
         """Record that a request for a backfill is about to be sent."""
         self._append_lines(_REQUESTS_FILE, ["sent"])
 
-    def add_edits(self, edits: Iterable[str]) -> None:
-        """Record the IDs of the backfills with which the broker has answered a request."""
+    def add_edits(self, edits: Mapping[str, Span]) -> None:
+        """Record the IDs of the backfills with which the broker has answered a request, and their spans."""
+        self._append_lines(_SPANS_FILE, map(json.dumps, edits.values()))
         self._append_lines(_EDITS_FILE, edits)
         self._append_lines(_REQUESTS_FILE, ["answered"])
 
@@ -284,6 +291,14 @@ class ImportLog:
             record = ImportRecord(folder, destination, history, graph, origin, key, now_ns, now_ns)
         record.start_run(parts.manifest_hash, now_ns)
         return record
+
+
+def replace_compressed_file(path: Path, lines: Iterable[bytes]) -> None:
+    """Write lines to a gzip file. If `lines` raises, the file stays as it was."""
+    temporary = path.with_name(f"{path.name}.{os.getpid()}")
+    with gzip.open(temporary, "wb", compresslevel=1) as file:
+        file.writelines(lines)
+    temporary.replace(path)
 
 
 def _read_record(path: Path) -> ImportRecord:

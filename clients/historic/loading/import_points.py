@@ -7,11 +7,14 @@ compared by reading them side by side. A history is read for a few thousand poin
 from __future__ import annotations
 
 import heapq
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 from itertools import groupby, islice, repeat
 from typing import Final, NamedTuple
+
+from pyoxigraph import RdfFormat, Store
 
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.clients.protocol.histories import History
@@ -21,6 +24,7 @@ from .backfill import POINTS_PER_CHUNK
 from .import_log import ImportRecord
 
 _MAX_OPEN_IMPORTS: Final = 50
+_PLAIN_NUMBER_ENDINGS: Final = ("#double>", "#decimal>", "#integer>")
 
 
 class Point(NamedTuple):
@@ -29,6 +33,14 @@ class Point(NamedTuple):
     key: tuple[str, ...]
     time: datetime
     value: str
+
+
+class StoredPoint(NamedTuple):
+    """A history's point with its line of TSV. If the import has the same value, the line is the import's."""
+
+    point: Point
+    line: bytes
+    is_equal: bool
 
 
 class _SortedLookup:
@@ -68,27 +80,36 @@ def find_stored_points(
     overlapping_ids = find_overlapping_imports(record, others)
     streams = [other.open_parts().read_lines() for other in others if other.id in overlapping_ids]
     other_lines = _SortedLookup(heapq.merge(*streams))
-    points = (_parse_point(line) for line in record.open_parts().read_lines() if line not in other_lines)
-    for _, series in groupby(points, lambda point: point.key):
-        while batch := set(islice(series, POINTS_PER_CHUNK)):
-            yield from (point for point in _download_period(batch, client, history) if point in batch)
+    lines = (line for line in record.open_parts().read_lines() if line not in other_lines)
+    return (stored.point for stored in compare_points(lines, client, history) if stored.is_equal)
+
+
+def compare_points(lines: Iterable[bytes], client: SparqlClient, history: History) -> Iterator[StoredPoint]:
+    """Yield the points that a history has at the keys and times of sorted lines of TSV."""
+    for key, series in groupby(((parse_point(line), line) for line in lines), lambda item: item[0].key):
+        while batch := dict(islice(series, POINTS_PER_CHUNK)):
+            times = {point.time for point in batch}
+            for line in _download_period(batch, client, history):
+                point = parse_point(line)
+                if point.key == key and point.time in times:
+                    yield StoredPoint(point, batch.get(point, line), is_equal=point in batch)
 
 
 def find_emptied_key(record: ImportRecord, client: SparqlClient, history: History) -> tuple[str, ...] | None:
     """Return a key of an import for which a history has no point in the imported period, or None."""
-    points = map(_parse_point, record.open_parts().read_lines())
+    points = map(parse_point, record.open_parts().read_lines())
     key: tuple[str, ...]
     for key, series in groupby(points, lambda point: point.key):
         while batch := set(islice(series, POINTS_PER_CHUNK)):
-            if any(point.key == key for point in _download_period(batch, client, history)):
+            if any(parse_point(line).key == key for line in _download_period(batch, client, history)):
                 break
         else:
             return key
     return None
 
 
-def _download_period(points: set[Point], client: SparqlClient, history: History) -> Iterator[Point]:
-    """Yield a history's points from the first to the last of `points`, which all have the same key."""
+def _download_period(points: Collection[Point], client: SparqlClient, history: History) -> Iterator[bytes]:
+    """Yield the lines of a history's points from the first to the last of `points`, which all have the same key."""
     first = min(points)
     terms = zip(history.key, first.key, strict=False)
     pages = client.download_points(
@@ -100,16 +121,26 @@ def _download_period(points: set[Point], client: SparqlClient, history: History)
         on_missing=lambda _: None,
     )
     for page in pages:
-        yield from map(_parse_point, page.splitlines()[1:])
+        yield from page.splitlines(keepends=True)[1:]
 
 
-def _parse_point(line: bytes) -> Point:
+def parse_point(line: bytes) -> Point:
+    """Return the point in a line of TSV."""
     *key, time_cell, value_cell = line.decode().removesuffix("\n").split("\t")
     time = datetime.fromisoformat(_remove_datatype(time_cell))
+    if value_cell.startswith('"') and not value_cell.endswith(_PLAIN_NUMBER_ENDINGS):
+        value_cell = _normalize_literal(value_cell)
     value = _remove_datatype(value_cell)
     with suppress(ValueError):
-        value = repr(float(value))
+        value = repr(float(value) + 0.0)  # A history drops the sign of -0.0.
     return Point(tuple(key), time.replace(tzinfo=time.tzinfo or UTC), value)
+
+
+@lru_cache(maxsize=1024)
+def _normalize_literal(cell: str) -> str:
+    store = Store()
+    store.load(f"<urn:s> <urn:p> {cell} .", RdfFormat.N_TRIPLES)
+    return str(next(iter(store)).object)
 
 
 def _remove_datatype(cell: str) -> str:

@@ -82,6 +82,7 @@ class Withdrawal:
 
     Attributes:
         kept_quads: The quads of the remaining results, regardless of which import added them.
+        final_results: The remaining result of each observation that nobody else has changed in between.
     """
 
     def __init__(
@@ -92,7 +93,7 @@ class Withdrawal:
     ) -> None:
         self.kept_quads = Store()
         self._later_imports: list[_LaterImport] = []
-        self._final_results: dict[Observation, Result] = {}
+        self.final_results: dict[Observation, Result] = {}
         self._known_quads: dict[Observation, Result] = {}
         previous_results = read_previous_results(record)
         later_previous_results = [read_previous_results(other) for other in later_records]
@@ -123,14 +124,14 @@ class Withdrawal:
             later.previous_results[observation] = PreviousResult(result, time_ns)
             known_quads |= later.results[observation]
             result = apply_result(result, later.results[observation])
-        self._final_results[observation] = result
+        self.final_results[observation] = result
         self._known_quads[observation] = known_quads
         self.kept_quads.extend(result)
 
     def find_corrections(self, lookup: QuadLookup) -> Iterator[Correction]:
         """Yield the changes to the dataset. A result that someone else has changed or deleted is left alone."""
-        for observation, stored in fetch_results(self._final_results, lookup):
-            result, known_quads = self._final_results[observation], self._known_quads[observation]
+        for observation, stored in fetch_results(self.final_results, lookup):
+            result, known_quads = self.final_results[observation], self._known_quads[observation]
             old = omit_other_quantities(stored, known_quads)
             if old != result and old <= known_quads:
                 yield Correction(observation, old, result)

@@ -11,6 +11,7 @@ observations exist, which costs a small fraction of the load.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from io import BytesIO
@@ -59,9 +60,20 @@ class QuadLookup(Protocol):
 
 
 class BrokerLookup:
-    """A `QuadLookup` for a running broker. After the first response, failed queries are retried as during a load."""
+    """A `QuadLookup` for a running broker. After the first response, failed queries are retried as during a load.
 
-    def __init__(self, client: SparqlClient, retry_timeout_s: float) -> None:
+    With `sparql.union_default_graph`, a pattern outside of GRAPH matches a triple once for each graph that has it. No
+    query reveals that setting, but `is_in_default_graph` does, if it is asked for a triple that would match only once.
+    """
+
+    def __init__(
+        self,
+        client: SparqlClient,
+        retry_timeout_s: float,
+        is_in_default_graph: Callable[[Quad], bool] = lambda _: True,
+    ) -> None:
+        self._is_in_default_graph = is_in_default_graph
+        self._has_union: bool | None = None
         self._client = client
         self._retry_timeout_s = retry_timeout_s
         self._has_answered = False
@@ -79,7 +91,15 @@ class BrokerLookup:
     def find_quads(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[Quad]:
         """Query the quads of `subjects`."""
         rows = self._select_for_subjects(subjects, "?s ?p ?o", in_named_graphs=in_named_graphs)
-        return [Quad(row["s"], row["p"], row["o"], row.get("g")) for row in rows]  # type: ignore[arg-type]
+        quads = [Quad(row["s"], row["p"], row["o"], row.get("g")) for row in rows]  # type: ignore[arg-type]
+        if in_named_graphs or not quads or self._has_union is False:
+            return quads
+        named = self.find_quads(subjects, in_named_graphs=True)
+        remaining = Counter(quads) - Counter(Quad(quad.subject, quad.predicate, quad.object) for quad in named)
+        doubtful = next((quad for quad in quads if quad not in remaining and isinstance(quad.object, NamedNode)), None)
+        if doubtful is not None and self._has_union is None:
+            self._has_union = not self._is_in_default_graph(doubtful)
+        return quads if self._has_union is False else list(remaining)
 
     def _select_for_subjects(self, subjects: Sequence[str], pattern: str, *, in_named_graphs: bool) -> list[Solution]:
         if in_named_graphs:

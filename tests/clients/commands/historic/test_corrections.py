@@ -1,17 +1,22 @@
 """Tests that a corrected file corrects the observations, and that an undo restores them."""
 
+import logging
 import re
+import shlex
 from pathlib import Path
 from random import Random
 
+import pandas as pd
 import pytest
 from support.import_site import MAPPING, SOSA, TARGETS
 from support.running import RunningBroker
 from support.subscriber import Subscriber, bag, fold, values
 
-from triplewire.clients import SparqlClient, cli
+from triplewire.clients import HistoryEditor, SparqlClient, cli
 from triplewire.clients.commands.historic import dataset_load
-from triplewire.clients.historic.loading import corrections
+from triplewire.clients.historic.loading import backfill, corrections
+
+log = logging.getLogger(__name__)
 
 QUDT = "http://qudt.org/schema/qudt/"
 RESULTS = f"{SOSA} SELECT * {{ ?o sosa:hasSimpleResult ?value ; sosa:hasResult/<{QUDT}numericValue> ?number }}"
@@ -243,58 +248,199 @@ def test_import_into_a_stopped_broker_replaces_the_results(site):
         broker.kill()
 
 
-def model_results(imports):
-    """Return each observation's value and unit after some imports. An equal value without a unit adds nothing."""
+def model_results(rows):
+    """Return each observation's value and unit after some rows. An equal value without a unit adds nothing."""
+    frame = pd.DataFrame(rows, columns=["source", "room", "hour", "value", "unit"])
     results = {}
-    for readings, unit in imports:
-        for key, value in readings.items():
-            if unit is not None or results.get(key, (None,))[0] != value:
-                results[key] = (value, unit)
+    for key, series in frame.groupby(["room", "hour"]):
+        changes = series["value"].ne(series["value"].shift()).cumsum()
+        units = series["unit"][changes == changes.max()].dropna()
+        results[key] = (series["value"].iloc[-1], None if units.empty else units.iloc[-1])
     return results
 
 
-def read_results(site, graph):
+def list_rows(source, readings, unit=None):
+    return [(source, *key, value, unit) for key, value in readings.items()]
+
+
+def read_results(site, graph, ignored_keys=()):
     quantity = f"?o sosa:hasResult ?r OPTIONAL {{ ?r <{QUDT}numericValue> ?number ; <{QUDT}unit> ?unit }}"
     pattern = (
         f"?o sosa:madeBySensor ?room ; sosa:resultTime ?time ; sosa:hasSimpleResult ?value OPTIONAL {{ {quantity} }}"
     )
     rows = site.client.rows(f"{SOSA} SELECT * {graph} {{ {pattern} }}")
-    assert all(row["number"] == row["value"] for row in rows if row.get("r"))
-    assert site.client.rows(f"SELECT (COUNT(*) AS ?n) {graph} {{ ?s ?p ?o }}")[0]["n"] == sum(
-        9 if row.get("r") else 5 for row in rows
-    )
-    results = {
-        (row["room"].rpartition("/")[2], row["time"].hour): (
-            row["value"],
-            row.get("unit") and row["unit"].rpartition("/")[2],
-        )
-        for row in rows
-    }
-    assert len(results) == len(rows)
+    if not ignored_keys:
+        quad_count = site.client.rows(f"SELECT (COUNT(*) AS ?n) {graph} {{ ?s ?p ?o }}")[0]["n"]
+        assert quad_count == sum(9 if row.get("r") else 5 for row in rows)
+    results = {}
+    for row in rows:
+        key = (row["room"].rpartition("/")[2], row["time"].hour)
+        if key not in ignored_keys:
+            assert key not in results
+            assert not row.get("r") or row["number"] == row["value"]
+            results[key] = (row["value"], row.get("unit") and row["unit"].rpartition("/")[2])
     return results
 
 
+class ImportModel:
+    """A user who takes random steps, and the rows that those have given the dataset or the history, in their order."""
+
+    KEYS = tuple((room, hour) for room in ("hall", "lab") for hour in range(4))
+
+    def __init__(self, site, target, rng):
+        self.site = site
+        self.target = target
+        self.rng = rng
+        self.rows = []
+        self.sources = {}  # the mapping and the readings, by path
+        self.ids = {}  # of the sources that are in the log
+        self.unsent = {}  # the readings that a stopped import will send when it is resumed
+
+    def import_new_source(self):
+        path = f"source{len(self.sources)}"
+        names = [path]
+        if self.rng.random() < 0.4:
+            Path(path).mkdir()
+            names = [f"{path}/1", f"{path}/2"]
+        else:
+            path += ".csv"
+        readings = {}
+        for name in names:
+            file = {key: self.rng.choice([1, 2, 3]) for key in self.rng.sample(self.KEYS, 6 // len(names))}
+            write_readings(name, file)
+            readings |= file
+        self.sources[path] = (self.rng.choice(list(UNITS)), dict(sorted(readings.items())))
+        self.run_import(path)
+
+    def repeat_import(self):
+        """Resume an import, or run one again that has finished or has been undone."""
+        self.run_import(self.rng.choice([*self.sources, *self.unsent, *self.unsent]))
+
+    def run_import(self, path):
+        mapping, readings = self.sources[path]
+        is_history = self.target == "history"
+        client_class, method = (HistoryEditor, "upload") if is_history else (SparqlClient, "update")
+        send, sent = getattr(client_class, method), []
+        limit = self.rng.randint(1, 2 if is_history else 8) if self.rng.random() < 0.4 else None
+
+        def send_or_stop(client, body):
+            if len(sent) == limit:
+                raise KeyboardInterrupt
+            sent.append(body)
+            return send(client, body)
+
+        options = TARGETS[self.target] if is_history else (*TARGETS[self.target], "--chunk-min=9", "--chunk-max=9")
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(backfill, "POINTS_PER_CHUNK", 2)
+            patch.setattr(client_class, method, send_or_stop)
+            status = self.site.run(path, "--mapping", f"{mapping}.toml", "--no-spark", *options)
+        assert status in (0, cli.EXIT_INTERRUPTED)
+        log.info("import %s with %s, status %s after %s requests: %s", path, mapping, status, len(sent), readings)
+        self.ids.setdefault(path, self.site.list_ids()[-1])
+        # A resumed import corrects all its observations again, whereas a history gets only the remaining points.
+        items = list(self.unsent.pop(path, readings).items())
+        count = 2 * len(sent) if is_history else len(items)
+        self.rows += list_rows(path, dict(items[:count]), None if is_history else UNITS[mapping])
+        if status:
+            self.unsent[path] = dict(items[count:]) if is_history else readings
+
+    def undo(self):
+        if self.ids:
+            path = self.rng.choice(list(self.ids))
+            log.info("undo %s", path)
+            before = self.site.read_all()
+            if self.site.run("undo", self.ids[path]) != 0:  # The import was stopped before it stored anything.
+                assert path in self.unsent
+                assert self.site.read_all() == before
+                return
+            del self.ids[path]
+            self.unsent.pop(path, None)
+            self.rows = [row for row in self.rows if row[0] != path]
+
+    def send_live_reading(self):
+        if not (keys := sorted(self.compute_results())):
+            return
+        room, hour = self.rng.choice(keys)
+        value = self.rng.randrange(10, 10**6)
+        observation = (
+            f"sosa:madeBySensor <http://example.org/sensor/{room}> ; "
+            f'sosa:resultTime "2024-07-01T{hour:02}:00:00Z"^^<http://www.w3.org/2001/XMLSchema#dateTime>'
+        )
+        if self.target == "history":
+            update = f"INSERT DATA {{ GRAPH <urn:live> {{ [] {observation} ; sosa:hasSimpleResult {value}e0 }} }}"
+            update = f"DROP SILENT GRAPH <urn:live> ; {update}"
+        else:
+            update = (
+                f"{'WITH <urn:g>' if self.target == 'graph' else ''} "
+                "DELETE { ?o sosa:hasSimpleResult ?old ; sosa:hasResult ?r . ?r ?p ?x } "
+                f"INSERT {{ ?o sosa:hasSimpleResult {value}e0 }} "
+                f"WHERE {{ ?o {observation} ; sosa:hasSimpleResult ?old "
+                "OPTIONAL { ?o sosa:hasResult ?r . ?r ?p ?x } }"
+            )
+        log.info("live reading %s at %s", value, (room, hour))
+        self.site.client.update(SOSA + update)
+        self.rows += list_rows("live", {(room, hour): value})
+
+    @property
+    def unfinished_keys(self):
+        return {key for path in self.unsent for key in self.sources[path][1]}
+
+    def omit_unfinished(self, results):
+        return {key: result for key, result in results.items() if key not in self.unfinished_keys}
+
+    def compute_results(self):
+        return self.omit_unfinished(model_results(self.rows))
+
+    def check(self):
+        if self.target == "history":
+            points = self.site.client.points("readings")
+            results = {(row["key"].rpartition("/")[2], row["time"].hour): (row["value"], None) for row in points}
+        else:
+            results = read_results(self.site, "FROM <urn:g>" if self.target == "graph" else "", self.unfinished_keys)
+        assert self.omit_unfinished(results) == self.compute_results()
+
+
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
+@pytest.mark.promise_cases(3)
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("seed", range(8))
-def test_imports_and_undos_in_any_order_equal_the_model(site, seed):
+@pytest.mark.parametrize("seed", range(24))
+def test_imports_stops_undos_and_live_readings_equal_the_model(site, seed):
     rng = Random(seed)
-    options, graph = rng.choice([((), ""), (TARGETS["graph"], "FROM <urn:g>")])
-    keys = [(room, hour) for room in ("lab", "hall") for hour in range(4)]
-    imports = {}  # by ID, in their order
-    for step in range(14):
-        if imports and (step > 9 or rng.random() < 0.3):
-            id_ = rng.choice(list(imports))
-            assert site.run("undo", id_) == 0
-            del imports[id_]
-        elif step <= 9:
-            readings = {key: rng.choice([1, 2, 3]) for key in rng.sample(keys, 6)}
-            mapping = rng.choice(list(UNITS))
-            write_readings(f"step{step}", readings)
-            site.import_file(f"step{step}", mapping, *options)
-            imports[site.list_ids()[-1]] = (readings, UNITS[mapping])
-        assert read_results(site, graph) == model_results(imports.values()), step
+    model = ImportModel(site, ("history", "dataset", "history", "graph")[seed % 4], rng)
+    steps = [model.import_new_source, model.repeat_import, model.undo, model.send_live_reading]
+    for step in [model.import_new_source] * 2 + rng.choices(steps, k=20):
+        step()
+        model.check()
+    for path in list(model.unsent):
+        while path in model.unsent:
+            model.run_import(path)
+    model.check()
+    while model.ids:
+        model.undo()
+        model.check()
+
+
+@pytest.mark.parametrize("target", ["dataset", "history"])
+def test_replacement_is_counted_by_a_dry_run_and_names_its_undo(site, target):
+    site.import_file("provisional", "plain", *TARGETS[target])
+    before = site.read_all()
+    site.import_file("validated", "plain", "--dry-run", *TARGETS[target])
+    assert re.findall(r"would replace \D*(\d+)", site.output) == ["2"]
+    site.import_file("validated", "plain", *TARGETS[target])
+    assert cli.run(shlex.split(site.output.rpartition(": triplewire ")[2])) == 0
+    assert site.read_all() == before
+
+
+@pytest.mark.parametrize("key", ["procedure", "feature"])
+def test_replacing_the_readings_of_another_series_gives_a_warning(site, key):
+    for name in ("min", "max"):
+        Path(f"{name}.toml").write_text(MAPPING.format(zone="UTC", unit=f', {key} = "{name}"'))
+    site.import_file("provisional", "min")
+    site.import_file("validated", "min")
+    assert "WARNING" not in site.output
+    for options in ["--dry-run"], []:
+        site.import_file("provisional", "max", *options)
+        assert re.search(rf"WARNING.*{key}.*min>", site.output)
 
 
 @pytest.mark.slow
@@ -308,10 +454,12 @@ def test_file_that_is_imported_again_counts_as_the_latest(site, undone):
         ids.setdefault(name, site.list_ids()[-1])
     remaining = ["base", "validated", "provisional"]
     for name in undone:
-        assert read_results(site, "") == model_results((readings[other], "DEG_C") for other in remaining)
+        assert read_results(site, "") == model_results(
+            [row for other in remaining for row in list_rows(other, readings[other], "DEG_C")]
+        )
         assert site.run("undo", ids[name]) == 0
         remaining.remove(name)
-    assert read_results(site, "") == model_results([(readings["base"], "DEG_C")])
+    assert read_results(site, "") == model_results(list_rows("base", readings["base"], "DEG_C"))
 
 
 @pytest.mark.slow

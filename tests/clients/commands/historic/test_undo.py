@@ -1,15 +1,19 @@
 """Tests of the warning about an earlier import, and of `triplewire import undo`."""
 
 import re
+import shutil
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random
 
 import pytest
 from support.examples import slow_after
-from support.import_site import HOURS_BY_FILE, MAPPING, MAPPINGS, SOSA, TARGETS, TO_HISTORY
+from support.import_site import HOURS_BY_FILE, MAPPING, MAPPINGS, SOSA, TARGETS, TO_HISTORY, Site
 from support.running import RunningBroker
+from support.waiting import wait_until
 
 from triplewire.clients import BrokerRefused, ConnectionLost, HistoryEditor, SparqlClient, cli
+from triplewire.clients.commands.historic.turns import lock_target
 
 
 @pytest.mark.slow
@@ -107,7 +111,8 @@ def test_undo_refuses_a_broker_without_the_import(site, target):
     assert site.list_ids() == [id_]
 
 
-def test_interrupted_undo_still_restores_the_points_of_a_later_import(site, monkeypatch):
+@pytest.mark.parametrize("has_replay", [True, False], ids=["current", "0.9.0"])
+def test_interrupted_undo_still_restores_the_points_of_a_later_import(site, monkeypatch, has_replay):
     site.import_file("a", "utc", *TO_HISTORY)
     site.import_file("b", "utc", *TO_HISTORY)
     first_id = site.list_ids()[0]
@@ -118,6 +123,8 @@ def test_interrupted_undo_still_restores_the_points_of_a_later_import(site, monk
     with monkeypatch.context() as patch:
         patch.setattr(HistoryEditor, "upload", fail)
         assert site.run("undo", first_id) == cli.EXIT_INTERRUPTED
+    if not has_replay:
+        shutil.rmtree(f"state/triplewire/imports/{first_id}/replay")
     assert site.run("undo", first_id) == 0
     assert site.read_all() == site.compute_result([("b", "utc")], *TO_HISTORY)
 
@@ -268,16 +275,75 @@ def test_log_forgets_the_oldest_imports(site, monkeypatch):
     site.import_file("c", "bare")
     assert site.list_ids()[:-1] == [second_id]
 
+
+def test_import_that_is_too_large_for_the_log_deletes_only_the_records_of_its_target(site, monkeypatch):
+    for options in TARGETS.values():
+        site.import_file("c", "bare", *options)
+    ids = site.list_ids()
     monkeypatch.setattr("triplewire.clients.historic.loading.import_log.MAX_BYTES", 10)
-    site.import_file("c", "utc")
-    assert site.list_ids() == []
+    site.import_file("c", "utc", "--out", "parts")
+    assert site.list_ids() == ids[1:]
+
+
+def test_parts_are_loaded_whole_after_their_undo_even_if_they_have_moved(site):
+    description = 'description = [{ sensor = { column = "room" }, label = "room" }]\n'
+    Path("utc.toml").write_text(MAPPINGS["utc"] + description, encoding="utf-8")
+    site.import_file("c", "utc", "--out", "parts")
+    expected = site.read_all()
+    assert site.run("undo", *site.list_ids()) == 0
+    Path("parts").rename("moved")
+    assert site.run("parts", "moved") == 0
+    assert site.read_all() == expected
+
+
+@pytest.mark.parametrize("target", ["dataset", "history"])
+def test_import_waits_for_its_turn(site, target):
+    before = site.read_all()
+    with ThreadPoolExecutor(1) as executor:
+        with lock_target("readings" if target == "history" else None):
+            status = executor.submit(site.run, "c.csv", "--mapping", "utc.toml", "--no-spark", *TARGETS[target])
+            wait_until(lambda: status.done() or "waiting" in site.capsys.readouterr().err)
+            assert site.read_all() == before
+        assert status.result() == 0
+    assert site.read_all() != before
+
+
+def test_undo_recognizes_its_points_however_their_values_are_spelled(site):
+    before = site.read_all()
+    cells = ['"a ""b"" \\ c"', "a\tb", "é\x7f\x01😀", "true", "-0.0", "1e3", "0.10", "123456789012345678901"]
+    rows = "".join(f"lab,2024-07-01 {hour:02}:00:00.001,{cell}\n" for hour, cell in enumerate(cells))
+    Path("odd.csv").write_text(f"room,time,t\n{rows}", encoding="utf-8")
+    Path("mixed.toml").write_text(MAPPING.format(zone="Europe/Rome", unit=', datatype = "mixed"'))
+    site.import_file("odd", "mixed", *TO_HISTORY)
+    assert len(site.read_all() - before) == len(cells)
+    assert site.run("undo", *site.list_ids()) == 0
+    assert site.read_all() == before
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("has_union", ["true", "false"])
+def test_undo_tells_the_default_graph_from_a_named_graph_with_the_same_readings(site, has_union):
+    broker = RunningBroker.start(f"--set=sparql.union_default_graph={has_union}")
+    try:
+        with SparqlClient(broker.http) as client:
+            site = Site(broker.http, client, site.capsys)
+            counts = []
+            for file, target in ("a", "graph"), ("a", "dataset"), ("b", "dataset"):
+                counts.append(len(client.select("SELECT * { ?s ?p ?o }")))
+                site.import_file(file, "utc", *TARGETS[target])
+            for id_ in reversed(site.list_ids()):
+                assert site.run("undo", id_) == 0
+                assert len(client.select("SELECT * { ?s ?p ?o }")) == counts.pop()
+    finally:
+        broker.kill()
 
 
 @pytest.mark.slow
 def test_import_into_a_stopped_broker_is_undone_after_its_start(site, capsys):
     for mapping in ("rome", "utc"):
         assert cli.run(["import", "a.csv", "--mapping", f"{mapping}.toml", "--no-spark", "--data", "data"]) == 0
-    warned_ids = re.findall(r"triplewire import undo (\w+)", capsys.readouterr().err)
+    warned_ids = re.findall(r"WARNING.*triplewire import undo (\w+)", capsys.readouterr().err)
     first_id, second_id = site.list_ids()
     assert warned_ids == [first_id]
 
