@@ -25,6 +25,7 @@ import json
 import os
 import shutil
 import time
+import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
@@ -280,10 +281,15 @@ class ImportLog:
         # The name of a file counts, because a mapping can read it.
         content = [(file.name, file.digest) for file in origin.files] or parts.manifest_hash
         key = short_hash(repr((content, origin.mapping_hash, history, graph)))
-        folder = self._folder / short_hash(f"{destination} {key}")[:8]
+        folder = self._locate_record(destination, key)
+        record_by_folder = {record.folder: record for record in records}
+        if folder in record_by_folder and not _have_same_lines(record_by_folder[folder].open_parts(), parts):
+            # Another version has mapped the same files differently, and its record cannot undo these lines.
+            key = short_hash(f"{key} {_compute_checksum(parts)}")
+            folder = self._locate_record(destination, key)
         # The order of the imports must survive a clock that is set back.
         now_ns = max([time.time_ns(), *(record.last_run_ns + 1 for record in records)])
-        record = next((record for record in records if record.folder == folder), None)
+        record = record_by_folder.get(folder)
         if record is None:
             self._folder.mkdir(mode=0o700, exist_ok=True)
             _make_room(records, size)
@@ -291,6 +297,18 @@ class ImportLog:
             record = ImportRecord(folder, destination, history, graph, origin, key, now_ns, now_ns)
         record.start_run(parts.manifest_hash, now_ns)
         return record
+
+    def _locate_record(self, destination: str, key: str) -> Path:
+        return self._folder / short_hash(f"{destination} {key}")[:8]
+
+
+def _have_same_lines(first: NQuadsPartFiles, second: NQuadsPartFiles) -> bool:
+    return first.manifest_hash == second.manifest_hash or _compute_checksum(first) == _compute_checksum(second)
+
+
+def _compute_checksum(parts: NQuadsPartFiles) -> int:
+    """Return a checksum that depends neither on the order of the lines nor on their division into parts."""
+    return sum(map(zlib.crc32, parts.read_lines()))
 
 
 def replace_compressed_file(path: Path, lines: Iterable[bytes]) -> None:

@@ -172,6 +172,21 @@ def test_undo_of_a_repeated_import_restores_only_the_values_of_others(site, earl
     assert sorted(row["v"] for row in rows) == sorted([68, 68, *(PROVISIONAL.values() if earlier else ())])
 
 
+def test_file_that_a_new_version_maps_differently_gets_a_record_of_its_own(site, monkeypatch):
+    Path("scaled.toml").write_text(MAPPING.format(zone="UTC", unit=", factor = 0.1"))
+    empty = site.read_all()
+    with monkeypatch.context() as patch:
+        patch.setattr("triplewire.clients.historic.plain.terms._apply_scale", lambda text, *_: text)
+        site.import_file("provisional", "scaled")
+    earlier = site.read_all()
+    for _ in range(2):
+        site.import_file("provisional", "scaled")
+    assert site.read_all() != earlier
+    for id_, expected in zip(reversed(site.list_ids()), (earlier, empty), strict=True):
+        assert site.run("undo", id_) == 0
+        assert site.read_all() == expected
+
+
 def test_undo_keeps_a_value_that_someone_else_has_set_since(site):
     site.import_file("provisional", "plain")
     site.import_file("validated", "plain")
