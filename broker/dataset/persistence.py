@@ -13,9 +13,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.errors import StoreError
+from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.segment import MAX_SEQUENCE_NUMBER
+from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_numbers
 from triplewire.broker.journal.snapshot_writer import prune, take_snapshot
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.deletion_clock import DeletionClock
@@ -33,6 +34,7 @@ _DISK_SPACE_PROBE_BYTES = 1024 * 1024
 _MAX_FSYNC_OVERDUE_S = 5.0
 # A clock that is this far behind the last record is wrong, not merely being adjusted.
 _MAX_CLOCK_BEHIND_JOURNAL_S = 5.0
+_SOLE_SNAPSHOT_CHECK_INTERVAL_S = 86_400.0
 # A start replays less than this in a twentieth of a second.
 MIN_JOURNAL_BYTES_FOR_SNAPSHOT_AT_STOP = 4 * 1024 * 1024
 # Replaying this much of the journal takes about as long as writing one quad to a snapshot.
@@ -81,6 +83,7 @@ class DurableWriter:
         self._last_write_error_message = ""  # why the last update could not be written
         self._unreported_loss = ""
         self._must_replace_journal_files = False
+        self._snapshot_checked_at_s = clock.read_s()
 
     def write(self, delta: QuadDelta, client: str) -> int:
         """Write a delta to the journal and the store, and return its sequence number. The caller holds `write_lock`.
@@ -233,16 +236,30 @@ class DurableWriter:
         """Delete the files that the settings do not keep. This needs neither updates nor free space.
 
         Raises:
-            JournalDamaged, StoreError, OSError: The newest snapshot is damaged, or a file cannot be written or deleted.
+            JournalDamaged: The newest snapshot is damaged. A new one is now due.
+            StoreError, OSError: A file cannot be written or deleted.
         """
         disk = self.disk_store_manager
         last_deletable = MAX_SEQUENCE_NUMBER if disk is None else disk.read_durable_sequence_number()
         try:
             prune(self._journal, self.storage.config, self._deletion_clock.read_s(), last_deletable)
-        finally:  # A damaged snapshot must not prevent the next one.
-            with self._store_holder.write_lock:
-                if not self.has_write_failure:
-                    self._journal.prepare_pruning_by_age(self._deletion_clock.read_s())
+            self._check_sole_snapshot()
+        except JournalDamaged:
+            self._journal.require_snapshot()
+            raise
+        with self._store_holder.write_lock:
+            if not self.has_write_failure:
+                self._journal.prepare_pruning_by_age(self._deletion_clock.read_s())
+
+    def _check_sole_snapshot(self) -> None:
+        """Verify a snapshot without a spare once a day, because an idle site relies on it for good."""
+        now_s = self._deletion_clock.read_s()
+        if now_s < self._snapshot_checked_at_s + _SOLE_SNAPSHOT_CHECK_INTERVAL_S:
+            return
+        sequences = list_snapshot_sequence_numbers(self.storage.directory)
+        if len(sequences) == 1:
+            Snapshot.open_verified(self.storage.directory, sequences[0])
+        self._snapshot_checked_at_s = now_s
 
     def list_health_problems(self) -> dict[str, str]:
         """Return a description of each current durability problem, by its name in the health report."""

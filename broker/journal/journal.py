@@ -58,7 +58,7 @@ class Journal:
         self._config = config
         self._lock = lock
         self._max_segment_age_s = max(config.keep_s / _SEGMENTS_PER_RETENTION, _MIN_SEGMENT_AGE_S)
-        self._has_old_records_after_snapshot = False
+        self._needs_snapshot = False
         self._segment_files = SegmentFiles(directory, config)
         end = self._segment_files.open_for_appending()
         snapshots = list_snapshot_sequence_numbers(directory)
@@ -292,7 +292,7 @@ class Journal:
 
     def is_snapshot_due(self) -> bool:
         """Return whether the records since the last snapshot are large or old enough to require a new snapshot."""
-        if self._has_old_records_after_snapshot:
+        if self._needs_snapshot:
             return True
         scale = max(1, self._snapshot_quad_count / _QUADS_PER_SNAPSHOT_INTERVAL)
         return self._appended_bytes - self._bytes_at_last_snapshot >= self._config.snapshot_bytes * scale
@@ -306,7 +306,11 @@ class Journal:
         """Record that a snapshot of `quad_count` quads covers the first `appended_bytes` bytes since the opening."""
         self._snapshot_quad_count = quad_count
         self._bytes_at_last_snapshot = appended_bytes
-        self._has_old_records_after_snapshot = False
+        self._needs_snapshot = False
+
+    def require_snapshot(self) -> None:
+        """Make a snapshot due, however few the records since the last one are."""
+        self._needs_snapshot = True
 
     def prepare_pruning_by_age(self, now: float) -> None:
         """End an old segment, and make a snapshot due if none covers the old records, however few they are.
@@ -321,7 +325,8 @@ class Journal:
         if self.last_record_time_ms <= now * 1000:
             self._segment_files.end_old_segment(cutoff_ms, self._last_sequence_number + 1, self.last_record_time_ms)
         covered = max(list_snapshot_sequence_numbers(self.directory), default=0)
-        self._has_old_records_after_snapshot = self._segment_files.find_last_record_before(cutoff_ms) > covered
+        if self._segment_files.find_last_record_before(cutoff_ms) > covered:
+            self.require_snapshot()
 
     def find_last_expired_record(self, now: float) -> int:
         """Return the last record of the segments that are too old to keep even for a spare snapshot, or 0."""

@@ -90,7 +90,7 @@ def test_site_with_daily_changes_keeps_a_spare_snapshot(site):
         assert day < 6 or len(list_snapshot_sequence_numbers(site.folder)) == 2
 
 
-@pytest.mark.parametrize("reason", ["clock", "history", "damage"])
+@pytest.mark.parametrize("reason", ["clock", "history"])
 def test_old_records_stay_while_they_may_be_needed(site, reason):
     site.restart()
     site.write()
@@ -98,10 +98,22 @@ def test_old_records_stay_while_they_may_be_needed(site, reason):
     site.wait(3)
     if reason == "clock":
         site.now += 365 * DAY_S
-    elif reason == "history":
-        site.journal.get_first_needed_sequence = lambda: 2
     else:
-        next(snapshot_path(site.folder, 2).glob("*.gz")).write_bytes(b"damage")
+        site.journal.get_first_needed_sequence = lambda: 2
     site.wait(3 if reason == "clock" else 7)
     assert site.journal.first_sequence_number == 1
-    assert ("disk" in site.dataset.health_problems()) == (reason == "damage")
+    assert "disk" not in site.dataset.health_problems()
+
+
+@pytest.mark.parametrize("idle_days", [3, 12], ids=["before pruning", "after pruning"])
+def test_damaged_snapshot_of_an_idle_site_is_replaced(site, idle_days):
+    site.restart()
+    site.write()
+    site.write()
+    site.wait(idle_days)
+    next(snapshot_path(site.folder, 2).glob("*.gz")).write_bytes(b"damage")
+    site.wait(14 - idle_days)
+    assert site.journal.first_sequence_number == 3
+    assert not site.dataset.health_problems()
+    site.restart()
+    assert site.read_value() == 2
