@@ -6,6 +6,8 @@ import logging
 import os
 import ssl
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from functools import lru_cache
 from pathlib import Path
 from typing import Any
@@ -56,13 +58,16 @@ class RenewingContext(ssl.SSLContext):
         contents = [Path(file).read_bytes() for file in self._files if file]
         if contents == self._contents:
             return
-        self._contents = contents  # also if they are invalid, which is then logged only once
         ca_file, certificate, key = self._files
-        context = create_client_context(ca_file)
-        if certificate:
-            # With an empty password, an encrypted key fails instead of prompting on the terminal.
-            context.load_cert_chain(certificate, key or None, password="")
-        self._context = context
+        try:
+            context = create_client_context(ca_file)
+            if certificate:
+                # With an empty password, an encrypted key fails instead of prompting on the terminal.
+                context.load_cert_chain(certificate, key or None, password="")
+        except ssl.SSLError:
+            self._contents = contents  # so that invalid contents are logged only once
+            raise
+        self._context, self._contents = context, contents
 
 
 @lru_cache(maxsize=16)
@@ -78,10 +83,10 @@ def client_context(ca_file: str | None, *, verify: bool = True) -> ssl.SSLContex
     Raises:
         ClientError: At its first use, `ca_file` cannot be read, or contains no certificate.
     """
-    check_authority_file(ca_file)
-    if ca_file and verify:
-        return RenewingContext(ca_file)
-    context = create_client_context(ca_file)
+    with _name_unusable_file(ca_file):
+        if ca_file and verify and Path(ca_file).is_file():  # A pipe can be read only once.
+            return RenewingContext(ca_file)
+        context = create_client_context(ca_file)
     if not verify:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE
@@ -90,9 +95,15 @@ def client_context(ca_file: str | None, *, verify: bool = True) -> ssl.SSLContex
 
 def check_authority_file(ca_file: str | None) -> None:
     """Raise `ClientError` if `ca_file` is set, and cannot be read or contains no certificate."""
-    try:
-        if ca_file:
+    if ca_file:
+        with _name_unusable_file(ca_file):
             create_client_context(ca_file)
+
+
+@contextmanager
+def _name_unusable_file(ca_file: str | None) -> Iterator[None]:
+    try:
+        yield
     except OSError as error:  # Includes ssl.SSLError, whose message does not name the file.
         raise ClientError(f"{ca_file}: expected a PEM file of certificates ({error.strerror or error})") from error
 

@@ -1,3 +1,4 @@
+import os
 import ssl
 import subprocess
 from contextlib import suppress
@@ -34,6 +35,14 @@ def test_unusable_ca_file_raises_error_with_its_path(tmp_path, content):
 
     with pytest.raises(ClientError, match=r"ca\.pem: expected a PEM file"):
         client_context(str(path))
+
+
+def test_ca_file_may_be_a_pipe(tmp_path):
+    read_end, write_end = os.pipe()
+    with open(write_end, "wb") as pipe:
+        pipe.write(LocalAuthority(tmp_path).ca.read_bytes())
+    with open(read_end, "rb"):
+        assert len(client_context(f"/dev/fd/{read_end}").get_ca_certs()) == 1
 
 
 def test_authorities_of_the_system_and_of_certifi_count_unless_others_are_named(tmp_path, monkeypatch):
