@@ -67,7 +67,7 @@ class ValueConflicts:
         outcome = "Only the last row counts" if self.files else "All values are kept"
         verdict = "The mapping is probably wrong."
         if len(set(self.files)) > 1:
-            verdict = f"That is right if {self.files[1]} corrects {self.files[0]}. Otherwise the mapping is wrong."
+            verdict = f"That is right if {self.files[1]} corrects {self.files[0]}. If not, the mapping is wrong:"
         return (
             f"{count} different values from different rows. {outcome}. {verdict} {advice} An example is {self.example}"
         )

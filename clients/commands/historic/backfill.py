@@ -98,11 +98,11 @@ class HistoryDestination:
             self.broker.create_recorder(origin) as recorder,
         ):
             progress_file = locate_progress_file(files.directory, files.manifest_hash, self.display_name, os.environ)
-            if pace.restart_from_beginning:
-                progress_file.save(START_POSITION)
             self._warn_of_other_keys(client, files.read_lines, "run `triplewire import undo`, and correct the mapping")
             editor = client.edit_history(self.name)
             recorder.start_backfill(files, self.name, editor)
+            if pace.restart_from_beginning or not recorder.has_intact_points(editor):
+                progress_file.save(START_POSITION)
             uploader = PointUploader(
                 editor,
                 self.points.key_columns,

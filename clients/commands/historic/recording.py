@@ -9,9 +9,10 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
+from itertools import takewhile
 from typing import Final, Self
 
-from triplewire.broker.errors import ClientError, ConnectionLost
+from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients.historic.loading.backfill import Span
 from triplewire.clients.historic.loading.corrections import Overlap
 from triplewire.clients.historic.loading.dataset_undo import has_unreplaced_readings, record_overlap
@@ -75,6 +76,14 @@ class ImportRecorder:
                 self._warn(
                     record, lambda earlier: has_stored_points(earlier) and has_unreplaced_points(earlier, record)
                 )
+
+    def has_intact_points(self, editor: HistoryEditor) -> bool:
+        """Return False if the last backfill of an earlier run is undone, or a deletion or a rename has followed it."""
+        with suppress(BrokerRefused, OSError):
+            if self._record is not None and (last_edit := self._record.read_last_edit()):
+                backfills = takewhile(lambda edit: edit.kind == "backfill", editor.iter_edits())
+                return any(edit.edit == last_edit for edit in backfills)
+        return True
 
     def add_request(self) -> None:
         """Record that a request for a backfill is about to be sent."""

@@ -65,15 +65,18 @@ class Replay:
         self, owner: ImportRecord, step: Sequence[HistoryEdit], span_by_edit: Mapping[str, Span]
     ) -> Iterator[bytes]:
         parts = owner.open_parts()
-        lines = parts.read_lines()
-        undone_hashes: set[int] = set()
-        if step[0].edit in span_by_edit:
+
+        def read_lines() -> Iterator[bytes]:
+            if step[0].edit not in span_by_edit:
+                return parts.read_lines()
             first, last = span_by_edit[step[-1].edit].first.encode(), span_by_edit[step[0].edit].last.encode()
-            lines = (line for line in lines if first <= line <= last)
-        elif owner is not self._record and sum(edit.points for edit in step) < parts.total_lines:
-            # Where the step has sent nothing, another value can be an earlier one, from the import that is undone.
+            return (line for line in parts.read_lines() if first <= line <= last)
+
+        undone_hashes: set[int] = set()
+        if owner is not self._record and sum(edit.points for edit in step) < sum(1 for _ in read_lines()):
+            # Where the step has stored nothing, another value can be an earlier one, from the import that is undone.
             undone_hashes = {hash(parse_point(line)) for line in self._record.open_parts().read_lines()}
-        for stored in compare_points(lines, self._client, self._history):
+        for stored in compare_points(read_lines(), self._client, self._history):
             if stored.is_equal:
                 if owner is not self._record:
                     yield _OWN + stored.line

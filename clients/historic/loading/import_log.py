@@ -180,6 +180,10 @@ class ImportRecord:
         """Return the IDs of the import's backfills, apart from those that are recorded as undone."""
         return set(self._read_lines(_EDITS_FILE)).difference(self._read_lines(_UNDONE_FILE))
 
+    def read_last_edit(self) -> str | None:
+        """Return the ID of the import's newest backfill, or None if it has none."""
+        return next(reversed(self._read_lines(_EDITS_FILE)), None)
+
     def read_spans(self) -> dict[str, Span]:
         """Return the known spans of the import's backfills, by ID."""
         spans: dict[str, Span] = {}

@@ -285,6 +285,54 @@ def test_import_that_is_too_large_for_the_log_deletes_only_the_records_of_its_ta
     assert site.list_ids() == ids[1:]
 
 
+@pytest.mark.parametrize("repair", ["undo", "delete", None])
+def test_backfill_resumes_only_if_its_points_were_not_taken_back(site, monkeypatch, repair):
+    expected = site.compute_result([("a", "utc")], *TO_HISTORY)
+    site.clear()
+    upload, uploads = HistoryEditor.upload, []
+
+    def interrupt_second_upload(editor, tsv):
+        uploads.append(tsv)
+        if len(uploads) == 2:
+            raise KeyboardInterrupt
+        return upload(editor, tsv)
+
+    monkeypatch.setattr("triplewire.clients.historic.loading.backfill.POINTS_PER_CHUNK", 4)
+    monkeypatch.setattr(HistoryEditor, "upload", interrupt_second_upload)
+    command = "a.csv", "--mapping", "utc.toml", *site.engine, *TO_HISTORY, "--out", "parts"
+    assert site.run(*command) == cli.EXIT_INTERRUPTED
+    editor = site.client.edit_history("readings")
+    if repair == "undo":
+        editor.undo(next(editor.iter_edits()).edit)
+    elif repair == "delete":
+        editor.delete(start="2000-01-01")
+    assert site.run(*command) == 0
+    assert site.read_all() == expected
+    assert (uploads.count(uploads[0]) == 1) == (repair is None)
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_undo_removes_a_point_that_a_later_import_has_failed_to_replace(site, tmp_path):
+    settings = 'receive = true\nsensor = "id"\nhistory = "readings"\nvalues.t.range = [-50, 60]'
+    Path("broker.toml").write_text(f"[inputs.posts]\n{settings}")
+    broker = RunningBroker.start("--config=broker.toml", f"--data={tmp_path}/data", memory=False)
+    try:
+        with SparqlClient(broker.http) as client:
+            own_site = Site(broker.http, client, site.capsys)
+            empty = own_site.read_all()
+            for name, first, second in ("x", 20, 21), ("y", 999, 22):
+                Path(f"{name}.csv").write_text(
+                    f"room,time,t\nlab,2024-07-01 00:00,{first}\nlab,2024-07-01 01:00,{second}\n"
+                )
+                own_site.import_file(name, "bare", *TO_HISTORY)
+            for id_ in own_site.list_ids():
+                assert own_site.run("undo", id_) == 0
+            assert own_site.read_all() == empty
+    finally:
+        broker.kill()
+
+
 def test_parts_are_loaded_whole_after_their_undo_even_if_they_have_moved(site):
     description = 'description = [{ sensor = { column = "room" }, label = "room" }]\n'
     Path("utc.toml").write_text(MAPPINGS["utc"] + description, encoding="utf-8")
