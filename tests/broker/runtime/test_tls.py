@@ -39,9 +39,9 @@ def test_unusable_ca_file_raises_error_with_its_path(tmp_path, content):
 
 def test_ca_file_may_be_a_pipe(tmp_path):
     read_end, write_end = os.pipe()
-    with open(write_end, "wb") as pipe:
+    with os.fdopen(write_end, "wb") as pipe:
         pipe.write(LocalAuthority(tmp_path).ca.read_bytes())
-    with open(read_end, "rb"):
+    with os.fdopen(read_end, "rb"):
         assert len(client_context(f"/dev/fd/{read_end}").get_ca_certs()) == 1
 
 
