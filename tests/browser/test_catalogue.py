@@ -50,7 +50,7 @@ def broker(request, tmp_path_factory):
 def visit(shared_page, broker):
     """Load the catalogue, and return a function that shows a route in the shared page."""
     shared_page.keyboard.press("Escape")  # a failed test can leave a dialog open
-    select_tab(shared_page, "Update")  # so that each test enters its view anew
+    select_tab(shared_page, "Update")  # so that each test opens its view again
     post_update(broker, f"{PROLOGUE} DROP ALL ; INSERT DATA {{ {DATA} }}")
 
     def show(route):

@@ -82,7 +82,7 @@ class Withdrawal:
 
     Attributes:
         kept_quads: The quads of the remaining results, regardless of which import added them.
-        final_results: The remaining result of each observation that nobody else has changed in between.
+        final_results: The result of each observation after the undo, unless another client has changed it.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""What a user does with one version. A scenario yields pairs of a case and something that the user observes in it."""
+"""Scenarios that run against one version. Each yields pairs of a case name and an observed result."""
 
 from __future__ import annotations
 

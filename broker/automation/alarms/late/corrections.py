@@ -48,7 +48,7 @@ def plan_stretch(rule: LateRule, key: NamedNode, alarm: StoredAlarm | None, stre
 
 
 def is_urgent(alarm: StoredAlarm | None, stretch: Stretch) -> bool:
-    """Check whether nobody has been paged for a stretch that is still running, and that is certain to be an alarm."""
+    """Return whether a running stretch is certain to be an alarm, but has no open alarm yet."""
     return stretch.is_running and stretch.is_certain and (alarm is None or alarm.is_pending)
 
 

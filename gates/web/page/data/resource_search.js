@@ -2,7 +2,7 @@
 //
 // The queries run one after the other, so the labels, which are few, appear first. Further typing aborts the running
 // query, which makes the broker cancel it. Blank nodes have a query of their own, because a remote store can label
-// them anew in each result.
+// them differently in each result.
 
 import { selectRows } from "../api/broker.js";
 import { chooseLabel, requestLabel } from "../rdf/labels.js";
