@@ -95,7 +95,7 @@ class DeletedQuadTracker:
         self.deleted_quad_count += len(delta.deleted)
         self.deleted_weight += len(delta.deleted) if self.is_on_disk else delta.weigh_deleted()
         is_large = delta.is_large
-        if is_large and self.deleted_weight > self.tolerated_weight:  # a compaction is due anyway
+        if is_large and self.exceeds_tolerated_weight:  # a compaction is due anyway
             return
         skipped_quads = 0
         for quad in delta.deleted:
@@ -163,9 +163,14 @@ class DeletedQuadTracker:
         return _DELETED_QUADS_ALWAYS_TOLERATED + live_weight * _MAX_DELETED_QUAD_FRACTION
 
     @property
+    def exceeds_tolerated_weight(self) -> bool:
+        """Whether the dead quads take too much memory."""
+        return self.deleted_weight > self.tolerated_weight
+
+    @property
     def is_compaction_due(self) -> bool:
         """Whether deleted quads that are not yet freed waste enough memory or lookup time to justify a compaction."""
-        return self.deleted_weight > self.tolerated_weight or (
+        return self.exceeds_tolerated_weight or (
             self.deleted_quad_count > _ESTIMATED_LOOKUPS_PER_CHANGE
             and self.wasted_lookup_time_s > self.estimated_compaction_s
         )

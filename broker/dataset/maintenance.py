@@ -127,7 +127,7 @@ class DatasetMaintenance:
             self._run_due_disk_tasks(self._durable_writer, now)
         tracker = self._deleted_quad_tracker
         # The pause after a compaction saves processor time, but must not let the memory grow without limit.
-        is_urgent = tracker.deleted_weight > tracker.tolerated_weight and not tracker.is_on_disk
+        is_urgent = tracker.exceeds_tolerated_weight and not tracker.is_on_disk
         may_skip_pause = is_urgent and "renewals" not in self.failure_reason_by_task
         if tracker.is_compaction_due and (may_skip_pause or now >= self._next_compaction_at):
             started_at = time.monotonic()
