@@ -24,6 +24,23 @@ _INTRODUCTION = """# Python reference
 Most clients exist twice: with blocking calls, and for asyncio, with `Async` before the name and the same methods as
 coroutines. [Python](../use/python.md) has examples."""
 
+_COMMON_PARAMETERS_INTRODUCTION = "These parameters mean the same everywhere, unless an entry describes them:"
+_COMMON_PARAMETERS = {
+    "profile": "The application profile, or the path of its JSAP file.",
+    "settings": "Timeouts, limits and TLS options.",
+    "authorization": "`ClientCredentials`, or a function that returns a bearer token without blocking.",
+    "identity": "The identity to get tokens for, if `authorization` is not given.",
+    "values": "Values for the variables of the query or update.",
+    "**bindings": "More values, which override those in `values`.",
+}
+_COMMON_DESCRIPTIONS = {
+    *_COMMON_PARAMETERS.values(),
+    "Values for the query's variables.",
+    "Values for the update's variables.",
+    "The values by variable name.",
+    "More values, which take precedence over `values`.",
+}
+
 _OLDER_NAMES = """## Older names
 
 These methods still work under their older names:
@@ -111,6 +128,7 @@ NAMES_BY_SECTION = {
 _INTERNAL_METHODS = (  # Only the library calls them.
     *("mark_superseded", "select_callbacks", "settle", "told", "whole"),
     *("query_endpoint", "update_endpoint", "query_url", "update_url", "subscribe_url"),
+    *("at", "known", "store_addresses", "describe_omissions"),
 )
 _MAX_SIGNATURE_LINE_CHARS = 100
 _INDENTED_EXAMPLE = re.compile(r"(?<=\n\n)((?: {4}.*\n*)+)")
@@ -122,7 +140,12 @@ def python_page() -> str:
         (section, ", ".join(_render_link(path.rpartition(".")[2]) for path in paths))
         for section, paths in NAMES_BY_SECTION.items()
     ]
-    blocks = [_INTRODUCTION, render_table(("topic", "names"), index)]
+    blocks = [
+        _INTRODUCTION,
+        render_table(("topic", "names"), index),
+        _COMMON_PARAMETERS_INTRODUCTION,
+        render_table(("parameter", "meaning"), [(f"`{name}`", text) for name, text in _COMMON_PARAMETERS.items()]),
+    ]
     for section, paths in NAMES_BY_SECTION.items():
         blocks.append(f"## {section}")
         for path in paths:
@@ -133,6 +156,11 @@ def python_page() -> str:
 
 def _render_link(name: str) -> str:
     return f"[`{name}`](#{name.lower()})"
+
+
+@cache
+def _resolve_listed_values() -> list[Any]:
+    return [pkgutil.resolve_name(f"triplewire.{path}") for paths in NAMES_BY_SECTION.values() for path in paths]
 
 
 @cache
@@ -169,9 +197,32 @@ def _render_name(path: str) -> Iterator[str]:
     yield f"```python\nfrom {module} import {name}\n\n{signature}\n```"
     yield from _render_docstring(definition)
     if hasattr(value, "__members__"):
-        yield "Members: " + ", ".join(f"`{member}`" for member in value.__members__) + "."
-    for member in members.values():
-        if member.name.startswith("_") or member.name in _INTERNAL_METHODS or not member.docstring:
+        yield _render_enum_members([members[member] for member in value.__members__])
+    elif members:
+        yield from _render_members(value, members)
+
+
+def _render_enum_members(members: list[Any]) -> str:
+    if not all(member.docstring for member in members):
+        return "Members: " + ", ".join(f"`{member.name}`" for member in members) + "."
+    rows = [(f"`{member.name}`", escape_markdown(member.docstring.value)) for member in members]
+    return render_table(("member", "meaning"), rows)
+
+
+def _render_members(class_: type, members: dict[str, Any]) -> Iterator[str]:
+    """Yield the public members of a class, with a link in place of those that a base class's section describes."""
+    name = class_.__name__
+    public_members = [
+        member
+        for member in members.values()
+        if member.docstring and not member.name.startswith("_") and member.name not in _INTERNAL_METHODS
+    ]
+    base = next((base for base in class_.__mro__[1:] if base in _resolve_listed_values()), None)
+    inherited_members = list(_collect_members(base).values()) if base else []
+    if base and any(member in inherited_members for member in public_members):
+        yield f"It inherits the methods of {_render_link(base.__name__)}."
+    for member in public_members:
+        if member in inherited_members:
             continue
         signature = _format_function(member) if member.is_function else _format_variable(member.name, member.annotation)
         yield f"#### `{name}.{member.name}`"
@@ -261,8 +312,9 @@ def _render_docstring(definition: Any) -> Iterator[str]:
             case "text":
                 yield from _render_text(section.value)
             case "parameters" | "other parameters" | "attributes":
-                rows = [(f"`{entry.name}`", escape_markdown(entry.description)) for entry in section.value]
-                yield render_table((kind.removesuffix("s"), "meaning"), rows)
+                entries = [entry for entry in section.value if not _is_common_parameter(entry)]
+                if rows := [(f"`{entry.name}`", escape_markdown(entry.description)) for entry in entries]:
+                    yield render_table((kind.removesuffix("s"), "meaning"), rows)
             case "raises":
                 rows = [(f"`{entry.annotation}`", escape_markdown(entry.description)) for entry in section.value]
                 yield render_table(("raises", "when"), rows)
@@ -272,10 +324,14 @@ def _render_docstring(definition: Any) -> Iterator[str]:
                 raise ValueError(f"{definition.path}: cannot render a docstring section of kind {kind}")
 
 
+def _is_common_parameter(entry: Any) -> bool:
+    return entry.name in _COMMON_PARAMETERS and entry.description in _COMMON_DESCRIPTIONS
+
+
 def _render_text(text: str) -> Iterator[str]:
     """Yield a docstring's prose, which is already Markdown, and its indented examples as code blocks."""
     for index, part in enumerate(_INDENTED_EXAMPLE.split(text)):
         if index % 2:
             yield f"```python\n{textwrap.dedent(part).strip()}\n```"
         elif part.strip() not in {"", "::"}:
-            yield re.sub(r"::$", ":", part.strip())
+            yield re.sub(r"::$", ":", part.strip().removesuffix("\n\n::"))

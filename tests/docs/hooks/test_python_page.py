@@ -22,9 +22,16 @@ def test_class_shows_its_inherited_constructor_or_its_fields(sections):
 
 
 def test_method_shows_its_signature_parameters_result_and_errors(sections):
-    for fragment in ("/,", "**bindings: object,", "| `values` |", "**Returns:**", "| `ProfileError` |"):
+    for fragment in ("/,", "**bindings: object,", "| `query` |", "**Returns:**", "| `ProfileError` |"):
         assert fragment in sections["GenericClient.query"]
 
 
 def test_private_members_are_left_out(sections):
     assert not [name for name in sections if "._" in name]
+
+
+def test_inherited_methods_are_described_only_at_the_listed_base_class(sections):
+    assert {"Callbacks.on_added", "Consumer.subscribe", "Aggregator.update"} <= set(sections)
+    assert not {"Consumer.on_added", "Aggregator.subscribe"} & set(sections)
+    assert "(#callbacks)" in sections["Consumer"]
+    assert "(#consumer)" in sections["Aggregator"]
