@@ -186,11 +186,7 @@ def _render_name(path: str) -> Iterator[str]:
     elif constructor := members.get("__init__") or members.get("__new__"):
         signature = _format_signature(f"class {name}", _format_parameters(constructor))
     elif _has_public_fields(value, definition):
-        fields = [members[field] for field in inspect.signature(value).parameters]
-        signature = _format_signature(
-            f"class {name}",
-            [_format_variable(field.name, field.annotation, _get_field_default(field)) for field in fields],
-        )
+        signature = _format_signature(f"class {name}", _format_fields(value, members))
     else:
         signature = _format_signature(f"class {name}", list(map(str, definition.bases))).removesuffix("()")
     yield f"### `{name}`"
@@ -217,7 +213,7 @@ def _render_members(class_: type, members: dict[str, Any]) -> Iterator[str]:
         for member in members.values()
         if member.docstring and not member.name.startswith("_") and member.name not in _INTERNAL_METHODS
     ]
-    base = next((base for base in class_.__mro__[1:] if base in _resolve_listed_values()), None)
+    base = _find_listed_base(class_)
     inherited_members = list(_collect_members(base).values()) if base else []
     if base and any(member in inherited_members for member in public_members):
         yield f"It inherits the methods of {_render_link(base.__name__)}."
@@ -235,6 +231,19 @@ def _has_public_fields(class_: type, definition: Any) -> bool:
     if "dataclass" not in definition.labels and not hasattr(class_, "_fields"):
         return False
     return not any(name.startswith("_") for name in inspect.signature(class_).parameters)
+
+
+def _find_listed_base(class_: type) -> type | None:
+    return next((base for base in class_.__mro__[1:] if base in _resolve_listed_values()), None)
+
+
+def _format_fields(class_: type, members: dict[str, Any]) -> list[str]:
+    """Format the fields of a class, with `...` in place of those that a base class's section shows."""
+    base = _find_listed_base(class_)
+    inherited_names = inspect.signature(base).parameters if base else {}
+    fields = [members[name] for name in inspect.signature(class_).parameters if name not in inherited_names]
+    parameters = [_format_variable(field.name, field.annotation, _get_field_default(field)) for field in fields]
+    return ["...", *parameters] if base else parameters
 
 
 def _collect_members(class_: type) -> dict[str, Any]:
