@@ -50,7 +50,6 @@ exclude_docs: |
 
 hooks:
   - docs/hooks/documents.py         # shows SECURITY.md and CHANGELOG.md as pages, and adapts links that leave docs/
-  - docs/hooks/redirects.py         # forwards the old addresses of pages and sections
 
 plugins:
   - search

@@ -9,7 +9,6 @@ import sys
 from pathlib import Path
 
 import pytest
-from redirects import ANY_ANCHOR, REDIRECTS
 from support.book_pages import headless_chromium
 
 ROOT = Path(__file__).parents[2]
@@ -78,31 +77,3 @@ def test_docs_opened_from_disk_offer_search_and_dark_mode_without_network_reques
             page.close()
     assert backgrounds["light"] != backgrounds["dark"]
     assert not [url for url in requested if not url.startswith(("file:", "data:", "blob:", "about:"))]
-
-
-def test_every_redirect_leads_to_an_existing_section(book):
-    built_pages = pages(book)
-    for old_page, targets in REDIRECTS.items():
-        assert (ANY_ANCHOR in targets) != (ROOT / "docs" / old_page).exists(), old_page
-        for target in targets.values():
-            page, _, anchor = target.partition("#")
-            assert (ROOT / "docs" / page).exists(), target
-            assert not anchor or f'id="{anchor}"' in built_pages[page.replace(".md", ".html")], target
-
-
-def test_browser_is_forwarded_only_from_old_addresses(book):
-    destinations = {
-        "use/rdflib.html": "use/python.html#rdflib",
-        "run/registry.html#unknown": "run/relays.html#stream-registry",
-        "run/registry.html#failures": "reference/relays.html#failures-of-the-registry",
-        "concepts.html#older-names": "reference/settings.html#older-names",
-        "use/history.html#settings": "reference/settings.html#historyvalues",
-        "use/history.html#record-a-value": "use/history.html#record-readings",
-        "use/history.html#backfill": "use/history.html#backfill",
-    }
-    with headless_chromium() as chromium:
-        for address, destination in destinations.items():
-            page = chromium.new_page()
-            page.goto(f"{book.as_uri()}/{address}", wait_until="commit")
-            page.wait_for_url(f"{book.as_uri()}/{destination}")
-            page.close()

@@ -227,8 +227,8 @@ def test_version_is_semantic_and_defined_only_in_pyproject():
 
 
 def instructions() -> list[tuple[str, str]]:
-    """Return the Containerfile's instructions with their arguments."""
-    text = (ROOT / "Containerfile").read_text(encoding="utf-8")
+    """Return the Dockerfile's instructions with their arguments."""
+    text = (ROOT / "Dockerfile").read_text(encoding="utf-8")
     lines = [line for line in text.splitlines() if line.strip() and not line.startswith("#")]
     joined = re.sub(r"\s*\\\n\s*", " ", "\n".join(lines))
     return [(word, rest) for word, _, rest in (line.partition(" ") for line in joined.splitlines())]
@@ -265,7 +265,7 @@ def test_image_uses_pinned_slim_base_and_numeric_non_root_user():
     assert words.index("USER") > max(position for position, word in enumerate(words) if word == "RUN")
 
 
-def test_containerfile_and_containerignore_list_the_same_sources():
+def test_dockerfile_and_dockerignore_list_the_same_sources():
     copied = {
         name
         for word, rest in instructions()
@@ -279,7 +279,6 @@ def test_containerfile_and_containerignore_list_the_same_sources():
     }
 
     assert copied == included
-    assert (ROOT / "Dockerfile").read_bytes() == (ROOT / "Containerfile").read_bytes()
     assert set(FOLDERS) <= copied
     assert all((ROOT / name).exists() for name in copied)
 
@@ -317,7 +316,7 @@ def test_installation_and_command_of_the_image_take_a_reading_from_mosquitto(tmp
 
 @pytest.fixture
 def image_environment(monkeypatch):
-    """Set the TRIPLEWIRE_ variables of the Containerfile's ENV instruction."""
+    """Set the TRIPLEWIRE_ variables of the Dockerfile's ENV instruction."""
     for name, value in (pair.split("=", 1) for pair in last_instruction("ENV").split()):
         if name.startswith("TRIPLEWIRE_"):
             monkeypatch.setenv(name, value)
@@ -339,9 +338,9 @@ def test_image_listens_on_exposed_ports_and_stores_data_in_its_volume(load_serve
 
 
 @pytest.mark.usefixtures("image_environment")
-def test_secure_command_in_the_containerfile_binds_tls_publicly_and_http_to_loopback(load_serve_config, tmp_path):
+def test_secure_command_in_the_dockerfile_binds_tls_publicly_and_http_to_loopback(load_serve_config, tmp_path):
     (tmp_path / "broker.toml").write_text("[scheduler]\nqueue_size = 7", encoding="utf-8")
-    text = (ROOT / "Containerfile").read_text(encoding="utf-8")
+    text = (ROOT / "Dockerfile").read_text(encoding="utf-8")
     text = text.replace("\\\n#     --", "--").replace("/etc/triplewire", str(tmp_path))
     (arguments,) = re.findall(r"^#\s+(serve --secure .*)$", text, re.MULTILINE)
 
