@@ -4,7 +4,8 @@ BIN := $(VENV)/bin
 BIOME := npx --yes @biomejs/biome@2.6.11
 # With LOCK=/dev/null, a new environment gets the newest versions.
 LOCK ?= requirements.lock
-# The pip of Python 3.11 takes twice as long. Python compiles the modules that are used, which are few.
+EXTRAS := agents,kafka,mqtt,notebook,regex,spark,tracing
+# Dependency groups need pip 25.1. Python compiles the modules that are used, which are few.
 INSTALL = $(BIN)/pip install --quiet --disable-pip-version-check 'pip>=25.1' && \
   $(BIN)/pip install -qq --disable-pip-version-check --no-compile --constraint $(LOCK) --editable
 # Test workers. There may be more than cores, because tests often wait for the servers that they start.
@@ -100,18 +101,19 @@ $(VENV)/run.ok: pyproject.toml requirements.lock | $(VENV)/bin/python
 	@touch $@
 
 $(VENV)/docs.ok: pyproject.toml requirements.lock | $(VENV)/bin/python
-	$(INSTALL) '.[docs]'
+	$(INSTALL) . --group docs
 	@touch $@
 
 $(VENV)/dev.ok: pyproject.toml requirements.lock | $(VENV)/bin/python
-	$(INSTALL) '.[agents,dev,docs,kafka,mqtt,notebook,regex,spark,tracing]'
+	$(INSTALL) '.[$(EXTRAS)]' --group dev --group docs
 	@touch $@ $(VENV)/run.ok $(VENV)/docs.ok
 
 # The oldest supported Python chooses the versions. A pin does not apply where its version has no wheel; if the last
 # command fails for a package, add that package to one of the two lists.
 lock:                         ## the newest versions that fit pyproject.toml
 	rm -rf build/lock && python3.11 -m venv build/lock
-	build/lock/bin/pip install --quiet --disable-pip-version-check --editable '.[agents,bench,dev,docs,kafka,mqtt,notebook,regex,spark,tracing]'
+	build/lock/bin/pip install --quiet --disable-pip-version-check 'pip>=25.1'
+	build/lock/bin/pip install --quiet --editable '.[$(EXTRAS)]' --group bench --group dev --group docs
 	build/lock/bin/pip freeze --exclude-editable | sort -f | sed -E \
 	  -e 's/^(contourpy|google-re2|numpy)==.*/&; python_version < "3.15"/' \
 	  -e 's/^(argon2-cffi-bindings|cryptography)==.*/&; sys_platform != "darwin" or platform_machine != "x86_64"/' > requirements.lock

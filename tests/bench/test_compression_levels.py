@@ -143,7 +143,7 @@ def measure(plain: list[bytes], level: int, window_s: float, rate: int) -> Measu
 def draw(results: list[Measurement]) -> str:
     """Plot size against CPU time with a line for each window, and return a status line."""
     if importlib.util.find_spec("matplotlib") is None:
-        return "nothing is drawn: matplotlib is not installed (extra: bench)"
+        return "nothing is drawn: matplotlib is not installed (pip install --group bench)"
     import matplotlib as mpl
 
     mpl.use("Agg")

@@ -109,6 +109,18 @@ def test_sdist_has_all_sources_and_no_hidden_or_compiled_files(sdist):
 
 @packaging
 @pytest.mark.timeout(300)
+def test_sdist_has_no_recordings_or_private_keys(dist_folder):
+    private_key = re.compile(rb"PRIVATE KEY-----\s+[A-Za-z0-9+/]{60}")
+    (path,) = dist_folder.glob("*.tar.gz")
+    with tarfile.open(path) as archive:
+        for member in archive:
+            if member.isfile():
+                assert "/tests/released/versions/" not in member.name
+                assert not private_key.search(archive.extractfile(member).read()), member.name
+
+
+@packaging
+@pytest.mark.timeout(300)
 def test_wheel_has_every_source_file_once(wheel):
     """A file that pyproject.toml omits works from a checkout, but is absent for pip users."""
     names = zipfile.ZipFile(wheel).namelist()
@@ -118,7 +130,7 @@ def test_wheel_has_every_source_file_once(wheel):
     assert not shipped_sources() - inside
     assert not inside - shipped_sources()
     assert len(names) == len(set(names))
-    assert f"triplewire-{VERSION}.dist-info/licenses/LICENSE" in names
+    assert {f"triplewire-{VERSION}.dist-info/licenses/{name}" for name in PROJECT["license-files"]} <= set(names)
 
 
 @packaging
@@ -135,7 +147,7 @@ def test_wheel_metadata_is_valid_and_complete(wheel):
     assert metadata.license_files == PROJECT["license-files"]
     assert metadata.description_content_type == "text/markdown"
     assert message_from_bytes(raw).get_payload().startswith("# Triplewire")
-    assert set(metadata.provides_extra) == set(PROJECT["optional-dependencies"])
+    assert set(metadata.provides_extra) == set(PROJECT["optional-dependencies"]) - {"bench", "dev", "docs"}
     assert "triplewire = triplewire.clients.cli:main" in commands
 
 
@@ -444,6 +456,8 @@ def test_license_expression_covers_the_bundled_code():
     notices = (ROOT / "gates/web/page/vendor/LICENSES.txt").read_text(encoding="utf-8")
     bundled = set(re.findall(r"^\S+ [\d.]+ \((\S+)\)$", notices, re.MULTILINE))
     assert set(PROJECT["license"].split(" AND ")) == {"Apache-2.0", "Unicode-DFS-2016", *bundled}
+    texts = [(ROOT / name).read_text(encoding="utf-8") for name in PROJECT["license-files"]]
+    assert any(text.startswith("UNICODE, INC. LICENSE AGREEMENT") for text in texts)
     assert (ROOT / "gates/web/client/LICENSE").read_bytes() == (ROOT / "LICENSE").read_bytes()
 
 

@@ -7,7 +7,7 @@ from itertools import chain
 
 import pytest
 from packaging.requirements import Requirement
-from support.checkout import PROJECT, ROOT, SUPPORTED_PYTHONS
+from support.checkout import DEPENDENCY_GROUPS, PROJECT, ROOT, SUPPORTED_PYTHONS
 
 from triplewire.clients.cli import installed_version
 
@@ -15,7 +15,7 @@ from triplewire.clients.cli import installed_version
 def test_lock_file_has_every_direct_dependency():
     """CI installs from the lock file."""
     locked = {line.partition("==")[0].lower() for line in (ROOT / "requirements.lock").read_text().splitlines()}
-    requirements = [*PROJECT["dependencies"], *PROJECT["optional-dependencies"]["dev"]]
+    requirements = [*PROJECT["dependencies"], *DEPENDENCY_GROUPS["dev"]]
     names = {w.split("[")[0].split(">")[0].split(";")[0].strip().lower() for w in requirements}
     assert not {name.replace("_", "-") for name in names} - {name.replace("_", "-") for name in locked}
 
@@ -28,7 +28,7 @@ def test_locked_versions_fit_the_bounds(python):
 
     pins = select((ROOT / "requirements.lock").read_text().splitlines())
     versions = {pin.name.lower(): str(pin.specifier).removeprefix("==") for pin in pins}
-    bounds = select(chain(PROJECT["dependencies"], *PROJECT["optional-dependencies"].values()))
+    bounds = select(chain(PROJECT["dependencies"], *PROJECT["optional-dependencies"].values(), *DEPENDENCY_GROUPS.values()))
     assert not [bound for bound in bounds if bound.name in versions and versions[bound.name] not in bound.specifier]
 
 

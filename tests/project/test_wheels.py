@@ -8,7 +8,7 @@ import sys
 import pytest
 from packaging.requirements import Requirement
 from packaging.tags import mac_platforms
-from support.checkout import PROJECT, ROOT, SUPPORTED_PYTHONS
+from support.checkout import DEPENDENCY_GROUPS, PROJECT, ROOT, SUPPORTED_PYTHONS
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -67,9 +67,10 @@ def test_locked_dependencies_have_wheels(tmp_path, platform, python):
     download_wheels(tmp_path, DEPENDENCIES, platform, python)
 
 
-def test_all_extras_have_wheels_for_the_newest_python(tmp_path):
+def test_all_extras_and_groups_have_wheels_for_the_newest_python(tmp_path):
     """`make test` installs them. PySpark has only a source package, which needs no compiler."""
-    extras = [text for texts in PROJECT["optional-dependencies"].values() for text in texts if "pyspark" not in text]
+    groups = PROJECT["optional-dependencies"] | DEPENDENCY_GROUPS
+    extras = [text for texts in groups.values() for text in texts if "pyspark" not in text]
     download_wheels(tmp_path, DEPENDENCIES + extras, "glibc-x86", SUPPORTED_PYTHONS[-1])
 
 

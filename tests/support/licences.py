@@ -14,7 +14,6 @@ from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
 ROOT = Path(__file__).parents[2]
-NOT_FOR_USERS = {"bench", "dev", "docs"}
 
 # License names in package metadata that are not SPDX expressions.
 SPDX = {
@@ -96,9 +95,8 @@ def runtime_dependencies() -> dict[str, set[str]]:
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
     found: dict[str, set[str]] = {}
     for extra, wanted in {"": project["dependencies"], **project["optional-dependencies"]}.items():
-        if extra not in NOT_FOR_USERS:
-            for name in _transitive_dependencies(wanted):
-                found.setdefault(name, set()).add(extra)
+        for name in _transitive_dependencies(wanted):
+            found.setdefault(name, set()).add(extra)
     return found
 
 
@@ -154,6 +152,7 @@ def _list_vendored_code() -> list[str]:
             f"Their licenses and those of their dependencies are in `{path}`.",
             "",
             "`broker/sparql/regex/blocks.py` lists the blocks of the Unicode Character Database (Unicode-DFS-2016).",
+            "Its license is in `broker/sparql/regex/LICENSE-UNICODE.txt`.",
         )
     ]
 

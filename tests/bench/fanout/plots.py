@@ -1,7 +1,7 @@
 """Plots of the fan-out results, after figures 3, 5 and 6 of Ztreamy's paper.
 
 `python tests/bench/fanout/plots.py [build/bench/fanout.jsonl]` redraws them as PNG and SVG next to the records. Each
-setting uses its newest record in which all consumers connected. Needs matplotlib (extra: bench).
+setting uses its newest record in which all consumers connected. Needs matplotlib (pip install --group bench).
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ Curves = dict[str, list[Record]]
 def draw(results: Path = _RESULTS) -> list[str]:
     """Write the plots next to the records, and return status lines."""
     if importlib.util.find_spec("matplotlib") is None:
-        return ["no figures: matplotlib is not installed (extra: bench)"]
+        return ["no figures: matplotlib is not installed (pip install --group bench)"]
     if not results.is_file():
         return [f"no figures: there is no {results}"]
     newest = _newest(results)

@@ -30,7 +30,7 @@ class ZeroMQ(Peer):
 
     @staticmethod
     def missing() -> str:
-        return "" if importlib.util.find_spec("zmq") else "pyzmq is not installed (extra: bench)"
+        return "" if importlib.util.find_spec("zmq") else "pyzmq is not installed (pip install --group bench)"
 
     def start(self) -> Address:
         port, publish_port = free_port(), free_port()
