@@ -79,19 +79,23 @@ validation:
 nav:
   - index.md
   - install.md
-  - Guide:
+  - Live SPARQL:
+      - live/start.md
+      - live/subscribe.md
+      - live/profile.md
+      - live/web-page.md
+      - live/schema.md
+      - live/logins.md
+      - live/test.md
+  - Sensors and alarms:
       - quickstart.md
-      - use/rdf.md
-      - use/subscriptions.md
       - use/inputs.md
       - use/import.md
       - use/alarms.md
       - use/history.md
       - use/dashboards.md
       - use/rooms.md
-      - use/programs.md
       - building.md
-      - run/deploy.md
   - Features:
       - use/sepa.md
       - use/streams.md
@@ -113,6 +117,7 @@ nav:
       - use/agents.md
       - use/other-tools.md
   - Operation:
+      - run/deploy.md
       - run/security.md
       - run/single-sign-on.md
       - run/proxies.md

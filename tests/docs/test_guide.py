@@ -1,4 +1,4 @@
-"""The recipes of the manual work together, unedited, in one broker."""
+"""The pages of each path of the guide work together, unedited, in one broker."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from browser.audit import save_screenshots
 from browser.dashboards import table_rows, tile
 from playwright.sync_api import expect
 from support.book_pages import PageRun
-from support.guide import DOCS, QUICK_START, RECIPE_PAGES, read_blocks, read_settings
+from support.guide import DOCS, LIVE_SPARQL_PAGES, QUICK_START, RECIPE_PAGES, read_blocks, read_settings
 from support.pages import chromium, open_page
 
 from triplewire.broker.config import Config, build_section
@@ -27,6 +27,19 @@ def select(url, query):
     response = httpx.get(f"{url}/query", params={"query": query}, headers={"Accept": "text/csv"}, timeout=30)
     rows = list(csv.reader(io.StringIO(response.raise_for_status().text)))[1:]
     return [[cell.removeprefix(SENSOR) for cell in row] for row in rows]
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.timeout(900)
+def test_live_sparql_path_builds_one_application(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with closing(PageRun(tmp_path)) as guide:
+        for page in LIVE_SPARQL_PAGES:
+            for block in read_blocks(page):
+                guide.run(block)
+        # The web page has followed the broker through both restarts, and needs no login.
+        expect(guide.shown.locator("#books")).to_have_text("Dracula is available Emma is taken Ivanhoe is available")
 
 
 def test_settings_of_all_recipes_fit_into_one_file():
@@ -51,12 +64,12 @@ def test_recipes_of_all_pages_meet_at_one_sensor(tmp_path, monkeypatch):
             for block in read_blocks(page):
                 guide.run(block)
         url = guide.brokers[8000].http
-        # The park is in an RDF file, the register, the MQTT input, the observations and the backfill.
-        query = """SELECT ?name ?area ?value ?observed ?lowest {
-            sensor:park rdfs:label ?name ; ex:in ?area ; ex:reading [ ex:property ex:temperature ; ex:value ?value ] .
+        # The park is in the register, the MQTT input, the observations and the backfill.
+        query = """SELECT ?name ?value ?observed ?lowest {
+            sensor:park rdfs:label ?name ; ex:reading [ ex:property ex:temperature ; ex:value ?value ] .
             { SELECT (COUNT(*) AS ?observed) { [] <http://www.w3.org/ns/sosa/madeBySensor> sensor:park } }
             SERVICE h:readings { [] h:key_sensor sensor:park ; h:key_property ex:temperature ; h:min ?lowest } }"""
-        assert select(url, query) == [["Park", "http://example.org/north", "18.5", "2", "8.5"]]
+        assert select(url, query) == [["Park", "18.5", "2", "8.5"]]
         # The feed's readings are months old.
         silent = "SELECT ?sensor { [] <urn:triplewire:alarms:silent#pendingFor> ?sensor } ORDER BY ?sensor"
         assert select(url, silent) == [["airport"], ["island"]]

@@ -14,13 +14,14 @@ from reference import GENERATED_PAGES
 from support.book_blocks import parse_fenced_blocks
 from support.book_pages import PageRun
 from support.building import TUTORIAL, copy_soda_hall_files
-from support.guide import DOCS, read_blocks, read_required_blocks
+from support.guide import DOCS, LIVE_SPARQL_PAGES, read_blocks, read_required_blocks
 from support.pages import chromium, open_page
 
 PAGES = sorted(path for path in DOCS.rglob("*.md") if "examples" not in path.parts)
 # The generated pages have signatures and usage lines, which cannot be run.
 WRITTEN_PAGES = [path for path in PAGES if path.relative_to(DOCS.parent).as_posix() not in GENERATED_PAGES]
 WITH_OWN_TEST = {TUTORIAL, DOCS / "use" / "react.md", DOCS / "use" / "other-tools.md"}
+WITH_OWN_TEST |= {DOCS / page for page in LIVE_SPARQL_PAGES}
 
 pytestmark = pytest.mark.slow
 

@@ -221,6 +221,8 @@ class PageRun:
         if "--data" in given:  # a tab that stays open must find the broker again after a restart
             http_port = self.ports[declared["--http-port"]] if declared["--http-port"] in self.brokers else free_port()
             given += ["--http-port", str(http_port)]
+            if declared["--http-port"] in self.brokers:  # a saved profile also names the WebSocket port
+                given += ["--ws-port", str(self.ports[declared["--ws-port"]])]
         self._end(declared["--http-port"])
         memory = not {"--data", "--follow"} & set(given)
         broker = RunningBroker.start("--https-port", "0", "--wss-port", "0", *given, memory=memory)

@@ -11,12 +11,12 @@ from .book_blocks import FencedBlock, parse_fenced_blocks
 
 DOCS = Path(__file__).parents[2] / "docs"
 QUICK_START = "quickstart.md"
-# The recipes on these pages extend the broker of the quick start. The tutorial is left out because it has a folder of
-# its own, and the page on deployment because it needs systemd.
-RECIPE_PAGES = [
-    f"use/{name}.md"
-    for name in ("rdf", "subscriptions", "inputs", "import", "alarms", "history", "dashboards", "programs")
+# Each of these pages continues the one before.
+LIVE_SPARQL_PAGES = [
+    f"live/{name}.md" for name in ("start", "subscribe", "profile", "web-page", "schema", "logins", "test")
 ]
+# The recipes on these pages extend the broker of the quick start. The rooms and the tutorial have folders of their own.
+RECIPE_PAGES = [f"use/{name}.md" for name in ("inputs", "import", "alarms", "history", "dashboards")]
 
 
 def read_blocks(page: str) -> list[FencedBlock]:
@@ -24,11 +24,12 @@ def read_blocks(page: str) -> list[FencedBlock]:
 
 
 def read_required_blocks(page: str) -> list[FencedBlock]:
-    """Return the code blocks that start the broker of the quick start, if a page links to them."""
-    if f"{QUICK_START}#start-a-broker" not in (DOCS / page).read_text(encoding="utf-8"):
-        return []
-    quick_start = (DOCS / QUICK_START).read_text(encoding="utf-8")
-    return parse_fenced_blocks(quick_start.partition("## Start a broker")[2].partition("\n## ")[0])
+    """Return the code blocks that start the broker of one of the guide's paths, if a page links to them."""
+    for first_page in (QUICK_START, LIVE_SPARQL_PAGES[0]):
+        if f"{first_page}#start-a-broker" in (DOCS / page).read_text(encoding="utf-8"):
+            text = (DOCS / first_page).read_text(encoding="utf-8")
+            return parse_fenced_blocks(text.partition("## Start a broker")[2].partition("\n## ")[0])
+    return []
 
 
 def read_settings(*pages: str) -> dict:
