@@ -30,8 +30,8 @@ for the sum of several writes.
 **Skipped plans.** A write runs a plan only if a changed quad matches one of its patterns and is linked to its constants
 (`anchors`), and if the plan can notice that change (`blind_spots`).
 
-**Operators.** Aggregates (including the count behind ASK), LIMIT and OFFSET, CONSTRUCT, REDUCED and some DISTINCT need
-state for each instance (`operators`). An *operator* takes the changed rows of one rule, and is a table for later rules.
+**Operators.** Aggregates, ASK, LIMIT and OFFSET, CONSTRUCT, REDUCED and some DISTINCT need state for each
+instance (`operators`). An *operator* takes the changed rows of one rule, and is a table for later rules.
 `program` runs the rules and operators in order, so subscribers never see an intermediate state.
 
 **Initial results** and the first state of the operators come from the plan's rules, if those find them in a few steps.

@@ -11,6 +11,7 @@ from .planner.queries import PlannedQuery
 from .rules import (
     IN_LIST,
     AggregateStage,
+    AskStage,
     Body,
     Call,
     Chain,
@@ -84,6 +85,8 @@ def _summarize(stage: Stage) -> str:
             has_choices = any(function.split()[0] in CHOOSING_AGGREGATES for function, _ in stage.calls)
             subject = "counts" if _has_only_counts(stage) else "the values" if has_choices else "totals"
             return f"{subject} are kept{' for each group' if key_count else ''}"
+        case AskStage():
+            return "counts are kept"
         case DistinctStage():
             return "the solutions of each row are counted"
         case SliceStage():

@@ -20,6 +20,7 @@ from .deltas import CompiledRule, RowChanges, RowLimit
 from .isolation import compute_changes_separately
 from .join_order import JoinOrder
 from .operators.aggregate import AggregateOperator
+from .operators.ask import AskOperator
 from .operators.distinct import ConstructOperator, DistinctOperator
 from .operators.groups import AggregatePlan
 from .operators.operator import Operator, QueryState, RowBag, RowWeights
@@ -32,6 +33,7 @@ from .planner.queries import plan_query
 from .rules import (
     INSTANCE,
     AggregateStage,
+    AskStage,
     DistinctStage,
     Lookup,
     OperatorSource,
@@ -296,6 +298,8 @@ def _create_operator(stage: Stage, query: Query) -> Operator:
             return AggregateOperator(
                 key_count, plan, has_computed_key=stage.has_computed_key, selects_from_past=stage.selects_from_past
             )
+        case AskStage(rule):
+            return AskOperator(reads_operators=rule.reads(OperatorSource))
         case DistinctStage():
             return DistinctOperator()
         case RankingStage(rule, window):

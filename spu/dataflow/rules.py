@@ -407,6 +407,11 @@ class AggregateStage(_Stage):
 
 
 @dataclass(frozen=True, slots=True)
+class AskStage(_Stage):
+    """A stage that has one row, with a boolean for whether its rule has any."""
+
+
+@dataclass(frozen=True, slots=True)
 class DistinctStage(_Stage):
     """A stage that has each of its rule's rows once, for DISTINCT or for REDUCED."""
 
@@ -456,7 +461,7 @@ class ConstructStage(_Stage):
     template_tokens: tuple[str, ...]
 
 
-Stage: TypeAlias = AggregateStage | DistinctStage | SliceStage | RankingStage | ConstructStage
+Stage: TypeAlias = AggregateStage | AskStage | DistinctStage | SliceStage | RankingStage | ConstructStage
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ from triplewire.spu.analysis import algebra, shape_analysis
 from triplewire.spu.analysis.reasons import FullEvaluationReason
 from triplewire.spu.dataflow import codegen, deltas, program, rules
 from triplewire.spu.dataflow.operators.aggregate import AggregateOperator
+from triplewire.spu.dataflow.operators.ask import AskOperator
 from triplewire.spu.dataflow.operators.distinct import DistinctOperator
 from triplewire.spu.dataflow.planner.groups import GroupPlanner
 from triplewire.spu.dataflow.planner.queries import _QueryPlanner
@@ -165,14 +166,13 @@ def join_only_with_new_state(monkeypatch):
 
 
 def assume_removed_solution_was_last(monkeypatch):
-    """Empty a group whenever one of its solutions is removed."""
-    update = AggregateOperator._try_update_group
+    """Forget all solutions of an ASK whenever one is removed."""
+    compute = AskOperator._compute_change
 
-    def wrong(self, key, group, solutions, inputs):
-        emptied = [(values, weight if weight > 0 else -group.solution_count) for values, weight in solutions]
-        return update(self, key, group, emptied)
+    def wrong(self, changes, inputs):
+        return compute(self, [(row, weight if weight > 0 else -self._count) for row, weight in changes], inputs)
 
-    monkeypatch.setattr(AggregateOperator, "_try_update_group", wrong)
+    monkeypatch.setattr(AskOperator, "_compute_change", wrong)
 
 
 def ignore_distinct(monkeypatch):

@@ -18,8 +18,8 @@ from triplewire.spu.dataflow.operators.sources import CHOOSING_AGGREGATES, Group
 from triplewire.spu.dataflow.operators.totals import name_aggregate_function
 from triplewire.spu.dataflow.rules import (
     AggregateStage,
+    AskStage,
     Call,
-    Compute,
     ConstructStage,
     Distinct,
     DistinctStage,
@@ -407,10 +407,8 @@ class _QueryPlanner(GroupPlanner):
     def _plan_ask(self, solutions: _Solutions) -> Rule:
         if solutions.source.select.has_trailing_values:
             raise UnsupportedQuery("ASK with a final VALUES")
-        count, result = tree.FunctionCall("COUNT", ()), self.create_slot("boolean")
-        self._add_aggregates(solutions, Grouping([], [count]))
-        has_solution = Call(">", (self.aggregate_slots[count], self.add_constant(Literal(0))))
-        solutions.fragment.items.append(Compute(result, has_solution))
+        result = self.create_slot("boolean")
+        self._add_stage(AskStage(self._create_rule(solutions.fragment, ())), solutions, [result], 1)
         return self._create_rule(solutions.fragment, [result])
 
     def _plan_construct(self, solutions: _Solutions) -> Rule:
