@@ -34,6 +34,7 @@ from .operators.operator import QueryState
 from .tables import Positions, make_picker
 
 _SAMPLE_SIZE, _SAMPLED_ROWS_PER_LIST = 256, 8
+_MAX_SHORT_LIST_ROWS = 32
 
 
 @dataclass(slots=True, eq=False)
@@ -52,6 +53,11 @@ class ParameterRow:
     values: tuple[ParameterValue, ...]
     state: QueryState | None = None
     instances: tuple[QueryTemplateInstance, ...] = ()
+
+    @property
+    def has_long_list(self) -> bool:
+        """Whether a watch list is long enough to add noticeably to the cost of any evaluation by the store."""
+        return any(isinstance(value, WatchList) and len(value.rows) > _MAX_SHORT_LIST_ROWS for value in self.values)
 
 
 class Threshold(NamedTuple):

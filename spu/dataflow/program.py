@@ -145,7 +145,7 @@ class Program:
         With `use_store`, the store computes the rows of each rule for which `Plan.is_loaded_by_store` holds. If that
         includes the output rule, the caller must add the query's results to the state's `results`.
         """
-        operators = [_create_operator(stage, query) for stage in self._plan.stages]
+        operators = [_create_operator(stage, query, instance) for stage in self._plan.stages]
         results = operators[-1].rows if self._has_operator_as_output else RowBag()
         state = instance.state = QueryState(query, operators, results)
         for number, rule in enumerate(self._plan.rules):
@@ -291,12 +291,13 @@ def _find_sources(query: Query, analyze: Callable[[Query], QueryAnalysis]) -> tu
     return plan_query(analyze(query)).sources
 
 
-def _create_operator(stage: Stage, query: Query) -> Operator:
+def _create_operator(stage: Stage, query: Query, instance: ParameterRow) -> Operator:
     match stage:
         case AggregateStage(_, key_count, calls, separators):
             plan = _get_aggregate_plan(calls, separators)
+            avoids_store = stage.selects_from_past or instance.has_long_list
             return AggregateOperator(
-                key_count, plan, has_computed_key=stage.has_computed_key, selects_from_past=stage.selects_from_past
+                key_count, plan, has_computed_key=stage.has_computed_key, avoids_store=avoids_store
             )
         case AskStage(rule):
             return AskOperator(reads_operators=rule.reads(OperatorSource))

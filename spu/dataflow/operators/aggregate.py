@@ -3,8 +3,8 @@
 The millionth solution of a group therefore costs as much as the tenth. If a value cannot be derived that way
 (`StoreEvaluationRequired`), the store evaluates the affected groups (`group_reader.py`). If the solutions depend on an
 earlier operator's free choice, the rule finds them instead. Both can read far more than the group, such as a sensor's
-whole past for a window, or all groups for a computed key. In that case, and if the query has been too slow, the
-operator stores the groups' values too, as far as the limits on state allow.
+whole past for a window, all groups for a computed key, or all entries of a watch list. In that case, and if the query
+has been too slow, the operator stores the groups' values too, as far as the limits on state allow.
 
 Each group's row is stored as subscribers received it, because another evaluation could differ: a sum of doubles in its
 last digit, or the minimum of `1` and `1.0`.
@@ -26,14 +26,17 @@ _BY_WEIGHT = itemgetter(1)
 
 
 class AggregateOperator(Operator):
-    """The groups of one query. A row of its rule has `key_count` keys, and then the arguments."""
+    """The groups of one query. A row of its rule has `key_count` keys, and then the arguments.
 
-    def __init__(self, key_count: int, plan: AggregatePlan, *, has_computed_key: bool, selects_from_past: bool) -> None:
+    `avoids_store` means that the store would read far more than a group, even to evaluate only that group.
+    """
+
+    def __init__(self, key_count: int, plan: AggregatePlan, *, has_computed_key: bool, avoids_store: bool) -> None:
         super().__init__()
         self._key_count = key_count
         self._plan = plan
-        self._selects_from_past = selects_from_past
-        self._has_optional_values = (has_computed_key or selects_from_past) and not plan.has_only_counts
+        self._avoids_store = avoids_store
+        self._has_optional_values = (has_computed_key or avoids_store) and not plan.has_only_counts
         self._groups: Groups = {}  # the most recently changed one is the last
         self._value_count = 0
         self._reader: GroupReader | None = None  # most queries never need it after they are loaded
@@ -67,7 +70,7 @@ class AggregateOperator(Operator):
             inputs.get_source().build_grouped_source(),
             self._plan,
             inputs.analyze,
-            reads_values_of_exact_sums=self._selects_from_past or inputs.needs_large_reserves,
+            reads_values_of_exact_sums=self._avoids_store or inputs.needs_large_reserves,
         )
         is_costly = inputs.needs_large_reserves or (self._key_count and not reader.can_select_groups)
         if is_costly and not self._plan.has_only_counts:
