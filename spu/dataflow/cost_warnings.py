@@ -17,7 +17,10 @@ from enum import StrEnum, auto
 from itertools import combinations, islice, permutations
 from typing import NamedTuple
 
+from pyoxigraph import NamedNode
+
 from triplewire.spu.instances import ParameterValue
+from triplewire.spu.watch_list import WatchList
 
 from .description import RuleFormatter
 from .functions import COMPARISONS
@@ -59,6 +62,7 @@ from .rules import (
     list_expression_slots,
     list_inner_bodies,
     list_links,
+    list_slots,
     walk_expression,
     walk_items,
 )
@@ -76,6 +80,7 @@ class WarningKind(StrEnum):
     GROUP_AGGREGATE = auto()
     GROUP_COMPARISON = auto()
     OPEN_PATH = auto()
+    UNRESTRICTED_AGGREGATE = auto()  # a cost that grows with the number of similar queries
     LANGUAGE_CASE = auto()  # not a cost, but a comparison that cannot match
     INFERRED_GRAPHS = auto()  # not a cost, but a pattern that matches inferred triples twice
     BACKGROUND = auto()  # not from the plan, but from a running subscription
@@ -120,6 +125,10 @@ _MESSAGES = {
         "A change of a link in {0} searches from every term that leads to the link, and can change any number of"
         " pairs. Put a constant at one end of the path."
     ),
+    WarningKind.UNRESTRICTED_AGGREGATE: (
+        "{0} has all groups, whatever {1} selects, so a change of any group costs every query that differs only in its"
+        " constants. Move that restriction into the sub-SELECT."
+    ),
 }
 
 
@@ -145,6 +154,7 @@ def find_cost_warnings(planned: PlannedQuery) -> list[CostWarning]:
         shape = _RuleShape(planned, rule)
         scans = _ScanFinder(planned, rule, shape.aggregate_slots).find_scans(rule.body)
         join_causes = [*scans, *shape.find_group_aggregates(), *shape.find_group_comparisons()]
+        join_causes += shape.find_unrestricted_aggregates()
         join_causes.sort(key=lambda cause: list(WarningKind).index(cause.kind))
         formatter.name_slots(rule)
         for kind, changed, read in (*join_causes[:1], *islice(shape.find_open_paths(), 1)):
@@ -189,6 +199,20 @@ class _RuleShape:
                     for pattern in self._list_patterns_with_objects(others):
                         if pattern.source in sources:
                             yield _Cause(WarningKind.GROUP_AGGREGATE, lookup, pattern)
+
+    def find_unrestricted_aggregates(self) -> Iterator[_Cause]:
+        """Yield the grouped sub-SELECTs that name no resource and no list, although a pattern outside does."""
+        for lookup, stage, _ in self._list_aggregates():
+            is_restricted = stage.rule.reads(OperatorSource) or any(map(self._restricts, walk_items(stage.rule.body)))
+            if stage.key_count and not is_restricted:
+                for restriction in filter(self._restricts, self._lookups):
+                    yield _Cause(WarningKind.UNRESTRICTED_AGGREGATE, lookup, restriction)
+
+    def _restricts(self, item: Item) -> bool:
+        """Check whether an item has a list, or an IRI other than a class."""
+        if isinstance(item, Lookup) and _is_class_test(item):
+            return False
+        return any(isinstance(self._parameters.get(slot), NamedNode | WatchList) for slot in list_slots(item))
 
     def find_group_comparisons(self) -> Iterator[_Cause]:
         """Yield the patterns whose values are compared between siblings, such as the observations of one sensor."""
