@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import contextlib
 import logging
+import math
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -58,6 +59,8 @@ class Journal:
         self._config = config
         self._lock = lock
         self._max_segment_age_s = max(config.keep_s / _SEGMENTS_PER_RETENTION, _MIN_SEGMENT_AGE_S)
+        if config.snapshots_kept > JournalConfig().snapshots_kept:
+            self._max_segment_age_s = math.inf  # Old snapshots must neither expire nor be displaced by daily ones.
         self._needs_snapshot = False
         self._segment_files = SegmentFiles(directory, config)
         end = self._segment_files.open_for_appending()

@@ -28,12 +28,13 @@ class Site:
         monkeypatch.setattr(time, "time", lambda: self.now)
         monkeypatch.setattr("triplewire.broker.dataset.maintenance._compute_next_run_time", lambda *_: 0.0)
 
-    def restart(self, engine="memory"):
+    def restart(self, engine="memory", **settings):
         if self.dataset is not None:
             save_clock_state(self.folder, self.dataset.deletion_clock)
             self.dataset.close()
         clock = DeletionClock("", lambda: int(self.now * 1e9), lambda: self.running_s)
-        self.dataset = open_dataset(StoreConfig(data=str(self.folder), engine=engine), JournalConfig(), clock)
+        store = StoreConfig(data=str(self.folder), engine=engine)
+        self.dataset = open_dataset(store, JournalConfig(**settings), clock)
         self.journal = self.dataset.persistent_storage.journal
 
     def write(self):
@@ -117,3 +118,16 @@ def test_damaged_snapshot_of_an_idle_site_is_replaced(site, idle_days):
     assert not site.dataset.health_problems()
     site.restart()
     assert site.read_value() == 2
+
+
+def test_raised_number_of_snapshots_is_kept_with_its_journal_whatever_its_age(site):
+    site.restart(snapshots_kept=3, snapshot_bytes=1, segment_bytes=1)
+    for _ in range(4):
+        site.write()
+        site.wait(0.25)
+    site.restart(snapshots_kept=3, segment_bytes=1)
+    for _ in range(4):
+        site.write()
+        site.wait(4)
+    assert list_snapshot_sequence_numbers(site.folder) == [2, 3, 4]
+    assert site.journal.first_sequence_number == 3
