@@ -155,8 +155,9 @@ class HistoryDestination:
 
     def _summarize(self, uploader: PointUploader, duration_s: float, undo_command: str | None) -> list[str]:
         result = uploader.result
-        resumed = f"; {uploader.previous_line_count:,} were sent before" if uploader.previous_line_count else ""
-        lines = [f"{result.stored:,} points stored in {self.name} in {duration_s:.1f} s{resumed}"]
+        lines = [f"{result.stored:,} points stored in {self.name} in {duration_s:.1f} s"]
+        if uploader.previous_line_count:
+            lines[0] += f"; {uploader.previous_line_count:,} were sent before (--restart sends them again)"
         if result.unchanged:
             lines.append(f"{result.unchanged:,} of them were already in the history")
         if result.replaced:

@@ -342,7 +342,7 @@ def _run_mapping_unless_cached(job: _MappingJob, pace: LoadPacingOptions, spark:
     if not pace.restart_from_beginning and inputs.matches_fingerprint(
         inputs_fingerprint, _read_manifest_hash(job.output_folder, spark)
     ):
-        print(f"mapped before: resuming with the parts in {job.output_folder}", file=sys.stderr)
+        print(f"mapped before: resuming with the parts in {job.output_folder} (--restart maps again)", file=sys.stderr)
         notes = inputs.read_notes()
         print_notes(notes)
         return notes

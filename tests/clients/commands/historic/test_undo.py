@@ -307,6 +307,7 @@ def test_backfill_resumes_only_if_its_points_were_not_taken_back(site, monkeypat
     elif repair == "delete":
         editor.delete(start="2000-01-01")
     assert site.run(*command) == 0
+    assert site.capsys.readouterr().err.count("(--restart") == (2 if repair is None else 1)
     assert site.read_all() == expected
     assert (uploads.count(uploads[0]) == 1) == (repair is None)
 
