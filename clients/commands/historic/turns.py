@@ -22,7 +22,7 @@ def lock_target(history: str | None) -> AbstractContextManager[None]:
 
 def lock_parts(directory: str) -> AbstractContextManager[None]:
     """Lock a folder of parts. Take this lock before that of the target."""
-    return _lock(f"parts-{short_hash(directory)[:2]}")  # Lock files stay, so folders share a limited number of them.
+    return _lock(f"parts-{short_hash(directory)[:4]}")  # Lock files stay, so folders share a limited number of them.
 
 
 @contextmanager

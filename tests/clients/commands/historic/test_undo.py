@@ -13,7 +13,7 @@ from support.running import RunningBroker
 from support.waiting import wait_until
 
 from triplewire.clients import BrokerRefused, ConnectionLost, HistoryEditor, SparqlClient, cli
-from triplewire.clients.commands.historic.turns import lock_target
+from triplewire.clients.commands.historic.turns import lock_parts, lock_target
 
 
 @pytest.mark.slow
@@ -405,3 +405,11 @@ def test_import_into_a_stopped_broker_is_undone_after_its_start(site, capsys):
             assert (count, client.ask("ASK { ?s ?p ?o }")) == (9 * len(HOURS_BY_FILE["a"]), False)
     finally:
         broker.kill()
+
+
+def test_unrelated_folders_of_parts_do_not_wait_for_each_other(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    for number in range(50):
+        with lock_parts(f"/parts/{number}"):
+            pass
+    assert len(list(tmp_path.glob("triplewire/locks/*"))) == 50
