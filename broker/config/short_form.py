@@ -107,10 +107,13 @@ def _select_recorded_inputs(history_name: str, config: Config) -> dict[str, Inpu
 
 
 def find_value_ranges(history_name: str, config: Config) -> dict[str, tuple[float, float]]:
-    """Return the range outside of which no input of a history accepts a number, by the property in N-Triples."""
+    """Return the range outside of which no input of a history accepts a number, by the property in N-Triples.
+
+    An input without `values` counts only if it names the history.
+    """
     bounds: dict[str, list[float]] = {}
     for input_ in _select_recorded_inputs(history_name, config).values():
-        if not input_.values:  # it accepts any value of any quantity
+        if not input_.values and input_.history == history_name:  # it accepts any value of any quantity
             return {}
         for name, quantity in input_.values.items():
             property_ = f"<{get_base(input_, config)}{encode_iri_part(name)}>"

@@ -122,3 +122,10 @@ def test_history_has_the_units_and_ranges_of_all_inputs_with_its_base(read):
 def test_check_warns_of_two_histories_that_get_the_same_readings(read, more, warning_count):
     config = read(build_inputs(a=RECORDED, b=f'values = ["t"]\n{more}'))
     assert len(check_settings(config).warnings) == warning_count
+
+
+@pytest.mark.parametrize(("history", "expected"), [("", {"<http://example.org/t>": (0, 60)}), ("h", {})])
+def test_input_without_values_lifts_the_ranges_only_of_the_history_that_it_names(read, history, expected):
+    config = read(build_inputs(a='values.t = {range = [0, 60]}\nhistory = "h"', b='values = ["t"]'))
+    inputs = config.inputs | {"b": replace(config.inputs["b"], values={}, history=history)}
+    assert find_value_ranges("h", replace(config, inputs=inputs)) == expected
