@@ -7,7 +7,6 @@ import contextlib
 import errno
 import logging
 import signal
-import sqlite3
 import sys
 from collections.abc import Callable, Iterable
 from contextlib import AbstractAsyncContextManager
@@ -78,7 +77,7 @@ def _is_disk_failure(error: BaseException | None) -> bool:
         return False
     if isinstance(error, OSError) and error.errno in {errno.EROFS, errno.EIO}:
         return True
-    return isinstance(error, sqlite3.OperationalError) or _is_disk_failure(error.__cause__)
+    return getattr(error, "sqlite_errorname", "").startswith("SQLITE_IOERR") or _is_disk_failure(error.__cause__)
 
 
 async def _run_until_stopped(

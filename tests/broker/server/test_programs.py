@@ -9,6 +9,7 @@ import logging
 import os
 import resource
 import signal
+import sqlite3
 import subprocess
 import sys
 from types import SimpleNamespace
@@ -18,6 +19,7 @@ import uvloop
 from support.faults import small_disk
 
 from triplewire.broker.config import LogConfig
+from triplewire.broker.errors import ConfigError, StoreError
 from triplewire.broker.server import programs
 
 
@@ -79,3 +81,21 @@ def test_server_on_a_read_only_disk_exits_with_the_status_that_systemd_retries(t
         result = subprocess.run(command, capture_output=True, text=True, timeout=90, check=False)
     assert result.returncode == 1
     assert os.strerror(errno.EROFS) in result.stderr
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [("SQLITE_IOERR_READ", StoreError), ("SQLITE_CANTOPEN", ConfigError), ("SQLITE_READONLY_DIRECTORY", ConfigError)],
+)
+def test_failing_disk_is_retried_but_wrong_permissions_are_not(name, expected, monkeypatch):
+    for function in ("tune_allocator", "tune_garbage_collector"):
+        monkeypatch.setattr(programs, function, lambda: None)
+    cause = sqlite3.OperationalError()
+    cause.sqlite_errorname, cause.sqlite_errorcode = name, getattr(sqlite3, name)
+
+    class Program(contextlib.AsyncExitStack):
+        async def __aenter__(self):
+            raise ConfigError("security.directory") from cause
+
+    with pytest.raises(expected):
+        programs.run(Program(), lambda _: [])
