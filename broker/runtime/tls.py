@@ -31,6 +31,7 @@ class RenewingContext(ssl.SSLContext):
         """Load the files, of which any may be empty for none. Raise `OSError` if one is unusable."""
         self._files = ca_file, certificate, key
         self._contents: list[bytes] | None = None
+        self._is_failing = False
         self._lock = threading.Lock()
         self._load_changed_files()
 
@@ -51,7 +52,11 @@ class RenewingContext(ssl.SSLContext):
             try:
                 self._load_changed_files()
             except OSError as error:
-                log.warning("keeping the previous contents of %s: %s", ", ".join(filter(None, self._files)), error)
+                if not self._is_failing:
+                    log.warning("keeping the previous contents of %s: %s", ", ".join(filter(None, self._files)), error)
+                self._is_failing = True
+            else:
+                self._is_failing = False
             return self._context
 
     def _load_changed_files(self) -> None:
@@ -70,7 +75,6 @@ class RenewingContext(ssl.SSLContext):
         self._context, self._contents = context, contents
 
 
-@lru_cache(maxsize=16)
 def client_context(ca_file: str | None, *, verify: bool = True) -> ssl.SSLContext:
     """Return a shared context for TLS 1.2 or newer, which follows the changes of `ca_file`.
 
@@ -84,9 +88,14 @@ def client_context(ca_file: str | None, *, verify: bool = True) -> ssl.SSLContex
         ClientError: At its first use, `ca_file` cannot be read, or contains no certificate.
     """
     with _name_unusable_file(ca_file):
-        if ca_file and verify and Path(ca_file).is_file():  # A pipe can be read only once.
-            return RenewingContext(ca_file)
-        context = create_client_context(ca_file)
+        return _create_shared_context(ca_file and str(Path(ca_file).absolute()), verify=verify)
+
+
+@lru_cache(maxsize=16)
+def _create_shared_context(ca_file: str | None, *, verify: bool) -> ssl.SSLContext:
+    if ca_file and verify and Path(ca_file).is_file():  # A pipe can be read only once.
+        return RenewingContext(ca_file)
+    context = create_client_context(ca_file)
     if not verify:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

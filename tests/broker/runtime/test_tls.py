@@ -119,3 +119,16 @@ def test_context_in_use_trusts_only_the_last_usable_version_of_its_file(tmp_path
                 with pytest.raises(ssl.SSLCertVerificationError):
                     shake_hands(each, server, host)
     assert [str(file) in message for message in caplog.messages] == [True]
+
+
+def test_context_keeps_its_file_in_another_directory_and_warns_once_of_its_deletion(tmp_path, monkeypatch, caplog):
+    contexts = []
+    for name in ("first", "second"):
+        ca, server = create_authority(tmp_path / name)
+        monkeypatch.chdir(tmp_path / name)
+        (tmp_path / name / "trusted.pem").write_text(ca)
+        contexts.append((client_context("trusted.pem"), server))
+    (tmp_path / "first" / "trusted.pem").unlink()
+    for context, server in contexts * 2:
+        shake_hands(context, server, "localhost")
+    assert len(caplog.messages) == 1
