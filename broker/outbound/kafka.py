@@ -34,6 +34,8 @@ from triplewire.broker.config.topic_address import TopicAddress
 
 from .server_login import RenewingPassword, load_tls_context
 
+_CLIENT_ID = "triplewire"
+
 # aiokafka logs every step, and logs an unreachable cluster every second.
 logging.getLogger("aiokafka").setLevel(logging.CRITICAL)
 _CLOSE_TIMEOUT_S = 2.0
@@ -55,7 +57,8 @@ PartitionRecords._contains_abort_marker = _contains_abort_marker  # noqa: SLF001
 def _send(connection: Any, request: Any, expect_response: bool = True) -> Any:
     """Send a request, and return an awaitable for its response that does not time out while bytes are arriving."""
     waiting = _send_with_total_timeout(connection, request, expect_response)
-    if not expect_response:
+    # An application that embeds the broker may have Kafka clients of its own.
+    if not expect_response or connection._client_id != _CLIENT_ID:  # noqa: SLF001
         return waiting
     waiting.close()
     *_, response = connection._requests[-1]  # noqa: SLF001
@@ -117,7 +120,7 @@ def client_options(path: str, config: ServerLogin, address: TopicAddress, timeou
     """
     options: dict[str, Any] = {
         "bootstrap_servers": [f"{host}:{port}" for host, port in address.hosts],
-        "client_id": "triplewire",
+        "client_id": _CLIENT_ID,
         # If aiokafka is cancelled while connecting, it leaks a socket. So it must time out before the caller does.
         "request_timeout_ms": max(1000, int(timeout_s * 1000 / 3)),
     }

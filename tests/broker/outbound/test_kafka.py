@@ -109,8 +109,11 @@ def test_consumer_passes_a_control_batch_without_records():
     assert (list(records), records.next_fetch_offset) == ([], offset + 1)
 
 
-@pytest.mark.parametrize("is_complete", [True, False])
-async def test_request_times_out_only_when_its_response_stops_arriving(is_complete):
+@pytest.mark.parametrize(("is_complete", "is_ours"), [(True, True), (False, True), (True, False)])
+async def test_our_request_times_out_only_when_its_response_stops_arriving(is_complete, is_ours):
+    address = TopicAddress.from_kafka_journal_settings("127.0.0.1:1", "t")
+    client_id = client_options("journal", JournalConfig(), address)["client_id"] if is_ours else "application"
+
     async def respond_slowly(reader, writer):
         request = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
         response = struct.pack(">i4shi", 10, request[4:8], 0, 0)  # to ApiVersions, with no error and no versions
@@ -121,8 +124,8 @@ async def test_request_times_out_only_when_its_response_stops_arriving(is_comple
             await reader.read()
 
     async with await asyncio.start_server(respond_slowly, "127.0.0.1", 0) as server:
-        with contextlib.nullcontext() if is_complete else pytest.raises(TimeoutError):
-            connection = await create_conn(*server.sockets[0].getsockname(), request_timeout_ms=200)
+        with contextlib.nullcontext() if is_complete and is_ours else pytest.raises(TimeoutError):
+            connection = await create_conn(*server.sockets[0].getsockname(), client_id=client_id, request_timeout_ms=200)
             connection.close()
 
 
