@@ -135,10 +135,9 @@ class ImportRecorder:
                 return
             warned_keys.add(earlier.content_key)
             print_warning(
-                f"{file.name} was imported on {format_start(earlier)} with {earlier.origin.mapping_name}, which "
-                "then gave other readings, because it or Triplewire's version was different. Those readings stay "
-                "beside the new ones. If they are wrong or duplicates, undo that earlier import: "
-                f"{self._format_undo_command(earlier)}"
+                f"{file.name} was imported on {format_start(earlier)} ({earlier.origin.mapping_name}) with another "
+                "mapping or another version of Triplewire. Those readings stay beside the new ones. If they are wrong "
+                f"or duplicates, undo that earlier import: {self._format_undo_command(earlier)}"
             )
 
     def _format_undo_command(self, record: ImportRecord) -> str:

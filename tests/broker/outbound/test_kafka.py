@@ -125,7 +125,9 @@ async def test_our_request_times_out_only_when_its_response_stops_arriving(is_co
 
     async with await asyncio.start_server(respond_slowly, "127.0.0.1", 0) as server:
         with contextlib.nullcontext() if is_complete and is_ours else pytest.raises(TimeoutError):
-            connection = await create_conn(*server.sockets[0].getsockname(), client_id=client_id, request_timeout_ms=200)
+            connection = await create_conn(
+                *server.sockets[0].getsockname(), client_id=client_id, request_timeout_ms=200
+            )
             connection.close()
 
 
