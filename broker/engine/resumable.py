@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Protocol
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.model import BindingsDelta, Notification, SubscriberId, SubscriberMessage
+from triplewire.broker.model import BindingsDelta, Notification, SubscriberId, SubscriberMessage, Unsubscribed
 
 
 class SendQueue(Protocol):
@@ -105,6 +105,8 @@ class LostConnectionRegistry:
         spuids.discard(spuid)
         if subscriber in self._lost_connections:
             self.subscription_count -= 1
+            # The queue shares the missed changes with other queues, and must release them.
+            self._lost_connections[subscriber].send_queue.put(Unsubscribed(spuid))
         if not spuids:
             del self._subscription_ids_by_subscriber[subscriber]
             self._lost_connections.pop(subscriber, None)

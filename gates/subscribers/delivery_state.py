@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections import deque
+from itertools import islice
 
 from triplewire.broker.model import BindingsDelta, Notification
 from triplewire.broker.model.coalescing import CoalescedDelta
 
+from .missed_changes import MissedChanges, count_changed_rows
+
 # The approximate memory size of a row, also used for the envelope of a message.
 ESTIMATED_ROW_BYTES = 200
-
-
-def count_changed_rows(delta: BindingsDelta) -> int:
-    """Return the number of distinct rows that a delta adds or removes."""
-    return len(delta.added) + len(delta.removed)
 
 
 class CoalescedNotification:
@@ -67,17 +65,17 @@ class SubscriptionDeliveryState:
         last_sent_sequence_number: The sequence number of the last notification that was sent.
         sent_deltas: The most recently sent deltas, ending with that of `last_sent_sequence_number`.
         coalescing_notification: The queued change into which further deltas are being merged.
-        changes_while_disconnected: The changes that occurred while the client was disconnected.
+        missed_changes: The changes that occurred while the client was disconnected, or None if there were none.
         has_sent_first_notification: False while the client waits for the response to its subscribe request, which must
             be sent even if it is empty.
     """
 
     __slots__ = (
-        "changes_while_disconnected",
         "coalescing_notification",
         "has_sent_first_notification",
         "is_resumable",
         "last_sent_sequence_number",
+        "missed_changes",
         "sent_deltas",
         "subscription_id",
         "vars",
@@ -92,7 +90,7 @@ class SubscriptionDeliveryState:
         self.has_sent_first_notification = next_notification.sequence > 0 and not is_resumable
         self.coalescing_notification: CoalescedNotification | None = None
         self.sent_deltas: deque[BindingsDelta] = deque()
-        self.changes_while_disconnected: CoalescedDelta | None = None
+        self.missed_changes: MissedChanges | None = None
 
     def assign_next_sequence_number(self, notification: Notification) -> Notification:
         """Count a notification as sent, and return it renumbered to directly follow the previously sent one."""
@@ -111,17 +109,6 @@ class SubscriptionDeliveryState:
             self.last_sent_sequence_number = notification.sequence - 1
             self.has_sent_first_notification = notification.sequence > 0
 
-    def record_delta_while_disconnected(self, delta: BindingsDelta) -> int:
-        """Store a change of the results for a disconnected client. Return by how many rows the stored changes grew.
-
-        The number is negative if the change cancels out earlier ones.
-        """
-        if self.changes_while_disconnected is None:
-            self.changes_while_disconnected = CoalescedDelta(self.vars)
-        previous_rows = len(self.changes_while_disconnected)
-        self.changes_while_disconnected.add(delta)
-        return len(self.changes_while_disconnected) - previous_rows
-
     def can_replay_after_sequence(self, sequence: int) -> bool:
         """Return whether all changes after the notification with this sequence number are still available."""
         return self.last_sent_sequence_number - len(self.sent_deltas) <= sequence <= self.last_sent_sequence_number
@@ -131,9 +118,6 @@ class SubscriptionDeliveryState:
 
         `can_replay_after_sequence(sequence)` must be true.
         """
-        composition = CoalescedDelta(self.vars)
-        for index in range(len(self.sent_deltas) - (self.last_sent_sequence_number - sequence), len(self.sent_deltas)):
-            composition.add(self.sent_deltas[index])
-        if self.changes_while_disconnected is not None:
-            composition.add(self.changes_while_disconnected.net_delta())
-        return composition.net_delta()
+        start = len(self.sent_deltas) - (self.last_sent_sequence_number - sequence)
+        missed_changes = self.missed_changes or MissedChanges(self.vars)
+        return missed_changes.combine(list(islice(self.sent_deltas, start, None)))

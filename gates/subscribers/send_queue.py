@@ -16,8 +16,8 @@ The core numbers the notifications. After coalescing or resuming, the queue renu
 the numbers of a subscription still rise by one on the wire.
 
 After the connection is lost, the queue can remain for a while so that the client can resume. It collects the
-changes of resumable subscriptions, combines them with the recently sent ones that the client may have missed, and
-hands them over to the queue of the new connection.
+changes of resumable subscriptions (`missed_changes.py`), combines them with the recently sent ones that the client may
+have missed, and hands them over to the queue of the new connection.
 
 If the client asks for it, the queue also divides its messages into steps (`steps.py`).
 """
@@ -43,12 +43,8 @@ from triplewire.broker.wire.subscribe import (
     encode_broker_message_bytes,
 )
 
-from .delivery_state import (
-    ESTIMATED_ROW_BYTES,
-    CoalescedNotification,
-    SubscriptionDeliveryState,
-    count_changed_rows,
-)
+from .delivery_state import ESTIMATED_ROW_BYTES, CoalescedNotification, SubscriptionDeliveryState
+from .missed_changes import MissedChanges, count_changed_rows
 from .steps import StepTracker
 
 log = logging.getLogger("triplewire.gates.subscribers")
@@ -345,15 +341,37 @@ class BoundedSendQueue:
         if not isinstance(message, Notification):
             self._remove_subscription(message.spuid)
         elif (state := self._delivery_states_by_subscription.get(message.spuid)) is not None:
-            self._record_missed_delta(state, message.delta)
+            self._record_missed_delta(state, message.delta, is_current=True)
 
-    def _record_missed_delta(self, state: SubscriptionDeliveryState, delta: BindingsDelta) -> None:
+    def _record_missed_delta(
+        self, state: SubscriptionDeliveryState, delta: BindingsDelta, *, is_current: bool = False
+    ) -> None:
+        """Keep a change for resuming. If it `is_current`, the query's other subscribers receive it now too."""
         if delta.vars != state.vars:  # a remote endpoint may change the variables
             self._remove_subscription(state.subscription_id)
             return
-        self._queued_bytes += ESTIMATED_ROW_BYTES * state.record_delta_while_disconnected(delta)
+        if not state.is_resumable or self._has_overflowed:
+            return
+        changes = state.missed_changes = state.missed_changes or MissedChanges(state.vars)
+        previous_row_count = changes.max_row_count
+        if is_current:
+            changes.add(delta)
+        else:
+            changes.add_own(delta)
+        self._queued_bytes += ESTIMATED_ROW_BYTES * (changes.max_row_count - previous_row_count)
+        if self._queued_bytes > self._limits.send_queue_coalesced_bytes:
+            self._recount_missed_changes()
+
+    def _recount_missed_changes(self) -> None:
+        """Replace the upper bound of the missed changes by their net size, and give up if that exceeds the limit."""
+        states = self._delivery_states_by_subscription.values()
+        all_changes = [state.missed_changes for state in states if state.missed_changes is not None]
+        self._queued_bytes = ESTIMATED_ROW_BYTES * sum(changes.count_rows() for changes in all_changes)
         if self._queued_bytes > self._limits.send_queue_coalesced_bytes:
             self._discard_all_on_overflow()
+            return
+        for changes in all_changes:
+            changes.stop_sharing()  # otherwise each further change could need another recount
 
     # Queueing and coalescing
 
@@ -418,11 +436,17 @@ class BoundedSendQueue:
             state.is_resumable = False
             self._row_count_retained_for_resume -= sum(map(count_changed_rows, state.sent_deltas))
             state.sent_deltas.clear()
+            if state.missed_changes is not None:
+                self._queued_bytes -= ESTIMATED_ROW_BYTES * state.missed_changes.max_row_count
+                state.missed_changes.discard()
 
     def _discard_all_on_overflow(self) -> None:
         """Discard all messages and accept no more, so that `run_send_loop` raises SlowSubscriber."""
         self._has_overflowed = True
         self._queue.clear()
+        for state in self._delivery_states_by_subscription.values():
+            if state.missed_changes is not None:
+                state.missed_changes.discard()
         self._delivery_states_by_subscription.clear()
         self._retained_delta_eviction_order.clear()
 

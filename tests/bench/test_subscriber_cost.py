@@ -2,22 +2,27 @@
 
 All subscribers follow one query. nchan gets the broker's notification as an opaque message. All servers run at the same
 time and take turns, so that a busy machine affects them alike. Every client decodes and checks what it receives.
+
+The tests without nchan also measure a baseline (see `measured_broker.py`).
 """
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import random
+import re
 import socket
 import statistics
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from urllib.parse import quote, urlsplit
 
 import httpx
 from bench.fanout.peers.nginx import Nginx
 from bench.fanout.peers.peer import PLAIN
 from bench.fanout.processes import BUILD, cpu_s, raise_open_file_limit, resident_kb
+from bench.measured_broker import MeasuredBroker, list_executables
 from support.benchmarks import BenchmarkTable
 from support.requirements import missing
 from support.running import RunningBroker
@@ -29,6 +34,7 @@ SUBSCRIBERS = int(os.environ.get("TRIPLEWIRE_SOCKETS", "2000"))
 UPDATES = int(os.environ.get("TRIPLEWIRE_BENCH_ROUNDS", "15"))
 SUBSCRIBERS_AT_ONCE = 100
 ROW_COUNTS = (1, 20)
+PAGES = int(os.environ.get("TRIPLEWIRE_PAGES", "1000"))
 TRANSPORTS = ("WebSocket", "permessage-deflate", "server-sent events")
 PREFIX = "PREFIX : <http://example.org/> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
 QUERY = f"{PREFIX} SELECT ?sensor ?value ?time {{ ?sensor :value ?value ; :time ?time }}"
@@ -72,11 +78,14 @@ class WebSocketClient:
 class EventClient:
     """A client of server-sent events, with the methods of `WebSocketClient`. Each chunk has whole lines."""
 
-    def __init__(self, port):
+    def __init__(self, port, last_event_id=None):
         self.socket = socket.create_connection(("127.0.0.1", port), 120)
         headers = f"Host: 127.0.0.1:{port}\r\nAccept: text/event-stream\r\n"
+        if last_event_id is not None:
+            headers += f"Last-Event-ID: {last_event_id}\r\n"
         self.socket.sendall(f"GET /subscribe?query={quote(QUERY)} HTTP/1.1\r\n{headers}\r\n".encode())
         self._lines = self.socket.makefile("rb")
+        self.last_event_id = last_event_id
 
     def finish_handshake(self):
         assert self._lines.readline().startswith(b"HTTP/1.1 200")
@@ -86,6 +95,10 @@ class EventClient:
 
     def receive(self):
         return next(line for line in self._lines if line.startswith(b"data: "))[len(b"data: ") : -1]
+
+    def close(self):
+        self._lines.close()
+        self.socket.close()
 
 
 class MeasuredServer:
@@ -134,8 +147,9 @@ class MeasuredServer:
         return WebSocketClient(self.port, is_compressed=self.transport == "permessage-deflate")
 
 
-def start_broker(stack, transport):
-    broker = RunningBroker.start("--set", "websocket.ping_interval_s=0", "--set", "http.event_ping_s=3600")
+def start_broker(stack, transport, executable=None):
+    settings = ("--set=websocket.ping_interval_s=0", "--set=http.event_ping_s=3600")
+    broker = RunningBroker.start(*settings, executable=executable)
     stack.callback(broker.stop)
     return MeasuredServer("Triplewire", transport, urlsplit(broker.http).port, [broker.process.pid])
 
@@ -190,4 +204,85 @@ def print_costs(servers, sizes):
         deliveries = (f"{statistics.median(times):.1f}" for times in server.delivery_us.values())
         memory_kb = (resident_kb(server.pids) - server.memory_before_kb) / len(server.clients)
         table.add(server.name, server.transport, *deliveries, statistics.median(server.admission_us), memory_kb)
+    table.print()
+
+
+def test_reports_cost_of_a_further_subscriber():
+    raise_open_file_limit()
+    table = BenchmarkTable("CPU us for a further subscriber", "transport", "broker", "median", "of the last broker")
+    for transport in TRANSPORTS:
+        with ExitStack() as stack:
+            servers = {name: start_broker(stack, transport, path) for name, path in list_executables().items()}
+            for _ in range(PAGES // SUBSCRIBERS_AT_ONCE):
+                for server in servers.values():
+                    server.admit(stack)
+        medians = [statistics.median(server.admission_us) for server in servers.values()]
+        for name, median in zip(servers, medians, strict=True):
+            table.add(transport, name, median, f"{median / medians[-1]:.2f}")
+    table.print()
+
+
+class Pages:
+    """Pages with an `EventSource` each. The broker takes a closed one for a lost connection."""
+
+    def __init__(self, broker, row_count):
+        self._broker = broker
+        self._row_count = row_count
+        self._minutes = itertools.count()
+        self._last_event_ids = []
+        self._clients = []
+        self.update()
+
+    def open(self):
+        """Open all pages, or resume the closed ones. Return the CPU time in ms."""
+        started_at = self._broker.read_cpu_ms_when_idle()
+        last_event_ids = self._last_event_ids or [None] * PAGES
+        for start in range(0, PAGES, SUBSCRIBERS_AT_ONCE):
+            port = urlsplit(self._broker.url).port
+            clients = [EventClient(port, each) for each in last_event_ids[start : start + SUBSCRIBERS_AT_ONCE]]
+            self._receive(clients)
+            assert all(client.last_event_id.endswith("#0") != bool(self._last_event_ids) for client in clients)
+            self._clients += clients
+        return self._broker.read_cpu_ms_when_idle() - started_at
+
+    def close(self, count):
+        for _ in range(count):
+            client = self._clients.pop()
+            client.close()
+            self._last_event_ids.append(client.last_event_id)
+
+    def update(self):
+        """Replace the rows, and return the CPU time in ms."""
+        started_at = self._broker.read_cpu_ms_when_idle()
+        self._broker.update(build_update(self._row_count, next(self._minutes)))
+        self._receive(self._clients)
+        return self._broker.read_cpu_ms_when_idle() - started_at
+
+    def _receive(self, clients):
+        for client in reversed(clients):
+            head = re.search(rb'"spuid":"(.*?)","sequence":(\d+)', client.receive())
+            client.last_event_id = b"#".join(head.groups()).decode()
+
+
+def test_reports_cost_of_an_update_with_closed_pages():
+    raise_open_file_limit()
+    table = BenchmarkTable(
+        f"{PAGES:,} pages with one query, which are closed in 5 groups between updates",
+        *("rows", "broker", "CPU ms while open", "while closed", "ratio", "MB while closed", "CPU ms to resume all"),
+    )
+    for row_count in (1, 100):
+        for name, path in list_executables().items():
+            with closing(MeasuredBroker(name, path, ["--memory", "--set=limits.resume_s=300"])) as broker:
+                pages = Pages(broker, row_count)
+                pages.open()
+                open_ms = statistics.median(pages.update() for _ in range(5))
+                memory_mb = broker.read_resident_mb()
+                for _ in range(5):
+                    pages.close(PAGES // 5)
+                    pages.update()
+                closed_ms = statistics.median(pages.update() for _ in range(5))
+                memory_mb = broker.read_resident_mb() - memory_mb
+                ratio = f"{closed_ms / open_ms:.2f}"
+                table.add(row_count, broker.name, open_ms, closed_ms, ratio, memory_mb, pages.open())
+                pages.close(PAGES)
     table.print()

@@ -35,6 +35,9 @@ class FakeLoop:
 class FakeSendQueue:
     """A send queue whose missed changes echo the spuid and sequence number that were requested."""
 
+    def put(self, message):
+        """Ignore the end of a subscription."""
+
     def pop_missed_changes(self, spuid, sequence):
         return BindingsDelta((spuid, str(sequence)), Counter(), Counter())
 

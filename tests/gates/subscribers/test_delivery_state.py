@@ -9,8 +9,8 @@ from triplewire.gates.subscribers.delivery_state import (
     ESTIMATED_ROW_BYTES,
     CoalescedNotification,
     SubscriptionDeliveryState,
-    count_changed_rows,
 )
+from triplewire.gates.subscribers.missed_changes import MissedChanges, count_changed_rows
 
 
 def test_count_of_changed_result_rows_counts_duplicate_rows_once():
@@ -45,8 +45,9 @@ def test_replay_combines_sent_and_missed_changes_after_a_sequence_number(sequenc
         state.assign_next_sequence_number(make_line_notification(number))
         if number > 4:
             state.sent_deltas.append(delta([number]))
-    assert state.record_delta_while_disconnected(delta([7, 8])) == 2
-    assert state.record_delta_while_disconnected(delta([], [8])) == -1
+    state.missed_changes = MissedChanges(state.vars)
+    state.missed_changes.add(delta([7, 8]))
+    state.missed_changes.add(delta([], [8]))
 
     assert [number for number in range(10) if state.can_replay_after_sequence(number)] == [4, 5, 6]
     assert state.combine_deltas_after_sequence(sequence) == change
