@@ -56,6 +56,7 @@ MAX_BATCH_BYTES = 64 * 1024
 MessageBatch: TypeAlias = "list[tuple[BrokerMessage, bytes]]"
 # Encoding takes about 3 microseconds per row. Larger deltas are encoded in a thread.
 MAX_ROWS_ENCODED_ON_EVENT_LOOP = 1000
+_MAX_BYTES_PER_RESUME_ROW = 1000
 
 _encoding_tasks_by_delta_id: dict[int, asyncio.Task[bytes]] = {}
 
@@ -434,7 +435,7 @@ class BoundedSendQueue:
         state = self._delivery_states_by_subscription.pop(spuid, None) if spuid is not None else None
         if state is not None:
             state.is_resumable = False
-            self._row_count_retained_for_resume -= sum(map(count_changed_rows, state.sent_deltas))
+            self._row_count_retained_for_resume -= sum(map(_count_rows_for_resume, state.sent_deltas))
             state.sent_deltas.clear()
             if state.missed_changes is not None:
                 self._queued_bytes -= ESTIMATED_ROW_BYTES * state.missed_changes.max_row_count
@@ -579,14 +580,19 @@ class BoundedSendQueue:
     def _retain_sent_delta_for_resume(self, state: SubscriptionDeliveryState, delta: BindingsDelta) -> None:
         state.sent_deltas.append(delta)
         self._retained_delta_eviction_order.append(state)
-        self._row_count_retained_for_resume += count_changed_rows(delta)
+        self._row_count_retained_for_resume += _count_rows_for_resume(delta)
         while (
             len(self._retained_delta_eviction_order) > self._limits.resume_messages
             or self._row_count_retained_for_resume > self._limits.resume_rows
         ):
             oldest = self._retained_delta_eviction_order.popleft()
             if oldest.sent_deltas:  # empty if the subscription has ended
-                self._row_count_retained_for_resume -= count_changed_rows(oldest.sent_deltas.popleft())
+                self._row_count_retained_for_resume -= _count_rows_for_resume(oldest.sent_deltas.popleft())
+
+
+def _count_rows_for_resume(delta: BindingsDelta) -> int:
+    """Return how much a sent delta counts against limits.resume_rows. Long rows count as several."""
+    return max(count_changed_rows(delta), len(encode_added_and_removed_rows(delta)) // _MAX_BYTES_PER_RESUME_ROW)
 
 
 def _estimate_notification_bytes(notification: Notification) -> int:

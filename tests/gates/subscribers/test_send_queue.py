@@ -405,6 +405,17 @@ async def test_notifications_kept_for_resuming_are_limited_by_message_and_row_co
     assert queue.can_replay_from("b", 0)
 
 
+async def test_long_rows_count_as_several_among_the_notifications_kept_for_resuming():
+    queue = BoundedSendQueue(LimitsConfig(resume_rows=50))
+    queue.start_resumable(notification(0))
+    for sequence in range(1, 10):
+        queue.put(notification(sequence, BindingsDelta(("x",), Counter([(Literal("x" * 20_000),)]), Counter())))
+    await send_until_idle(queue)
+    queue.mark_lost()
+
+    assert [queue.can_replay_from(SPUID, sequence) for sequence in (6, 7, 9)] == [False, True, True]
+
+
 async def test_ended_subscription_is_removed_from_the_replay_history():
     queue = BoundedSendQueue(LimitsConfig())
     queue.start_resumable(notification(0))
