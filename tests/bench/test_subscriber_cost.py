@@ -19,6 +19,7 @@ from contextlib import ExitStack, closing
 from urllib.parse import quote, urlsplit
 
 import httpx
+import pytest
 from bench.fanout.peers.nginx import Nginx
 from bench.fanout.peers.peer import PLAIN
 from bench.fanout.processes import BUILD, cpu_s, raise_open_file_limit, resident_kb
@@ -34,7 +35,7 @@ SUBSCRIBERS = int(os.environ.get("TRIPLEWIRE_SOCKETS", "2000"))
 UPDATES = int(os.environ.get("TRIPLEWIRE_BENCH_ROUNDS", "15"))
 SUBSCRIBERS_AT_ONCE = 100
 ROW_COUNTS = (1, 20)
-PAGES = int(os.environ.get("TRIPLEWIRE_PAGES", "1000"))
+PAGES = 1000
 TRANSPORTS = ("WebSocket", "permessage-deflate", "server-sent events")
 PREFIX = "PREFIX : <http://example.org/> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>"
 QUERY = f"{PREFIX} SELECT ?sensor ?value ?time {{ ?sensor :value ?value ; :time ?time }}"
@@ -264,25 +265,25 @@ class Pages:
             client.last_event_id = b"#".join(head.groups()).decode()
 
 
-def test_reports_cost_of_an_update_with_closed_pages():
+@pytest.mark.parametrize("row_count", [1, 100])
+def test_reports_cost_of_an_update_with_closed_pages(row_count):
     raise_open_file_limit()
     table = BenchmarkTable(
         f"{PAGES:,} pages with one query, which are closed in 5 groups between updates",
         *("rows", "broker", "CPU ms while open", "while closed", "ratio", "MB while closed", "CPU ms to resume all"),
     )
-    for row_count in (1, 100):
-        for name, path in list_executables().items():
-            with closing(MeasuredBroker(name, path, ["--memory", "--set=limits.resume_s=300"])) as broker:
-                pages = Pages(broker, row_count)
-                pages.open()
-                open_ms = statistics.median(pages.update() for _ in range(5))
-                memory_mb = broker.read_resident_mb()
-                for _ in range(5):
-                    pages.close(PAGES // 5)
-                    pages.update()
-                closed_ms = statistics.median(pages.update() for _ in range(5))
-                memory_mb = broker.read_resident_mb() - memory_mb
-                ratio = f"{closed_ms / open_ms:.2f}"
-                table.add(row_count, broker.name, open_ms, closed_ms, ratio, memory_mb, pages.open())
-                pages.close(PAGES)
+    for name, path in list_executables().items():
+        with closing(MeasuredBroker(name, path, ["--memory", "--set=limits.resume_s=300"])) as broker:
+            pages = Pages(broker, row_count)
+            pages.open()
+            open_ms = statistics.median(pages.update() for _ in range(5))
+            memory_mb = broker.read_resident_mb()
+            for _ in range(5):
+                pages.close(PAGES // 5)
+                pages.update()
+            closed_ms = statistics.median(pages.update() for _ in range(5))
+            memory_mb = broker.read_resident_mb() - memory_mb
+            ratio = f"{closed_ms / open_ms:.2f}"
+            table.add(row_count, broker.name, open_ms, closed_ms, ratio, memory_mb, pages.open())
+            pages.close(PAGES)
     table.print()
