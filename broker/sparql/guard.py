@@ -62,19 +62,20 @@ def check_query_limits(sparql: str, limits: LimitsConfig) -> None:
         raise RequestTooLarge(
             f"the query has {len(sparql)} characters; at most {limits.query_chars} are read (limits.query_chars)"
         )
-    # With a prologue, queries that differ only in prefixed names have the same shape, and are measured once.
-    _check_complexity(sparql, limits, Prologue.get_cached())
+    _check_complexity(sparql, limits)
 
 
-def check_update_limits(sparql: str, limits: LimitsConfig) -> None:
+def check_update_limits(sparql: str, limits: LimitsConfig, prologue: Prologue | None = None) -> None:
     """Reject an update that is too complex. Its length is already limited by the size of the request body.
+
+    The shared `prologue` has the prefixes that need no declaration. It affects only the cost of the check.
 
     Raises:
         QueryTooComplex: The update exceeds the limits on nesting, operators or joins.
     """
     if not contains_any(sparql, "WHERE") and count_occurrences(sparql, "(", "[", "{", "<<") <= limits.nesting:
         return  # only data, which is harmless unless it is deeply nested
-    _check_complexity(sparql, limits)
+    _check_complexity(sparql, limits, prologue)
 
 
 def max_planning_cost(limits: LimitsConfig) -> int:
@@ -91,7 +92,10 @@ def _check_complexity(sparql: str, limits: LimitsConfig, prologue: Prologue | No
         and not ("(" in sparql or "|" in sparql or "~" in sparql or "<<" in sparql)
     ):
         return
-    shaped = split_into_shape_and_constants(sparql, prologue)
+    # With a prologue, texts that differ only in prefixed names have the same shape, and are measured once. A text
+    # that is too long with its names written in full can still have a shape as it is.
+    prologue = prologue or Prologue.get_cached()
+    shaped = split_into_shape_and_constants(sparql, prologue) or split_into_shape_and_constants(sparql)
     if shaped is None:
         ComplexityMeter(limits).measure_and_check_limits(sparql)
     else:

@@ -26,6 +26,7 @@ from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.readers.engine_errors import translate_oxigraph_errors
 from triplewire.broker.sparql.long_values import extract_large_values_block
 from triplewire.broker.sparql.network_access import restrict_remote_access
+from triplewire.broker.sparql.prologue import Prologue
 
 from .effects import Effect, LoggingPlanner
 from .general_planner import GeneralUpdatePlanner, UpdateFigures, WhereClauseEvaluator
@@ -74,12 +75,13 @@ class ValidatingUpdatePlanner:
         self._general_planner = general_planner
         self._config = config
         self._limits = limits
+        self._default_prologue = Prologue.get_cached(config.base_iri, config.prefixes)
 
     def compute_delta(self, store: pyoxigraph.Store, update: Update, effects: list[Effect] | None = None) -> QuadDelta:
         """Validate an update, check the hosts that it contacts, and return its delta."""
         config = self._config
         sparql, long_values = extract_large_values_block(update.sparql) or (update.sparql, None)
-        validate_update(sparql, update, self._limits)
+        validate_update(sparql, update, self._limits, self._default_prologue)
         with translate_oxigraph_errors(sparql, config.base_iri, config.prefixes, update=True):
             sparql = restrict_remote_access(sparql, config)
             if sparql is not update.sparql:

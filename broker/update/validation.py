@@ -10,19 +10,21 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.guard import check_update_limits, reject_jena_extensions
+from triplewire.broker.sparql.prologue import Prologue
 
 _ABSOLUTE_IRI = re.compile(r'[A-Za-z][A-Za-z0-9+.-]*:[^<>"{}|^`\\\x00-\x20]*')
 
 
-def validate_update(sparql: str, update: Update, limits: LimitsConfig) -> None:
+def validate_update(sparql: str, update: Update, limits: LimitsConfig, prologue: Prologue | None = None) -> None:
     """Reject an update that is too complex, uses Jena's extensions, or has an invalid graph in its parameters.
 
-    `sparql` is the text to check, and `update` is the request, which gives the graphs for USING.
+    `sparql` is the text to check, and `update` is the request, which gives the graphs for USING. The shared
+    `prologue` has the default prefixes.
 
     Raises:
         RequestError: The text is too complex or uses Jena's extensions, or a graph name is invalid.
     """
-    check_update_limits(sparql, limits)
+    check_update_limits(sparql, limits, prologue)
     for graph in (*update.using_graphs, *update.using_named_graphs):
         parse_absolute_iri(graph)
     reject_jena_extensions(sparql)

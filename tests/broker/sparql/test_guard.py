@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import json
+import re
+from random import Random
 
+import pyoxigraph
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -12,14 +15,18 @@ from support.requirements import JSAP_DATA, W3C_DATA
 from support.sparql_strategies import queries, updates
 from support.worst_texts import EXPRESSIONS, GROUPS, JOINS, OPERATORS, TERMS, TOGETHER, as_query, as_update
 
-from triplewire.broker.config import LimitsConfig
+from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import QueryTooComplex, RequestTooLarge
+from triplewire.broker.model import Update
 from triplewire.broker.sparql.guard import (
     ComplexityMeter,
     _check_complexity,
     check_query_limits,
     check_update_limits,
 )
+from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.update.planners import build_update_planners
 
 LIMITS = LimitsConfig()
 
@@ -291,6 +298,46 @@ def test_cached_result_for_a_shape_equals_the_result_for_the_text(text, most):
         text.replace(" 1", " 27"),
     ):
         assert verdict(_check_complexity, other, limits) == counted, other
+
+
+PROLOGUE = Prologue.get_cached(None, {"e": "urn:e#", "FILTER": "urn:('"})
+NAMES = ["e:a", "e:", ":b", "e:a.b", "e:a-1", "e:%28", "e:a:b", "e:a\\(", "x:a", "FILTER:f", "<urn:a>", "1", "'('"]
+FRAGMENTS = ["N N N .", "FILTER(N<N&&N>N)", "FILTER N(N)", "?s N/N* ( N N )", "OPTIONAL { N N N }", "VALUES ?v { N N }"]
+FRAGMENTS += ["<<N N N>>", "'a'^^N", "BIND(N -N AS ?v)", "N", *"<>(){}.-_@?#'", "?v", "\n"]
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_cached_result_for_other_prefixed_names_equals_the_result_for_the_text(seed):
+    rng = Random(seed)
+    verdicts = set()
+    for _ in range(150):
+        limits = LimitsConfig(nesting=rng.randint(3, 5), operators=rng.randint(1, 8), joins=rng.randint(1, 8))
+        body = "".join(rng.choice(FRAGMENTS) + rng.choice(["", " "]) for _ in range(rng.randint(1, 5)))
+        for _ in range(4):
+            named = re.sub(r"(?<![A-Z])N(?![A-Z])", lambda _: rng.choice(NAMES), body)
+            text = f"PREFIX : <urn:> DELETE {{ }} WHERE {{ FILTER(1) {named} }}"
+            counted = verdict(lambda text, limits: ComplexityMeter(limits).measure_and_check_limits(text), text, limits)
+            assert verdict(lambda text, limits: check_update_limits(text, limits, PROLOGUE), text, limits) == counted
+            verdicts.add(counted is None)
+    assert verdicts == {False, True}
+
+
+@pytest.mark.parametrize(
+    "operation",
+    [
+        "PREFIX : <urn:> DELETE { :s# :p ?o } WHERE { :s# :p ?o FILTER(?o * 2 > #) }",
+        "DELETE { rdf:s# rdf:p ?o } WHERE { rdf:s# rdf:p ?o FILTER(?o * 2 > #) }",
+        f"PREFIX : <urn:{'long' * 500}> DELETE {{ :s :p ?o }} WHERE {{ :s :p ?o FILTER(?o * 2 > #) }}",
+    ],
+    ids=["declared", "configured", "too long in full"],
+)
+def test_updates_that_differ_only_in_names_and_numbers_are_measured_once(monkeypatch, operation):
+    texts = []
+    monkeypatch.setattr("triplewire.broker.sparql.guard.tokens", lambda text: texts.append(text) or tokens(text))
+    planner = build_update_planners(SparqlConfig(), LIMITS)[-1]
+    for number in range(5):
+        planner.compute_delta(pyoxigraph.Store(), Update(operation.replace("#", str(number))))
+    assert len(texts) <= 1
 
 
 def test_deep_brackets_in_an_iri_lookalike_are_rejected_even_after_a_similar_query_passed():
