@@ -1,4 +1,4 @@
-"""The expressions that a prepared update evaluates in Python: those that name a sensor, and that compare times.
+"""The expressions that a prepared update evaluates in Python: those that name a sensor, count, and compare values.
 
 SPARQL's rules for errors and for mixed types are left to Oxigraph. So a function either returns the value that Oxigraph
 would, or raises `NeedsGeneralPlannerError` or `ValueError`.
@@ -30,7 +30,9 @@ SlotFinder: TypeAlias = Callable[[tree.Expression], int]  # of a variable, a con
 _MAX_STRING_CHARS = 2048  # a few calls of CONCAT could otherwise fill the memory
 _XSD_STRING = NamedNode(f"{XSD}string")
 _XSD_DATETIME = NamedNode(f"{XSD}dateTime")
-_EXACT_NUMBER_DATATYPES = {NamedNode(f"{XSD}integer"), NamedNode(f"{XSD}decimal")}
+_XSD_INTEGER = NamedNode(f"{XSD}integer")
+_XSD_DECIMAL = NamedNode(f"{XSD}decimal")
+_EXACT_NUMBER_DATATYPES = {_XSD_INTEGER, _XSD_DECIMAL}
 _TIME_WITH_ZONE_PATTERN = re.compile(r"(.{19})(\.[0-9]+|)(Z|[+-].{5})")
 _COMPARISONS = {
     "=": operator.eq,
@@ -57,6 +59,10 @@ def compile_value(expression: tree.Expression, find_slot: SlotFinder) -> Callabl
         case tree.FunctionCall(name, [argument]) if name in _UNARY_FUNCTIONS:
             function, operand = _UNARY_FUNCTIONS[name], compile_value(argument, find_slot)
             return lambda slots: function(operand(slots))
+        case tree.BinaryOperationChain(["+" | "-" as symbol], operands):
+            calculation = operator.add if symbol == "+" else operator.sub
+            values = [compile_value(operand, find_slot) for operand in operands]
+            return lambda slots: _calculate(calculation, [value(slots) for value in values])
     raise NeedsGeneralPlannerError
 
 
@@ -108,18 +114,29 @@ _UNARY_FUNCTIONS: dict[str, Callable[[Any], Any]] = {
 }
 
 
+def _calculate(calculation: Callable[[Any, Any], Any], terms: Sequence[Any]) -> NamedNode | Literal:
+    """Add or subtract two numbers. Those that are certainly canonical are too short to overflow or to be rounded."""
+    left, right = map(_convert_to_comparable, terms)
+    if type(left) is not Decimal or type(right) is not Decimal:
+        raise NeedsGeneralPlannerError
+    datatype = _XSD_INTEGER if terms[0].datatype == terms[1].datatype == _XSD_INTEGER else _XSD_DECIMAL
+    return canonicalize_literal(Literal(f"{calculation(left, right).normalize():f}", datatype=datatype))
+
+
 def _compare(comparison: Callable[[Any, Any], bool], terms: Sequence[Any]) -> bool:
+    if type(terms[0]) is type(terms[1]) is NamedNode and comparison in {operator.eq, operator.ne}:
+        return comparison(*terms)
     left, right = map(_convert_to_comparable, terms)
     if type(left) is not type(right):
         raise NeedsGeneralPlannerError
     return comparison(left, right)
 
 
-def _convert_to_comparable(term: Any) -> Decimal | tuple[datetime, Decimal]:
-    """Convert an integer, a decimal, or a time with a zone. A literal that is certainly canonical is also valid."""
+def _convert_to_comparable(term: Any) -> Decimal | tuple[datetime, Decimal] | str:
+    """Convert an integer, a decimal, a time with a zone, or a string. A certainly canonical literal is also valid."""
     if type(term) is Literal and not may_be_noncanonical(term):
         if term.datatype in _EXACT_NUMBER_DATATYPES:
             return Decimal(term.value)
         if term.datatype == _XSD_DATETIME and (time := _TIME_WITH_ZONE_PATTERN.fullmatch(term.value)):
             return datetime.fromisoformat(time[1] + time[3]), Decimal(f"0{time[2]}")
-    raise NeedsGeneralPlannerError
+    return _get_string(term)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import filterfalse, islice
 from operator import attrgetter
 from typing import Any
@@ -34,16 +34,22 @@ class TooManyMatchesError(NeedsGeneralPlannerError):
 class StoreOverlay:
     """The changes of a prepared update on top of a store that they do not touch.
 
-    The methods raise `NeedsGeneralPlannerError` for a graph that `rights` do not permit, and after `max_steps`.
+    The methods raise `NeedsGeneralPlannerError` for a graph that `rights` do not permit or that is outside the
+    request's dataset, and after `max_steps`.
 
     Args:
         store: The store. `quad in store` may be false for an inferred quad.
         rights: The client's rights.
         max_steps: The budget. A step is a lookup, a quad that is read or built, or an evaluated expression.
         is_read_after_writes: Whether `find_quads` can be called after `insert`, which then maintains an index.
+
+    Attributes:
+        default_graph: The graph of the patterns outside of GRAPH. It is None if they match no graph or several.
     """
 
     def __init__(self, store: pyoxigraph.Store, rights: Rights, max_steps: int, is_read_after_writes: bool) -> None:
+        self.default_graph: DefaultGraph | NamedNode | None = DEFAULT_GRAPH
+        self._named_graphs: Collection[NamedNode] | None = None  # those that GRAPH can match, or None for all
         self._store = store
         self._rights = rights
         self._remaining_steps = max_steps
@@ -54,6 +60,14 @@ class StoreOverlay:
         self._new_graphs: set[NamedNode] = set()
         self._emptied_graphs: Collection[Any] = ()
         self._dropped_graphs: frozenset[NamedNode] = frozenset()
+
+    def restrict_dataset(self, default_graphs: Sequence[NamedNode], named_graphs: Collection[NamedNode]) -> None:
+        """Limit reads to the graphs of `using-graph-uri` and `using-named-graph-uri`.
+
+        A default graph is recognized by identity, so it must not be an object that is also a term of the update.
+        """
+        self.default_graph = default_graphs[0] if len(default_graphs) == 1 else None
+        self._named_graphs = named_graphs
 
     def start_with(self, delta: QuadDelta) -> None:
         """Adopt the changes that another planner has computed for earlier operations. They create no empty graph."""
@@ -81,7 +95,7 @@ class StoreOverlay:
         if subject is None and object_ is None:
             raise NeedsGeneralPlannerError
         if graph is not DEFAULT_GRAPH or self._rights is not ALL_RIGHTS:
-            _check_graph(graph, self._rights.may_read)
+            self._check_readable(graph)
         limit = _MAX_MATCHES_OF_OBJECT if subject is None else _MAX_MATCHES_OF_SUBJECT
         try:
             quads = [*islice(self._store.quads_for_pattern(subject, predicate, object_, graph), limit + 1)]
@@ -105,6 +119,11 @@ class StoreOverlay:
             ]
         return quads
 
+    def _check_readable(self, graph: Any) -> None:
+        _check_graph(graph, self._rights.may_read)
+        if self._named_graphs is not None and graph is not self.default_graph and graph not in self._named_graphs:
+            raise NeedsGeneralPlannerError
+
     def _hide_deleted(self, quads: list[Quad], graph: Any) -> list[Quad]:
         # Whether the deletion of an inferred quad hides it depends on how the general planner evaluates the rest.
         if not self._deleted.isdisjoint(quads):
@@ -117,7 +136,7 @@ class StoreOverlay:
 
     def require_graph(self, graph: Any) -> None:
         """Raise `NeedsGeneralPlannerError` unless the store has a named graph, and the client may read it."""
-        _check_graph(graph, self._rights.may_read)
+        self._check_readable(graph)
         if not self._store.contains_named_graph(graph) or graph in self._dropped_graphs:
             raise NeedsGeneralPlannerError
 

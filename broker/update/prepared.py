@@ -6,6 +6,9 @@ An input has done that already. The first operation of a shape is checked by the
 indexes into a solution. The operations then run in order on an overlay of the store (`overlay.py`), so each sees the
 changes of the earlier ones. The rows of a VALUES block belong to one operation, and all see the same state.
 
+The graphs of `using-graph-uri` and `using-named-graph-uri` are not part of a shape, because each client may have its
+own. The overlay holds them, and a slot holds the WHERE clause's default graph.
+
 This planner refuses nothing. If an update is unsupported or invalid, may exceed a limit or the client's rights, or uses
 up its budget of steps, the planner declines, and the general planner computes the delta or the error.
 """
@@ -21,7 +24,7 @@ import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
-from triplewire.broker.errors import RequestError
+from triplewire.broker.errors import MalformedRequest, RequestError
 from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS, ComplexityMeter
@@ -37,6 +40,7 @@ from .overlay import DEFAULT_GRAPH, NeedsGeneralPlannerError, StoreOverlay
 from .split import COSTLIEST_LITERAL, SplitOperation, SplitUpdateText, split_update
 from .template_fragments import split_template
 from .templates import QuadTemplate, TemplateTerm, TemplateVariable, parse_template_term
+from .validation import parse_absolute_iri
 from .where_stages import MAX_SOLUTIONS, NOW, QuadSlots, SlotTable, Stage, WhereClauseCompiler
 
 # A quad of a template and, if a lookup has the same object, that lookup's pattern and the slot of its match.
@@ -52,6 +56,7 @@ _MAX_SLOTS = 256  # each solution is a list of this length
 _MAX_CACHED_SHAPES = 512  # applications have a few dozen updates
 _MAX_NEW_SHAPES_PER_UPDATE = 16  # an update with more is unlikely to be repeated
 _SUBSTRINGS_FOR_GENERAL_PLANNER = (*JENA_EXTENSION_IRI_SUBSTRINGS, placeholders.IRI_NAMESPACE)
+_WHERE_DEFAULT_GRAPH = TemplateVariable("USING ()")  # no variable of a client has this name
 _SUBJECT_TYPES = (NamedNode, BlankNode)
 _SHAPE_KIND_BY_TERM_TYPE: dict[type, str] = {NamedNode: "<", Literal: '"'}
 
@@ -81,7 +86,7 @@ class PreparedUpdatePlanner:
         The update runs after the changes in `start`, which the result then includes.
         """
         text = update.sparql
-        if len(text) > _MAX_UPDATE_CHARS or update.using_graphs or update.using_named_graphs:
+        if len(text) > _MAX_UPDATE_CHARS:
             return None
         for substring in _SUBSTRINGS_FOR_GENERAL_PLANNER:
             if substring in text:
@@ -91,6 +96,9 @@ class PreparedUpdatePlanner:
                 text.operations if type(text) is SplitUpdateText else split_update(text, self._default_prologue)
             )
             overlay = StoreOverlay(store, update.planning_rights, self._grant_steps(operations), len(operations) > 1)
+            if update.using_graphs or update.using_named_graphs:
+                default_graphs = list(map(parse_absolute_iri, update.using_graphs))
+                overlay.restrict_dataset(default_graphs, set(map(parse_absolute_iri, update.using_named_graphs)))
             if start is not None:
                 overlay.start_with(start)
             for count, (prepared, operation) in enumerate(self._prepare(operations), 1):
@@ -99,7 +107,7 @@ class PreparedUpdatePlanner:
                     effects.append(Effect(deleted, inserted))
                 if not count % _OPERATIONS_PER_LOCK_RELEASE and self._evaluator is not None:
                     self._evaluator.release_store_lock_briefly()
-        except (NeedsGeneralPlannerError, ValueError):
+        except (NeedsGeneralPlannerError, MalformedRequest, ValueError):
             return None
         return overlay.build_delta()
 
@@ -151,6 +159,7 @@ class PreparedOperation:
     initial_values: Slots  # of the slots after the parameters
     values_slots: Sequence[int]
     now_slot: int | None
+    default_graph_slot: int | None  # of the WHERE clause; None with WITH
     where_stages: Sequence[Stage]
     blank_node_slots: Sequence[int]
     delete_template: Sequence[_QuadToBuild]
@@ -177,7 +186,8 @@ class PreparedOperation:
         )
         table = SlotTable(parameter_count)
         compiler = WhereClauseCompiler(table, base_iri)
-        stages = compiler.compile(node.where, graph)
+        default_graph_slot = table.find_slot(_WHERE_DEFAULT_GRAPH) if node.with_graph is None else None
+        stages = compiler.compile(node.where, _WHERE_DEFAULT_GRAPH if node.with_graph is None else graph)
         delete, insert = [
             QuadTemplate.from_quad_block(block or tree.QuadBlock(()), base_iri)
             for block in (node.delete_template, node.insert_template)
@@ -194,6 +204,7 @@ class PreparedOperation:
             initial_values=table.initial_values,
             values_slots=compiler.values_slots,
             now_slot=table.slot_by_term.get(NOW),
+            default_graph_slot=default_graph_slot,
             where_stages=stages,
             blank_node_slots=[table.find_slot(TemplateVariable(name)) for name in insert.blank_node_variables],
             delete_template=[(quad, compiler.lookups_by_object_slot.get(quad[2])) for quad in delete_slots],
@@ -209,9 +220,7 @@ class PreparedOperation:
         Raises:
             NeedsGeneralPlannerError, ValueError: The general planner must compute the delta.
         """
-        slots = [*operation.terms, *self.initial_values]
-        if self.now_slot is not None:
-            slots[self.now_slot] = read_clock()
+        slots = self._fill_slots(operation, overlay)
         solutions = self._start_solutions(slots, operation.values_rows, overlay) if self.values_slots else [slots]
         for stage in self.where_stages:
             solutions = stage(solutions, overlay)
@@ -230,6 +239,16 @@ class PreparedOperation:
         if inserted:
             overlay.insert(inserted, graphs)
         return deleted, inserted
+
+    def _fill_slots(self, operation: SplitOperation, overlay: StoreOverlay) -> Slots:
+        slots = [*operation.terms, *self.initial_values]
+        if self.default_graph_slot is not None:
+            slots[self.default_graph_slot] = overlay.default_graph
+        elif overlay.default_graph is not DEFAULT_GRAPH:
+            raise NeedsGeneralPlannerError  # WITH beside the parameters is an error (SPARQL 1.1 Protocol, 2.2.3)
+        if self.now_slot is not None:
+            slots[self.now_slot] = read_clock()
+        return slots
 
     def _start_solutions(self, slots: Slots, rows: Sequence[Sequence[Any]], overlay: StoreOverlay) -> list[Slots]:
         if len(rows) > MAX_SOLUTIONS:

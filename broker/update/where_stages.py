@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
+from dataclasses import replace
 from functools import partial
 from typing import Any, TypeAlias
 
@@ -94,7 +95,7 @@ class WhereClauseCompiler:
         stages: list[Stage] = []
         filters: list[Stage] = []
         variables: set[str] = set()
-        for element in where.elements:
+        for element in _lift_binds_out_of_graph(where.elements):
             match element:
                 case tree.Values(rows=[row]) if element is where.elements[0]:
                     self.values_slots = [self._slots.find_slot(TemplateVariable(name)) for name in row]
@@ -162,6 +163,20 @@ class WhereClauseCompiler:
             stage_by_quad.setdefault(quad, _create_lookup_stage(pattern, quad_slot))
         plans = [[stage_by_quad[quad] for quad in order] for order in orders]
         return plans[0] if len(plans) == 1 else [_create_choice_stage(plans)]
+
+
+def _lift_binds_out_of_graph(elements: list[tree.GroupElement]) -> list[tree.GroupElement]:
+    """Turn a leading `GRAPH <g> { P BIND(...) }`, as SEPA's profiles write it, into `GRAPH <g> { P } BIND(...)`.
+
+    After another element, the BIND would see that element's variables, and be evaluated for each of its solutions.
+    """
+    match elements:
+        case [tree.NamedGraphPattern(_, group) as first, *others]:
+            patterns = list(group.elements)
+            while patterns and isinstance(patterns[-1], tree.Bind):
+                others.insert(0, patterns.pop())
+            return [replace(first, group_pattern=tree.GroupGraphPattern(patterns)), *others]
+    return elements
 
 
 def _list_lookup_orders(

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from datetime import UTC, datetime
-from itertools import permutations
+from itertools import permutations, product
 from random import Random
 from types import SimpleNamespace
 
@@ -34,6 +34,10 @@ TERMS = {
         [f'"2026-01-01T{time}"^^xsd:dateTime' for time in ("10:00:00Z", "11:00:00+01:00", "10:00:00.50+00:00")],
         ['"2026-01-01T10:00:00"^^xsd:dateTime', '"2026-02-30T10:00:00Z"^^xsd:dateTime', "1"],
     ),
+    "C": (
+        ["1", "2", "-1", "0.5", "-1.000", "100", "999999999999999999", "-999999999999999.999"],
+        ["1e0", "0.0001", "9223372036854775807", "'1'", "'x'^^xsd:integer"],
+    ),
     "N": (["'a'", '"b"', "'''c'''"], ["'a b/ä~'", "'a'@en", "1", "'/.'", "e:a"]),
     "O": (
         [
@@ -60,6 +64,9 @@ OPERATIONS = [
     "WHERE { BIND(IRI(CONCAT('urn:', ENCODE_FOR_URI(N))) AS ?s) OPTIONAL { ?s e:p ?o } }",
     "DELETE { $s e:t ?o } INSERT { $s e:t ?t } "
     "WHERE { BIND(T AS ?t) OPTIONAL { $s e:t ?o } FILTER(!BOUND(?o) || ?o <= ?t) }",
+    "DELETE { $s e:n ?o } INSERT { $s e:n ?n , ?m } WHERE { $s e:n ?o BIND(?o + C AS ?n) BIND(C - ?n AS ?m) }",
+    "DELETE { $s e:w ?o } INSERT { $s e:w N } WHERE { $s e:w ?o FILTER(?o != N) }",
+    "INSERT { GRAPH G { [] e:of $s ; e:p ?n } } WHERE { GRAPH G { $s P ?o BIND(STR(?o) AS ?x) BIND(?x AS ?n) } }",
     "DELETE WHERE { $s ?p ?o }",
     "DELETE WHERE { GRAPH G { $s P ?o . ?o P ?x } }",
     "INSERT DATA { $s P O , O . GRAPH G { $s P O } }",
@@ -68,7 +75,9 @@ OPERATIONS = [
 ]
 VARIABLES = ["?s", "?o", "?x"]
 EXPRESSIONS = ["O", "V", "STR(V)", "STR(O)", "IRI(V)", "IRI(N)", "CONCAT(N, STR(V))", "URI(CONCAT('urn:', N))"]
+EXPRESSIONS += ["V + C", "C - C", "V+1", "V -1", "C - C - C", "O + O"]
 CONDITIONS = ["BOUND(V)", "!BOUND(V) || V < O", "V = O", "V != V && BOUND(V)", "T >= T", "O > O", "T = T"]
+CONDITIONS += ["N < N", "N = N", "S != S", "S < S", "V = S", "C + C > C"]
 INSERTED_TEXTS = [*"{}();.,#'\"<>\\@^:-1 \n\0", "# a 'comment' ; }\n", "PREFIX e: <urn:e> ", "USING e:g ", "UNDEF "]
 
 
@@ -82,7 +91,7 @@ def generate_group(rng, depth=0):
     if rng.random() < (0.03 if depth else 0.25):
         elements.append(rng.choice(["VALUES V { S S }", "VALUES (V V) { (S O) (S UNDEF) (S O) }"]))
     for _ in range(rng.randint(1, 2 if depth else 3)):
-        kind = rng.choices(range(5), [8, 5 * (depth < 2), 2 * (depth < 2), *[0.1 if depth else 1.5] * 2])[0]
+        kind = rng.choices(range(5), [8, 5 * (depth < 2), 2 * (depth < 2), *[0.5 if depth else 1.5] * 2])[0]
         if kind == 0:
             elements.append(generate_triple(rng))
         elif kind < 3:
@@ -112,7 +121,7 @@ def generate_update(rng):
     count = rng.choice([1, 1, 2, 4])
     operations = [generate_operation(rng)] * count if rng.random() < 0.6 else [generate_operation(rng) for _ in "ab"]
     text = " ;\n".join(operation.replace("$s", rng.choice(TERMS["S"][0])) for operation in operations)
-    text = re.sub(r"\b[SPGTNO]\b", choose_term, text)
+    text = re.sub(r"\b[SPGTCNO]\b", choose_term, text)
     text = rng.choice(["", "", "PREFIX x: <urn:> ", "BASE <urn:> # base\n"]) + text + rng.choice(["", " ;", "\n"])
     if rng.random() < 0.15:
         offset = rng.randrange(len(text))
@@ -125,6 +134,12 @@ def generate_rights(rng):
         return ALL_RIGHTS
     graphs = ["", "urn:g", "urn:h", "urn:new"]
     return Rights(*[rng.choice([None, frozenset(rng.sample(graphs, rng.randint(1, 4)))]) for _ in range(3)])
+
+
+def generate_dataset(rng):
+    """Return values for `using-graph-uri` and `using-named-graph-uri`."""
+    graphs = [*["urn:g", "urn:h"] * 40, "urn:new", "urn:triplewire:inferred", "no IRI"]
+    return [tuple(rng.choices(graphs, k=rng.choice(counts))) for counts in ([0, *[1] * 6, 2], [0, 1, 3, 3])]
 
 
 class StoreWithInferredQuads(CachedStoreView):
@@ -147,6 +162,8 @@ QUADS = [
     for predicate, objects in {
         "urn:p": [*NODES, NamedNode("urn:g"), Literal(1), Literal("a")],
         "urn:q": [NODES[0], Literal(1), Literal("a"), Literal("a", language="en"), Literal(True)],
+        "urn:n": [Literal(1), Literal("-0.5", datatype=NamedNode(f"{XSD}decimal"))],
+        "urn:w": [Literal("a"), Literal("ä")],
         "urn:t": [Literal("2026-01-01T10:00:00.2Z", datatype=NamedNode(f"{XSD}dateTime"))],
     }.items()
     for object_ in objects
@@ -155,7 +172,7 @@ QUADS = [
 
 def generate_store(rng):
     store = pyoxigraph.Store()
-    quads = rng.sample(QUADS, rng.choice([3, 30, 60]))
+    quads = rng.sample(QUADS, rng.choice([3, 40, 80]))
     store.extend(quads)
     return StoreWithInferredQuads(store, set(quads[::3] if rng.random() < 0.2 else ()))
 
@@ -171,16 +188,17 @@ def summarize_delta(delta):
     return inserted, set(delta.deleted), delta.created_graphs, delta.dropped_graphs, delta.implicitly_created_graphs
 
 
-def compare_with_general_planner(seed):
+def compare_with_general_planner(seed, *, has_dataset=False):
     """Check random updates, and count the outcomes."""
     rng, outcomes = Random(seed), Counter()
     planners = [
-        (PreparedUpdatePlanner(CONFIG, limits), build_update_planners(CONFIG, limits)[-1])
+        (PreparedUpdatePlanner(CONFIG, limits), build_update_planners(CONFIG, limits, hides_derived=seed % 2)[-1])
         for limits in (LimitsConfig(), LimitsConfig(nesting=4, operators=3, joins=4))
     ]
     for _ in range(EXAMPLES_PER_SEED):
         prepared, general = planners[rng.random() < 0.1]
-        store, update = generate_store(rng), Update(generate_update(rng), rights=generate_rights(rng))
+        dataset = generate_dataset(rng) if has_dataset else ()
+        store, update = generate_store(rng), Update(generate_update(rng), *dataset, rights=generate_rights(rng))
         delta = prepared.compute_delta(store, update)
         try:
             expected = general.compute_delta(store, update)
@@ -209,6 +227,58 @@ def test_delta_and_refusals_equal_those_of_the_general_planner(seed):
 
 @pytest.mark.slow
 @pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", range(20, 24))
+def test_delta_with_using_parameters_equals_that_of_the_general_planner(seed):
+    outcomes = compare_with_general_planner(seed, has_dataset=True)
+    assert outcomes["changed"] > EXAMPLES_PER_SEED * 0.08
+    assert outcomes["refused"] > 20
+
+
+def test_one_shape_reads_the_graphs_of_each_request():
+    store = pyoxigraph.Store()
+    store.update("PREFIX e: <urn:> INSERT DATA { e:a e:p 0 GRAPH e:g { e:a e:p 1 } GRAPH e:h { e:a e:p 2 } }")
+    planner = PreparedUpdatePlanner(CONFIG, LimitsConfig())
+
+    def read(where, *dataset, prefix=""):
+        delta = planner.compute_delta(store, Update(f"{prefix} INSERT {{ e:b e:p ?o }} WHERE {{ {where} }}", *dataset))
+        return None if delta is None else [quad.object.value for quad in delta.inserted]
+
+    assert [read("e:a e:p ?o", graphs) for graphs in [("urn:g",), (), ("urn:h",)]] == [["1"], ["0"], ["2"]]
+    assert read("GRAPH e:g { e:a e:p ?o }", (), ("urn:g",)) == ["1"]
+    assert read("GRAPH e:g { e:a e:p ?o }", ("urn:g",), ("urn:h",)) is None
+    assert read("e:a e:p ?o", (), ("urn:g",)) is None
+    assert read("e:a e:p ?o", ("urn:g",), prefix="WITH e:g") is None
+
+
+@pytest.mark.parametrize(
+    ("where", "count"),
+    [
+        ("GRAPH e:g { e:a e:p ?o BIND(STR(NOW()) AS ?x) BIND(UUID() AS ?id) }", 2),
+        ("VALUES ?x { 1 2 3 } GRAPH e:g { e:a e:p ?o BIND(UUID() AS ?id) }", None),
+    ],
+)
+def test_bind_inside_graph_is_prepared_only_at_the_start_of_the_clause(where, count):
+    store = pyoxigraph.Store()
+    store.update("INSERT DATA { GRAPH <urn:g> { <urn:a> <urn:p> 1, 2 } }")
+    delta = plan(f"INSERT {{ ?id e:p ?x }} WHERE {{ {where} }}", store)
+    assert (delta and len(delta.inserted)) == count
+
+
+def test_sums_and_comparisons_equal_those_of_the_general_planner():
+    general = build_update_planners(CONFIG, LimitsConfig())[-1]
+    cases = [("INSERT { e:a e:p ?x } WHERE { BIND(# AS ?x) }", "+-", TERMS["C"][0])]
+    condition = "INSERT { e:a e:p 1 } WHERE { FILTER(#) }"
+    cases.append((condition, ["=", "<"], ["''", "'a'", "'B'", "'\uff5e'", "'\U0001f600'"]))
+    cases.append((condition, ["=", "!="], ["e:a", "<urn:a>", "e:b"]))
+    for template, symbols, terms in cases:
+        for parts in product(terms, symbols, terms):
+            text = template.replace("#", " ".join(parts))
+            expected = general.compute_delta(pyoxigraph.Store(), Update(text))
+            assert summarize_delta(plan(text)) == summarize_delta(expected), text
+
+
+@pytest.mark.slow
+@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", range(10, 13))
 def test_shared_parts_of_templates_have_the_same_delta_in_both_planners(monkeypatch, seed):
     monkeypatch.setattr("triplewire.broker.update.template_fragments._MIN_QUADS_IN_SHARED_FRAGMENT", 1)
@@ -229,13 +299,13 @@ def plan(text, store=None, limits=None, evaluator=None):
     return planner.compute_delta(pyoxigraph.Store() if store is None else store, Update(text))
 
 
-@pytest.mark.quick_cases(14)
+@pytest.mark.quick_cases(17)
 @pytest.mark.parametrize("operation", OPERATIONS)
 @pytest.mark.parametrize("count", [1, 300])
 def test_typical_operations_are_accepted(operation, count):
     store = pyoxigraph.Store()
     store.add_graph(NamedNode("urn:g"))
-    text = re.sub(r"\b[SPGTNO]\b", lambda match: TERMS[match[0]][0][0], operation).replace("_:n", "[]")
+    text = re.sub(r"\b[SPGTCNO]\b", lambda match: TERMS[match[0]][0][0], operation).replace("_:n", "[]")
     assert plan(" ; ".join(text.replace("$s", f"e:s{number % 200}") for number in range(count)), store) is not None
 
 
