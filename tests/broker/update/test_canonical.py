@@ -15,8 +15,8 @@ from triplewire.broker.errors import TermTooLong
 from triplewire.broker.model import Update
 from triplewire.broker.update.canonical import (
     _CANONICAL_LITERAL_PATTERNS,
-    are_quads_canonical,
     canonicalize_quads,
+    may_be_noncanonical,
 )
 
 P = NamedNode(f"{EX}p")
@@ -78,7 +78,7 @@ def test_literal_matching_a_canonical_pattern_is_stored_unchanged(name, data):
     text = data.draw(st.from_regex(_CANONICAL_LITERAL_PATTERNS[name], fullmatch=True))
     quads = [quad_with_object(Literal(text, datatype=NamedNode(f"{XSD}{name}")))]
     assert set(quads) == store_and_read_back(quads)
-    assert are_quads_canonical(quads)
+    assert not may_be_noncanonical(quads[0].object)
 
 
 misleading_texts = st.lists(st.sampled_from(['"', "> ", "\\", "\n", "1", f'"^^<{XSD}integer>'])).map("".join)
@@ -91,8 +91,8 @@ misleading_texts = st.lists(st.sampled_from(['"', "> ", "\\", "\n", "1", f'"^^<{
     )
 )
 @examples(400)
-def test_quick_check_never_accepts_a_noncanonical_literal(quads):
-    assert not are_quads_canonical(quads) or set(quads) == store_and_read_back(quads)
+def test_text_that_resembles_a_datatype_does_not_hide_a_noncanonical_literal(quads):
+    assert set(canonicalize_quads(quads)) == store_and_read_back(quads)
 
 
 @given(st.lists(literals.map(quad_with_object), max_size=8))
