@@ -151,7 +151,10 @@ def test_caller_learns_the_rule_but_no_stored_value(define):
 @pytest.mark.slow
 @pytest.mark.parametrize(
     "condition",
-    ["IF(" * 30 + "?a" + " = ?a, ?a, ?a)" * 30 + " > ?b", " || ".join(f"?a > ?b + {number}" for number in range(80))],
+    [
+        "IF(" * 30 + "?a" + " = ?a, ?a, ?a)" * 30 + " > ?b",
+        " || ".join(f"?a > ?b * {number}" for number in range(1, 81)),
+    ],
     ids=["nested", "long"],
 )
 def test_rule_that_is_too_complex_to_rewrite_applies_as_written_with_a_warning(define, caplog, condition):
