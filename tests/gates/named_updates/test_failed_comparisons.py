@@ -153,7 +153,7 @@ def test_caller_learns_the_rule_but_no_stored_value(define):
     "condition",
     [
         "IF(" * 30 + "?a" + " = ?a, ?a, ?a)" * 30 + " > ?b",
-        " || ".join(f"?a > ?b * {number}" for number in range(1, 81)),
+        " || ".join(f"?a > ?b + {number}e0" for number in range(80)),
     ],
     ids=["nested", "long"],
 )
