@@ -21,7 +21,7 @@ from .programs import locate_output, run_program
 from .releases import RECORDING_VARIABLE, RELEASES, Release, StoredFolder
 from .server_surface import describe_broker, describe_complete_broker, describe_secure_broker, describe_tracker
 from .user import enter_home
-from .writers import WRITERS
+from .writers import WRITERS, write_scenario
 
 FOLDER = Path(__file__).parent
 
@@ -61,11 +61,9 @@ def record_release(release: Release, scenarios: list[str]) -> None:
 
     for scenario in scenarios:
         print(f"Writing {scenario}", flush=True)
-        with enter_temporary_home() as home:
-            for path in FOLDER.glob(f"settings/{scenario}/*"):
-                shutil.copy(path, home)
-            WRITERS[scenario]()
-            pack_folder(home, StoredFolder(release, scenario).tar_path)
+        with tempfile.TemporaryDirectory() as home:
+            write_scenario(scenario, Path(home))
+            pack_folder(Path(home), StoredFolder(release, scenario).tar_path)
 
     # The first run records the results, and the second shows that they are reproducible.
     tests = [sys.executable, "-P", "-m", "pytest", "-q", FOLDER, "-k", f"[{release}"]
@@ -76,7 +74,7 @@ def record_release(release: Release, scenarios: list[str]) -> None:
 @contextmanager
 def enter_temporary_home():
     with tempfile.TemporaryDirectory() as folder, enter_home(Path(folder)):
-        yield Path(folder)
+        yield
 
 
 def pack_folder(folder: Path, tar_path: Path) -> None:

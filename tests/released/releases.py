@@ -12,6 +12,9 @@ from pathlib import Path
 
 import pytest
 from packaging.version import Version
+from support import requirements
+
+from .writers import write_scenario
 
 VERSIONS_FOLDER = Path(__file__).with_name("versions")
 # `record.py` sets this variable to the version whose results the tests write instead of comparing them.
@@ -28,6 +31,10 @@ class Release:
         return self.version
 
     @property
+    def number(self) -> Version:
+        return Version(self.version.partition("-")[0])
+
+    @property
     def folder(self) -> Path:
         return VERSIONS_FOLDER / self.version
 
@@ -38,9 +45,17 @@ class Release:
         return sorted(path for path in self.folder.glob("programs/*") if path.suffix in {".py", ".sh"})
 
 
-RELEASES = [Release(path.parent.name) for path in sorted(VERSIONS_FOLDER.glob("*/surface.json"))]
+RELEASES = [Release(path.parent.name) for path in VERSIONS_FOLDER.glob("*/surface.json")]
+RELEASES.sort(key=lambda release: (release.number, release.version))
 OLDEST_RELEASE = Release("0.1.0-early")
-NEWEST_RELEASE = max(RELEASES, key=lambda release: Version(release.version.partition("-")[0]))
+NEWEST_RELEASE = max(RELEASES, key=lambda release: release.number, default=None)
+
+
+def require_recordings() -> None:
+    """Check that the recordings are present. The source package leaves them out."""
+    __tracebackhide__ = True
+    if not RELEASES:
+        requirements.missing("the recordings of releases (tests/released/versions)")
 
 
 class StoredFolder:
@@ -76,8 +91,25 @@ class StoredFolder:
         self._results_path.write_bytes(gzip.compress(text.encode(), mtime=0))
 
 
+class UnreleasedFolder:
+    """A substitute for the `StoredFolder` of a scenario that no release has recorded."""
+
+    def __init__(self, scenario: str) -> None:
+        self._scenario = scenario
+
+    def unpack(self, destination: Path) -> None:
+        """Let the working tree write the folder."""
+        write_scenario(self._scenario, destination)
+
+    def check(self, name: str, actual: int | list[str]) -> None:
+        """Accept any result, because there is no recorded one."""
+
+
 def with_stored(scenario: str, *, slow_versions: tuple[str, ...] = ()) -> pytest.MarkDecorator:
-    """Run a test once for each release that has stored the scenario. The test takes the fixture `stored`."""
+    """Run a test once for each release that has stored the scenario. The test takes the fixture `stored`.
+
+    Until a release has stored the scenario, the test runs once on a folder that the working tree writes.
+    """
     cases = []
     for release in RELEASES:
         folder = StoredFolder(release, scenario)
@@ -85,6 +117,9 @@ def with_stored(scenario: str, *, slow_versions: tuple[str, ...] = ()) -> pytest
             is_quick = release in {OLDEST_RELEASE, NEWEST_RELEASE} and release.version not in slow_versions
             marks = [] if is_quick else [pytest.mark.slow]
             cases.append(pytest.param(folder, id=release.version, marks=marks))
+    if not cases:
+        marks = [pytest.mark.slow] if RELEASES else []  # Without recordings, a quick run says that they are missing.
+        cases.append(pytest.param(UnreleasedFolder(scenario), id="unreleased", marks=marks))
     return pytest.mark.parametrize("stored", cases, indirect=True)
 
 

@@ -36,6 +36,8 @@ from .writers import (
     STORED_EVENTS,
     UPLOAD_SIZE,
     UUID_KEY,
+    list_import_ids,
+    observe_switched_on,
     post_late_readings,
     post_reading,
     post_upload,
@@ -376,7 +378,7 @@ def test_logged_imports_can_be_undone_and_the_dashboard_matches_its_file(stored)
         run("dashboards", "store", "town.json", "--url", broker.http)
         stored.check("dataset", client.read_dataset())
 
-        provisional, validated, backfill = (line.split()[0] for line in run("import", "undo").stdout.splitlines())
+        provisional, validated, backfill = list_import_ids()
         run("import", "undo", validated, backfill, "--url", broker.http)
         query = "SELECT * { [] <http://www.w3.org/ns/sosa/hasSimpleResult> ?value }"
         assert sorted(float(row["value"]["value"]) for row in client.select(query)) == [12, 115]
@@ -410,3 +412,46 @@ def test_late_alarm_remains_and_its_readings_raise_no_second_one(stored):
             post_late_readings(client, sensor)
         wait_until(lambda: any(row["sensor"]["value"].endswith("attic") for row in client.select(LATE_ALARMS)))
         assert len(client.select("SELECT * { ?alarm a tw:Alarm }")) == 2
+
+
+@with_stored("unpaged")
+def test_returning_pager_skips_the_alarms_since_its_removal(stored, webhook):
+    relocation.redirect_file("broker.toml", f"http://127.0.0.1:{webhook.port}")
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        wait_until(lambda: webhook.came)
+        post_reading(client, "hall", 35, "2025-05-04T12:00:00Z")
+        wait_until(lambda: any(b"hall" in request.body for request in webhook.came))
+    assert [json.loads(request.body) for request in webhook.came] == ["clear attic", "page hall"]
+
+
+@with_stored("unpaged")
+def test_seen_quantities_and_the_start_of_a_pending_alarm_remain(stored):
+    with serve("--config", "no_pager.toml", "--set", "alarms.wasted_heat.for=2h") as broker:
+        client = Client(broker.http)
+        raised = client.select("SELECT ?time { ?alarm tw:raisedAt ?time } ORDER BY ?time")
+        stored.check("raised alarms", [row["time"]["value"] for row in raised[:2]])
+
+        post_reading(client, "hall", 20, "2025-05-04T12:00:00Z")
+        warning = client.get("/health").json()["inputs"]["of"]["posts"]["warning"]
+        assert "humidity" in warning
+        assert "door" not in warning
+
+        observe_switched_on(client, "valve", hour=7)
+        query = "SELECT (HOURS(?since) AS ?hour) { ex:office tw:openAlarm/tw:since ?since }"
+        wait_until(lambda: client.select(query))
+        assert [row["hour"]["value"] for row in client.select(query)] == ["4"]
+
+
+@with_stored("undoing")
+def test_interrupted_undo_continues_and_an_interrupted_import_keeps_only_what_it_sent(stored):
+    relocation.renew_history_edits("data/history/readings.sqlite")
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        stored.check("points", client.read_csv_points("readings"))
+        park, _, zoo, _ = list_import_ids()
+        run("import", "undo", park, zoo, "--url", broker.http)
+        points = client.read_csv_points("readings")
+        # The corrected values of 8:00, and the live reading that has replaced the zoo's value of 9:00.
+        assert sorted(float(point.split(",")[-1]) for point in points[1:]) == [11.5, 12.5, 99]
+        stored.check("points after undo", points)

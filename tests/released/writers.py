@@ -31,7 +31,17 @@ from support.webhooks import WebhookServer
 from . import relocation
 from .client import Client
 from .package_surface import flatten_settings, read_default_settings
-from .user import TRIPLEWIRE, format_settings, log_in, read_credentials, run, serve, serve_on_configured_ports, stopping
+from .user import (
+    TRIPLEWIRE,
+    enter_home,
+    format_settings,
+    log_in,
+    read_credentials,
+    run,
+    serve,
+    serve_on_configured_ports,
+    stopping,
+)
 
 KEYED_UPDATE = "INSERT DATA { [] <urn:keyed> 'once' }"
 UUID_KEY = "3f2b8c1e-5d47-4a90-b6e3-7c1d9a0f2e58"
@@ -116,7 +126,7 @@ def write_secure():
 
 
 def write_sepa():
-    """Write the part files of an import, and interrupt their load into a broker that has SEPA's settings."""
+    """Write the part files of an import, undo their load, and interrupt a second one. The settings are SEPA's."""
     examples = files("triplewire.conf") / "historic"
     rows = (examples / "seattle-weather.csv").read_bytes().splitlines(keepends=True)
     Path("weather.csv").write_bytes(b"".join(rows[:200]))
@@ -127,11 +137,14 @@ def write_sepa():
         return any(json.loads(path.read_bytes())["lines"] for path in Path("parts").glob(".loading-*.json"))
 
     url = relocation.choose_sepa_ports()
-    load = [*TRIPLEWIRE, "import", "parts", "parts", "--url", f"{url}/sparql/", "--chunk-min=2", "--chunk-max=2"]
-    with serve_on_configured_ports(*SEPA_ARGUMENTS), preloaded.Popen(load) as process:
-        wait_until(has_progress)
-        assert process.poll() is None, "the load ended before it could be interrupted"
-        process.kill()
+    load = ["import", "parts", "parts", "--url", f"{url}/sparql/"]
+    with serve_on_configured_ports(*SEPA_ARGUMENTS):
+        run(*load)
+        run("import", "undo", *list_import_ids(), "--url", f"{url}/sparql/")
+        with preloaded.Popen([*TRIPLEWIRE, *load, "--chunk-min=2", "--chunk-max=2"]) as process:
+            wait_until(has_progress)
+            assert process.poll() is None, "the load ended before it could be interrupted"
+            process.kill()
 
 
 def write_overlay():
@@ -366,6 +379,64 @@ def post_late_readings(client, sensor):
         post_reading(client, sensor, 35 if hour in {10, 11} else 20, _format_hour(hour))
 
 
+def write_unpaged():
+    """Write the state of a removed pager, the quantities that an input has seen, and a pending alarm of two results."""
+    pager = WebhookServer().start()
+    relocation.redirect_file("broker.toml", f"http://127.0.0.1:{pager.port}")
+    try:
+        with serve("--config", "broker.toml") as broker:
+            client = Client(broker.http)
+            client.post("/inputs/posts", json={"id": "attic", "time": _format_hour(0), "value": 35, "door": "open"})
+            wait_until(lambda: pager.came)
+            wait_until(lambda: not client.get("/health").json()["outputs"]["waiting"])
+    finally:
+        pager.stop()
+
+    settings = Path("broker.toml").read_text(encoding="utf-8")
+    Path("no_pager.toml").write_text(settings.partition("[outputs.pager]")[0], encoding="utf-8")
+    with serve("--config", "no_pager.toml") as broker:
+        client = Client(broker.http)
+        post_reading(client, "cellar", 35, _format_hour(1))
+        wait_until(lambda: len(client.select(OPEN_ALARMS)) == 2)
+        for sensor in ("attic", "cellar"):
+            post_reading(client, sensor, 20, _format_hour(2))
+        wait_until(lambda: not client.select(OPEN_ALARMS))
+
+        observe_switched_on(client, "window", hour=3)
+        observe_switched_on(client, "valve", hour=4)
+        wait_until(lambda: client.select("SELECT * { ?alarm <urn:triplewire:alarms:wasted_heat#pendingFor> ?room }"))
+        observe_switched_on(client, "valve", hour=5)
+
+
+def observe_switched_on(client, device, *, hour):
+    """Replace the observation of a device, whose value is on a node of its own, as in SOSA with QUDT."""
+    client.update(f"""{_PREFIXES}
+        DELETE WHERE {{ ex:{device}State ex:resultTime ?time }} ;
+        INSERT DATA {{
+            ex:office ex:{device} ex:{device}State .
+            ex:{device}State ex:hasResult ex:{device}Result ; ex:resultTime "{_format_hour(hour)}"^^xsd:dateTime .
+            ex:{device}Result ex:number 1
+        }}""")
+
+
+def write_undoing():
+    """Write the log of two pairs of backfills. One pair has an interrupted import, the other an interrupted undo."""
+    with serve("--config", "broker.toml") as broker:
+        options = ["--mapping", "weather.toml", "--history", "readings", "--no-spark", "--url", broker.http]
+        run("import", "park.csv", *options)
+        _crash_command("import", "park_corrected.csv", *options, after_points=1)
+
+        run("import", "zoo.csv", *options)
+        run("import", "zoo_corrected.csv", *options)
+        post_reading(Client(broker.http), "zoo", 99, "2025-05-04T09:00:00Z")
+        _crash_command("import", "undo", list_import_ids()[2], "--url", broker.http, after_points=0)
+    relocation.move_import_log(_NEUTRAL_FOLDER)
+
+
+def list_import_ids():
+    return [line.split()[0] for line in run("import", "undo").stdout.splitlines()]
+
+
 def write_archive():
     """Write a journal and its Parquet archive."""
     with serve("--data", "data") as broker:
@@ -393,8 +464,18 @@ WRITERS = {
     "imported": write_imported,
     "copied": write_copied,
     "late": write_late,
+    "unpaged": write_unpaged,
+    "undoing": write_undoing,
     "archive": write_archive,
 }
+
+
+def write_scenario(scenario: str, folder: Path) -> None:
+    """Copy the settings of a scenario into an empty folder, and run its writer there."""
+    for path in Path(__file__).parent.glob(f"settings/{scenario}/*"):
+        shutil.copy(path, folder)
+    with enter_home(folder):
+        WRITERS[scenario]()
 
 
 @contextmanager
@@ -417,6 +498,22 @@ with connect({url!r}, **{options!r}) as app:
     os._exit(0)
 """
     subprocess.run([sys.executable, "-P", "-c", program], check=True, timeout=90)
+
+
+def _crash_command(*arguments, after_points):
+    """Run a command that sends a history's points one by one, and exits abruptly when it has sent some."""
+    program = f"""
+import itertools, os
+from triplewire.clients import HistoryEditor, cli
+from triplewire.clients.historic.loading import backfill
+
+upload, counter = HistoryEditor.upload, itertools.count()
+HistoryEditor.upload = lambda *arguments: upload(*arguments) if next(counter) < {after_points} else os._exit(99)
+backfill.POINTS_PER_CHUNK = 1
+cli.run({list(arguments)!r})
+"""
+    status = subprocess.run([sys.executable, "-P", "-c", program], check=False, timeout=90).returncode
+    assert status == 99, "the command ended before it could be interrupted"
 
 
 def _send_updates(client, *, seed, count):
