@@ -10,7 +10,7 @@ from support.spark import shared_session
 from triplewire.clients import cli
 
 from .client import Client
-from .releases import with_stored
+from .releases import require_recordings, with_stored
 from .relocation import move_archive
 from .user import serve
 
@@ -23,6 +23,7 @@ PROPERTY = "http://example.org/now"
 @pytest.fixture(scope="module")
 def run_on_spark(tmp_path_factory):
     """Function that runs a command in this process, so that all commands use the shared Spark session."""
+    require_recordings()  # before Spark starts
     session = shared_session(tmp_path_factory)
 
     def run(*arguments):

@@ -6,7 +6,7 @@ import pytest
 from support import requirements
 
 from .programs import locate_output, run_program
-from .releases import RELEASES
+from .releases import RELEASES, require_recordings
 from .user import enter_home
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(300)]
@@ -18,8 +18,9 @@ PROGRAMS = [
 ]
 
 
-@pytest.mark.parametrize(("release", "program"), PROGRAMS)
+@pytest.mark.parametrize(("release", "program"), PROGRAMS or [(None, None)])
 def test_released_program_prints_the_recorded_output(release, program, tmp_path):
+    require_recordings()
     if program.suffix == ".sh":
         for name in {"curl", "node"}.intersection(program.read_text(encoding="utf-8").split()):
             requirements.program(name)

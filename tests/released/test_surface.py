@@ -9,7 +9,7 @@ import pytest
 
 from .compatibility import list_breaking_changes
 from .package_surface import describe_object, describe_package, list_public_names
-from .releases import RELEASES
+from .releases import RELEASES, require_recordings
 from .server_surface import describe_broker, describe_complete_broker, describe_secure_broker, describe_tracker
 from .user import enter_home
 
@@ -23,8 +23,9 @@ def common_surface(tmp_path_factory):
         return describe_package() | describe_tracker() | describe_secure_broker() | describe_complete_broker()
 
 
-@pytest.mark.parametrize("release", RELEASES, ids=str)
+@pytest.mark.parametrize("release", RELEASES or [None], ids=str)
 def test_released_surface_has_no_breaking_changes(release, common_surface, tmp_path):
+    require_recordings()
     old = release.read_surface()
     with enter_home(tmp_path):
         new = common_surface | describe_broker(old["settings"], common_surface["http"])
@@ -45,6 +46,7 @@ def test_surface_has_each_metric_of_the_bundled_alerts(common_surface):
 
 @pytest.mark.parametrize("section", ["commands", "python", "settings", "http", "health", "metrics"])
 def test_return_to_the_first_release_would_be_a_breaking_change(section):
+    require_recordings()
     later_entries = RELEASES[-1].read_surface()[section]
     assert list_breaking_changes({section: later_entries}, RELEASES[0].read_surface())
 

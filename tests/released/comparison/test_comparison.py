@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from released.comparison import scenarios
 from released.comparison.versions import Version
+from support import requirements
 from support.checkout import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(900)]
@@ -24,6 +25,9 @@ SCENARIOS = [name.removeprefix("observe_") for name in vars(scenarios) if name.s
 
 @pytest.fixture(scope="module")
 def versions(tmp_path_factory):
+    if not (ROOT / ".git").exists():
+        requirements.missing("the project's Git history")
+    requirements.program("git")
     release, tree = (Version(tmp_path_factory.mktemp("version"), commit) for commit in COMMITS)
     with release.process, tree.process:
         yield release, tree
