@@ -112,8 +112,9 @@ class AlarmRule:
             )
         if self.query.shape.ignores_a_time:
             warnings.append(
-                f"{self.path}.time: the rule compares several readings, but {self.query.time} is the time of only one, "
-                "so alarms can be false or missed; name the later time, as with BIND(IF(?t1 > ?t2, ?t1, ?t2) AS ?time)"
+                f"{self.path}.time: the rule seems to compare several readings, but {self.query.time} is the time of "
+                "only one, so alarms can be false or missed; if the other value is a reading and not a limit, name the "
+                "later time, as with BIND(IF(?t1 > ?t2, ?t1, ?t2) AS ?time)"
             )
         if self._wants_late and self.late is None:
             warnings.append(f"{self.path}.late: has no effect, because the rule does not compare one value of its key")

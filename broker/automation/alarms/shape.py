@@ -5,8 +5,10 @@ A *reading* is a node with a value that decides whether a row meets the conditio
 vocabulary, each node with a deciding value may be a reading.
 
 A reading's time is the one that the query names on its node, or else on the nearest node above it, as on an observation
-whose result has the value. Any value with such a time of its own is a reading too. If the query names no time, the
-reading has it where the rule's `time` is, or in the `ex:time` that belongs to its `ex:value`.
+whose result has the value. Its property is named like that of the rule's `time`, or is SOSA's `resultTime`. Any value
+with such a time of its own is a reading too. Other dates can be those of a review or a booking, so they only cause a
+warning. If the query names no time, the reading has it where the rule's `time` is, or in the `ex:time` that belongs to
+its `ex:value`.
 
 A row is as new as the newest of its readings. So the query of a rule with several readings is rewritten to give that
 time, and an ID by which the transitions tell the rows of one key apart.
@@ -124,8 +126,7 @@ class RuleShape:
         self._own_nodes = {pattern.subject for pattern in self._patterns.own} if self._can_rewrite else set()
         time_sources = _find_sources(nodes, {time[1:]})
         self._times = [pattern for pattern in self._all_patterns if pattern.object in time_sources]
-        self._deciding_variables = _find_sources(nodes, _list_tested_variables(nodes))
-        deciding = self._list_deciding_patterns()
+        deciding = self._list_deciding_patterns(_find_sources(nodes, _list_tested_variables(nodes)))
         self._values = self._find_values(deciding)
         self._readings = list(dict.fromkeys(pattern.subject for pattern in self._values))
         self.has_one_reading = self._check_for_one_reading()
@@ -133,8 +134,8 @@ class RuleShape:
         self._untimed_readings = self._list_untimed_readings()
         self.ignores_a_time = self._check_for_ignored_time(deciding)
 
-    def _list_deciding_patterns(self) -> list[Pattern]:
-        variables = self._deciding_variables - self._nodes
+    def _list_deciding_patterns(self, deciding_variables: set[str]) -> list[Pattern]:
+        variables = deciding_variables - self._nodes
         return [pattern for pattern in self._all_patterns if pattern.object in variables and not self._is_time(pattern)]
 
     def _find_values(self, deciding: Sequence[Pattern]) -> list[Pattern]:
@@ -158,8 +159,8 @@ class RuleShape:
         return self._has_time_property(pattern) or bool(_TIME_PROPERTY_PATTERN.fullmatch(pattern.predicate))
 
     def _is_reading_time(self, time: Pattern) -> bool:
-        """Check whether a time is that of a reading. One that a condition tests can also be a deadline."""
-        return self._is_named_like_time(time) or time.object not in self._deciding_variables
+        # SOSA's `phenomenonTime` does not count, because that of a forecast is in the future.
+        return self._is_named_like_time(time) or _split_iri(time.predicate)[1] == "resultTime>"
 
     def _is_named_like_time(self, pattern: Pattern) -> bool:
         return any(_split_iri(pattern.predicate)[1] == _split_iri(time.predicate)[1] for time in self._times)

@@ -145,6 +145,17 @@ def test_restart_keeps_the_start_of_a_pending_alarm(tmp_path):
         assert_alarms(broker, [(970, 980)])
 
 
+@pytest.mark.parametrize("readings", [f"{WINDOW} {VALVE}", f"{FLAT_WINDOW} ?valve :in ?room ; :heat ?heat ."])
+@pytest.mark.parametrize("date", ["?limit :reviewAt ?date", "?room :bookedAt ?date", "?valve :calibratedAt ?date"])
+def test_date_in_a_register_changes_neither_the_time_nor_the_id_of_a_row(readings, date):
+    pattern = f"{readings} ?room :limit ?limit . ?limit :max ?max ."
+    plain, dated = (
+        build_rule(f"SELECT * {{ {pattern} {rest} }}", when="?open = 1 && ?heat > ?max").query for rest in ("", date)
+    )
+    # Each further time that a rule follows takes a variable, and lengthens the ID.
+    assert (dated.row_time, dated.row_id_size) == (plain.row_time, plain.row_id_size)
+
+
 def build_rule(query, **settings):
     section = RULE | {"query": query} | settings
     return AlarmRule("a", build_section(Config, {"sparql": {"prefixes": PREFIXES}, "alarms": {"a": section}}))
@@ -167,7 +178,7 @@ GROUPED = f"""SELECT ?room (MAX(?o) AS ?open) (MAX(?h) AS ?heat) (MAX(?t) AS ?ti
         (f"SELECT * {{ {WINDOW} {{ SELECT ?room ?heat {{ {VALVE} }} }} }}", True),
         (f"SELECT * {{ {OBSERVED_WINDOW} {{ SELECT ?room ?heat {{ {OBSERVED_VALVE} }} }} }}", True),
         (f"SELECT * {{ {WINDOW} {{ SELECT ?room ?heat {{ {OBSERVED_VALVE} }} }} }}", True),
-        (f"SELECT * {{ {WINDOW} {OBSERVED_VALVE} FILTER(?other < ?time) }}", True),
+        (f"SELECT * {{ {WINDOW} {OBSERVED_VALVE.replace(':resultTime', ':measuredAt')} }}", True),
         (f"SELECT * {{ {OBSERVED_WINDOW} {OBSERVED_VALVE} FILTER(?other < ?time) }}", False),
         ("SELECT * { ?room :open ?open ; :heat ?heat ; :at ?time }", False),
     ],
@@ -185,6 +196,9 @@ def test_time_that_the_rule_cannot_follow_gets_a_warning(query, is_warned):
         "?room :installedAt ?installed",
         "?zone :limit ?limit ; :locatedAt ?room",
         "?room :kind [ :limit ?limit ; :expiresAt ?end ] FILTER(?end > NOW())",
+        "?room :kind [ :limit ?limit ; :reviewAt ?review ]",
+        "?room :booking [ :startTime ?start ; :profile [ :limit ?limit ] ]",
+        "?room :forecast [ :limit ?limit ; :phenomenonTime ?tomorrow ]",
     ],
 )
 def test_rule_on_one_reading_is_not_rewritten(further_pattern):
