@@ -3,7 +3,7 @@
 A value is a number, a boolean, a text, or missing. A text must not replace a number in a series, because rules and
 aggregates would pass over it silently. So a marker such as `#N/A` is a missing value, and a *failed number* such as
 `41,5` is invalid. But a marker such as `NONE` can also be a device's state, and an alarm may wait for it. So an input
-takes it for a missing value only if the quantity must be a number.
+takes it for a missing value only if the quantity cannot store a text.
 
 The import runs the same patterns on Spark, so they must also be valid in Java.
 """
@@ -41,7 +41,7 @@ FAILED_NUMBER_PATTERN: Final = (
 
 _FAILED_NUMBER_REGEX: Final = re.compile(FAILED_NUMBER_PATTERN)
 _MISSING_TEXTS: Final = frozenset(marker.lower() for marker in DEFAULT_MISSING_VALUE_MARKERS)
-_STATE_LIKE_MARKERS: Final = frozenset({"none", "nil", "na", "missing", "no data", "?", "--", "---"})
+_STATE_LIKE_MARKERS: Final = frozenset({"none", "nil", "na", "missing"})
 _BOOLEANS_BY_TEXT: Final = {"true": True, "false": False}
 _MAX_EXPONENT: Final = 400
 
@@ -83,10 +83,10 @@ class ValueRule:
         return bool(self.unit or self.bounds or self.scale)
 
     def _is_missing(self, text: str) -> bool:
-        if text.lower() in _STATE_LIKE_MARKERS:
-            return self._needs_number
         if self.states is not None:
             return text.lower() in _MISSING_TEXTS and not self.states.lists(text)
+        if text.lower() in _STATE_LIKE_MARKERS:
+            return self._needs_number
         return text.lower() in _MISSING_TEXTS or (self._remove_unit(text) or text).lower() in _MISSING_TEXTS
 
     def _remove_unit(self, text: str) -> str:

@@ -32,8 +32,8 @@ pytestmark = pytest.mark.timeout(600)
 
 
 GAP = "gap"
-GAPS = ("", " ", "-", "NaN", "n/a", "#N/A", "<NA>", "null", "Unknown", "unavailable", None)
-STATE_LIKE_GAPS = ("none", "NONE", "None", "nil", "NA", "missing", "No data", "?", "--", "---")
+GAPS = ("", " ", "-", "--", "?", "No data", "NaN", "n/a", "#N/A", "<NA>", "null", "Unknown", "unavailable", None)
+STATE_LIKE_GAPS = ("none", "NONE", "None", "nil", "NA", "missing")
 FAILED_NUMBERS = (
     *("41,5", "-0,5", "1,234.5", "1.234,5", "1 234", "1\xa0234,5", "1'234.5", "21.5 °C", "45%", "\u20135", "<0.5"),
     *(
@@ -202,7 +202,7 @@ def test_values_that_an_input_and_an_import_read_differently(engine, tmp_path):
     assert_values(read_as_input, [case[:2] for case in cases])
     mixed = partial(read_as_import, engine, tmp_path / "a" / "rows.jsonl", observation='datatype = "mixed"')
     assert_values(mixed, [case[::2] for case in cases])
-    assert_values(partial(read_as_input, quantity='on = "a", off = "b"'), [(text, REFUSED) for text in STATE_LIKE_GAPS])
+    assert_values(partial(read_as_input, quantity='on = "a", off = "b"'), [(text, GAP) for text in STATE_LIKE_GAPS])
     cases = [("1e24", 1e24, 1e24), ("1e25", 1e25, REFUSED)]
     assert_values(partial(read_as_input, quantity="offset = 1"), [case[:2] for case in cases])
     scaled = partial(read_as_import, engine, tmp_path / "b" / "rows.jsonl", observation="offset = 1")
