@@ -9,6 +9,7 @@ A text with variables in place of values need not be valid SPARQL, so the positi
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from enum import Enum, auto
 from functools import lru_cache
 
@@ -24,6 +25,9 @@ _KEYWORDS_BEFORE_IRI = (
     *("GRAPH", "FROM", "NAMED", "WITH", "USING", "SERVICE"),
     *("LOAD", "ADD", "COPY", "MOVE", "TO", "SILENT"),
 )
+_ROLES_OF_VALUES = frozenset(
+    {VariableRole.ORDINARY_TERM, VariableRole.IN_VALUES_DATA, VariableRole.IN_LIST, VariableRole.NOT_IN_LIST}
+)
 _SCHEMES_LIKE_PREFIXES = frozenset({"did", "mailto", "tag", "tel"})
 _BRACKETS_OF_TRIPLES = frozenset({"{", "[", "<<", "<<(", "{|"})
 _CLOSING_BRACKETS = frozenset({"}", "]", ">>", ")>>", "|}", ")"})
@@ -36,9 +40,18 @@ _PATH_SYMBOLS = _SYMBOLS_BEFORE_PATH_STEP | _PATH_MODIFIERS | {")"}
 
 class _Position(Enum):
     IRI = auto()  # no literal can match here
-    NESTED_IRI = auto()  # the same in a group such as OPTIONAL, which the rest of the pattern can do without
     OBJECT = auto()  # also the start of an inverse path
-    OTHER = auto()
+    OTHER = auto()  # an expression, a collection or VALUES
+
+
+@dataclass(slots=True)
+class _Group:
+    """A pattern in braces, with the variables for which a literal prevents any match, or can be a part of one."""
+
+    start_index: int
+    need_iri: set[str] = field(default_factory=set)
+    take_literal: set[str] = field(default_factory=set)
+    need_iri_in_earlier_branches: set[str] = field(default_factory=set)  # of the latest UNION in this group
 
 
 def convert_strings_to_iris(
@@ -51,7 +64,7 @@ def convert_strings_to_iris(
 
     A variable has one value, so the string becomes an IRI in the variable's other positions too. A variable that is
     declared with a datatype, a language or another type than a literal keeps its value. So does ?v in
-    `?s ?p ?v OPTIONAL { ?v rdfs:label ?label }`, which has results for a literal.
+    `?s ?p ?o FILTER(?o = ?v) OPTIONAL { ?v rdfs:label ?label }`, which has results for a literal.
 
     Raises:
         ProfileError: Such a string is no IRI. If its variable is also an object, the string stays a literal instead.
@@ -61,9 +74,8 @@ def convert_strings_to_iris(
         binding = forced_bindings.get(name)
         if binding is None or binding.type not in {"literal", "typed-literal"} or binding.datatype or binding.language:
             continue
-        positions = _find_positions(sparql).get(name, set())
-        is_object = _Position.OBJECT in positions
-        if _Position.IRI not in positions and (is_object or _Position.NESTED_IRI not in positions):
+        is_object = _find_iri_variables(sparql).get(name)
+        if is_object is None:
             continue
         try:
             converted[name] = _convert_value(value, namespaces, may_be_literal=is_object)
@@ -100,29 +112,43 @@ def _parse_iri(text: str, namespaces: Mapping[str, str]) -> Iri:
 
 
 @lru_cache(maxsize=256)  # as for `scan_variables`
-def _find_positions(sparql: str) -> dict[str, set[_Position]]:
-    """Return the positions in which each variable stands as a term. The caller must not modify the result."""
+def _find_iri_variables(sparql: str) -> Mapping[str, bool]:
+    """Return the variables that take an IRI, and for each one whether it is also an object."""
     scan = scan_variables(sparql)
-    term_indexes = {use.token_index for use in scan.variable_uses if use.role is VariableRole.ORDINARY_TERM}
-    positions: dict[str, set[_Position]] = {}
+    roles = {use.token_index: use.role for use in scan.variable_uses if use.role in _ROLES_OF_VALUES}
+    names: dict[_Position, set[str]] = {position: set() for position in _Position}
     brackets: list[str] = []
-    are_nested: list[bool] = []  # for each bracket
+    groups = [_Group(0)]
     is_after_describe = False
     for index, token in enumerate(scan.tokens):
         if token.text in _BRACKETS_OF_TRIPLES or token.text == "(":
-            are_nested.append(token.text == "{" and bool(brackets) and not scan.has_keyword_at(index - 2, "GRAPH"))
             brackets.append(token.text)
+            if token.text == "{":
+                groups.append(_Group(index))
         elif token.text in _CLOSING_BRACKETS:
-            del brackets[-1:], are_nested[-1:]
-        elif index in term_indexes:
-            is_in_triple = bool(brackets) and brackets[-1] != "("
+            if brackets and brackets.pop() == "{":
+                _merge_group(scan, groups.pop(), index, groups[-1])
+        elif index in roles:
+            is_in_triple = bool(brackets) and brackets[-1] != "(" and roles[index] is VariableRole.ORDINARY_TERM
             position = _Position.IRI if is_after_describe else _classify(scan, index, is_in_triple=is_in_triple)
-            if position is _Position.IRI and any(are_nested):
-                position = _Position.NESTED_IRI
-            positions.setdefault(token.text[1:], set()).add(position)
+            names[position].add(token.text[1:])
+            group_names = groups[-1].need_iri if position is _Position.IRI else groups[-1].take_literal
+            group_names.add(token.text[1:])
         if token.kind not in _TERM_KINDS:
             is_after_describe = token.is_keyword("DESCRIBE")
-    return positions
+    literal_names = groups[0].take_literal - groups[0].need_iri
+    return {name: name in names[_Position.OBJECT] for name in names[_Position.IRI] - literal_names}
+
+
+def _merge_group(scan: VariableScanResult, group: _Group, end_index: int, parent: _Group) -> None:
+    """Add the variables of a group to its parent, which needs an IRI only if it cannot match without that group."""
+    parent.take_literal |= group.take_literal - group.need_iri
+    if scan.has_keyword_at(group.start_index - 1, "UNION"):
+        group.need_iri &= parent.need_iri_in_earlier_branches
+    if scan.has_keyword_at(end_index + 1, "UNION"):
+        parent.need_iri_in_earlier_branches = group.need_iri
+    elif not scan.has_keyword_at(group.start_index - 1, "OPTIONAL", "MINUS", "EXISTS"):
+        parent.need_iri |= group.need_iri
 
 
 def _classify(scan: VariableScanResult, index: int, *, is_in_triple: bool) -> _Position:

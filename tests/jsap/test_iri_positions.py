@@ -72,9 +72,30 @@ def test_variable_that_is_subject_and_object_takes_an_iri_or_else_a_literal():
 
 
 @pytest.mark.parametrize("rest", ["OPTIONAL { ?v :p ?o }", "FILTER NOT EXISTS { ?v :p ?o }", "{ ?v :p ?o } UNION {}"])
-def test_object_stays_a_literal_if_the_pattern_can_match_without_it_as_a_subject(rest):
-    assert type(convert(f"SELECT * {{ ?s ?p ?v {rest} }}", "https://example.org/")) is str
+def test_string_stays_a_literal_if_the_pattern_can_match_without_it_as_a_subject(rest):
+    for use in (
+        "?s ?p ?v",
+        "FILTER(?o = ?v)",
+        "FILTER(?o IN (?v))",
+        "VALUES ?o { ?v 1 }",
+        "{ BIND(?v AS ?o) } UNION {}",
+    ):
+        for text in ("https://example.org/", "Hall"):
+            assert type(convert(f"SELECT * {{ {use} {rest} }}", text)) is str, use
     assert type(convert(f"SELECT * {{ ?s ?p ?o {rest} }}", "https://example.org/")) is Iri
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        "?v :p ?o FILTER(?o != ?v)",
+        "{ SELECT ?o { ?v :p ?o } } FILTER(?o != ?v)",
+        "{ ?v :p ?o } UNION { ?v :q ?o } UNION { ?v :r ?o } FILTER(?o != ?v)",
+        "?s :p ?o OPTIONAL { ?v :p ?o FILTER(?s != ?v) }",
+    ],
+)
+def test_expression_that_no_literal_can_reach_does_not_keep_a_string_from_becoming_an_iri(pattern):
+    assert type(convert(f"SELECT * {{ {pattern} }}", "urn:a")) is Iri
 
 
 @pytest.mark.parametrize(
