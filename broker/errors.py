@@ -47,7 +47,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
           DirectoryInUse                   another process has locked the data directory
         EndpointError                 502  the remote SPARQL endpoint refused the request
           EndpointUnavailable              a retry may succeed
-            EndpointDown                   it has not evaluated the request
+            EndpointTimedOut               the request itself may take too long
           EndpointRefusedUpdate            it takes other updates
         SubscriptionEvaluationFailed  500
       CannotRunOnCore                      internal: evaluate in the background; formerly TimeBudgetExceeded
@@ -411,8 +411,8 @@ class EndpointUnavailable(EndpointError):
         self.retry_after_s = retry_after_s
 
 
-class EndpointDown(EndpointUnavailable):
-    """The remote SPARQL endpoint accepts no connection or refuses at once, so it has not evaluated the request."""
+class EndpointTimedOut(EndpointUnavailable):
+    """The remote SPARQL endpoint has not completed a request in time, so a retry may be just as costly."""
 
 
 class EndpointRefusedUpdate(EndpointError):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from collections.abc import Mapping
 
-from triplewire.broker.errors import BrokerError, EndpointDown, WaitTimedOut
+from triplewire.broker.errors import BrokerError, EndpointTimedOut, EndpointUnavailable, WaitTimedOut
 from triplewire.broker.wire.media import names_media_type
 
 EVENT_STREAM_MEDIA_TYPE = "text/event-stream"
@@ -18,8 +18,9 @@ def should_event_source_retry(error: BrokerError, method: str, headers: Mapping[
     Browsers send Sec-Fetch-Mode only to secure origins, but always have their traditional User-Agent. An EventSource
     bypasses the cache, which tells it from a script that calls `fetch` and can handle a status.
     """
-    # Other errors with 502 or 504 can come from the query itself, which a forgotten tab would then repeat forever.
-    is_temporary = error.status in {429, 503} or isinstance(error, EndpointDown | WaitTimedOut)
+    if isinstance(error, EndpointTimedOut):  # a forgotten tab would repeat the slow query forever
+        return False
+    is_temporary = error.status in {429, 503} or isinstance(error, EndpointUnavailable | WaitTimedOut)
     if not is_temporary or method != "GET" or "no-cache" not in headers.get("cache-control", ""):
         return False
     is_browser = "sec-fetch-mode" in headers or headers.get("user-agent", "").startswith("Mozilla/")

@@ -17,9 +17,9 @@ from triplewire.broker.config import StoreConfig
 from triplewire.broker.errors import (
     BrokerError,
     Conflict,
-    EndpointDown,
     EndpointError,
     EndpointRefusedUpdate,
+    EndpointTimedOut,
     EndpointUnavailable,
     MalformedRequest,
     RequestError,
@@ -230,8 +230,7 @@ class EndpointConnection:
                 return _reject_partial_results(response)
             body = response.read().decode("utf-8", "replace").strip()
         except httpx.HTTPError as error:
-            is_down = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
-            error_class = EndpointDown if is_down else EndpointUnavailable
+            error_class = EndpointTimedOut if isinstance(error, httpx.ReadTimeout) else EndpointUnavailable
             unreachable = error_class(f"the SPARQL endpoint can't be reached: {error!r}")
             if isinstance(error, httpx.ConnectError):
                 self.record_outage(unreachable)
@@ -243,9 +242,9 @@ class EndpointConnection:
         failure = f"the SPARQL endpoint answered {response.status_code}: {body:.500}"
         if response.status_code not in _TEMPORARY_ERROR_STATUS_CODES:
             raise EndpointError(failure, endpoint_status=response.status_code)
-        # Stores also answer a query that times out with 503, but not at once.
-        is_down = response.status_code in {429, 502, 503} and response.elapsed.total_seconds() < _MAX_REFUSAL_DURATION_S
-        error_class = EndpointDown if is_down else EndpointUnavailable
+        # Stores also answer a query that times out with another status than 504, but not at once.
+        is_late = response.status_code != 502 and response.elapsed.total_seconds() >= _MAX_REFUSAL_DURATION_S
+        error_class = EndpointTimedOut if is_late or response.status_code == 504 else EndpointUnavailable
         temporary_error = error_class(
             failure,
             is_reachable=True,

@@ -14,6 +14,7 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import (
     BrokerError,
     EndpointError,
+    EndpointTimedOut,
     EndpointUnavailable,
     ProtocolError,
     RequestTooLarge,
@@ -100,9 +101,10 @@ def _read_body(response: httpx.Response, max_bytes: int, timeout_s: float | None
                     f"the SPARQL endpoint's response exceeds {max_bytes} bytes (limits.subscription_bytes)"
                 )
             if deadline is not None and time.monotonic() > deadline:
-                raise EndpointUnavailable("timed out reading the SPARQL endpoint's response")
+                raise EndpointTimedOut("timed out reading the SPARQL endpoint's response")
     except httpx.HTTPError as error:
-        raise EndpointUnavailable(f"the SPARQL endpoint's response was interrupted: {error!r}") from error
+        error_class = EndpointTimedOut if isinstance(error, httpx.ReadTimeout) else EndpointUnavailable
+        raise error_class(f"the SPARQL endpoint's response was interrupted: {error!r}") from error
     finally:
         response.close()
     return bytes(content)

@@ -94,7 +94,7 @@ CODES = {
     "DirectoryInUse": ("store_error", 500),
     "EndpointError": ("sparql11_endpoint", 502),
     "EndpointUnavailable": ("sparql11_endpoint", 502),
-    "EndpointDown": ("sparql11_endpoint", 502),
+    "EndpointTimedOut": ("sparql11_endpoint", 502),
     "EndpointRefusedUpdate": ("sparql11_endpoint", 502),
     "SubscriptionEvaluationFailed": ("subscription_failed", 500),
     "TermTooLong": ("too_large", 413),

@@ -8,7 +8,14 @@ import logging
 import pytest
 from support.stores import remote
 
-from triplewire.broker.errors import EndpointError, EndpointRefusedUpdate, EndpointUnavailable, RequestError, StoreError
+from triplewire.broker.errors import (
+    EndpointError,
+    EndpointRefusedUpdate,
+    EndpointTimedOut,
+    EndpointUnavailable,
+    RequestError,
+    StoreError,
+)
 from triplewire.broker.model import Query, Update
 
 SELECT = Query("SELECT ?x { ?s ?p ?x }")
@@ -47,12 +54,11 @@ def test_request_is_retried_after_retry_after_or_a_conflict(stub, stub_store, st
     assert len(stub.asked) == 4
 
 
-def test_refusal_that_takes_long_does_not_mean_that_the_endpoint_is_down(stub, stub_store, monkeypatch):
+def test_refusal_that_takes_long_is_a_timeout(stub, stub_store, monkeypatch):
     monkeypatch.setattr("triplewire.broker.remote_store.connection._MAX_REFUSAL_DURATION_S", 0)
     stub.answer = (503, "text/plain", "Query timed out")
-    with pytest.raises(EndpointUnavailable) as raised:
+    with pytest.raises(EndpointTimedOut):
         stub_store.apply_update(INSERT)
-    assert raised.type is EndpointUnavailable
 
 
 def test_long_retry_after_header_fails_the_request_without_a_retry(stub, stub_store):

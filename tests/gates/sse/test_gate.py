@@ -317,15 +317,20 @@ def test_event_source_repeats_a_request_that_has_only_waited_too_long(broker_wit
 
 @pytest.mark.slow
 @pytest.mark.promise
-def test_event_source_repeats_a_query_only_if_the_remote_store_is_down(broker_with):
+def test_event_source_repeats_a_query_after_a_temporary_fault_of_the_remote_store_but_not_a_timeout(broker_with):
     endpoint = StubEndpoint()
     try:
         urls = [f"store.{kind}_endpoint={endpoint.url}" for kind in ("query", "update")]
         broker = broker_with(*urls)
+        healthy = endpoint.answer
         endpoint.answer = (504, "text/plain", "Gateway Timeout")
         assert subscribe_as_event_source(broker).status_code == 502
-        endpoint.answer = (503, "text/plain", "Starting")
-        wait_until(lambda: subscribe_as_event_source(broker).text.startswith("retry:"))
+        for status in (500, 503):
+            endpoint.answer = (status, "text/plain", "Starting")
+            wait_until(lambda: subscribe_as_event_source(broker).text.startswith("retry:"))
+        endpoint.missing = 10  # the connection ends before the response does
+        endpoint.answer = healthy
+        assert subscribe_as_event_source(broker).text.startswith("retry:")
     finally:
         endpoint.close()
     assert subscribe_as_event_source(broker).text.startswith("retry:")
