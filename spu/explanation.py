@@ -9,6 +9,7 @@ from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Query
 from triplewire.broker.sparql.inferred_graphs import hide_inferred_graphs
 from triplewire.broker.sparql.language_tags import find_language_warnings
+from triplewire.broker.sparql.unbound_columns import find_unbound_column_warnings
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern, UnsupportedQuery
 from triplewire.spu.analysis.timing import QueryTimeDependence
@@ -104,7 +105,7 @@ def explain_query(
     time_suffix = describe_time_dependence(analysis.time_dependence, poll_interval_s)
     if not has_exact_deltas:
         return QueryExplanation(f"full: {NO_EXACT_DELTAS_REASON}{time_suffix}", touched_by)
-    warnings = _list_language_warnings(analysis)
+    warnings = _list_mistake_warnings(analysis)
     if has_inference and analysis.form is not None and hide_inferred_graphs(analysis.query) != analysis.query:
         warnings += (_INFERRED_GRAPHS_WARNING,)
     try:
@@ -119,12 +120,15 @@ def explain_query(
     )
 
 
-def _list_language_warnings(analysis: QueryAnalysis) -> tuple[CostWarning, ...]:
+def _list_mistake_warnings(analysis: QueryAnalysis) -> tuple[CostWarning, ...]:
     try:
-        messages = find_language_warnings(analysis.parse().syntax_tree)
+        root = analysis.parse().syntax_tree
     except RequestError:  # the planner reports that the query is not understood
         return ()
-    return tuple(CostWarning(WarningKind.LANGUAGE_CASE, message) for message in messages)
+    return (
+        *(CostWarning(WarningKind.LANGUAGE_CASE, message) for message in find_language_warnings(root)),
+        *(CostWarning(WarningKind.UNBOUND_COLUMN, message) for message in find_unbound_column_warnings(root)),
+    )
 
 
 def _format_triple_pattern(occurrence: AnalyzedTriplePattern) -> str:

@@ -82,6 +82,7 @@ class WarningKind(StrEnum):
     OPEN_PATH = auto()
     UNRESTRICTED_AGGREGATE = auto()  # a cost that grows with the number of similar queries
     LANGUAGE_CASE = auto()  # not a cost, but a comparison that cannot match
+    UNBOUND_COLUMN = auto()  # not a cost, but a name that has no value
     INFERRED_GRAPHS = auto()  # not a cost, but a pattern that matches inferred triples twice
     BACKGROUND = auto()  # not from the plan, but from a running subscription
 

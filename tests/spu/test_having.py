@@ -1,4 +1,4 @@
-"""HAVING without grouping is a filter on every path, and an EXISTS in HAVING cannot use the name of a column."""
+"""HAVING without grouping is a filter on every path, and an EXISTS in HAVING does not see the columns."""
 
 from __future__ import annotations
 
@@ -9,9 +9,10 @@ from support.counting_core import CountingCore
 from support.grammar import expand_rule
 from support.stores import PROLOGUE, ask, create_small_query_evaluator, embedded
 
-from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.model import Query, Update
 from triplewire.broker.sparql.sort_columns import SortColumnRewriter
+from triplewire.spu.analysis.analysis import analyze_query
+from triplewire.spu.explanation import explain_query
 
 DATA = ":a :v 1 . :b :v 5 GRAPH :g { :a :v 3 . :b :v 7 } GRAPH :h { :a :v 1 }"
 
@@ -63,11 +64,16 @@ def test_having_without_grouping_keeps_a_sort_key_that_is_no_column():
 
 
 @pytest.mark.parametrize("grouping", ["(COUNT(*) AS ?n) { ?s :v ?v } GROUP BY ?s", "(?v AS ?n) { ?s :v ?v }"])
-def test_name_of_a_column_is_refused_in_the_exists_of_having(grouping):
+@pytest.mark.parametrize(
+    ("pattern", "row_count", "warning_count"),
+    [("?s :v ?limit FILTER(?n >= ?limit)", 0, 1), ("?s :v ?n", 2, 0), ("?s :v ?n FILTER(?n > 1)", 1, 0)],
+)
+def test_name_of_a_column_is_a_variable_of_its_own_in_the_exists_of_having(grouping, pattern, row_count, warning_count):
     core = CountingCore()
-    text = f"SELECT ?s {grouping} HAVING(true && EXISTS {{ ?s :v ?limit FILTER(?n > ?limit) }})"
-    with pytest.raises(SparqlSyntaxError):
-        core.subscribe(text)
-    with pytest.raises(SparqlSyntaxError):
-        ask(core.store, text)
-    assert create_small_query_evaluator(core.store).try_evaluate(Query(PROLOGUE + text)) is None
+    text = f"SELECT ?s {grouping} HAVING(true && EXISTS {{ {pattern} }})"
+    spuid = core.subscribe(text).spuid
+    core.update(f"INSERT DATA {{ {DATA} }}")
+    query = Query(PROLOGUE + text)
+    assert len(core.store.evaluate(query).rows) == core.rows[spuid].total() == row_count
+    kinds = [warning.kind for warning in explain_query(query, analyze_query).warnings]
+    assert kinds.count("unbound_column") == warning_count

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
-
 from triplewire.broker.sparql.diagnosis import syntax_error
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter
 from triplewire.broker.sparql.tree import (
     AGGREGATES,
     VOLATILE_FUNCTIONS,
     Column,
-    Exists,
     Expression,
     FunctionCall,
     Select,
@@ -65,7 +62,7 @@ class SelectAliasInliner:
     is complete before it is copied.
 
     HAVING can use the name of a column too, as in Jena. The standard leaves that variable unbound. Inside
-    an EXISTS, no aggregate can take the place of the name, so the constructor raises `SparqlSyntaxError`.
+    an EXISTS, no aggregate can take the place of the name, so it stays unbound there.
     """
 
     def __init__(self, parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter, copier: OperandCopier) -> None:
@@ -86,7 +83,6 @@ class SelectAliasInliner:
                         earlier[item.variable] = item.expression
                         self._lengths_by_definition[item.expression] = self._measure_inlined(item.expression)
                 for condition in node.having:
-                    _refuse_alias_in_exists(parsed, condition, earlier)
                     self._find_alias_uses(condition, earlier)
                     if not condition.variables.isdisjoint(earlier):
                         self._definitions_without_register.update(earlier.values())
@@ -121,7 +117,10 @@ class SelectAliasInliner:
             or definition.exists_patterns
             or self._lengths_by_definition[definition] > _MAX_INLINED_EXPRESSION_CHARS
         ):
-            reason = f"this expression cannot use ?{name} in a query with aggregates; {_advise_subquery(name)}"
+            advice = (
+                f"compute ?{name} in a subquery: SELECT … {{ {{ SELECT (… AS ?{name}) WHERE {{ … }} GROUP BY … }} }}"
+            )
+            reason = f"this expression cannot use ?{name} in a query with aggregates; {advice}"
             raise syntax_error(self._query_text, expression.start_offset, reason)
         may_share = definition not in self._definitions_without_register
         text = self._copier.repeat_column(definition, expression, may_share_register=may_share)
@@ -129,18 +128,3 @@ class SelectAliasInliner:
             # False exactly if evaluating it fails.
             text = f"COALESCE( IF( ISIRI{text} , true , true ) , false )"
         self._rewriter.replace(expression.start_offset, expression.end_offset, text)
-
-
-def _refuse_alias_in_exists(parsed: ParsedSparql[Select], expression: Expression, aliases: Container[str]) -> None:
-    if isinstance(expression, Exists):
-        for name in parsed.variable_names(expression.start_offset, expression.end_offset):
-            if name in aliases:
-                reason = f"an EXISTS in HAVING cannot use the column ?{name}; {_advise_subquery(name)}"
-                raise syntax_error(parsed.text, expression.start_offset, reason)
-    elif not (isinstance(expression, FunctionCall) and expression.name in AGGREGATES):
-        for child in expression.children:
-            _refuse_alias_in_exists(parsed, child, aliases)
-
-
-def _advise_subquery(name: str) -> str:
-    return f"compute ?{name} in a subquery: SELECT … {{ {{ SELECT (… AS ?{name}) WHERE {{ … }} GROUP BY … }} }}"
