@@ -29,10 +29,10 @@ from triplewire.broker.readings.elements import ElementPlan
 from triplewire.broker.readings.lateness import list_times, read_time
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.update.effects import Effect
+from triplewire.broker.values.reading_vocabulary import is_quantity
 
 from .alarms.late.watch import LateWatch
 from .alarms.rule import AlarmRule
-from .alarms.shape import is_quantity
 from .rule_reach import RuleReach
 from .trigger import Trigger
 

@@ -11,6 +11,7 @@ from pyoxigraph import NamedNode
 from triplewire.broker.errors import ConfigError, InvalidSetting
 from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.broker.values.namespaces import HISTORY
+from triplewire.broker.values.reading_vocabulary import build_vocabulary
 
 from .connectors import SHORT_FORM_FIELDS, InputConfig
 from .history import HistoryConfig
@@ -24,8 +25,8 @@ _FIXED_PREFIXES = {"gsp": "http://www.opengis.net/ont/geosparql#", "h": HISTORY,
 _LONG_FORM_SETTINGS = ("update", "jsap", "id", "bindings", "types", "newest_by", "before", "must_change")
 _HISTORY_QUERY = (
     "SELECT ?sensor ?property ?value ?time "
-    "{{ ?sensor <{base}reading> ?reading . "
-    "?reading <{base}property> ?property ; <{base}value> ?value ; <{base}time> ?time }}"
+    "{{ ?sensor <{ex.reading}> ?reading . "
+    "?reading <{ex.property}> ?property ; <{ex.value}> ?value ; <{ex.time}> ?time }}"
 )
 
 
@@ -74,7 +75,7 @@ def add_input_histories(config: Config) -> Config:
         history = histories.get(input_.history, HistoryConfig())
         histories[input_.history] = replace(
             history,
-            query=history.query or _HISTORY_QUERY.format(base=get_base(input_, config)),
+            query=history.query or _HISTORY_QUERY.format(ex=build_vocabulary(get_base(input_, config))),
             key=history.key or HISTORY_KEY,
             value=history.value or "value",
             time=history.time or "time",
@@ -92,7 +93,7 @@ def _find_recorded_base(history_name: str, config: Config) -> str | None:
     for input_ in config.inputs.values():
         if input_.history == history_name:
             base = get_base(input_, config)
-            return base if query in {"", _HISTORY_QUERY.format(base=base)} else None
+            return base if query in {"", _HISTORY_QUERY.format(ex=build_vocabulary(base))} else None
     return None
 
 

@@ -19,6 +19,7 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 from triplewire.broker.model import DeclaredReading, Elements, QuadDelta, QuadMatcher
 from triplewire.broker.update.effects import Effect
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.reading_vocabulary import build_vocabulary
 
 from .lateness import Slot, compute_horizon, read_newest_time
 from .portions import NewReading, NewReadings
@@ -34,10 +35,10 @@ class DeclaredReadings:
     def __init__(self, elements: Elements, match_quads: QuadMatcher) -> None:
         self.elements = elements
         self._match_quads = match_quads
-        base = elements.declared[0].base
-        self._has_property, self._has_value, self._has_time = (
-            NamedNode(base + name) for name in ("property", "value", "time")
-        )
+        vocabulary = build_vocabulary(elements.declared[0].base)
+        self._has_property = NamedNode(vocabulary.property)
+        self._has_value = NamedNode(vocabulary.value)
+        self._has_time = NamedNode(vocabulary.time)
         self._examples: dict[str, DeclaredReading] = {reading.node: reading for reading in elements.declared}
 
     @staticmethod

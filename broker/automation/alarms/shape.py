@@ -23,8 +23,8 @@ from typing import NamedTuple
 
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
+from triplewire.broker.values.reading_vocabulary import find_vocabulary, is_quantity
 
-_VALUE_PROPERTY_PATTERN = re.compile(r"<.*[/#:]value>")
 _TIME_PROPERTY_PATTERN = re.compile(r"<.*[/#:](?:[^/#:]*(?:[Tt]ime|[Tt]imestamp|[Ss]een|[a-z]At|_at)|at)>")
 
 
@@ -141,7 +141,7 @@ class RuleShape:
     def _find_values(self, deciding: Sequence[Pattern]) -> list[Pattern]:
         """Return the patterns of the readings' values."""
         constants = [pattern for pattern in self._all_patterns if not pattern.object.startswith("?")]
-        if values := [each for each in (*deciding, *constants) if _VALUE_PROPERTY_PATTERN.fullmatch(each.predicate)]:
+        if values := [each for each in (*deciding, *constants) if find_vocabulary(each.predicate)]:
             timed_nodes = {pattern.subject for pattern in self._all_patterns if self._has_time_property(pattern)}
             timed_nodes.difference_update(pattern.subject for pattern in values)
             for pattern in deciding:
@@ -163,7 +163,7 @@ class RuleShape:
         return self._is_named_like_time(time) or _split_iri(time.predicate)[1] == "resultTime>"
 
     def _is_named_like_time(self, pattern: Pattern) -> bool:
-        return any(_split_iri(pattern.predicate)[1] == _split_iri(time.predicate)[1] for time in self._times)
+        return any(_get_local_name(pattern.predicate) == _get_local_name(time.predicate) for time in self._times)
 
     def _list_links_above(self, node: str) -> list[Pattern]:
         """Return the patterns that lead to a node, from the nearest one up to the key."""
@@ -336,22 +336,16 @@ class RuleShape:
                 yield link.subject, own_time.predicate
         own_properties = {value.predicate for value in self._values if value.subject == own_time.subject}
         for subject, predicate, _ in self._values:
-            if subject == reading and predicate not in own_properties and _VALUE_PROPERTY_PATTERN.fullmatch(predicate):
-                yield reading, f"{_split_iri(predicate)[0]}time>"
+            if subject == reading and predicate not in own_properties and (vocabulary := find_vocabulary(predicate)):
+                yield reading, f"<{vocabulary.time}>"
 
     def _create_variable(self) -> str:
         return f"?{next(self._patterns.new_names)}"
 
 
-def is_quantity(predicate: str) -> bool:
-    """Check whether the IRI of a predicate is that of `ex:property`, in any namespace."""
-    return predicate.endswith(("/property", "#property", ":property"))
-
-
-def _split_iri(text: str) -> tuple[str, str]:
-    """Return the namespace and the local name of an IRI, each with its angle bracket."""
-    index = max(map(text.rfind, "/#:")) + 1
-    return text[:index], text[index:]
+def _get_local_name(text: str) -> str:
+    """Return the local name of an IRI, with its angle bracket."""
+    return text[max(map(text.rfind, "/#:")) + 1 :]
 
 
 def _format_patterns(patterns: Iterable[Pattern]) -> str:

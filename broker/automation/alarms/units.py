@@ -9,12 +9,10 @@ a value has a unit only if the query reads it in one of these two ways, in any o
 
 from __future__ import annotations
 
-import re
 from collections.abc import Container, Iterator
 
 from triplewire.broker.sparql import tree
-
-_VALUE_PROPERTY_PATTERN = re.compile(r"<(.*[/#:])value>")
+from triplewire.broker.values.reading_vocabulary import find_vocabulary
 
 
 def format_unit_triples(select: tree.Select, columns: Container[str], value: str, unit: str) -> str:
@@ -27,10 +25,14 @@ def format_unit_triples(select: tree.Select, columns: Container[str], value: str
 
     triples = list(_iter_required_triples(select))
     for holder, predicate, object_ in triples:
-        match = _VALUE_PROPERTY_PATTERN.fullmatch(predicate)
-        if match is None or object_ != value.removeprefix("?"):
+        vocabulary = find_vocabulary(predicate)
+        if vocabulary is None or object_ != value.removeprefix("?"):
             continue
-        has_unit, has_reading, has_property = (f"<{match[1]}{name}>" for name in ("unit", "reading", "property"))
+        has_unit, has_reading, has_property = (
+            f"<{vocabulary.unit}>",
+            f"<{vocabulary.reading}>",
+            f"<{vocabulary.property}>",
+        )
         if subject := format_known_node(holder):
             return f"{subject} {has_unit} {unit} ."
         sensor = quantity = ""
@@ -49,9 +51,9 @@ def find_quantities(select: tree.Select, variables: Container[str]) -> list[str]
     triples = list(_iter_required_triples(select))
     nodes = []
     for holder, predicate, object_ in triples:
-        match = _VALUE_PROPERTY_PATTERN.fullmatch(predicate)
-        if match is not None and object_ in variables:
-            nodes += [end for start, link, end in triples if (start, link) == (holder, f"<{match[1]}property>")]
+        vocabulary = find_vocabulary(predicate)
+        if vocabulary is not None and object_ in variables:
+            nodes += [end for start, link, end in triples if (start, link) == (holder, f"<{vocabulary.property}>")]
     terms = [term for node in nodes for term in _list_choices(select, node)]
     return [term.text[1:-1] for term in terms if isinstance(term, tree.Constant) and term.text.startswith("<")]
 

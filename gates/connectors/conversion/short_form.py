@@ -22,6 +22,7 @@ from triplewire.broker.model import DeclaredReading, ElementOutcome, Update
 from triplewire.broker.readings.lateness import parse_reading_time
 from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.reading_vocabulary import build_vocabulary
 from triplewire.jsap.lexical import validate_lexical_form
 from triplewire.jsap.profile import Profile
 
@@ -36,10 +37,13 @@ from .short_form_paths import MissingPartError, SensorTemplate, SettingPath, lis
 from .timeless_messages import TimelessReadings
 from .times import MessageTimestampParser, ReadingYearCheck
 
-_UPDATE = """\
-DELETE {{ ?reading ex:value ?v ; ex:time ?t ; ex:unit ?u }}
-INSERT {{ ?sensor ex:reading ?reading . ?reading ex:property ?property ; ex:value ?value ; ex:time ?time {unit} }}
-WHERE {{ OPTIONAL {{ ?reading ex:value ?v }} OPTIONAL {{ ?reading ex:time ?t }} OPTIONAL {{ ?reading ex:unit ?u }} }}"""
+_UPDATE = (
+    "DELETE {{ ?reading {ex.value} ?v ; {ex.time} ?t ; {ex.unit} ?u }}\n"
+    "INSERT {{ ?sensor {ex.reading} ?reading . "
+    "?reading {ex.property} ?property ; {ex.value} ?value ; {ex.time} ?time {unit} }}\n"
+    "WHERE {{ OPTIONAL {{ ?reading {ex.value} ?v }} OPTIONAL {{ ?reading {ex.time} ?t }} "
+    "OPTIONAL {{ ?reading {ex.unit} ?u }} }}"
+)
 _XSD_DATETIME = f"{XSD}dateTime"
 _MAX_LISTED_PATHS = 100
 
@@ -268,7 +272,9 @@ def _create_binder(base: str, *, has_unit: bool) -> UpdateBinder:
     variables |= {"value": {}, "time": {"datatype": _XSD_DATETIME}}
     if has_unit:
         variables["unit"] = {}
-    entry = {"sparql": _UPDATE.format(unit="; ex:unit ?unit" if has_unit else ""), "forcedBindings": variables}
+    ex = build_vocabulary("ex:")
+    update = _UPDATE.format(ex=ex, unit=f"; {ex.unit} ?unit" if has_unit else "")
+    entry = {"sparql": update, "forcedBindings": variables}
     return UpdateBinder(Profile.of({"namespaces": {"ex": base}, "updates": {"reading": entry}}), "reading")
 
 
