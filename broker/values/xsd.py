@@ -61,6 +61,7 @@ _MAX_CHARS_OF_SHORT_INTEGER = 100
 XSD_DATATYPE_NAMES = frozenset((*_REGEX_BY_TYPE_NAME, *_UNCHECKED_TYPE_NAMES.split()))
 CHECKED_DATATYPES = frozenset(_PATTERN_BY_DATATYPE)
 INTEGER_DATATYPES = frozenset((f"{XSD}integer", *RANGE_BY_DATATYPE))
+FLOAT_DATATYPES = frozenset((f"{XSD}double", f"{XSD}float"))
 TIME_DATATYPES = frozenset(XSD + name for name in _REGEX_BY_TIME_TYPE_NAME)  # including the durations
 
 

@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 
-from triplewire.broker.history.points import DAY_US, MIN_TIME_US
+from triplewire.broker.history.points import DAY_US, MICROSECOND, MIN_TIME_US
+from triplewire.broker.values.times import MAX_CLOCK_SKEW
 
 from .day_summaries import find_intervals_with_points, has_useful_totals, summarize_from_days
 from .intervals import Intervals
@@ -16,7 +17,7 @@ from .reading import HistorySnapshot, Selection
 from .sql_summaries import SQL_AGGREGATES, summarize_in_sql
 from .summaries import KnownTime, SeriesScan, Summary
 
-_MAX_CLOCK_SKEW_US = 300 * 10**6
+_MAX_CLOCK_SKEW_US = MAX_CLOCK_SKEW // MICROSECOND
 _CACHED_INTERVAL_COUNT = 10_000
 _JUDGED_AGGREGATES = METER_AGGREGATES - {"difference"}
 _END_AGGREGATES = frozenset({"first", "last"})

@@ -20,6 +20,7 @@ from pyspark.sql import types as T
 from triplewire.broker.values.ids import PADDING
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.reading_values import FAILED_NUMBER_PATTERN
+from triplewire.broker.values.xsd import FLOAT_DATATYPES
 from triplewire.clients.historic import geometries
 from triplewire.clients.historic.geometries import convert_to_wkt
 from triplewire.clients.historic.plan import (
@@ -33,7 +34,6 @@ from triplewire.clients.historic.plan import (
 )
 
 from .number_parsing import (
-    FLOAT_DATATYPES,
     XSD_DECIMAL,
     apply_scale,
     canonical_decimal,

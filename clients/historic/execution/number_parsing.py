@@ -15,9 +15,9 @@ from pyspark.sql import functions as F
 
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.scales import MAX_ADDEND_DIGITS, MAX_MULTIPLIER_DIGITS, SCALED_PLACES, Scale
+from triplewire.broker.values.xsd import FLOAT_DATATYPES
 from triplewire.clients.historic.plan import HUGE_EXPONENT_PATTERN, MAX_PRODUCT_DIGITS, NumberFormat
 
-FLOAT_DATATYPES: Final = frozenset((f"{XSD}double", f"{XSD}float"))
 XSD_DECIMAL: Final = f"{XSD}decimal"
 _INTEGER_PATTERN: Final = r"^[+-]?[0-9]+(?:\.0*)?\z"
 _DECIMAL_PATTERN: Final = r"^[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)\z"

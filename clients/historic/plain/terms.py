@@ -15,6 +15,7 @@ from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.reading_values import is_failed_number
 from triplewire.broker.values.scales import Scale
+from triplewire.broker.values.xsd import FLOAT_DATATYPES
 from triplewire.clients.historic.geometries import convert_to_wkt
 from triplewire.clients.historic.plan import (
     HUGE_EXPONENT_PATTERN,
@@ -125,7 +126,7 @@ def parse_number(value: object, number_format: NumberFormat, datatype: str | Non
     if scale is not None and re.fullmatch(r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]+)?", text):
         text = _apply_scale(text, scale, datatype)
     kind = datatype or f"{XSD}{_infer_number_type(text)}"
-    if kind in (f"{XSD}double", f"{XSD}float"):
+    if kind in FLOAT_DATATYPES:
         return _parse_double(text), kind
     if kind == f"{XSD}decimal":
         return _parse_decimal(text, r"[+-]?([0-9]+\.?[0-9]*|\.[0-9]+)"), kind
@@ -162,7 +163,7 @@ def _apply_scale(text: str, scale: Scale, datatype: str | None) -> str:
         if scale.is_rounded and abs(number * scale.multiplier) >= 10**MAX_PRODUCT_DIGITS:
             raise RowRejected(RowRejectionReason.BAD_NUMBER)
         result = scale.apply(number)
-        if datatype not in (f"{XSD}double", f"{XSD}float"):
+        if datatype not in FLOAT_DATATYPES:
             result = _round_to_places(result, Decimal("1e-18" if datatype == f"{XSD}decimal" else "1e-9"))
     except ArithmeticError:
         raise RowRejected(RowRejectionReason.BAD_NUMBER) from None
@@ -171,7 +172,7 @@ def _apply_scale(text: str, scale: Scale, datatype: str | None) -> str:
 
 def _convert_native_number(value: float, datatype: str | None) -> tuple[str, str]:
     kind = datatype or (f"{XSD}integer" if isinstance(value, int) else f"{XSD}double")
-    if kind in (f"{XSD}double", f"{XSD}float"):
+    if kind in FLOAT_DATATYPES:
         try:
             return format_double(float(value)), kind
         except OverflowError:
