@@ -2,9 +2,9 @@
 
 Such a generator is a *flow*. It yields actions, is sent their outcomes, and returns its result::
 
-    HttpRequestAction   -> HttpReply     send a request; `ConnectionLost` is thrown in if no response arrives
-    Wait       -> None          sleep
-    FetchTokenAction -> BearerToken   fetch a token (see `authorization.py`)
+    HttpRequestAction -> HttpReply     send a request; `ConnectionLost` is thrown in if no response arrives
+    SleepAction       -> None          sleep
+    FetchTokenAction  -> BearerToken   fetch a token (see `authorization.py`)
 
 The blocking and the asyncio driver in `http_drivers.py` run the same flows. A test can run a flow by hand,
 with `next(flow)` and `flow.send(HttpReply(...))`.

@@ -14,7 +14,7 @@ from markup import escape_markdown, render_table
 from triplewire.broker.config import Config
 from triplewire.broker.config.old_names import RENAMED_SETTINGS
 from triplewire.broker.config.schema import BoolOrAuto, get_setting_name
-from triplewire.broker.server.parts.table import RELOADABLE_SECTIONS
+from triplewire.broker.server.parts.table import PARTS
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -23,6 +23,7 @@ _SECTION_LINE = re.compile(r"^\[([\w.]+)\]\s*(?:#\s*(.*))?$")
 _SETTING_LINE = re.compile(r"""^(\w+) = ("[^"]*"|\[[^\]]*\]|\{[^}]*\}|[^\s#]+)\s*(?:#\s*(.*))?$""")
 _GROUP_PREFIX = "## "  # starts a heading within a section
 _ALIAS_COMMENT_PREFIX = "older name of "  # such lines appear only in the table of older names
+_RELOADABLE_SECTIONS = {field for part in PARTS for field in part.config_fields}
 _TYPE_NAMES = {bool: "true or false", int: "whole number", float: "number", str: "string"}
 
 _INTRODUCTION = """# Settings
@@ -91,7 +92,7 @@ def settings_page(root: Path) -> str:
     links = [f"[`{title}`](#{title.replace('.', '')})" for title, _, _ in sections]
     blocks = [_INTRODUCTION, f"Sections: {', '.join(links)}."]
     for title, comment, settings in sections:
-        mark = " *Reloads.*" if {title, title.partition(".")[0]}.intersection(RELOADABLE_SECTIONS) else ""
+        mark = " *Reloads.*" if {title, title.partition(".")[0]}.intersection(_RELOADABLE_SECTIONS) else ""
         blocks += [f"## `[{title}]`", f"{escape_markdown(_capitalize(comment))}.{mark}"]
         for group, members in groupby(settings, lambda setting: setting.group):
             if group:

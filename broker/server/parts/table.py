@@ -27,6 +27,5 @@ PARTS: tuple[type[Part[Any]], ...] = (
     ConnectorsPart,  # last, so that inputs pause only after the others' slow work
 )
 
-RELOADABLE_SECTIONS = tuple(field for part in PARTS for field in part.config_fields)
 PART_METRICS = tuple(metric for part in PARTS for metric in part.metrics)
 ALL_COMPONENTS = (*HEALTH_COMPONENTS, *(component for part in PARTS for component in part.components))

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import gc
-import logging
 import signal
 import socket
 import sys
@@ -55,8 +54,6 @@ from triplewire.gates.stream.filters.unparsed_events import UNPARSED_EVENTS
 from triplewire.gates.stream.port.connections import bind_socket
 from triplewire.gates.stream.port.server import StreamServer
 from triplewire.gates.stream.replay.buffer import ReplayBuffer
-
-_log = logging.getLogger("triplewire.gates.stream.worker")
 
 _STATS_REPORT_INTERVAL_S = 1.0
 _MAX_CACHED_TOKENS = 10_000
