@@ -1,4 +1,4 @@
-"""Recognizing a disk that is full, or nearly full."""
+"""Recognizing a disk that is full, nearly full or failing."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import errno
 import os
 import shutil
 import sqlite3
+from collections.abc import Iterator
 from pathlib import Path
 
 _ERRNOS = (errno.ENOSPC, errno.EDQUOT)
@@ -16,14 +17,29 @@ _MIN_FREE_SHARE = 0.1
 
 def is_out_of_space(error: BaseException | None) -> bool:
     """Return whether an error, or one of its causes, comes from a full disk."""
-    while error is not None:
-        if getattr(error, "sqlite_errorcode", None) in _SQLITE_CODES:
+    for cause in _iter_causes(error):
+        if getattr(cause, "sqlite_errorcode", None) in _SQLITE_CODES:
             return True
         # Oxigraph's errors have the operating system's message, but no errno.
-        if isinstance(error, OSError) and any(os.strerror(number) in str(error) for number in _ERRNOS):
+        if isinstance(cause, OSError) and any(os.strerror(number) in str(cause) for number in _ERRNOS):
             return True
-        error = error.__cause__
     return False
+
+
+def is_disk_failure(error: BaseException) -> bool:
+    """Return whether an error, or one of its causes, comes from a disk that is full, read-only or failing."""
+    for cause in _iter_causes(error):
+        if isinstance(cause, OSError) and cause.errno in {errno.EROFS, errno.EIO}:
+            return True
+        if getattr(cause, "sqlite_errorname", "").startswith("SQLITE_IOERR"):
+            return True
+    return is_out_of_space(error)
+
+
+def _iter_causes(error: BaseException | None) -> Iterator[BaseException]:
+    while error is not None:
+        yield error
+        error = error.__cause__
 
 
 def is_nearly_full(folder: Path, min_free_bytes: int) -> bool:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import errno
 import logging
 import signal
 import sys
@@ -14,7 +13,7 @@ from typing import Any, Protocol, TypeVar
 
 from triplewire.broker.config import LogConfig
 from triplewire.broker.errors import ConfigError, StoreError
-from triplewire.broker.runtime.disk_space import is_out_of_space
+from triplewire.broker.runtime.disk_space import is_disk_failure
 from triplewire.broker.runtime.gc import collect_garbage_periodically, tune_allocator, tune_garbage_collector
 from triplewire.broker.runtime.system import (
     raise_open_file_limit,
@@ -64,20 +63,11 @@ def run(program: AbstractAsyncContextManager[_Program], format_banner: Callable[
         ):
             runner.run(_run_until_stopped(program, format_banner))
     except ConfigError as error:
-        if is_out_of_space(error) or _is_disk_failure(error):  # systemd gives up after an invalid setting
+        if is_disk_failure(error):  # systemd gives up after an invalid setting
             raise StoreError(str(error)) from error
         raise
     finally:
         finish_log()  # before the caller prints an error
-
-
-def _is_disk_failure(error: BaseException | None) -> bool:
-    """Return whether an error, or one of its causes, comes from a disk that is read-only or failing."""
-    if error is None:
-        return False
-    if isinstance(error, OSError) and error.errno in {errno.EROFS, errno.EIO}:
-        return True
-    return getattr(error, "sqlite_errorname", "").startswith("SQLITE_IOERR") or _is_disk_failure(error.__cause__)
 
 
 async def _run_until_stopped(
