@@ -38,14 +38,14 @@ class RenewingPassword:
     def __init__(self, path: str, config: ServerLogin) -> None:
         self._path = path
         self._config = config
-        self._password = read_password(path, config) or ""
+        self.last_password = read_password(path, config) or ""
 
     def __str__(self) -> str:
         try:
-            self._password = read_password(self._path, self._config) or self._password
+            self.last_password = read_password(self._path, self._config) or self.last_password
         except ConfigError as error:
             log.warning("keeping the previous password: %s", error)
-        return self._password
+        return self.last_password
 
     def encode(self, encoding: str) -> bytes:
         """Encode the current password."""

@@ -88,12 +88,11 @@ def _check_security(config: Config, problems: ProblemCollector) -> None:
 def _check_kafka_login(config: Config) -> None:
     try:
         from triplewire.broker.outbound.kafka import client_options
-        from triplewire.broker.outbound.server_login import read_password
     except ModuleNotFoundError as error:
         raise ConfigError(describe_missing_extra("journal.kafka", "kafka")) from error
     journal = config.journal
-    client_options("journal", journal, TopicAddress.from_kafka_journal_settings(journal.kafka, journal.topic))
-    if journal.sasl != "OAUTHBEARER" and read_password("journal", journal) == "":
+    options = client_options("journal", journal, TopicAddress.from_kafka_journal_settings(journal.kafka, journal.topic))
+    if (password := options.get("sasl_plain_password")) is not None and not password.last_password:
         raise InvalidSetting("journal.secret", "the first line of the file is empty")
 
 
