@@ -95,7 +95,7 @@ __all__ = [
     "read_settings",
 ]
 
-# The kinds with named sections. Only streams refer to each other, so leaving out any other causes no further problems.
+# The kinds with named sections. Streams refer to each other, so leaving one out could cause further problems.
 _INDEPENDENT_SECTION_KINDS = tuple(
     field.name for field in fields(Config) if str(field.type).startswith("dict[") and field.name != "streams"
 )

@@ -70,5 +70,14 @@ def remove_invalid_sections(table: dict[str, Any], error: ConfigError, kinds: It
         if any(message.startswith(tuple(f"{kind}.{name}{end}" for end in ".: ")) for message in messages)
     ]
     for kind, name in invalid:
-        del table[kind][name]
+        section = table[kind].pop(name)
+        if kind == "history" or (kind == "inputs" and isinstance(section, dict) and section.get("history")):
+            _remove_late_settings(table.get("alarms"))
     return bool(invalid)
+
+
+def _remove_late_settings(alarms: object) -> None:
+    """Remove `late` from all rules, which would otherwise be blamed for the lack of a history that was removed."""
+    for rule in alarms.values() if isinstance(alarms, dict) else ():
+        if isinstance(rule, dict):
+            rule.pop("late", None)

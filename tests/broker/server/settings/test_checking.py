@@ -180,6 +180,23 @@ def test_unknown_keys_and_bad_values_hide_neither_each_other_nor_the_other_secti
     ]
 
 
+@pytest.mark.parametrize(
+    ("sections", "blamed"),
+    [
+        ("[inputs.posts]\nreceive = true\nsensor = 'id'\ntime = 't'\nhistory = 'readings'", ["inputs.posts"]),
+        ("[history.readings]\nqery = ''", ["history.readings.qery"]),
+        ("[inputs.posts]\nreceive = true\nsensor = 'id'\ntime = 't'", ["inputs.posts", "alarms.warm.late"]),
+    ],
+)
+def test_late_is_not_blamed_for_a_mistake_in_the_section_of_its_history(capsys, sections, blamed):
+    query = "SELECT * { ?sensor ex:reading [ ex:property ex:temperature ; ex:value ?value ; ex:time ?time ] }"
+    rule = f"query = '{query}'\nkey = 'sensor'\nwhen = '?value > 30'\ntime = 'time'\nlate = '1d'"
+    general = "store.data = 'data'\nsparql.prefixes.ex = 'urn:ex:'"
+    Path("broker.toml").write_text(f"{general}\n{sections}\n[alarms.warm]\n{rule}")
+    assert cli.run(["config", "--config", "broker.toml"]) == 2
+    assert [line.split()[4].rstrip(":") for line in capsys.readouterr().err.splitlines()] == blamed
+
+
 def test_all_invalid_values_of_the_general_sections_are_reported(capsys):
     Path("broker.toml").write_text("[http]\nprot = 1\nport = 'a'\n[log]\nlevel = 'LOUD'\n[limits]\nquery_s = nan\n[a]")
     assert cli.run(["config", "--config", "broker.toml"]) == 2
