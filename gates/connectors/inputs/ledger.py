@@ -18,9 +18,9 @@ from triplewire.gates.connectors.state.input_state import InputConnectorStateFil
 from triplewire.gates.connectors.state.set_aside import ElementSubset, Refusal, digest_body
 
 from .future_readings import FutureReadingMonitor
-from .late_readings import LateReadingMonitor
 from .lost_values import describe_lost_values
 from .refusals import RefusalMonitor
+from .set_back_clocks import LateReadingMonitor
 from .settings import SettingsSwitch
 from .silence import SilenceMonitor
 

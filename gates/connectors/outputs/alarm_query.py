@@ -34,7 +34,7 @@ _REOPENED_PROPERTIES = {
 _LEDGER_COLUMN_COUNT = 3
 
 
-class AlarmQuery:
+class AlarmListQuery:
     """A SELECT query that has an alarm in the variable `alarm_variable`, and selects it."""
 
     def __init__(self, query: Query, parsed: ParsedSparql[tree.Select], alarm_variable: str) -> None:
@@ -43,8 +43,8 @@ class AlarmQuery:
         self._alarm_variable = alarm_variable
 
     @classmethod
-    def recognize(cls, query: Query, prologue: Prologue) -> AlarmQuery | None:
-        """Return an `AlarmQuery` if a query lists alarms, and otherwise None."""
+    def recognize(cls, query: Query, prologue: Prologue) -> AlarmListQuery | None:
+        """Return an `AlarmListQuery` if a query lists alarms, and otherwise None."""
         try:
             parsed = parse_query(query.sparql, prologue)
         except RequestError:  # the dialect of a remote store

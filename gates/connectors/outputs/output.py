@@ -37,7 +37,7 @@ from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
 from triplewire.gates.connectors.state.paged_alarms import assign_rows
 from triplewire.gates.subscribers.internal_subscription import InternalSubscription
 
-from .alarm_query import AlarmQuery
+from .alarm_query import AlarmListQuery
 from .sink import (
     EventDeliveryError,
     EventRejectedError,
@@ -84,7 +84,7 @@ class OutputConnector(InternalSubscription):
         self._has_current_results = False
         self._repeat_at: float | None = None  # by the event loop's clock
         self._rows_to_repeat: deque[str] = deque()
-        self._alarm_query: AlarmQuery | None = None
+        self._alarm_query: AlarmListQuery | None = None
         self._backoff = Backoff()
         self._shared_event_count = 0  # of the oldest queued events, which a new writer would find
         self._share_again_at = 0.0
@@ -154,7 +154,7 @@ class OutputConnector(InternalSubscription):
     async def prepare_query(self, query: Query) -> Query:
         """Add the ledger to a query that lists alarms."""
         sparql = self._scheduler.sparql_config
-        self._alarm_query = AlarmQuery.recognize(query, Prologue.get_cached(sparql.base_iri, sparql.prefixes))
+        self._alarm_query = AlarmListQuery.recognize(query, Prologue.get_cached(sparql.base_iri, sparql.prefixes))
         if self._alarm_query is None:
             return query
         start_time = await self._run_on_queue_file_thread(self._undelivered_events.resume_ledger)
@@ -189,7 +189,7 @@ class OutputConnector(InternalSubscription):
             rows = await self._fetch_missed_rows(query, missed_alarms)
             await self._write_when_there_is_space(lambda: enqueue(rows))
 
-    async def _fetch_missed_rows(self, query: AlarmQuery, alarms: list[str]) -> dict[str, Counter[str]]:
+    async def _fetch_missed_rows(self, query: AlarmListQuery, alarms: list[str]) -> dict[str, Counter[str]]:
         """Return the rows that some ended alarms would have if they were open. Alarms without any are left out."""
         rows_by_alarm: dict[str, Counter[str]] = {}
         for start in range(0, len(alarms), _MAX_ALARMS_PER_QUERY):

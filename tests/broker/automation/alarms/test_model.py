@@ -28,7 +28,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.model import Query, UnsubscribeRequest
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.gates.connectors.events import QueryResultsChange
-from triplewire.gates.connectors.outputs.alarm_query import AlarmQuery
+from triplewire.gates.connectors.outputs.alarm_query import AlarmListQuery
 from triplewire.gates.connectors.state import alarm_ledger
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
 from triplewire.gates.connectors.state.paged_alarms import assign_rows
@@ -163,7 +163,7 @@ class Pager:
 
     def __init__(self, path, pattern):
         self.path = path
-        self.query = AlarmQuery.recognize(Query(f"{PROLOGUE} {TW} SELECT * {{ {pattern} }}"), Prologue())
+        self.query = AlarmListQuery.recognize(Query(f"{PROLOGUE} {TW} SELECT * {{ {pattern} }}"), Prologue())
         self.queue = self.broker = None
         self.alarms, self.ended, self.attempted = set(), set(), set()
         self.rows_to_repeat = []

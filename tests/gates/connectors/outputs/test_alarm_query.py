@@ -11,7 +11,7 @@ from support.clocked import ANALYSE, PROLOGUE, SECOND, START
 from triplewire.broker.model import Query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.gates.connectors.events import AlarmState, QueryResultsChange
-from triplewire.gates.connectors.outputs.alarm_query import AlarmQuery
+from triplewire.gates.connectors.outputs.alarm_query import AlarmListQuery
 from triplewire.gates.connectors.state.paged_alarms import assign_rows
 from triplewire.spu.dataflow.planner.queries import plan_query
 
@@ -30,7 +30,7 @@ QUERIES = [
 
 
 def recognize(text):
-    return AlarmQuery.recognize(Query(PROLOGUE + TW + text), Prologue())
+    return AlarmListQuery.recognize(Query(PROLOGUE + TW + text), Prologue())
 
 
 def parse_rows(rows):

@@ -13,8 +13,8 @@ from support.feeds import read_health, serve
 from support.waiting import until
 
 from triplewire.broker.model import LateReading
-from triplewire.gates.connectors.inputs import late_readings, ledger, silence
-from triplewire.gates.connectors.inputs.late_readings import LateReadingMonitor
+from triplewire.gates.connectors.inputs import ledger, set_back_clocks, silence
+from triplewire.gates.connectors.inputs.set_back_clocks import LateReadingMonitor
 from triplewire.gates.connectors.post import Post
 from triplewire.gates.connectors.state.set_aside import ALL_NUMBERS
 
@@ -107,7 +107,7 @@ async def test_logger_is_not_reported_while_its_present_readings_arrive_in_other
 
 
 def test_more_late_devices_than_the_monitor_can_follow_are_reported(monkeypatch):
-    monkeypatch.setattr(late_readings, "_MAX_SUBJECTS", 5)
+    monkeypatch.setattr(set_back_clocks, "_MAX_SUBJECTS", 5)
     now = 0
     monitor = LateReadingMonitor("a", str, lambda: now)
     for now in 0, 300, 600:
