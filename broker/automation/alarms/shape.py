@@ -160,7 +160,7 @@ class RuleShape:
 
     def _is_reading_time(self, time: Pattern) -> bool:
         # SOSA's `phenomenonTime` does not count, because that of a forecast is in the future.
-        return self._is_named_like_time(time) or _split_iri(time.predicate)[1] == "resultTime>"
+        return self._is_named_like_time(time) or _get_local_name(time.predicate) == "resultTime>"
 
     def _is_named_like_time(self, pattern: Pattern) -> bool:
         return any(_get_local_name(pattern.predicate) == _get_local_name(time.predicate) for time in self._times)
