@@ -126,7 +126,7 @@ def validate(
         with create_client(url, access) as client:
             sources = [_parse_source(graph) for graph in GraphResolver(client).resolve_all(graphs)]
             triples = _read_current_reports(client, sources, wait_s)
-            graph_names = [] if sources else [row["g"] for row in client.select("SELECT ?g { GRAPH ?g {} }")]
+            graph_names = [] if sources else _list_graphs(client)
     nodes = _index_triples(triples)
     results_by_source = {
         report.source: [nodes[result] for result in values["result"]]
@@ -178,6 +178,15 @@ def _read_current_reports(client: SparqlClient, sources: Sequence[SourceGraph], 
             time.sleep(_POLL_INTERVAL_S)
 
 
+def _list_graphs(client: SparqlClient) -> list[Term | DefaultGraph]:
+    """Return the names of a broker's graphs, and the default graph if it is known to have triples."""
+    names: list[Term | DefaultGraph] = [row["g"] for row in client.select("SELECT ?g { GRAPH ?g {} }")]
+    # A union default graph, which shows the reports too, does not tell which triples are its own.
+    if client.ask("ASK { ?s ?p ?o }") and not client.ask(f"ASK {{ ?report <{SHACL}conforms> ?conforms }}"):
+        names.append(DefaultGraph())
+    return names
+
+
 def _build_report_query(sources: Sequence[SourceGraph], pattern: str = "?s ?p ?o") -> str:
     """Build the query for the triples of some reports, or of all. One query sees all of them at the same moment."""
     reports = " ".join(str(DerivedKind.REPORT.name_graph(source)) for source in sources)
@@ -189,7 +198,7 @@ def _build_report_query(sources: Sequence[SourceGraph], pattern: str = "?s ?p ?o
 
 def _validate_files(
     files: Iterable[Path], validation_settings: dict[str, object], query: str
-) -> tuple[list[Triple], list[Term]]:
+) -> tuple[list[Triple], list[Term | DefaultGraph]]:
     """Open files as a broker opens its data directory. Return the results of a query, and the names of all graphs."""
     from triplewire.broker.server.parts.deriver_swap import evaluate_shape_queries
     from triplewire.broker.server.stores import open_store
@@ -254,12 +263,14 @@ def _describe_unchecked_shapes(reports: Sequence[dict[str, list[Term]]], *, is_s
     return gaps
 
 
-def _list_data_graphs(names: Iterable[Term]) -> list[Term]:
-    return sorted((name for name in names if name != DASHBOARDS_GRAPH and not is_derived_graph(name)), key=str)
+def _list_data_graphs(names: Iterable[Term | DefaultGraph]) -> list[Term | DefaultGraph]:
+    graphs = (name for name in names if name != DASHBOARDS_GRAPH and not is_derived_graph(name))
+    return sorted(graphs, key=lambda name: (name != DefaultGraph(), str(name)))
 
 
-def _describe_unchecked_graphs(names: Sequence[Term], advice: str) -> str:
-    texts = ["one whose name is a blank node" if isinstance(name, BlankNode) else str(name) for name in names]
+def _describe_unchecked_graphs(names: Sequence[Term | DefaultGraph], advice: str) -> str:
+    descriptions = {BlankNode: "one whose name is a blank node", DefaultGraph: "the default graph"}
+    texts = [descriptions.get(type(name), str(name)) for name in names]
     listing = ", ".join(dict.fromkeys(texts[:_MAX_LISTED_GRAPHS])) + (", …" if len(texts) > _MAX_LISTED_GRAPHS else "")
     return f"graphs that were not checked: {len(names)} ({listing}); {advice}"
 

@@ -26,6 +26,7 @@ from triplewire.broker.model.derived_graphs import REPORT_GRAPH
 from triplewire.broker.values.namespaces import RDFS, SHACL
 from triplewire.clients import cli
 from triplewire.clients.sparql import SparqlClient
+from triplewire.clients.testing import embedded_broker
 
 FOCUS_NODES = f"SELECT (STRAFTER(STR(?s), 'org/') AS ?name) {{ GRAPH ?g {{ ?result <{SHACL}focusNode> ?s }} }}"
 
@@ -212,3 +213,17 @@ def test_soda_hall_has_the_results_of_pyshacl(start, tmp_path):
     core = [triple for triple in brick if triple.predicate.value not in {f"{SHACL}sparql", f"{SHACL}target"}]
     assert results == validate_with_pyshacl(data, to_rdflib(core))
     assert results.total() == 59
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_union", [False, True])
+def test_validate_warns_of_an_unchecked_default_graph_only_if_it_has_triples(tmp_path, capsys, has_union):
+    settings = {"validation__shapes": [write_shapes(tmp_path, SENSOR_SHAPE)], "validation__graphs": ["urn:checked"]}
+    with embedded_broker(sparql__union_default_graph=has_union, **settings) as broker, broker.connect() as app:
+        app.update(PREFIX + "INSERT DATA { GRAPH <urn:checked> { :r a :Room } }")
+        assert cli.run(["validate", "--url", broker.url]) == 0
+        assert "warning" not in capsys.readouterr().err
+        if not has_union:
+            app.update(PREFIX + "INSERT DATA { :s a :Sensor }")
+            assert cli.run(["validate", "--url", broker.url]) == 0
+            assert "the default graph" in capsys.readouterr().err
