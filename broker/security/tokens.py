@@ -206,6 +206,12 @@ class TokenGranter:
                 token (`invalid_grant`).
         """
         permitted = self._registration_policy.allowed_scopes(client_id)
+        if not permitted:
+            raise RequestError(
+                f"the client {client_id!r} is not allowed any scope: check the spelling of its name, or give it "
+                "scopes in a section [clients.NAME] of the permissions file",
+                code="invalid_scope",
+            )
         scopes = permitted if requested_scopes is None else permitted & requested_scopes
         if not scopes:
             raise RequestError("the client is not allowed any of the requested scopes", code="invalid_scope")

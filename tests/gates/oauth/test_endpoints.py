@@ -365,6 +365,14 @@ async def test_client_without_scopes_gets_no_token(office):
     assert is_error(await office.form_token("idle", secret), 400, "invalid_scope")
 
 
+async def test_only_the_holder_of_the_secret_learns_which_section_the_permissions_lack(office):
+    secret = await office.register("idle")
+    refusal = (await office.token("idle", secret)).text
+    assert "idle" in refusal
+    assert "[clients." in refusal
+    assert "[clients." not in (await office.token("idle", "wrong")).text
+
+
 # Token requests while the previous token is still valid
 
 
