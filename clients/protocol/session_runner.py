@@ -149,7 +149,7 @@ class SubscriberSessionRunner:
             if self._monotonic_clock() - started_at >= self._backoff.max_s:
                 self._backoff.reset()
             await self._reconnect()
-            logger.info("connected again")
+            logger.warning("connected again")  # at the level of the loss, so that a log shows both or neither
             await self._call_callback_logging_errors(self._on_reconnect, None)
             for subscription in self._session.subscriptions:
                 await self._call_callback_logging_errors(
@@ -221,7 +221,7 @@ class SubscriberSessionRunner:
         except ConnectionLost as error:
             logger.warning("%s; trying again until the broker is available", error)
             await self._reconnect()
-            logger.info("connected")
+            logger.warning("connected")
 
     async def _reconnect(self) -> None:
         while True:

@@ -90,7 +90,7 @@ class ClientWebSocket:
         except (OSError, WebSocketException, EOFError) as error:
             if isinstance(error, InvalidStatus) and (refusal := await _find_login_refusal(url, error, settings)):
                 raise LoginRefused(url, refusal) from error
-            raise ConnectionLost(f"can't connect to {url}: {format_reason(error)}") from error
+            raise ConnectionLost(f"can't connect to {url}: {format_reason(error)}") from error.with_traceback(None)
         assert isinstance(connection, _TimedConnection)
         return cls(connection, settings)
 

@@ -234,8 +234,10 @@ def test_first_connection_failure_raises_and_can_be_retried(fake):
     fake.stop()
     subscriber = Subscriber(fake.ws, settings=FAST_RECONNECT)
 
-    with pytest.raises(ConnectionLost, match="can't connect"):
+    with pytest.raises(ConnectionLost, match="can't connect") as failure:
         subscriber.subscribe(SELECT)
+    assert isinstance(failure.value.__cause__, OSError)
+    assert failure.value.__cause__.__traceback__ is None
     fake.start()
     subscriber.subscribe(SELECT)
 

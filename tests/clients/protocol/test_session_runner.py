@@ -167,6 +167,15 @@ def test_subscription_callbacks_report_disconnect_and_reconnect():
     assert driver.recorded == [("disconnect", LOST), LOST, ("reconnect", None), None]
 
 
+def test_reconnection_is_logged_at_the_level_of_the_loss(caplog):
+    driver = RunnerDriver()
+    driver.start()
+    driver.throw(LOST)
+    driver.send(None)
+    driver.send(None)
+    assert [record.levelname for record in caplog.records] == ["WARNING", "WARNING"]
+
+
 def test_callbacks_receive_only_the_difference_after_reconnect():
     driver = RunnerDriver()
     driver.subscribe(
