@@ -10,7 +10,7 @@ The module is a pytest plugin, so the fixture needs no import. `embedded_broker`
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
-from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, suppress
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -64,6 +64,33 @@ class EmbeddedBroker:
         from triplewire.clients.connections.blocking import connect
 
         return connect(self.url if profile is None else self.profile(profile), **options)
+
+    def load(self, path: str | Path, graph: str | None = None) -> None:
+        """Load an RDF file, in any format and compression that `triplewire load` reads.
+
+        Args:
+            path: The file.
+            graph: The graph for the triples that name none, as an IRI or with one of the broker's prefixes.
+                Without it, those triples go into the default graph.
+
+        Raises:
+            OSError: The file cannot be opened.
+            ValueError: The file is not valid RDF.
+            BrokerRefused: The broker has refused the triples.
+        """
+        from click import ClickException
+
+        from triplewire.clients.commands.graph_options import GraphResolver
+        from triplewire.clients.commands.load import load_into_broker
+        from triplewire.clients.commands.load_files import FilePreparer
+        from triplewire.clients.sparql import SparqlClient
+
+        with closing(FilePreparer()) as preparer, SparqlClient(self.url) as client:
+            graph_iri = None if graph is None else GraphResolver(client).resolve(graph)
+            try:
+                load_into_broker(preparer.prepare([Path(path)]), client, graph_iri)
+            except ClickException as error:
+                raise ValueError(error.message) from None
 
 
 @contextmanager

@@ -176,7 +176,9 @@ def load(  # noqa: PLR0917 - one for each option
                 print(f"loaded into {data}, which now has {format_count(quad_count, 'triple')}", file=sys.stderr)
             else:
                 with create_client(url, access, ClientSettings(urgency=_BULK_LOAD_HTTP_URGENCY)) as client:
-                    _load_into_broker(formats, client, graph, batch_bytes, advance)
+                    loaded = load_into_broker(formats, client, graph, batch_bytes, advance)
+                print(f"{loaded} triples loaded", file=sys.stderr)
+                warn_of_expired_times(client.expired_time_count)
         if skip_invalid:
             print(f"{format_count(preparer.skipped_count, 'invalid statement')} skipped", file=sys.stderr)
         for warning in find_literal_warnings(formats):
@@ -188,13 +190,14 @@ def load(  # noqa: PLR0917 - one for each option
         print_missing_prefixes(prefixes, prefix_client)
 
 
-def _load_into_broker(
+def load_into_broker(
     formats: dict[RdfFile, RdfFormat],
     client: SparqlClient,
     graph: str | None,
-    size: int,
-    advance: Callable[[int], None],
-) -> None:
+    size: int = DEFAULT_BATCH_BYTES,
+    advance: Callable[[int], None] = lambda _: None,
+) -> int:
+    """Send files, each in its format, to a broker in batches of about `size` bytes. Return the triple count."""
     loaded = 0
     sender = _BatchSender(client)
     for file, format_ in formats.items():
@@ -210,10 +213,9 @@ def _load_into_broker(
             ) from error
         except (KeyboardInterrupt, ClientError) as error:
             doubtful = f", and perhaps the next {batch.triple_count}" if may_be_applied(error) else ""
-            print(f"{file.name}: {loaded} triples were loaded before the interruption{doubtful}", file=sys.stderr)
+            print(f"{file.name}: {loaded} triples were loaded before the load stopped{doubtful}", file=sys.stderr)
             raise
-    print(f"{loaded} triples loaded", file=sys.stderr)
-    warn_of_expired_times(client.expired_time_count)
+    return loaded
 
 
 class _BatchSender:

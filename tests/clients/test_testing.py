@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
@@ -160,3 +161,23 @@ def test_invalid_settings_file_raises(tmp_path, text):
     path.write_text(text)
     with pytest.raises(ConfigError), embedded_broker(path):
         pass
+
+
+def test_load_reads_compressed_files_and_expands_the_prefix_of_a_graph(tmp_path):
+    path = tmp_path / "rooms.trig.gz"
+    path.write_bytes(gzip.compress(b"<urn:a> <urn:n> 1 . <urn:named> { <urn:a> <urn:n> 2 }"))
+    with embedded_broker(sparql__prefixes__ex="http://example.org/") as broker, broker.connect() as app:
+        broker.load(path, graph="ex:rooms")
+        rows = app.query("SELECT (STR(?g) AS ?name) ?n { GRAPH ?g { ?s ?p ?n } } ORDER BY ?n")
+        assert rows == [{"name": "http://example.org/rooms", "n": 1}, {"name": "urn:named", "n": 2}]
+        broker.load(str(path))
+        assert app.query("SELECT ?n { ?s ?p ?n }") == [{"n": 1}]
+
+
+def test_load_raises_for_a_missing_or_invalid_file(triplewire, tmp_path):
+    path = tmp_path / "rooms.ttl"
+    with pytest.raises(FileNotFoundError):
+        triplewire.load(path)
+    path.write_text("<urn:a> <urn:n> .")
+    with pytest.raises(ValueError, match=r"rooms\.ttl"):
+        triplewire.load(path)

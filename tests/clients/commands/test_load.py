@@ -116,6 +116,7 @@ def test_broker_error_exits_with_1_and_reports_how_many_triples_were_loaded(fake
     assert load(fake, write("a.nt", FILES["a.nt"]), write("b.nt", FILES["a.nt"])) == 1
     said = capsys.readouterr().err
     assert "too much" in said
+    assert "interrupt" not in said
     assert f"b.nt: {len(FILES['a.nt'].splitlines())} triples" in said
 
 
