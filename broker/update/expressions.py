@@ -11,7 +11,7 @@ import re
 import uuid
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
-from decimal import Decimal
+from decimal import Context, Decimal
 from typing import Any, TypeAlias
 from urllib.parse import quote
 
@@ -33,6 +33,7 @@ _XSD_DATETIME = NamedNode(f"{XSD}dateTime")
 _XSD_INTEGER = NamedNode(f"{XSD}integer")
 _XSD_DECIMAL = NamedNode(f"{XSD}decimal")
 _EXACT_NUMBER_DATATYPES = {_XSD_INTEGER, _XSD_DECIMAL}
+_EXACT_CONTEXT = Context(prec=28)  # an application that embeds the broker may have changed the current context
 _TIME_WITH_ZONE_PATTERN = re.compile(r"(.{19})(\.[0-9]+|)(Z|[+-].{5})")
 _COMPARISONS = {
     "=": operator.eq,
@@ -60,7 +61,7 @@ def compile_value(expression: tree.Expression, find_slot: SlotFinder) -> Callabl
             function, operand = _UNARY_FUNCTIONS[name], compile_value(argument, find_slot)
             return lambda slots: function(operand(slots))
         case tree.BinaryOperationChain(["+" | "-" as symbol], operands):
-            calculation = operator.add if symbol == "+" else operator.sub
+            calculation = _EXACT_CONTEXT.add if symbol == "+" else _EXACT_CONTEXT.subtract
             values = [compile_value(operand, find_slot) for operand in operands]
             return lambda slots: _calculate(calculation, [value(slots) for value in values])
     raise NeedsGeneralPlannerError
@@ -120,7 +121,7 @@ def _calculate(calculation: Callable[[Any, Any], Any], terms: Sequence[Any]) -> 
     if type(left) is not Decimal or type(right) is not Decimal:
         raise NeedsGeneralPlannerError
     datatype = _XSD_INTEGER if terms[0].datatype == terms[1].datatype == _XSD_INTEGER else _XSD_DECIMAL
-    return canonicalize_literal(Literal(f"{calculation(left, right).normalize():f}", datatype=datatype))
+    return canonicalize_literal(Literal(f"{calculation(left, right).normalize(_EXACT_CONTEXT):f}", datatype=datatype))
 
 
 def _compare(comparison: Callable[[Any, Any], bool], terms: Sequence[Any]) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import decimal
 import re
 from collections import Counter
 from datetime import UTC, datetime
@@ -347,6 +348,12 @@ def test_unbounded_work_is_declined(text):
     store = pyoxigraph.Store()
     store.extend(Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(number)) for number in range(900))
     assert plan(text, store) is None
+
+
+def test_sum_ignores_the_decimal_precision_of_the_application():
+    with decimal.localcontext(prec=3):
+        (quad,) = plan("INSERT { e:s e:p ?sum } WHERE { BIND(123456 + 1 AS ?sum) }", pyoxigraph.Store()).inserted
+    assert quad.object == Literal(123457)
 
 
 def test_event_loop_gets_less_work_than_the_core_thread():
