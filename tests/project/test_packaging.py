@@ -28,7 +28,8 @@ def test_locked_versions_fit_the_bounds(python):
 
     pins = select((ROOT / "requirements.lock").read_text().splitlines())
     versions = {pin.name.lower(): str(pin.specifier).removeprefix("==") for pin in pins}
-    bounds = select(chain(PROJECT["dependencies"], *PROJECT["optional-dependencies"].values(), *DEPENDENCY_GROUPS.values()))
+    groups = PROJECT["optional-dependencies"] | DEPENDENCY_GROUPS
+    bounds = select(chain(PROJECT["dependencies"], *groups.values()))
     assert not [bound for bound in bounds if bound.name in versions and versions[bound.name] not in bound.specifier]
 
 
