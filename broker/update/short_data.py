@@ -89,8 +89,8 @@ class ShortInsertDataPlanner:
             for prefix, declaration in self._split_prologue_cached(prologue):
                 if prefix in block:
                     document += declaration
-            document += block
-            parser = pyoxigraph.parse(document, _TRIG_FORMAT, base_iri=self._base_iri, rename_blank_nodes=True)
+            data = (document + block).encode()  # Oxigraph would take a string with a lone surrogate for a file.
+            parser = pyoxigraph.parse(data, _TRIG_FORMAT, base_iri=self._base_iri, rename_blank_nodes=True)
             return canonicalize_quads(parser)
         except (SyntaxError, ValueError):
             return []
@@ -102,7 +102,7 @@ class ShortInsertDataPlanner:
             SyntaxError, ValueError: A declaration is invalid, which is an error even if no block uses it.
         """
         text = f"{self._default_prefix_declarations} {prologue}"
-        list(pyoxigraph.parse(text, _TRIG_FORMAT, base_iri=self._base_iri))
+        list(pyoxigraph.parse(text.encode(), _TRIG_FORMAT, base_iri=self._base_iri))
         declarations = []
         start = 0
         for prefix, _, end in read_declarations(text):
