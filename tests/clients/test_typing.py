@@ -85,6 +85,8 @@ def write_documented_programs(folder):
             if block.language == "python" and "triplewire" in block.text:
                 name = re.sub(r"\W", "_", f"{page.parent.name}_{page.stem}_{number}")
                 (folder / f"{name}.py").write_text(block.text, encoding="utf-8")
+                if block.title == "holds.py":  # the guide's test imports it
+                    (folder / block.title).write_text(block.text, encoding="utf-8")
 
 
 def run_mypy(folder):
@@ -112,7 +114,7 @@ def run_pyright(folder):
 @pytest.mark.parametrize("run_checker", [run_mypy, run_pyright])
 def test_checker_accepts_documented_programs_and_rejects_misspellings(tmp_path, run_checker):
     write_documented_programs(tmp_path)
-    assert list(tmp_path.glob("use_sepa_*.py"))
+    assert list(tmp_path.glob("live_profile_*.py"))
     program = build_program()
     (tmp_path / "program.py").write_text(program)
     output = run_checker(tmp_path)

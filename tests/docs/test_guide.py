@@ -70,9 +70,9 @@ def test_recipes_of_all_pages_meet_at_one_sensor(tmp_path, monkeypatch):
             { SELECT (COUNT(*) AS ?observed) { [] <http://www.w3.org/ns/sosa/madeBySensor> sensor:park } }
             SERVICE h:readings { [] h:key_sensor sensor:park ; h:key_property ex:temperature ; h:min ?lowest } }"""
         assert select(url, query) == [["Park", "18.5", "2", "8.5"]]
-        # The feed's readings are months old.
+        # The feed's readings are months old, and the zoo is only in the register.
         silent = "SELECT ?sensor { [] <urn:triplewire:alarms:silent#pendingFor> ?sensor } ORDER BY ?sensor"
-        assert select(url, silent) == [["airport"], ["island"]]
+        assert select(url, silent) == [["airport"], ["island"], ["zoo"]]
         assert httpx.get(f"{url}/health", timeout=30).json()["problems"] == {}
     with closing(PageRun(tmp_path)) as restarted, chromium() as browser:
         restarted.run(next(block for block in read_blocks(QUICK_START) if block.text.startswith("triplewire serve")))
