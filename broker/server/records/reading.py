@@ -11,7 +11,6 @@ from typing import TypeVar
 from triplewire.broker.errors import Forbidden, ShuttingDown, TooManyRequests, UnsupportedOperation
 from triplewire.broker.history.reload.catch_up import RecordSource
 from triplewire.broker.journal.record import JournalRecord
-from triplewire.broker.model import CoreRequestOutcome
 from triplewire.broker.replication.restricted_writes import require_post
 from triplewire.broker.server.parts.part import PartContext
 from triplewire.broker.server.parts.record_sources import create_record_source
@@ -71,16 +70,14 @@ class JournalView:
         loop = asyncio.get_running_loop()
         dataset = context.engine.require_embedded_store().dataset
         canceled = threading.Event()
-        views: list[JournalView] = []
 
-        def open_on_core() -> CoreRequestOutcome:
+        def open_on_core() -> JournalView:
             source = create_record_source(context, loop, lambda: _raise_if_set(canceled))
-            views.append(cls(source, dataset.last_sequence_number, canceled))
+            view = cls(source, dataset.last_sequence_number, canceled)
             on_open()
-            return CoreRequestOutcome()
+            return view
 
-        await context.engine.scheduler.call_on_core(open_on_core)  # which also waits until Kafka has the records
-        return views[0]
+        return await context.engine.compute_on_core(open_on_core)  # which also waits until Kafka has the records
 
     async def read(self, first: int, last: int, since_ms: int, consume: Callable[[Iterator[JournalRecord]], _T]) -> _T:
         """Pass the records `first` to `last` to a function on a thread, and return the function's result.
