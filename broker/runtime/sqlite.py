@@ -47,15 +47,14 @@ def is_database_damage(error: BaseException | None) -> bool:
 
 def insert_rows(
     database: GuardedDatabase | sqlite3.Connection, statement_start: str, rows: Sequence[tuple[Any, ...]]
-) -> int:
-    """Insert rows in their order with a statement such as `INSERT INTO table`, and return how many were stored."""
-    count = start = 0
+) -> None:
+    """Insert rows in their order with a statement such as `INSERT INTO table`."""
+    start = 0
     size = _ROWS_PER_STATEMENT
     while start < len(rows):
         while size > len(rows) - start:  # only powers of two, so that the statements stay in the cache
             size //= 2
         placeholders = f"({','.join('?' * len(rows[0]))})"
         values = [*chain.from_iterable(rows[start : start + size])]
-        count += database.execute(f"{statement_start} VALUES {','.join([placeholders] * size)}", values).rowcount
+        database.execute(f"{statement_start} VALUES {','.join([placeholders] * size)}", values)
         start += size
-    return count
