@@ -78,12 +78,11 @@ class HistorySwitch:
         self._starting_points[name] = _StartingPoint(time_ms, self._store.dataset.last_sequence_number)
         return file
 
-    def start_preparation(
-        self, name: str, source: RecordSource, definition: HistoryDefinition | None = None
-    ) -> Preparation:
+    def start_preparation(self, definition: HistoryDefinition, source: RecordSource) -> Preparation:
         """Create a history's preparation, on the core thread. `definition` is the writer's, if that applies."""
+        name = definition.name
         file = self._opened_files.get(name) or self._earlier[name].file
-        preparation = Preparation(definition or self._definitions[name], file, self._store, source)
+        preparation = Preparation(definition, file, self._store, source)
         self._preparations[name] = preparation
         self._recorder.add_preparation(preparation)
         return preparation

@@ -162,7 +162,7 @@ class HistoryChange(Change):
             await self._catch_up_with_earlier_definitions(own, file, file.position)
             definition = self._choose_definition(own, await asyncio.to_thread(file.read_last_fingerprint))
         preparation = await engine.compute_on_core(
-            lambda: self._switch.start_preparation(name, self._create_source(), definition)
+            lambda: self._switch.start_preparation(definition, self._create_source())
         )
         needs_rows = await self._run(preparation, is_open=is_open)
         if self._is_writer and name in await engine.compute_on_core(self._list_redefined_names):
@@ -212,7 +212,7 @@ class HistoryChange(Change):
             note = FileChange(stage.end.time_ms, differs_since_ms=stage.since.time_ms)
             await asyncio.to_thread(file.append, [note], file.position)
         preparation = await engine.compute_on_core(
-            lambda: self._switch.start_preparation(stage.definition.name, self._create_source(), stage.definition)
+            lambda: self._switch.start_preparation(stage.definition, self._create_source())
         )
         preparation.limit_replay(stage.end.sequence)
         await self._run(preparation, is_open=False)

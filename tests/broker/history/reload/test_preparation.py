@@ -63,7 +63,7 @@ class Site:
             for name in switch.list_unprepared():
                 switch.open_file(name)
                 source = RecordSource.from_own_journal(self._store.dataset.persistent_storage.journal)
-                preparation = switch.start_preparation(name, source)
+                preparation = switch.start_preparation(definitions[name], source)
                 write()
                 if preparation.replay_records(write, is_open=name in self._recorder.histories):
                     preparation.take_snapshot(lambda: None)
