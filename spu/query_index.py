@@ -191,7 +191,7 @@ class AffectedQueryIndex(Generic[KeyT]):
         for quad in changed_quads:
             for queries in chain.from_iterable(self._route_index.iter_key_sets_for_quads([quad])):
                 quads_by_route.setdefault(queries, []).append(quad)
-        walker = RouteWalker(delta, dataset.match_quads, 0, self._neighbors)
+        walker = RouteWalker(delta, dataset.match_quads, self._neighbors)
         for queries, quads in quads_by_route.items():
             if not all(key in known_keys for keys in queries.keys_by_constant.values() for key in keys):
                 yield from queries.find_reached(quads, walker)

@@ -27,26 +27,12 @@ class Link(NamedTuple):
     graph: GraphName
     is_backwards: bool
 
-    def reverse(self) -> Link:
-        """Return the link in the opposite direction."""
-        return self._replace(is_backwards=not self.is_backwards)
-
 
 class LinkPath(NamedTuple):
-    """A property path that chooses among sequences of links, such as `:p/:q|^:r`, possibly with `*`, `+` or `?`."""
+    """A property path that chooses among links, such as `:p|^:r`, possibly with `*`."""
 
-    alternatives: tuple[tuple[Link, ...], ...]
-    allows_zero_length: bool
-    is_transitive: bool
-
-    def reverse(self) -> LinkPath:
-        """Return the path in the opposite direction."""
-        return self._replace(alternatives=tuple(map(reverse_links, self.alternatives)))
-
-
-def reverse_links(links: tuple[Link, ...]) -> tuple[Link, ...]:
-    """Return a sequence of links in the opposite direction."""
-    return tuple(link.reverse() for link in reversed(links))
+    alternatives: tuple[Link, ...]
+    is_repeated: bool
 
 
 class NeighborCache:
@@ -73,7 +59,7 @@ class NeighborCache:
         else:
             ends = self._search_path(start, path, match)
             self._path_ends.setdefault(path, {})[start] = ends
-            for link in chain.from_iterable(path.alternatives):
+            for link in path.alternatives:
                 self._paths_by_predicate.setdefault(link.predicate, set()).add(path)
         self._term_count += 1 + len(ends or ())
         return ends
@@ -99,31 +85,20 @@ class NeighborCache:
         self._term_count = 0
 
     def _search_path(self, start: Term, path: LinkPath, match: QuadMatcher) -> Collection[Term] | None:
-        ends = {start: None} if path.allows_zero_length else {}
+        ends = {start: None} if path.is_repeated else {}
         pending = [start]
         while pending:
             term = pending.pop()
-            for links in path.alternatives:
-                neighbors = self._follow_links(term, links, match)
+            for link in path.alternatives:
+                neighbors = self.follow(term, link, match)
                 if neighbors is None:
                     return None
-                if path.is_transitive:
+                if path.is_repeated:
                     pending += [neighbor for neighbor in neighbors if neighbor not in ends]
                 ends.update(dict.fromkeys(neighbors))
                 if len(ends) > MAX_NEIGHBORS:
                     return None
         return tuple(ends)
-
-    def _follow_links(self, start: Term, links: tuple[Link, ...], match: QuadMatcher) -> Collection[Term] | None:
-        terms = {start: None}
-        for link in links:
-            previous_terms, terms = terms, {}
-            for term in previous_terms:
-                neighbors = self.follow(term, link, match)
-                if neighbors is None or len(terms) + len(neighbors) > MAX_NEIGHBORS:
-                    return None
-                terms.update(dict.fromkeys(neighbors))
-        return terms
 
 
 def _read_neighbors(start: Term, link: Link, match: QuadMatcher) -> Collection[Term] | None:

@@ -28,11 +28,11 @@ class RouteWalker:
     It serves one write, and sees the stored quads together with the inserted ones.
     """
 
-    def __init__(self, delta: QuadDelta, match: QuadMatcher, max_terms: int, neighbors: NeighborCache | None) -> None:
-        """Create a walker that visits at most `max_terms` terms in total, and reads through `neighbors` if it can."""
+    def __init__(self, delta: QuadDelta, match: QuadMatcher, neighbors: NeighborCache | None) -> None:
+        """Create a walker that reads through `neighbors` if it can. The caller must set `remaining_visits`."""
         self._neighbors = neighbors
         self._match_quads = match
-        self.remaining_visits = max_terms
+        self.remaining_visits = 0
         self._traversal_step_cache: dict[tuple[GraphTraversalStep, Term], tuple[Term, ...]] = {}
         self._quad_delta = delta
         # Built on first use, because most deltas need no lookup.
@@ -125,8 +125,4 @@ def _to_link_path(hop: GraphTraversalStep) -> Link | LinkPath | None:
         links.append(Link(predicate, hop.graph, backwards))
     if len(links) == 1 and not hop.is_repeated_path:
         return links[0]
-    return LinkPath(
-        tuple((link,) for link in links),
-        allows_zero_length=hop.is_repeated_path,
-        is_transitive=hop.is_repeated_path,
-    )
+    return LinkPath(tuple(links), hop.is_repeated_path)
