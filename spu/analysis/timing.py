@@ -14,22 +14,15 @@ from triplewire.broker.sparql.tree import (
     AlternativePath,
     Bind,
     Expression,
-    Filter,
     FunctionCall,
-    GroupGraphPattern,
     InversePath,
-    Minus,
-    NamedGraphPattern,
-    OptionalPattern,
     PropertyPath,
     RepeatedPath,
     Select,
     SequencePath,
     Service,
-    SubSelect,
     TriplesBlock,
     TripleTerm,
-    UnionPattern,
     Values,
 )
 
@@ -49,7 +42,8 @@ class VariableProvenance:
             str, set[str]
         ] = {}  # the variables from which each variable gets its values
         self._variables_of_unknown_origin: set[str] = set()
-        self._visit_select(select)
+        for node in tree.walk(select, services=False):
+            self._visit(node)
 
     def trace_origins(self, name: str) -> frozenset[str] | None:
         """Return the variables from which a variable gets its values, or None if it can also have computed values."""
@@ -63,13 +57,19 @@ class VariableProvenance:
             pending |= self._source_variables_by_variable.get(variable, set()) - origins
         return frozenset(origins)
 
-    def _visit_select(self, select: Select) -> None:
-        self._visit_group(select.where)
-        for expression in select.expressions_outside_where:
-            self._visit_expression(expression)
-        for item in select.columns_and_named_group_keys:
-            if item.expression is not None:
-                self._record_assignment(item.variable, item.expression)
+    def _visit(self, node: tree.TreeNode) -> None:
+        match node:
+            case TriplesBlock(items):
+                for subject, path, object_ in items:
+                    self._variables_of_unknown_origin |= set(_find_variables_not_from_quads(subject, path, object_))
+            case Bind(expression, variable):
+                self._record_assignment(variable, expression)
+            case Values(variables) | Service(variables):
+                self._variables_of_unknown_origin |= variables
+            case Select():
+                for item in node.columns_and_named_group_keys:
+                    if item.expression is not None:
+                        self._record_assignment(item.variable, item.expression)
 
     def _record_assignment(self, variable: str, expression: Expression) -> None:
         match expression:
@@ -77,31 +77,6 @@ class VariableProvenance:
                 self._source_variables_by_variable.setdefault(variable, set()).add(source)
             case _:
                 self._variables_of_unknown_origin.add(variable)
-
-    def _visit_expression(self, expression: Expression) -> None:
-        for group in expression.exists_patterns:
-            self._visit_group(group)
-
-    def _visit_group(self, group: GroupGraphPattern) -> None:  # noqa: C901 - one case for each kind of element
-        for element in group.elements:
-            match element:
-                case TriplesBlock(items):
-                    for subject, path, object_ in items:
-                        self._variables_of_unknown_origin |= set(_find_variables_not_from_quads(subject, path, object_))
-                case Filter(expression):
-                    self._visit_expression(expression)
-                case Bind(expression, variable):
-                    self._visit_expression(expression)
-                    self._record_assignment(variable, expression)
-                case OptionalPattern(inner) | Minus(inner) | NamedGraphPattern(_, inner):
-                    self._visit_group(inner)
-                case UnionPattern(groups):
-                    for inner in groups:
-                        self._visit_group(inner)
-                case Values(variables) | Service(variables):
-                    self._variables_of_unknown_origin |= variables
-                case SubSelect(select):
-                    self._visit_select(select)
 
 
 def _find_variables_not_from_quads(subject: object, path: PropertyPath, object_: object) -> Iterator[str]:
