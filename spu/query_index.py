@@ -16,11 +16,11 @@ from functools import partial
 from itertools import chain
 from typing import Generic, TypeVar
 
-from pyoxigraph import BlankNode, NamedNode, Quad, Variable
+from pyoxigraph import BlankNode, NamedNode, Quad
 
 from triplewire.broker.model import DatasetView, PossibleDatasetChanges, QuadDelta, QuadPattern, Term
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern, Anchor, QuadRoute, TriplePatternTerm
+from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern, Anchor, QuadRoute, constant_or_none
 
 from .lookups.neighbors import NeighborCache
 from .lookups.routes import LookupLimitExceeded, RouteWalker
@@ -205,12 +205,8 @@ def _build_masks(patterns: Iterable[AnalyzedTriplePattern]) -> Iterator[Wildcard
     for occurrence in patterns:
         for graph in list_graph_masks(occurrence.graphs):
             yield WildcardQuadPattern(
-                _constant_or_none(occurrence.subject),
-                _constant_or_none(occurrence.predicate),
-                _constant_or_none(occurrence.object),
+                constant_or_none(occurrence.subject),
+                constant_or_none(occurrence.predicate),
+                constant_or_none(occurrence.object),
                 graph,
             )
-
-
-def _constant_or_none(term: TriplePatternTerm) -> Term | None:
-    return None if isinstance(term, Variable) else term

@@ -151,18 +151,16 @@ def find_anchor_path(starts: Iterable[str], scopes: Sequence[JoinScope]) -> Join
     """Find the cheapest route through a query's patterns from a variable in `starts` to a constant, if there is one."""
     candidates = [
         (cost + _CLASS_ANCHOR_COST * any(edge.follows_rdf_type for edge in path.edges), path)
-        for cost, _, path in _iter_cheapest_join_paths(starts, scopes)
+        for cost, path in _iter_cheapest_join_paths(starts, scopes)
         if isinstance(path.end, Constant)
     ]
     return min(candidates, key=itemgetter(0))[1] if candidates else None
 
 
-def _iter_cheapest_join_paths(
-    starts: Iterable[str], scopes: Sequence[JoinScope]
-) -> Iterator[tuple[int, int, JoinPath]]:
+def _iter_cheapest_join_paths(starts: Iterable[str], scopes: Sequence[JoinScope]) -> Iterator[tuple[int, JoinPath]]:
     """Yield the cheapest route to each variable and constant in each scope, by Dijkstra's algorithm.
 
-    Each route comes after its cost and the index of the scope in which it ends.
+    Each route comes after its cost.
     """
     tiebreaker = count()
     queue = [(0, next(tiebreaker), 0, JoinPath(start, (), start)) for start in starts]
@@ -172,7 +170,7 @@ def _iter_cheapest_join_paths(
         if (level, path.end) in visited:
             continue
         visited.add((level, path.end))
-        yield cost, level, path
+        yield cost, path
         if isinstance(path.end, Constant):
             continue
         if level < len(scopes) - 1:

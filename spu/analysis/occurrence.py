@@ -135,6 +135,11 @@ class AnalyzedTriplePattern:
         return {} if self.graphs.graph_variable is None else {self.graphs.graph_variable: graph}
 
 
+def constant_or_none(term: TriplePatternTerm) -> Term | None:
+    """Return a term of a triple pattern if it is a constant, or else None."""
+    return None if isinstance(term, Variable) else term
+
+
 def parse_canonical_term(text: str, base_iri: str | None) -> Term:
     """Parse an RDF term and normalize it as the store would, so that `1.50` becomes `1.5`.
 

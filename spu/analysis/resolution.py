@@ -35,13 +35,9 @@ class ConstantResolver:
     def __post_init__(self) -> None:
         self._default_graph, self._named_graphs = self._resolve_dataset()
 
-    def constant_text(self, constant: Constant) -> str:
-        """Return the text that the query has for a constant of the shape."""
-        return constant.fill_in(self.constant_texts)
-
     def resolve_constant(self, constant: Constant) -> Term:
         """Return the term that the query has for a constant of the shape, in the store's canonical form."""
-        return parse_canonical_term(self.constant_text(constant), self.shape_analysis.base_iri)
+        return parse_canonical_term(constant.fill_in(self.constant_texts), self.shape_analysis.base_iri)
 
     def resolve_pattern_term(self, term: str | Constant | None) -> TriplePatternTerm:
         """Return the variable, the term or the wildcard for one position of a triple pattern."""

@@ -27,7 +27,7 @@ from triplewire.broker.sparql.tree import (
 )
 
 from .clock import CalendarPeriod, NowFunctionUsage, TimeThreshold
-from .occurrence import AnalyzedTriplePattern
+from .occurrence import AnalyzedTriplePattern, constant_or_none
 from .shape_analysis import QueryShapeAnalysis
 
 
@@ -177,11 +177,7 @@ def find_timestamp_sources(
     )
     return tuple(
         dict.fromkeys(
-            TimestampSource(_constant_or_none(occurrence.subject), _constant_or_none(occurrence.predicate))
+            TimestampSource(constant_or_none(occurrence.subject), constant_or_none(occurrence.predicate))
             for occurrence in matching
         )
     )
-
-
-def _constant_or_none(term: Term | Variable | None) -> Term | None:
-    return None if isinstance(term, Variable) else term
