@@ -55,9 +55,7 @@ class QueryOutline:
 def outline_query(parsed: ParsedSparql[tree.Select]) -> QueryOutline:
     """Divide a query into at most `MAX_STEPS` steps."""
     select = parsed.syntax_tree
-    steps = list(islice(_StepFinder(parsed).find_in_group(_written_where_clause(select)), MAX_STEPS + 1))
-    clauses = [f"FROM {graph.text}" for graph in select.default_graphs]
-    clauses += [f"FROM NAMED {graph.text}" for graph in select.named_graphs]
+    steps = list(islice(_StepFinder(parsed).find_in_group(select.written_where), MAX_STEPS + 1))
     modifiers = {
         "VALUES": select.has_trailing_values,
         "HAVING": select.having,
@@ -67,7 +65,7 @@ def outline_query(parsed: ParsedSparql[tree.Select]) -> QueryOutline:
     }
     return QueryOutline(
         base=parsed.prologue.base_declaration,
-        dataset=" ".join(clauses),
+        dataset=select.dataset_clauses,
         where_span=(select.where_body_start_offset, max(0, select.where_end_offset - 1)),
         steps=steps[:MAX_STEPS],
         truncated=len(steps) > MAX_STEPS,
@@ -92,25 +90,6 @@ def _to_fragment(term: str | tree.Constant) -> Fragment:
     if isinstance(term, tree.Constant):
         return Fragment(term.text, (term.start_offset, term.end_offset) if term.start_offset >= 0 else None)
     return Fragment(f"?_blank{term.encode().hex()}" if term.startswith("_:") else f"?{term}")
-
-
-def _written_where_clause(select: tree.Select) -> tree.GroupGraphPattern:
-    """Return the WHERE clause without the trailing VALUES block that the parser joins to it."""
-    match select.where.elements:
-        case [tree.UnionPattern([where]), _] if select.has_trailing_values:
-            return where
-    return select.where
-
-
-def _find_predicates(path: tree.PropertyPath) -> Iterator[Fragment]:
-    match path:
-        case tree.PredicatePath(tree.Constant() as predicate):
-            yield _to_fragment(predicate)
-        case tree.InversePath(inner) | tree.RepeatedPath(inner):
-            yield from _find_predicates(inner)
-        case tree.SequencePath(parts) | tree.AlternativePath(parts):
-            for part in parts:
-                yield from _find_predicates(part)
 
 
 class _StepFinder:
@@ -156,7 +135,7 @@ class _StepFinder:
                 # An aggregate without GROUP BY has a row even if nothing matches.
                 if select.has_group_by or not select.has_grouping:
                     columns = " ".join(f"?{column.variable}" for column in select.columns) or "*"
-                    yield from self._find_nested(f"SELECT {columns}", _written_where_clause(select), graph)
+                    yield from self._find_nested(f"SELECT {columns}", select.written_where, graph)
                 yield whole
             case _:
                 yield whole
@@ -173,7 +152,7 @@ class _StepFinder:
         so_far = ""
         for terms, triple in zip(triples, block.triple_patterns, strict=True):
             so_far += f"{' '.join(term.text for term in terms)} . "
-            predicates = list(_find_predicates(triple[1]))
+            predicates = [_to_fragment(iri) for iri in tree.list_predicates(triple[1]) if iri is not None]
             verb = terms[1].text
             for predicate in predicates:
                 verb = verb.replace(predicate.text, self._spell(predicate))

@@ -145,6 +145,20 @@ def is_predicate_chain(path: PropertyPath) -> bool:
     return False
 
 
+def list_predicates(path: PropertyPath) -> Iterator[Constant | None]:
+    """Yield the predicates of a path. None stands for any predicate, as for a variable or a negated property set."""
+    match path:
+        case PredicatePath(Constant() as predicate):
+            yield predicate
+        case InversePath(inner) | RepeatedPath(inner):
+            yield from list_predicates(inner)
+        case SequencePath(parts) | AlternativePath(parts):
+            for part in parts:
+                yield from list_predicates(part)
+        case _:
+            yield None
+
+
 def path_always_matches_quad(path: PropertyPath) -> bool:
     """Check whether every match of a path uses at least one quad."""
     match path:
@@ -509,6 +523,13 @@ class Select:
     limit: Constant | None = None
     offset: Constant | None = None
     has_trailing_values: bool = False
+
+    @property
+    def dataset_clauses(self) -> str:
+        """The text of the query's FROM and FROM NAMED clauses."""
+        clauses = [f"FROM {graph.text}" for graph in self.default_graphs]
+        clauses += [f"FROM NAMED {graph.text}" for graph in self.named_graphs]
+        return " ".join(clauses)
 
     @property
     def has_group_by(self) -> bool:

@@ -9,7 +9,7 @@ from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.tree import Constant, PredicatePath, PropertyPath, Select
+from triplewire.broker.sparql.tree import Constant, PredicatePath, Select
 from triplewire.broker.sparql.workarounds.patterns import GroupContext
 
 from .seeds import list_equalities, list_sample_values
@@ -133,25 +133,11 @@ def _list_keys_of_triple(
         return [end] if isinstance(end, Constant) else []
 
     subject, path, object_ = triple
-    for predicate in _list_predicates(path):
+    for predicate in tree.list_predicates(path):
         yield PatternKey(graph, None, predicate, None)
         if isinstance(path, PredicatePath):
             yield from (PatternKey(graph, term, predicate, None) for term in list_terms(subject))
             yield from (PatternKey(graph, None, predicate, term) for term in list_terms(object_))
-
-
-def _list_predicates(path: PropertyPath) -> Iterator[Constant | None]:
-    """Yield the predicates of a path. None stands for any predicate, as for a variable or a negated property set."""
-    match path:
-        case PredicatePath(Constant() as predicate):
-            yield predicate
-        case tree.InversePath(inner) | tree.RepeatedPath(inner):
-            yield from _list_predicates(inner)
-        case tree.SequencePath(parts) | tree.AlternativePath(parts):
-            for part in parts:
-                yield from _list_predicates(part)
-        case _:
-            yield None
 
 
 def _find_values_of_variables(query: Select) -> dict[str, list[Constant]]:

@@ -57,9 +57,7 @@ class SourceQuery:
     @classmethod
     def create(cls, original: Query, parsed: ParsedSparql[Select], projection: str, body: str) -> SourceQuery:
         """Create a query with the BASE and the FROM clauses of `original`, whose syntax tree is `parsed`."""
-        clauses = [f"FROM {graph.text}" for graph in parsed.syntax_tree.default_graphs]
-        clauses += [f"FROM NAMED {graph.text}" for graph in parsed.syntax_tree.named_graphs]
-        return cls(original, parsed.prologue.base_declaration, " ".join(clauses), projection, body)
+        return cls(original, parsed.prologue.base_declaration, parsed.syntax_tree.dataset_clauses, projection, body)
 
     def build(self, modifiers: str = "") -> Query:
         """Return the query, followed by further solution modifiers."""
