@@ -67,12 +67,12 @@ class QueryParser(ExpressionParser):
                 if self.lookahead in SUBJECT_OR_OBJECT_START_TOKENS:
                     group.elements.append(self.read_triples())
                 else:
-                    group.elements.append(self._read_group_element(group))
+                    group.elements.append(self._read_group_element())
                     self.accept(".")
         group.end_offset = self.expect("}").end_offset
         return group
 
-    def _read_group_element(self, group: GroupGraphPattern) -> GroupElement:
+    def _read_group_element(self) -> GroupElement:
         start = self.token.start_offset
         if self.lookahead == "FILTER":
             return self._read_filter()

@@ -33,12 +33,12 @@ from .tree import (
     ModifyUpdate,
     Select,
     TreeNode,
-    TriplesBlock,
     Variable,
     variables_in_scope,
     walk,
 )
 from .workarounds.evaluation import run_translated_query
+from .workarounds.patterns import list_basic_graph_patterns
 
 # Among the things that Oxigraph "expected" are a few whole sentences, such as "Duplicated variable name in SELECT".
 _OXIGRAPH_ERROR_SENTENCE_PATTERN = re.compile(r"(?:expected |of |, )([A-Z\\][A-Za-z]*(?: [A-Za-z\\*()]+){2,})(?=, |$)")
@@ -156,17 +156,10 @@ def _find_reused_blank_nodes(root: TreeNode) -> Iterator[tuple[int, str]]:
     """
     uses: list[tuple[int, int, str]] = []  # the offset of the triples, that of their basic graph pattern, and the label
     for node in walk(root):
-        pattern_start = None
-        for element in node.elements if isinstance(node, GroupGraphPattern) else ():
-            if isinstance(element, TriplesBlock):
-                pattern_start = element.start_offset if pattern_start is None else pattern_start
-                uses += [
-                    (element.start_offset, pattern_start, name)
-                    for name in variables_in_scope(element)
-                    if name.startswith("_:")
-                ]
-            elif not isinstance(element, Filter):
-                pattern_start = None
+        for blocks in list_basic_graph_patterns(node) if isinstance(node, GroupGraphPattern) else ():
+            for block in blocks:
+                labels = (name for name in variables_in_scope(block) if name.startswith("_:"))
+                uses += [(block.start_offset, blocks[0].start_offset, label) for label in labels]
     first_pattern: dict[str, int] = {}
     for start, pattern, label in sorted(uses):
         if first_pattern.setdefault(label, pattern) != pattern:
@@ -197,7 +190,7 @@ def _find_misused_variables(node: TreeNode) -> Iterator[tuple[int, str]]:
 
 def _find_invalid_select_columns(select: Select) -> Iterator[tuple[int, str]]:
     visible = variables_in_scope(select.where)
-    if select.has_group_by or select.functions_outside_where & AGGREGATES:
+    if select.has_grouping:
         if select.star_text_span is not None:
             yield (
                 select.star_text_span[0],

@@ -14,7 +14,6 @@ quotient is truncated, while a product is rounded.
 from __future__ import annotations
 
 import math
-import re
 import struct
 from decimal import MAX_EMAX, MIN_EMIN, ROUND_DOWN, ROUND_HALF_EVEN, Context, Decimal
 from enum import IntEnum
@@ -24,6 +23,7 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, TreeNode
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import is_well_formed
 
 from .copies import OperandCopier
 
@@ -53,14 +53,6 @@ class _Number(NamedTuple):
 
 _DATATYPES = {type_: NamedNode(f"{XSD}{type_.name.lower()}") for type_ in _NumericType}
 _TYPES_BY_DATATYPE = {datatype: type_ for type_, datatype in _DATATYPES.items()}
-_DECIMAL_REGEX = r"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)"
-_FLOATING_POINT_PATTERN = re.compile(rf"{_DECIMAL_REGEX}(?:[eE][+-]?[0-9]++)?|[+-]?INF|NaN")
-_LEXICAL_PATTERNS = {
-    _NumericType.INTEGER: re.compile(r"[+-]?[0-9]++"),
-    _NumericType.DECIMAL: re.compile(_DECIMAL_REGEX),
-    _NumericType.FLOAT: _FLOATING_POINT_PATTERN,
-    _NumericType.DOUBLE: _FLOATING_POINT_PATTERN,
-}
 
 
 def is_product(node: TreeNode) -> TypeGuard[BinaryOperationChain]:
@@ -104,7 +96,7 @@ def _parse_number(term: object) -> _Number:
     """Read a number, also one with more digits than Oxigraph can read. Raise `ValueError` for any other term."""
     if isinstance(term, Literal) and (type_ := _TYPES_BY_DATATYPE.get(term.datatype)) is not None:
         text = term.value
-        if _LEXICAL_PATTERNS[type_].fullmatch(text):
+        if is_well_formed(text, term.datatype.value):
             if type_ <= _NumericType.DECIMAL:
                 return _Number(type_, Decimal(text))
             return _Number(type_, _round_to_precision(float(text), type_))
