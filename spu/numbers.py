@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import operator
 import re
 from decimal import Decimal
 from functools import lru_cache
@@ -15,13 +14,6 @@ from triplewire.broker.model import Term
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.analysis.occurrence import parse_canonical_term
 
-COMPARISON_OPERATORS = {
-    "<": operator.lt,
-    "<=": operator.le,
-    ">": operator.gt,
-    ">=": operator.ge,
-    "=": operator.eq,
-}
 _INTEGER_PATTERN = re.compile(r"[+-]?[0-9]+")
 _DECIMAL_PATTERN = re.compile(r"[+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)")
 _DOUBLE_PATTERN = re.compile(r"[+-]?(?:(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?|INF)")

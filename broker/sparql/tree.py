@@ -6,11 +6,12 @@ that parts can be replaced. In patterns a variable is its name, and a blank node
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from itertools import count, islice, pairwise
-from typing import TypeAlias
+from operator import eq, ge, gt, le, lt, ne
+from typing import Any, TypeAlias
 
 from triplewire.broker.values.namespaces import RDF, XSD
 
@@ -18,6 +19,7 @@ RDF_TYPE = f"<{RDF}type>"
 AGGREGATES = frozenset({"COUNT", "SUM", "MIN", "MAX", "AVG", "SAMPLE", "GROUP_CONCAT"})
 # Functions that give another value each time they are called.
 VOLATILE_FUNCTIONS = frozenset({"RAND", "UUID", "STRUUID", "BNODE"})
+COMPARISONS: dict[str, Callable[[Any, Any], bool]] = {"<": lt, "<=": le, ">": gt, ">=": ge, "=": eq, "!=": ne}
 # Each comparison operator with its operands swapped.
 MIRRORED_OPERATORS = {"<": ">", "<=": ">=", ">": "<", ">=": "<=", "=": "="}
 MAX_STORED_VALUES_ROWS = 10_000  # a VALUES block can have millions

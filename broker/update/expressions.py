@@ -35,14 +35,6 @@ _XSD_DECIMAL = NamedNode(f"{XSD}decimal")
 _EXACT_NUMBER_DATATYPES = {_XSD_INTEGER, _XSD_DECIMAL}
 _EXACT_CONTEXT = Context(prec=28)  # an application that embeds the broker may have changed the current context
 _TIME_WITH_ZONE_PATTERN = re.compile(r"(.{19})(\.[0-9]+|)(Z|[+-].{5})")
-_COMPARISONS = {
-    "=": operator.eq,
-    "!=": operator.ne,
-    "<": operator.lt,
-    "<=": operator.le,
-    ">": operator.gt,
-    ">=": operator.ge,
-}
 
 
 def compile_value(expression: tree.Expression, find_slot: SlotFinder) -> Callable[[Slots], Any]:
@@ -80,9 +72,9 @@ def compile_condition(expression: tree.Expression, find_slot: SlotFinder) -> Cal
             combine = any if symbol == "||" else all
             conditions = [compile_condition(operand, find_slot) for operand in operands]
             return lambda slots: combine(condition(slots) for condition in conditions)
-        case tree.BinaryOperationChain([symbol], operands) if symbol in _COMPARISONS:
+        case tree.BinaryOperationChain([symbol], operands) if symbol in tree.COMPARISONS:
             values = [compile_value(operand, find_slot) for operand in operands]
-            return lambda slots: _compare(_COMPARISONS[symbol], [value(slots) for value in values])
+            return lambda slots: _compare(tree.COMPARISONS[symbol], [value(slots) for value in values])
     raise NeedsGeneralPlannerError
 
 

@@ -21,7 +21,6 @@ from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter
 from triplewire.broker.values.namespaces import XSD
 
-_COMPARISON_OPERATORS = {*tree.MIRRORED_OPERATORS, "!="}
 _DATE = f"<{XSD}date>"
 _TIME_TYPES = (_DATE, f"<{XSD}dateTime>", f"<{XSD}dateTimeStamp>", f"<{XSD}time>")
 _FUNCTIONS_WITH_TIME_RESULTS = {*_TIME_TYPES, "NOW", "ADJUST", "STRDT", "IF", "COALESCE", "MIN", "MAX", "SAMPLE"}
@@ -92,7 +91,7 @@ class _PatternRewriter(SparqlTextRewriter):
 
     def rewrite_time_comparison(self, node: tree.TreeNode) -> None:
         match node:
-            case tree.BinaryOperationChain([operator], [left, right]) if operator in _COMPARISON_OPERATORS:
+            case tree.BinaryOperationChain([operator], [left, right]) if operator in tree.COMPARISONS:
                 if _may_be_time(left) and _may_be_time(right):
                     text = _format_time_comparison(self._copy(left), operator, self._copy(right))
                     self.replace_expression(node, text)

@@ -19,6 +19,7 @@ from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.sparql.parser import ParsedSparql
 from triplewire.broker.sparql.tree import (
+    COMPARISONS,
     MIRRORED_OPERATORS,
     BinaryOperationChain,
     Bind,
@@ -35,7 +36,6 @@ from triplewire.broker.sparql.tree import (
 from triplewire.broker.values.durations import parse_xsd_duration_ns
 from triplewire.broker.values.namespaces import XSD
 
-_COMPARISON_OPERATORS = frozenset({"=", "!=", "<", ">", "<=", ">="})
 # Functions whose result is one of the values that they are given.
 _VALUE_PRESERVING_FUNCTIONS = frozenset({"MAX", "MIN", "SAMPLE", f"<{XSD}dateTime>"})
 # Functions of NOW() whose result never changes.
@@ -222,7 +222,7 @@ def _match_date_part_function(expression: Expression) -> tuple[str | None, Expre
 def _subtract_comparison_sides(expression: Expression, aliases: _Aliases) -> LinearTimeExpression | None:
     """Return a comparison's left side minus its right side, if both are sums of NOW(), a variable and durations."""
     match expression:
-        case BinaryOperationChain([operator], [left, right]) if operator in _COMPARISON_OPERATORS:
+        case BinaryOperationChain([operator], [left, right]) if operator in COMPARISONS:
             left_sum, right_sum = (
                 to_linear_time_expression(left, aliases),
                 to_linear_time_expression(right, aliases),

@@ -19,11 +19,11 @@ from typing import NamedTuple
 
 from pyoxigraph import NamedNode
 
+from triplewire.broker.sparql.tree import COMPARISONS
 from triplewire.spu.instances import ParameterValue
 from triplewire.spu.watch_list import WatchList
 
 from .description import RuleFormatter
-from .functions import COMPARISONS
 from .join_order import MANY_ROWS, RDF_TYPE, JoinOrder
 from .parameters import ParameterTable
 from .planner.queries import PlannedQuery

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
+from triplewire.broker.sparql.tree import COMPARISONS
 from triplewire.spu.row_queries import is_cheap_function
 
 from . import functions
-from .functions import ACCESSORS, ARITHMETIC_OPERATORS, COMPARISONS, TYPE_TESTS, StoreFunction, get_store_function
+from .functions import ACCESSORS, ARITHMETIC_OPERATORS, TYPE_TESTS, StoreFunction, get_store_function
 from .rules import IN_LIST, Call, Expression, Slot, walk_expression
 
 _CONDITIONS = frozenset({"BOUND", "!", "&&", "||", "IN", "NOT IN", IN_LIST, "SAMETERM", *COMPARISONS, *TYPE_TESTS})

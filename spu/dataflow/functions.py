@@ -22,12 +22,12 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Variable
 
 from triplewire.broker.model import DatasetView, Query, Row, Term
 from triplewire.broker.sparql.now import format_now_literal
+from triplewire.broker.sparql.tree import COMPARISONS
 from triplewire.broker.sparql.workarounds.products import convert_to_double
 from triplewire.spu.analysis.clock import NowComparison
 from triplewire.spu.analysis.occurrence import parse_canonical_term
 from triplewire.spu.deadlines import parse_exact_timestamp
 from triplewire.spu.numbers import (
-    COMPARISON_OPERATORS,
     DECIMAL,
     DECIMAL_SCALE,
     DOUBLE,
@@ -49,7 +49,6 @@ Truth: TypeAlias = bool | None
 TRUE, FALSE = Literal(True), Literal(False)
 BOOLEANS: dict[Truth, Term | None] = {True: TRUE, False: FALSE, None: None}
 NEGATIONS: dict[Truth, Truth] = {True: False, False: True, None: None}
-COMPARISONS: dict[str, Callable[[Any, Any], bool]] = {**COMPARISON_OPERATORS, "!=": operator.ne}
 ARITHMETIC_OPERATORS: dict[str, Callable[[Any, Any], Any]] = {
     "+": operator.add,
     "-": operator.sub,

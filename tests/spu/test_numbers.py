@@ -11,10 +11,11 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad, Store
 from support.examples import examples
 from support.stores import embedded
 
+from triplewire.broker.sparql.tree import MIRRORED_OPERATORS
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.dataflow.functions import get_comparison
 from triplewire.spu.dataflow.run import Budget, Run
-from triplewire.spu.numbers import COMPARISON_OPERATORS, parse_number
+from triplewire.spu.numbers import parse_number
 
 digits = st.one_of(
     st.integers(-20, 20).map(str),
@@ -64,7 +65,7 @@ def parse_query_number(text):
 @pytest.mark.slow
 @pytest.mark.promise
 @settings(max_examples=examples(1500), deadline=None)
-@given(literals, st.sampled_from(list(COMPARISON_OPERATORS)), written)
+@given(literals, st.sampled_from(list(MIRRORED_OPERATORS)), written)
 @example(Literal("0.1", datatype=NamedNode(XSD + "double")), "=", "0.1")
 @example(Literal("0.1", datatype=NamedNode(XSD + "float")), "=", "0.1")
 @example(Literal("9007199254740992", datatype=NamedNode(XSD + "double")), "<", "9007199254740993")
@@ -78,7 +79,7 @@ def test_comparison_agrees_with_oxigraph_for_all_numeric_types(term, operator, t
 @pytest.mark.parametrize("term", [NamedNode("urn:1"), BlankNode("b"), None, Literal("1"), Literal("1", language="en")])
 def test_comparison_with_a_non_number_is_false(term):
     assert parse_number(term) is None
-    assert not any(compare_number(term, operator, parse_query_number("1")) for operator in COMPARISON_OPERATORS)
+    assert not any(compare_number(term, operator, parse_query_number("1")) for operator in MIRRORED_OPERATORS)
 
 
 def test_infinity_is_a_number_and_nan_is_not():

@@ -10,7 +10,6 @@ from triplewire.broker.sparql.workarounds.jena import XSD_STRING, find_concatena
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.clock import LinearTimeExpression, find_now_comparison, to_linear_time_expression
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
-from triplewire.spu.dataflow.functions import COMPARISONS
 from triplewire.spu.dataflow.rules import (
     IN_LIST,
     Call,
@@ -140,7 +139,7 @@ class ExpressionPlanner(TriplePlanner, ABC):
         is_arithmetic = isinstance(expression, tree.BinaryOperationChain) and expression.operators[0] in "+-*/"
         depth += len(expression.children) - 1 if is_arithmetic else 1
         call = _build_call(expression, [self._convert(part, fragment, context, depth) for part in expression.children])
-        if call.name in COMPARISONS and _NOW in walk_expression(call):
+        if call.name in tree.COMPARISONS and _NOW in walk_expression(call):
             return self._plan_time_test(call, expression, fragment)
         return call
 

@@ -12,7 +12,8 @@ from support.examples import examples
 from support.plans import find_label
 
 from triplewire.broker.model import Query
-from triplewire.spu.dataflow.functions import ACCESSORS, ARITHMETIC_OPERATORS, COMPARISONS, TYPE_TESTS
+from triplewire.broker.sparql.tree import COMPARISONS
+from triplewire.spu.dataflow.functions import ACCESSORS, ARITHMETIC_OPERATORS, TYPE_TESTS
 
 
 def typed(datatype, texts):

@@ -12,9 +12,9 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Store
 from support.counting_core import CountingCore
 from support.examples import examples
 
+from triplewire.broker.sparql.tree import MIRRORED_OPERATORS
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.dataflow.parameters import ParameterRow, ParameterTable, Threshold
-from triplewire.spu.numbers import COMPARISON_OPERATORS
 
 ROOMS = [NamedNode("urn:hall"), NamedNode("urn:kitchen"), Literal(1), BlankNode("b")]
 
@@ -51,7 +51,7 @@ numbers = st.one_of(
     st.floats(-4, 4).map(lambda value: typed(repr(value), "double")),
 )
 values = st.one_of(numbers, numbers, numbers, st.sampled_from(NON_NUMBERS))
-each_operator = pytest.mark.parametrize("operator", COMPARISON_OPERATORS)
+each_operator = pytest.mark.parametrize("operator", MIRRORED_OPERATORS)
 
 
 @cache
@@ -62,7 +62,7 @@ def is_accepted(value, operator, threshold):
 
 @settings(max_examples=examples(500), deadline=None, suppress_health_check=list(HealthCheck))
 @given(
-    st.sampled_from(list(COMPARISON_OPERATORS)),
+    st.sampled_from(list(MIRRORED_OPERATORS)),
     st.lists(st.tuples(st.sampled_from(ROOMS), numbers), min_size=1, max_size=30, unique=True),
     st.lists(values, min_size=1, max_size=6),
     st.data(),
