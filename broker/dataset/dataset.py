@@ -14,7 +14,6 @@ thread calls `run_maintenance`, and any thread may call `sync`.
 from __future__ import annotations
 
 import contextlib
-import math
 import threading
 from collections.abc import Callable
 from dataclasses import asdict
@@ -303,7 +302,7 @@ class Dataset:
 
     def is_sync_due(self) -> bool:
         """Return whether the journal has writes to sync. This does not block, and any thread may call it."""
-        return self.persistent_storage is not None and self.persistent_storage.journal.is_sync_due(math.inf)
+        return self.persistent_storage is not None and self.persistent_storage.journal.is_sync_due()
 
     def is_maintenance_due(self) -> bool:
         """Return whether `run_maintenance` may have work. This does not block, and any thread may call it."""

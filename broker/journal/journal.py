@@ -73,7 +73,6 @@ class Journal:
         self._uncommitted_bytes = 0
         self._record_clock = _RecordTimestampClock(end.last_record_time_ms)
         self._appended_record_count = self._appended_bytes = self._synced_bytes = 0
-        self._synced_at = 0.0
         self._all_records_durable_at = 0.0  # time.monotonic() when all appended records were last durable
         snapshot_sequence = snapshots[-1] if snapshots else 0
         self._bytes_at_last_snapshot = (
@@ -261,13 +260,11 @@ class Journal:
         self._synced_bytes = min(self._synced_bytes, self._appended_bytes)
         self._uncommitted_bytes = 0
 
-    def is_sync_due(self, now: float) -> bool:
-        """Return whether the fsync policy requires a `sync` before responses are sent."""
-        if self._appended_bytes == self._synced_bytes or self._config.fsync == "never":
-            return False
-        return self._config.fsync == "always" or now - self._synced_at >= self._config.fsync_s
+    def is_sync_due(self) -> bool:
+        """Return whether there are records that the fsync policy requires the next `sync` to make durable."""
+        return self._appended_bytes != self._synced_bytes and self._config.fsync != "never"
 
-    def sync(self, now: float = 0.0) -> None:
+    def sync(self) -> None:
         """Make all appended records durable with fsync.
 
         Raises:
@@ -281,7 +278,6 @@ class Journal:
         if segments is not self._segment_files:  # `restart_empty_after_snapshot` ran during the sync
             return
         self._synced_bytes = max(self._synced_bytes, appended_bytes)
-        self._synced_at = max(self._synced_at, now)
         self._all_records_durable_at = started_at
 
     @property

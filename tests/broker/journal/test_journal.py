@@ -40,7 +40,7 @@ def test_new_journal_has_no_records_and_no_segment_files(journal):
     ) == (0, 0, 1)
     assert read_sequences(journal) == []
     assert journal.statistics().segments == 0
-    assert not journal.is_sync_due(0)
+    assert not journal.is_sync_due()
     journal.sync()
 
 
@@ -244,19 +244,16 @@ def test_oxigraph_version_change_makes_the_journal_start_a_new_segment_file(jour
     reopened.close()
 
 
-@pytest.mark.parametrize(
-    ("policy", "due"), [("always", [True, True]), ("interval", [False, True]), ("never", [False, False])]
-)
-def test_sync_is_due_at_once_after_the_interval_or_never_as_the_fsync_setting_says(tmp_path, policy, due):
-    journal = Journal.open(tmp_path, JournalConfig(fsync=policy, fsync_s=10))
-    journal.sync(100)
-    assert not journal.is_sync_due(1000)
+@pytest.mark.parametrize(("policy", "due"), [("always", True), ("interval", True), ("never", False)])
+def test_sync_is_due_after_an_append_unless_the_fsync_setting_is_never(tmp_path, policy, due):
+    journal = Journal.open(tmp_path, JournalConfig(fsync=policy))
+    assert not journal.is_sync_due()
     record(journal, [replacement(1)])
-    assert [journal.is_sync_due(now) for now in (105, 110)] == due
+    assert journal.is_sync_due() == due
     assert journal.statistics().unsynced_bytes > 0
-    journal.sync(110)
+    journal.sync()
     assert journal.statistics().unsynced_bytes == 0
-    assert not journal.is_sync_due(1000)
+    assert not journal.is_sync_due()
     journal.close()
 
 
@@ -266,9 +263,9 @@ def test_record_that_is_appended_during_an_fsync_needs_another_sync(tmp_path, mo
     with monkeypatch.context() as patch:
         patch.setattr(os, "fsync", lambda _: record(journal, [replacement(2)]))
         journal.sync()
-    assert journal.is_sync_due(0)
+    assert journal.is_sync_due()
     journal.sync()
-    assert not journal.is_sync_due(0)
+    assert not journal.is_sync_due()
     journal.close()
 
 
