@@ -244,8 +244,8 @@ def _rebuild_disk_store(directory: Path, path: Path, journal: Journal) -> pyoxig
     remove_journal_position_file(directory)
     remove_store(path)
     store = open_store(path)
-    recovery = recover(directory, store)
+    sequence = recover(directory, store).last_sequence_number
     store.optimize()
     store.flush()
-    write_journal_position(directory, min(recovery.last_sequence_number, journal.last_sequence_number))
+    write_journal_position(directory, min(sequence, journal.last_sequence_number))
     return store

@@ -39,7 +39,6 @@ class JournalReader:
         self._last_read_sequence = last_read_sequence
         self._get_committed_sequence = get_committed_sequence
         self._segment_reader: SegmentReader | None = None
-        self.incomplete_tail_bytes = 0
 
     @property
     def next_sequence_number(self) -> int:
@@ -82,9 +81,8 @@ class JournalReader:
             if self._last_read_sequence >= limit:
                 return
             if next_first is None:
-                self.incomplete_tail_bytes = (
-                    segment.check_trailing_bytes(is_last=True) if self._get_committed_sequence is None else 0
-                )
+                if self._get_committed_sequence is None:
+                    segment.check_trailing_bytes(is_last=True)
                 return
             segment.check_trailing_bytes(is_last=False)
             self._advance_to_next_segment(

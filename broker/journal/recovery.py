@@ -102,7 +102,6 @@ class RebuiltDataset:
 
     last_sequence_number: int
     replayed_record_count: int
-    incomplete_tail_bytes: int
     graphs: tuple[str, ...]
     base_snapshot: Snapshot | None
     net_change_from_snapshot: NetDatasetChange
@@ -153,13 +152,11 @@ def rebuild_dataset(directory: Path, up_to: PointInTime | None = None) -> Rebuil
             record_count += 1
             last_sequence = record.sequence_number
         _check_records_complete(reader, last_sequence, target, until)
-        torn_bytes = reader.incomplete_tail_bytes
     graphs = dict.fromkeys(snapshot.manifest.graphs if snapshot else (), True) | net_change.is_present_by_graph
     named_graphs = tuple(graph for graph, is_present in graphs.items() if is_present)
     return RebuiltDataset(
         last_sequence_number=last_sequence if target is None else target,
         replayed_record_count=record_count,
-        incomplete_tail_bytes=torn_bytes,
         graphs=named_graphs,
         base_snapshot=snapshot,
         net_change_from_snapshot=net_change,
@@ -199,21 +196,8 @@ def choose_base_snapshot(directory: Path, target: int | None) -> Snapshot | None
     raise JournalDamaged(str(directory / SNAPSHOTS_FOLDER), 0, f"an intact snapshot: {reason}")
 
 
-@dataclass(frozen=True, slots=True)
-class RecoveryResult:
-    """A summary of a recovery: the last sequence number, the snapshot and records used, and the bytes ignored.
-
-    The ignored bytes are those of a last record that a crash left incomplete.
-    """
-
-    last_sequence_number: int
-    snapshot_sequence_number: int | None
-    replayed_record_count: int
-    incomplete_tail_bytes: int
-
-
-def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None = None) -> RecoveryResult:
-    """Fill the empty `store` from the newest intact snapshot and the records after it.
+def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None = None) -> RebuiltDataset:
+    """Fill the empty `store` from the newest intact snapshot and the records after it, and return that state.
 
     `up_to` is a sequence number or a timezone-aware time; by default all records are applied. No file is modified; a
     torn tail is truncated later by `Journal.open`.
@@ -231,12 +215,7 @@ def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None 
             store.add_graph(parse_graph_name(graph))
     except (SyntaxError, ValueError, OSError) as error:
         raise StoreError(f"the store could not be filled from the journal: {error}") from error
-    return RecoveryResult(
-        last_sequence_number=state.last_sequence_number,
-        snapshot_sequence_number=state.base_snapshot.manifest.sequence if state.base_snapshot is not None else None,
-        replayed_record_count=state.replayed_record_count,
-        incomplete_tail_bytes=state.incomplete_tail_bytes,
-    )
+    return state
 
 
 def _prefetch_chunks_on_thread(chunks: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:

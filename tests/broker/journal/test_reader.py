@@ -43,13 +43,12 @@ def test_iterating_again_continues_with_new_records(journal):
         assert read_sequences(reader) == list(range(11, 31))
 
 
-def test_partly_written_last_record_is_skipped_and_its_bytes_are_counted(journal, tmp_path):
+def test_partly_written_last_record_is_skipped(journal, tmp_path):
     record(journal, replacements(3).deltas)
     with segment_path(tmp_path, 1).open("ab") as file:
         file.write(b"TWJr, the beginning of")
     with JournalReader(tmp_path) as reader:
         assert read_sequences(reader) == [1, 2, 3]
-        assert reader.incomplete_tail_bytes == 22
 
 
 def test_missing_middle_segment_file_raises_journal_damaged(journal, tmp_path):

@@ -35,25 +35,18 @@ def test_recovery_restores_quads_empty_graphs_and_blank_node_labels(history, dat
         recovered_store = pyoxigraph.Store()
         result = recover(directory, recovered_store)
         assert ModelDataset.of(recovered_store) == ModelDataset.of(store) == history.worlds[-1]
-        assert (result.last_sequence_number, result.snapshot_sequence_number) == (
-            len(history.deltas),
-            snapshot_sequence,
-        )
+        assert result.last_sequence_number == len(history.deltas)
+        assert (result.base_snapshot.manifest.sequence if result.base_snapshot else None) == snapshot_sequence
         assert result.replayed_record_count == len(history.deltas) - (snapshot_sequence or 0)
 
 
-def test_recovery_reports_the_counts_of_replayed_records_and_incomplete_trailing_bytes(journal, tmp_path):
+def test_recovery_ignores_an_incomplete_last_record(journal, tmp_path):
     record(journal, replacements(3).deltas)
     with segment_path(tmp_path, 1).open("ab") as file:
         file.write(b"TWJr")
     store = pyoxigraph.Store()
     result = recover(tmp_path, store)
-    assert (
-        result.last_sequence_number,
-        result.snapshot_sequence_number,
-        result.replayed_record_count,
-        result.incomplete_tail_bytes,
-    ) == (3, None, 3, 4)
+    assert (result.last_sequence_number, result.base_snapshot, result.replayed_record_count) == (3, None, 3)
 
 
 def test_recovery_stops_at_the_requested_sequence_number(journal, tmp_path):

@@ -140,6 +140,6 @@ def test_recovery_from_a_snapshot_taken_during_updates_gives_the_final_dataset(j
     worlds = replacements(400).worlds
     for sequence in sorted(list_snapshot_sequence_numbers(tmp_path), reverse=True)[:25]:
         result, world = recover_world(tmp_path)
-        assert (result.last_sequence_number, result.snapshot_sequence_number) == (400, sequence)
+        assert (result.last_sequence_number, result.base_snapshot.manifest.sequence) == (400, sequence)
         assert world == worlds[400]
         shutil.rmtree(tmp_path / "snapshots" / f"{sequence:020}")
