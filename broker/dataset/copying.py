@@ -15,11 +15,7 @@ import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.quad_lines import (
-    load_with_blank_nodes,
-    load_without_blank_nodes,
-    partition_lines_by_blank_nodes,
-)
+from triplewire.broker.journal.quad_lines import load_nquads
 from triplewire.broker.model import QuadDelta
 
 from .delta_writer import write_delta
@@ -122,6 +118,4 @@ class _NQuadsLoader:
         complete_lines, partial_line = text[:end], text[end:]
         self._chunks = [partial_line]
         self._buffered_bytes = len(partial_line)
-        plain, labeled = partition_lines_by_blank_nodes(complete_lines)
-        load_without_blank_nodes(self._store, plain)
-        load_with_blank_nodes(self._store, labeled)
+        load_nquads(self._store, complete_lines)

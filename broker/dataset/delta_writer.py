@@ -17,13 +17,7 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.line_sets import exclude_graphs, split_into_batches
-from triplewire.broker.journal.quad_lines import (
-    load_with_blank_nodes,
-    load_without_blank_nodes,
-    named_graphs_of,
-    parse_quads,
-    partition_lines_by_blank_nodes,
-)
+from triplewire.broker.journal.quad_lines import load_nquads, named_graphs_of, parse_quads
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.quad_sets import LargeQuadSet
 
@@ -91,9 +85,8 @@ def _insert_in_batches(store: pyoxigraph.Store, quads: AbstractSet[Quad]) -> Non
     if len(quads) <= _QUADS_PER_INSERT_BATCH:
         store.extend(quads)
     elif isinstance(quads, LargeQuadSet):
-        for plain, labeled in map(partition_lines_by_blank_nodes, quads.iter_nquads()):
-            load_without_blank_nodes(store, plain)
-            load_with_blank_nodes(store, labeled)
+        for block in quads.iter_nquads():
+            load_nquads(store, block)
     else:
         for batch in split_into_batches(quads):
             store.extend(batch)

@@ -24,14 +24,7 @@ import pyoxigraph
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
-from .quad_lines import (
-    OXIGRAPH_VERSION,
-    load_with_blank_nodes,
-    load_without_blank_nodes,
-    normalize_nquads,
-    parse_graph_name,
-    partition_lines_by_blank_nodes,
-)
+from .quad_lines import OXIGRAPH_VERSION, load_nquads, normalize_nquads, parse_graph_name
 from .record import RECORD_HEADER, RECORD_MAGIC, JournalRecord, RecordFrame, decode_record
 from .segment import list_segment_start_sequences
 from .snapshot import GZIP_WBITS, Snapshot, list_snapshot_sequence_numbers
@@ -206,9 +199,7 @@ def load_snapshot(file: IO[bytes], store: pyoxigraph.Store) -> SnapshotStreamHea
         for text in members:
             lines = text if header.writer == OXIGRAPH_VERSION else normalize_nquads(text)
             quad_count += lines.count(b"\n")
-            plain, labeled = partition_lines_by_blank_nodes(lines)
-            load_without_blank_nodes(store, plain)
-            load_with_blank_nodes(store, labeled)
+            load_nquads(store, lines)
     except (zlib.error, KeyError, TypeError, StopIteration) as error:
         raise ValueError(f"not a snapshot: {error!r}") from error
     if quad_count != header.quads:

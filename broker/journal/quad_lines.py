@@ -99,6 +99,13 @@ def partition_lines_by_blank_nodes(text: bytes) -> tuple[bytes, bytes]:
     return b"\n".join(plain), b"\n".join([*labeled, b""])
 
 
+def load_nquads(store: pyoxigraph.Store, text: bytes) -> None:
+    """Add N-Quads to `store`, preserving blank node labels. Lines without a blank node take the fast loader."""
+    plain, labeled = partition_lines_by_blank_nodes(text)
+    load_without_blank_nodes(store, plain)
+    load_with_blank_nodes(store, labeled)
+
+
 def load_without_blank_nodes(store: pyoxigraph.Store, text: bytes) -> None:
     """Add N-Quads without blank nodes to `store`, using Oxigraph's fast loader, which would relabel blank nodes."""
     if text:
