@@ -96,15 +96,13 @@ def read_epochs(directory: Path) -> list[tuple[str, int]]:
         return []  # no earlier epoch is known, so followers start again from a snapshot
 
 
-def start_epoch_after(directory: Path, epochs: list[tuple[str, int]], last_sequence: int) -> list[tuple[str, int]]:
-    """Durably store `epochs` and a new one that starts after record `last_sequence`, and return them all.
+def start_epoch_after(directory: Path, epochs: list[tuple[str, int]], last_sequence: int) -> None:
+    """Durably store `epochs` and a new one that starts after record `last_sequence`.
 
     Raises:
         OSError: The file can't be written.
     """
-    entries = _add_epoch(epochs, last_sequence)
-    _write_epochs(directory, entries)
-    return entries
+    _write_epochs(directory, _add_epoch(epochs, last_sequence))
 
 
 def _add_epoch(epochs: list[tuple[str, int]], last_sequence: int) -> list[tuple[str, int]]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import cast
 
 import pyoxigraph
@@ -22,7 +21,6 @@ class Derivers:
 
     Args:
         dataset: The quads from which they derive.
-        pause: A function that lets other threads use the store during a long computation.
 
     Attributes:
         reasoner: The reasoner, if inference is on.
@@ -30,9 +28,8 @@ class Derivers:
         by_kind: Those two, by what they derive.
     """
 
-    def __init__(self, dataset: Dataset, pause: Callable[[], None] | None) -> None:
+    def __init__(self, dataset: Dataset) -> None:
         self._dataset = dataset
-        self._pause = pause
         self.install(None, None)
 
     def install(self, reasoner: Reasoner | None, validator: Validator | None) -> None:

@@ -100,7 +100,7 @@ class EmbeddedStore:
         self.reader_pool = reader_pool
         self.query_evaluator = query_evaluator
         self._pause = None if query_evaluator is None else query_evaluator.release_store_lock_briefly
-        self.derivers = Derivers(dataset, self._pause)
+        self.derivers = Derivers(dataset)
         self.now_ns = 0
         self._limits = limits
         self.idempotency_tracker = IdempotencyTracker(dataset, idempotency or IdempotencyConfig())
