@@ -124,7 +124,7 @@ def undo_later_records(directory: Path, state: EarlierState) -> UndoRecord | Non
     """
     with closing(Journal.open(directory, JournalConfig())) as journal:
         delta = compute_undoing_delta(directory, state)
-        if not (delta.inserted or delta.deleted or delta.created_graphs or delta.dropped_graphs):
+        if not delta:
             return None
         sequence = journal.append(delta, _UNDO_CLIENT, time.time())
         journal.commit_last_record()

@@ -49,8 +49,6 @@ log = logging.getLogger("triplewire.broker.replication")
 
 MAX_RETRY_DELAY_S = 5.0
 _MAX_IN_MEMORY_SNAPSHOT_BYTES = 16 * 1024 * 1024
-_HTTP_GONE = 410
-_HTTP_REQUEST_TIMEOUT = 408
 _MAX_HEARTBEAT_GAP_S = 3.0  # the leader sends heartbeats more often than this
 
 
@@ -237,7 +235,7 @@ class Follower:
         parameters = {"epoch": epoch, "after": str(after)}
         try:
             async with self._http.stream("GET", self._journal_url, params=parameters) as response:
-                if response.status_code == _HTTP_GONE:
+                if response.status_code == httpx.codes.GONE:
                     raise ResyncRequired(await _describe_response(response))
                 await _raise_for_status(response)
                 yield response
@@ -407,7 +405,7 @@ async def _raise_for_status(response: httpx.Response) -> None:
     if not response.is_success:
         error_class = (
             LeaderRefused
-            if response.is_client_error and response.status_code != _HTTP_REQUEST_TIMEOUT
+            if response.is_client_error and response.status_code != httpx.codes.REQUEST_TIMEOUT
             else LeaderUnavailable
         )
         raise error_class(await _describe_response(response))

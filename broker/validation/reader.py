@@ -118,8 +118,8 @@ class _ShapeReader:
     def __init__(self, graph: ShapesGraph, limits: LimitsConfig) -> None:
         self.queries: list[ShapeQuery] = []  # set by `read`
         self._graph = graph
-        self._omissions = Omissions()
-        self._query_reader = QueryReader(graph, self._omissions, limits)
+        self.omissions = Omissions()
+        self._query_reader = QueryReader(graph, self.omissions, limits)
         self._shapes: dict[Term, Shape] = {}
         self._unread: list[Term] = []
         self._key_counts: Counter[str] = Counter()
@@ -129,11 +129,6 @@ class _ShapeReader:
             for component in sorted(graph.find_instances(sh("ConstraintComponent")), key=str)
             if not (isinstance(component, NamedNode) and component.value.startswith(SHACL))
         ]
-
-    @property
-    def omissions(self) -> Omissions:
-        """The parts that `read` has left out."""
-        return self._omissions
 
     def list_roots(self) -> list[Term]:
         """Return the nodes that are shapes in SHACL 1.0 even if no other shape refers to them."""
@@ -168,7 +163,7 @@ class _ShapeReader:
 
     def read(self, roots: Iterable[Term]) -> list[Shape]:
         """Build some shapes, and all to which they refer."""
-        omissions = self._omissions
+        omissions = self.omissions
         for node in roots:
             self._get_shape(node)
         while self._unread:
@@ -192,12 +187,12 @@ class _ShapeReader:
                 continue  # there, these properties are unknown ones
             properties = graph.get_properties(node)
             if sh("entailment") in properties:
-                self._omissions.add(Cause.UNSUPPORTED, f"{graph.locate(node)}: sh:entailment", weakens=None)
+                self.omissions.add(Cause.UNSUPPORTED, f"{graph.locate(node)}: sh:entailment", weakens=None)
             for predicate in properties.keys() & REVERSE_TARGETS:
                 self._tolerate(node, f"the target {graph.format_term(predicate)}", weakens=None)
 
     def _tolerate(self, node: Term, feature: str, *, weakens: Shape | None) -> None:
-        self._omissions.add(Cause.TOLERATED, f"{self._graph.locate(node)}: {feature}", weakens=weakens)
+        self.omissions.add(Cause.TOLERATED, f"{self._graph.locate(node)}: {feature}", weakens=weakens)
 
     def _list_shacl_properties(self, node: Term) -> list[str]:
         iris = (predicate.value for predicate in self._graph.get_properties(node))
@@ -238,7 +233,7 @@ class _ShapeReader:
                     graph.get_value(node, sh(name))  # raises if there are several
                 converted.append(convert(Parameter(name, value, node, graph, self._get_shape)))
             except (MalformedValue, TermTooLong) as error:
-                self._omissions.add(Cause.MALFORMED, f"{graph.locate(node)}, sh:{name}: {error}", weakens=None)
+                self.omissions.add(Cause.MALFORMED, f"{graph.locate(node)}, sh:{name}: {error}", weakens=None)
         return converted, len(converted) == len(values)
 
     def _read_shape(self, node: Term) -> None:
@@ -288,7 +283,7 @@ class _ShapeReader:
             if parameters and all(parameter in graph.get_properties(node) for parameter in parameters):
                 custom_parameters.update(parameters)
                 description = f"{shape.location}: the custom constraint {graph.format_term(parameters[0])}"
-                self._omissions.add(Cause.UNSUPPORTED, description, weakens=shape)
+                self.omissions.add(Cause.UNSUPPORTED, description, weakens=shape)
         for parameter in list_dash_constraints(graph, node):
             if parameter not in custom_parameters:
                 self._tolerate(node, graph.format_term(parameter), weakens=shape)
@@ -334,7 +329,7 @@ class _ShapeReader:
         """Record each value of an unsupported property."""
         for value in self._graph.get_values(node, sh(name)):
             value_text = f" {self._graph.format_term(value)}" if isinstance(value, NamedNode) else ""
-            self._omissions.add(
+            self.omissions.add(
                 Cause.UNSUPPORTED,
                 f"{shape.location}: sh:{name}{value_text}",
                 weakens=None if name.startswith("target") else shape,
@@ -342,7 +337,7 @@ class _ShapeReader:
 
     def _skip_shape(self, shape: Shape) -> None:
         """Leave out a whole shape, because it is unknown what its constraints apply to or what their failure means."""
-        self._omissions.remove_constraints(Cause.CONSEQUENCE, shape.constraints, "its shape is left out")
+        self.omissions.remove_constraints(Cause.CONSEQUENCE, shape.constraints, "its shape is left out")
         shape.target_nodes, shape.target_lookups = frozenset(), ()
         self._query_reader.discard(shape)
 
@@ -375,10 +370,10 @@ class _ShapeReader:
 
         _, are_valid = self._read_values(node, name, add_constraint, is_single=name in SINGLE_PARAMETERS)
         if not are_valid:
-            self._omissions.mark_incomplete(shape)
+            self.omissions.mark_incomplete(shape)
         if name == "closed" and not self._has_valid_property_paths(node):
             closures = (constraint for constraint in shape.constraints if constraint.condition.component == "Closed")
-            self._omissions.remove_constraints(Cause.CONSEQUENCE, closures, "the path of a property is unknown")
+            self.omissions.remove_constraints(Cause.CONSEQUENCE, closures, "the path of a property is unknown")
 
     def _has_valid_property_paths(self, node: Term) -> bool:
         """Return whether each `sh:property` of a shape has a path, so that it is known what `sh:closed` allows."""
