@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from triplewire.broker.config.overlay import TrackerConfig
-from triplewire.broker.rights import UNRESTRICTED_ACCESS
+from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access
 from triplewire.gates.relay.protocol.signed_batches import create_key_possession_proof
 from triplewire.gates.relay.protocol.statuses import (
     NodeStatus,
@@ -17,7 +17,6 @@ from triplewire.gates.relay.protocol.statuses import (
     TrackerMessageLimits,
 )
 from triplewire.gates.relay.protocol.tickets import TrackerSigningKey, encode_base64url
-from triplewire.gates.relay.tracker.access import AllowAllPolicy
 from triplewire.gates.relay.tracker.state import TrackerState
 
 if TYPE_CHECKING:
@@ -94,6 +93,27 @@ class SimulatedNode:
                 self.taken[stream] = (parsed.epoch, stream_instructions.counter)
 
 
+class AllowAllPolicy:
+    """Access policy that lets every client join and publish in every stream."""
+
+    is_registry_loaded = True
+
+    @staticmethod
+    def is_stream_registered(stream: str) -> bool:  # noqa: ARG004 - required by the interface
+        """Return False, because this policy has no registry."""
+        return False
+
+    @staticmethod
+    def get_join_refusal_reason(stream: str, access: Access) -> str:  # noqa: ARG004 - required by the interface
+        """Return "", because every node may join every stream."""
+        return ""
+
+    @staticmethod
+    def get_publisher_client_id(stream: str, access: Access) -> str | None:  # noqa: ARG004 - required by the interface
+        """Return "", because every node may publish anonymously."""
+        return ""
+
+
 class TrackerSimulation:
     """A tracker's state and its simulated nodes, on one manual clock."""
 
@@ -119,7 +139,7 @@ class TrackerSimulation:
             self.config,
             self.key,
             now=self.now,
-            policy=self.judge,
+            policy=self.judge or AllowAllPolicy(),
             get_degree=self.degree,
             seed=seed,
             wall_clock=lambda: WALL_CLOCK_START + self.now,

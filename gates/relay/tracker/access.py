@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Forbidden
@@ -138,31 +138,6 @@ class TrackerAccessControl:
 def _get_issuer_and_client_id(access: Access) -> tuple[str, str]:
     # Two issuers may have a client of the same name.
     return access.issuer, access.client_id
-
-
-class AllowAllPolicy:
-    """Access policy that lets every client join and publish in every stream."""
-
-    is_registry_loaded = True
-
-    @staticmethod
-    def is_stream_registered(stream: str) -> bool:  # noqa: ARG004 - required by the interface
-        """Return False, because this policy has no registry."""
-        return False
-
-    @staticmethod
-    def get_join_refusal_reason(stream: str, access: Access) -> str:  # noqa: ARG004 - required by the interface
-        """Return "", because every node may join every stream."""
-        return ""
-
-    @staticmethod
-    def get_publisher_client_id(stream: str, access: Access) -> str | None:  # noqa: ARG004 - required by the interface
-        """Return "", because every node may publish anonymously."""
-        return ""
-
-
-# The authorization decisions that the tracker's state depends on.
-AccessPolicy: TypeAlias = TrackerAccessControl | AllowAllPolicy
 
 
 @dataclass(frozen=True, slots=True)

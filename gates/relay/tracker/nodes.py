@@ -16,7 +16,7 @@ from triplewire.gates.relay.overlays.delays import NodeDelayEstimator
 from triplewire.gates.relay.protocol.rate_limits import KeyedRateLimiter
 from triplewire.gates.relay.protocol.statuses import NodeStatus
 
-from .access import AccessPolicy, AllowAllPolicy
+from .access import TrackerAccessControl
 
 OwnerIssuerAndClientId = tuple[str, str]
 
@@ -69,11 +69,11 @@ class NodeTable:
     """The relays that a tracker considers alive, by node ID, ordered by the time of their last status report."""
 
     def __init__(
-        self, config: TrackerConfig, delay_estimator: NodeDelayEstimator, policy: AccessPolicy | None = None
+        self, config: TrackerConfig, delay_estimator: NodeDelayEstimator, policy: TrackerAccessControl
     ) -> None:
         self._config = config
         self._delay_estimator = delay_estimator
-        self._access_policy: AccessPolicy = policy or AllowAllPolicy()
+        self._access_policy = policy
         self._nodes: OrderedDict[str, NodeRecord] = OrderedDict()
         # When a node's instruction stream closed.
         self._sse_closed_at_by_node: OrderedDict[str, float] = OrderedDict()

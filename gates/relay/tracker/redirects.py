@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterable, Sequence
 from triplewire.gates.relay.overlays.counts import TrackerCounters
 from triplewire.gates.relay.overlays.overlays import StreamOverlayManager
 
-from .access import AccessPolicy
+from .access import TrackerAccessControl
 from .nodes import NodeRecord, NodeTable
 
 _MAX_CANDIDATE_NODES = 256  # The best of a sample of this size is about as good as the best of all nodes.
@@ -38,7 +38,7 @@ class ConsumerRedirector:
         self,
         node_table: NodeTable,
         overlay_manager: StreamOverlayManager,
-        access_policy: AccessPolicy,
+        access_policy: TrackerAccessControl,
         rng: random.Random,
         counters: TrackerCounters,
     ) -> None:

@@ -32,7 +32,7 @@ from triplewire.gates.relay.protocol.statuses import (
 )
 from triplewire.gates.relay.protocol.tickets import TrackerSigningKey
 
-from .access import AccessPolicy, AllowAllPolicy
+from .access import TrackerAccessControl
 from .nodes import NodeRecord, NodeTable, StreamNameQuota, get_node_owner
 from .redirects import ConsumerRedirector
 
@@ -54,14 +54,14 @@ class TrackerState:
         key: TrackerSigningKey,
         *,
         now: float,
-        policy: AccessPolicy | None = None,
+        policy: TrackerAccessControl,
         get_degree: Callable[[str], int] = lambda _: 0,
         seed: int | None = None,
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
         self.counters = TrackerCounters()
         self._config = config
-        self._access_policy: AccessPolicy = policy or AllowAllPolicy()
+        self._access_policy = policy
         self._rng = random.Random(secrets.randbits(_RANDOM_SEED_BITS) if seed is None else seed)  # noqa: S311
         self.overlay_manager = StreamOverlayManager(
             config,

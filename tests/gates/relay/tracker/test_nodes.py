@@ -6,21 +6,20 @@ import contextlib
 from dataclasses import replace
 
 import pytest
-from support.simulated_nodes import make_node_status
+from support.simulated_nodes import AllowAllPolicy, make_node_status
 
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import Conflict, NotFound, TooManyRequests
 from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access
 from triplewire.gates.relay.overlays.delays import NodeDelayEstimator
 from triplewire.gates.relay.protocol.statuses import NodeStreamStatus
-from triplewire.gates.relay.tracker.access import AllowAllPolicy
 from triplewire.gates.relay.tracker.nodes import NodeTable
 
 CONFIG = TrackerConfig(silent_s=8.0, gone_s=2.0, nodes=3, statuses_per_s=10.0)
 
 
 def make_table(**settings):
-    return NodeTable(replace(CONFIG, **settings), NodeDelayEstimator())
+    return NodeTable(replace(CONFIG, **settings), NodeDelayEstimator(), AllowAllPolicy())
 
 
 def test_node_that_sends_no_status_within_the_silence_timeout_is_reported_dead():

@@ -10,6 +10,7 @@ import pytest
 from support.simulated_nodes import (
     KEY,
     WALL_CLOCK_START,
+    AllowAllPolicy,
     OnlyAnnPolicy,
     SimulatedNode,
     TrackerSimulation,
@@ -23,7 +24,6 @@ from triplewire.broker.rights import UNRESTRICTED_ACCESS, Access
 from triplewire.gates.relay.protocol.signed_batches import derive_chain_id
 from triplewire.gates.relay.protocol.statuses import NodeStreamStatus
 from triplewire.gates.relay.protocol.tickets import TrustedTrackerKeys, decode_base64url
-from triplewire.gates.relay.tracker.access import AllowAllPolicy
 
 pytestmark = pytest.mark.slow
 
