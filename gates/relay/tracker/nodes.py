@@ -206,8 +206,8 @@ class NodeTable:
         self._nodes.move_to_end(status.node)
         return record, True
 
-    def remove(self, node: str) -> NodeRecord | None:
-        """Remove a node, and return its record if it was alive."""
+    def remove(self, node: str) -> None:
+        """Remove a node, if it is alive."""
         record = self._nodes.pop(node, None)
         if record is not None:
             self._sse_closed_at_by_node.pop(node, None)
@@ -215,7 +215,6 @@ class NodeTable:
             self._remove_offered_streams(record.last_reported_status)
             self._decrement_region_node_count(record.last_reported_status.region)
             self._delay_estimator.remove_node(node)
-        return record
 
     def open_instruction_stream(self, node: str, instance: str) -> NodeRecord:
         """Record that a node has opened the event stream for its instructions, and return the node's record.

@@ -111,14 +111,12 @@ class _RegistryParser:
         return names
 
     def read_stream_entry(self, subject: Term, name: str) -> RegisteredStream:
-        publishers: frozenset[str] | None = frozenset(self._read_literals(subject, TW_MAY_PUBLISH_PREDICATE))
-        if publishers is not None and ANY_PUBLISHER in publishers:
-            publishers = None
+        publishers = frozenset(self._read_literals(subject, TW_MAY_PUBLISH_PREDICATE))
         titles = self._read_literals(subject, DCT_TITLE)
         return RegisteredStream(
             name,
             titles[0] if titles else "",
-            publishers,
+            None if ANY_PUBLISHER in publishers else publishers,
             self._read_tracker_urls(subject, name),
             self._read_neighbors_per_node(subject, name),
         )

@@ -128,16 +128,15 @@ class TrackerState:
         record = self.nodes.get(node_id)
         return self._build_node_instructions(node_id, record) if record is not None else None
 
-    def remove_node(self, node_id: str, now: float) -> bool:
-        """Remove a node from the tracker and all its streams, and return whether it was alive."""
+    def remove_node(self, node_id: str, now: float) -> None:
+        """Remove a node from the tracker and all its streams, if it is alive."""
         record = self.nodes.get(node_id)
         if record is None:
-            return False
+            return
         for stream in list(record.joined_at_by_stream):
             self._remove_node_from_stream(node_id, record, stream, now)
         self.nodes.remove(node_id)
         self._unsent_change_times_by_node.pop(node_id, None)
-        return True
 
     def run_periodic_work(self, now: float) -> list[str]:
         """Remove and return the timed-out nodes, and run the timeouts and link optimization of all streams."""
