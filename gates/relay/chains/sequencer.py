@@ -73,8 +73,6 @@ class EventSequencer:
         p99_ms: float = 200.0,
         counters: RelayNodeCounters | None = None,
     ) -> None:
-        self.resend_request_count = 0
-        self.gap_count = 0
         self.counters = counters if counters is not None else RelayNodeCounters()
         self._limits = limits
         self._resend_schedule = ResendRequestSchedule(rng, limits.max_resend_attempts, p99_ms)
@@ -243,7 +241,6 @@ class EventSequencer:
         if last > state.newest_event_number:
             state.missing_event_ranges.append(self._create_gap(state, state.newest_event_number + 1, last, now))
             state.newest_event_number = last
-            self.gap_count += 1
             self._update_announced_unreceived_range(state, now)
 
     def pop_ready_deliveries(self, now: float) -> list[BatchSliceOrGapMarker]:
@@ -256,11 +253,9 @@ class EventSequencer:
         self._retry_or_give_up_due_gaps(now)
         gaps = self._gaps_to_request
         self._gaps_to_request = {}
-        requests = [
+        return [
             gap.build_resend_request(self._limits.max_events_per_request) for gap in gaps if gap.has_events_to_request
         ]
-        self.resend_request_count += len(requests)
-        return requests
 
     def next_deadline(self) -> float | None:
         """Return when `pop_due_resend_requests` or `pop_ready_deliveries` next has work, or None without gaps."""
@@ -349,7 +344,6 @@ class EventSequencer:
         split_points = {oldest for oldest, _ in chain.announced_ranges_by_peer.values() if first < oldest <= last}
         for gap_first, gap_end in pairwise((first, *sorted(split_points), last + 1)):
             chain.missing_event_ranges.append(self._create_gap(chain, gap_first, gap_end - 1, now))
-            self.gap_count += 1
         return True
 
     def _create_gap(self, chain: PublisherChainState, first: int, last: int, now: float) -> EventGap:
