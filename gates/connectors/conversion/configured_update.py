@@ -11,6 +11,7 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError, InvalidSetting, ProfileError, RequestError, SparqlSyntaxError
+from triplewire.broker.model import Update
 from triplewire.broker.sparql.network_access import refuse_history_clauses
 from triplewire.broker.sparql.prologue import Prologue, has_scheme, read_declarations
 from triplewire.broker.sparql.validation import check_syntax
@@ -121,10 +122,15 @@ def check_example_syntax(configured: ConfiguredUpdate, broker_config: Config) ->
         example = profile.update(update_id, values)
     except ProfileError:  # the example may be at fault
         return
+    check_update_syntax(example, broker_config)
+
+
+def check_update_syntax(update: Update, broker_config: Config) -> None:
+    """Raise `RequestError` if an update is invalid or too complex."""
     sparql = broker_config.sparql
-    validate_update(example.sparql, example, broker_config.limits)
-    refuse_history_clauses(example.sparql, sparql)
-    check_syntax(example.sparql, Prologue.get_cached(sparql.base_iri, sparql.prefixes), update=True)
+    validate_update(update.sparql, update, broker_config.limits)
+    refuse_history_clauses(update.sparql, sparql)
+    check_syntax(update.sparql, Prologue.get_cached(sparql.base_iri, sparql.prefixes), update=True)
 
 
 def _build_profile(
@@ -195,9 +201,7 @@ def _check_update(path: str, profile: Profile, config: Config, variables_setting
     if scan.variable_uses and keywords == {"DATA"}:  # the parser would say that DATA cannot have variables
         name = scan.variable_uses[0].name
         raise InvalidSetting(f"{path}.update", f"?{name} gets no value; add it to {path}.{variables_setting}")
-    validate_update(example.sparql, example, config.limits)
-    refuse_history_clauses(example.sparql, config.sparql)
-    check_syntax(example.sparql, Prologue.get_cached(base_iri, prefixes), update=True)
+    check_update_syntax(example, config)
     for operation in parse_operations(example.sparql, prefixes, base_iri):
         match operation:
             case InsertOrDeleteDataOperation():

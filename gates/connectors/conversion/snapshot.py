@@ -8,11 +8,10 @@ from triplewire.broker.config import Config
 from triplewire.broker.errors import InvalidSetting, ProfileError, RequestError, SparqlSyntaxError
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.lexer import tokens
-from triplewire.broker.sparql.network_access import refuse_history_clauses
-from triplewire.broker.sparql.prologue import Prologue, end_of_declarations
-from triplewire.broker.sparql.validation import check_syntax
-from triplewire.broker.update.validation import validate_update
+from triplewire.broker.sparql.prologue import end_of_declarations
 from triplewire.jsap.profile import Profile
+
+from .configured_update import check_update_syntax
 
 
 def load_before_update(setting: str, text: str, namespaces: Mapping[str, str], config: Config) -> Update:
@@ -24,11 +23,7 @@ def load_before_update(setting: str, text: str, namespaces: Mapping[str, str], c
         entry = {"sparql": text[: ends[-1]]}
         update = Profile.of({"namespaces": dict(namespaces), "updates": {"before": entry}}).update("before", {})
         if not config.store.query_endpoint:  # a remote store may have a dialect of its own
-            validate_update(update.sparql, update, config.limits)
-            refuse_history_clauses(update.sparql, config.sparql)
-            check_syntax(
-                update.sparql, Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes), update=True
-            )
+            check_update_syntax(update, config)
     except SparqlSyntaxError as error:
         raise InvalidSetting(setting, error.reason or str(error), error.line or 1) from error
     except (ProfileError, RequestError) as error:
