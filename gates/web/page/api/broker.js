@@ -83,31 +83,18 @@ export async function uploadRdf(body, mediaType, graph = { default: [""] }) {
 }
 
 /** Fetch the broker's explanation of how it would evaluate a subscription to a query. */
-export async function explainQuery(sparql) {
-  return JSON.parse((await post(paths.explain, "application/sparql-query", sparql, "application/json", {})).text);
+export function explainQuery(sparql) {
+  return postForJson(paths.explain, "application/sparql-query", sparql, {});
 }
 
 /** Fetch the steps of a query's WHERE clause. */
-export async function explainPatterns(sparql, signal) {
-  return JSON.parse(
-    (await post(`${paths.explain}/patterns`, "application/sparql-query", sparql, "application/json", {}, signal)).text,
-  );
+export function explainPatterns(sparql, signal) {
+  return postForJson(`${paths.explain}/patterns`, "application/sparql-query", sparql, {}, signal);
 }
 
 /** Fetch the queries for what an update would remove. The broker only parses the update. */
-export async function explainRemovals(sparql, parameters, signal) {
-  return JSON.parse(
-    (
-      await post(
-        `${paths.explain}/removals`,
-        "application/sparql-update",
-        sparql,
-        "application/json",
-        parameters,
-        signal,
-      )
-    ).text,
-  );
+export function explainRemovals(sparql, parameters, signal) {
+  return postForJson(`${paths.explain}/removals`, "application/sparql-update", sparql, parameters, signal);
 }
 
 /**
@@ -117,9 +104,12 @@ export async function explainRemovals(sparql, parameters, signal) {
  */
 export async function previewFile(file, corrections, withUpdates, signal) {
   const parameters = { name: [file.name], corrections: [JSON.stringify(corrections)], updates: [withUpdates] };
-  return JSON.parse(
-    (await post(paths.filePreview, "application/octet-stream", file, "application/json", parameters, signal)).text,
-  );
+  return postForJson(paths.filePreview, "application/octet-stream", file, parameters, signal);
+}
+
+async function postForJson(path, contentType, body, parameters, signal = undefined) {
+  const { text } = await post(path, contentType, body, "application/json", parameters, signal);
+  return JSON.parse(text);
 }
 
 export async function getJson(path, accept = "application/json") {
@@ -167,7 +157,10 @@ async function request(url, options) {
   const response = await awaitNetwork(fetch(url, options));
   const text = await readLimitedBody(response);
   if (response.status === 401) session.dispatchEvent(new Event("unauthorized"));
-  if (!response.ok) throw createError(describePasswordProxy(response) ?? text, response.status);
+  if (!response.ok) {
+    const message = errorMessage(describePasswordProxy(response) ?? text, response.status);
+    throw Object.assign(new Error(message), { status: response.status });
+  }
   const { headers } = response;
   const warning = decodeURIComponent(headers.get("Triplewire-Warning") ?? "");
   return { text, type: headers.get("Content-Type") ?? "", headers, warning };
@@ -189,17 +182,6 @@ async function readLimitedBody(response) {
     }
     chunks.push(value);
   }
-}
-
-/** Create the Error for an error response. That of an update which would add violations also has their `results`. */
-function createError(body, status) {
-  const error = Object.assign(new Error(errorMessage(body, status)), { status });
-  try {
-    error.results = JSON.parse(body).results;
-  } catch {
-    /* a proxy's response need not be JSON */
-  }
-  return error;
 }
 
 /** Extract the description from the body of an error response. */
