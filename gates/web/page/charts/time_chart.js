@@ -11,6 +11,7 @@ import { Legend } from "./legend.js";
 import { buildBars, buildPaths, drawLimits, drawPartialBars, drawPartialLine, shadePeriods } from "./paths.js";
 import { downloadChartAsPng } from "./png_export.js";
 import { alignSeries, findExtent, findNearestPoint, findValueExtent, formatQuantity } from "./values.js";
+import { createZoomTools } from "./viewport.js";
 
 const MAX_READOUT_SERIES = 8;
 const MAX_POINTS_WITH_DOTS = 40;
@@ -54,12 +55,11 @@ export class TimeChart {
       { class: "chart-plot", role: "img", "aria-label": `${label}: no data`, tabindex: 0, on },
       this.readout,
     );
-    const tools = el(
-      "div",
-      { class: "drawing-tools" },
-      iconButton("ZoomIn", "Zoom in", () => this.moveRange(0.5, 0)),
-      iconButton("ZoomOut", "Zoom out", () => this.moveRange(2, 0)),
-      iconButton("Maximize", "Reset zoom", () => this.zoomTo(null)),
+    const tools = createZoomTools(
+      factor => this.moveRange(1 / factor, 0),
+      () => this.zoomTo(null),
+    );
+    tools.append(
       iconButton(
         "Download",
         "Download PNG",

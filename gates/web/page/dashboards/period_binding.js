@@ -3,7 +3,7 @@
 // No duration in place of ?_range could give `?t > NOW() - ?_range` an end. So the whole comparison is replaced.
 
 import { XSD } from "../rdf/terms.js";
-import { findVariables, tokenize, upperText } from "../rdf/tokenizer.js";
+import { applyEdits, findVariables, tokenize, upperText } from "../rdf/tokenizer.js";
 
 /** The variable that holds the length of the dashboard's time range, as an xsd:duration. */
 export const RANGE_VARIABLE = "_range";
@@ -21,16 +21,14 @@ const serializeTime = time => `"${new Date(time).toISOString()}"^^<${XSD}dateTim
  */
 export function bindPeriod(sparql, [start, end]) {
   const tokens = tokenize(sparql);
-  let boundText = "";
-  let copiedUpTo = 0;
+  const edits = [];
   tokens.forEach((token, index) => {
     const operand = findComparedVariable(tokens, index);
     if (!operand) return;
     const test = `(${operand.text} >= ${serializeTime(start)} && ${operand.text} < ${serializeTime(end)})`;
-    boundText += sparql.slice(copiedUpTo, operand.start) + test;
-    copiedUpTo = token.end;
+    edits.push([operand.start, token.end, test]);
   });
-  boundText += sparql.slice(copiedUpTo);
+  const boundText = applyEdits(sparql, edits);
   if (findVariables(boundText).includes(RANGE_VARIABLE) && tokenize(boundText).map(upperText).includes("NOW"))
     throw new Error(`To follow a fixed period, compare a time in this form: FILTER(?t > NOW() - ?${RANGE_VARIABLE})`);
   return boundText;

@@ -13,7 +13,7 @@ import { renderResourceLink, termText } from "../rdf/term_view.js";
 import { termToTimestamp } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { RecoveringResults } from "../results/recovering_results.js";
-import { el, setText } from "../ui/dom.js";
+import { arrangeChildren, el, setText } from "../ui/dom.js";
 import { renderAge } from "../ui/relative_time.js";
 import { inAnyGraph } from "./dataset_statistics.js";
 import { buildSeriesQuery, fetchLinks } from "./resource_queries.js";
@@ -91,9 +91,8 @@ export class LinkedSensors {
       ]),
     );
     for (const [iri, card] of previous) if (!this.cardsByIri.has(iri)) card.destroy();
-    [...this.cardsByIri.values()].forEach(({ element }, index) => {
-      if (this.list.children[index] !== element) this.list.insertBefore(element, this.list.children[index] ?? null);
-    });
+    const elements = [...this.cardsByIri.values()].map(({ element }) => element);
+    arrangeChildren(this.list, elements);
     const heading = sensors.some(({ isSetpoint }) => isSetpoint) ? "Sensors and setpoints" : "Sensors";
     // A neighbor that a history records need not be a sensor: it can be the district of a station.
     setText(this.heading, sensors.every(({ isCertain }) => isCertain) ? heading : "Related values");

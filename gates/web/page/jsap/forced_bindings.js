@@ -8,7 +8,7 @@
 //     SELECT ?v in a subselect   SELECT (term AS ?v_1), because the outer query may assign ?v
 
 import { validateLexicalForm } from "../rdf/datatypes.js";
-import { declaredPrefixes, tokenize, upperText, usedPrefixes } from "../rdf/tokenizer.js";
+import { applyEdits, declaredPrefixes, tokenize, upperText, usedPrefixes } from "../rdf/tokenizer.js";
 
 const MODIFIER_ENDS = ["HAVING", "ORDER", "LIMIT", "OFFSET", "VALUES", "}", "GROUP"];
 const CLAUSE_ENDS = { SELECT: ["WHERE", "FROM", "{"], GROUP: MODIFIER_ENDS, ORDER: MODIFIER_ENDS };
@@ -25,14 +25,9 @@ export function bindVariables(sparql, terms, listMoreEdits = () => []) {
     const term = kind === "variable" ? terms.get(text.slice(1)) : undefined;
     return term === undefined ? [] : { start, end, ...buildReplacement(tokens, index, term) };
   });
-  const edits = [...listMoreEdits(tokens, terms), ...replacements].sort((a, b) => a.start - b.start);
-  let result = "";
-  let copiedUpTo = 0;
-  for (const { start, end, text } of edits) {
-    result += `${sparql.slice(copiedUpTo, start)} ${text} `;
-    copiedUpTo = end;
-  }
-  return result + sparql.slice(copiedUpTo);
+  const edits = [...listMoreEdits(tokens, terms), ...replacements];
+  const paddedEdits = edits.map(({ start, end, text }) => [start, end, ` ${text} `]);
+  return applyEdits(sparql, paddedEdits);
 }
 
 /** Return declarations for the profile's prefixes that a text uses but does not declare. */

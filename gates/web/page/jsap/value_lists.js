@@ -6,7 +6,7 @@
 //     VALUES ?x { ?v }       the terms replace the variable, as they do after DESCRIBE
 //     in a subselect         an error here, but supported on the command line
 
-import { tokenize, upperText } from "../rdf/tokenizer.js";
+import { applyEdits, tokenize, upperText } from "../rdf/tokenizer.js";
 
 const QUERY_FORMS = new Set(["SELECT", "ASK", "CONSTRUCT", "DESCRIBE"]);
 
@@ -79,15 +79,4 @@ function analyzeQuery(tokens) {
     }
   });
   return { occurrences, whereIndex, form, isConstructWhere: form === "CONSTRUCT" && !hasTemplate };
-}
-
-/** Apply edits of the form [start, end, replacement] to a text. */
-function applyEdits(sparql, edits) {
-  let result = "";
-  let copiedUpTo = 0;
-  for (const [start, end, replacement] of edits.sort((a, b) => a[0] - b[0])) {
-    result += sparql.slice(copiedUpTo, start) + replacement;
-    copiedUpTo = end;
-  }
-  return result + sparql.slice(copiedUpTo);
 }

@@ -3,7 +3,7 @@
 import { renderTerm } from "../rdf/term_view.js";
 import { serializeTerm } from "../rdf/terms.js";
 import { emptyState } from "../ui/controls.js";
-import { el, pluralize, setText } from "../ui/dom.js";
+import { arrangeChildren, el, pluralize, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
 import { badge, renderTime } from "./figures.js";
 import { renderState } from "./integration_table.js";
@@ -36,7 +36,8 @@ export function createTriggersPanel() {
       if (!triggers) return;
       const previous = cardsByName;
       cardsByName = new Map(triggers.map(({ name }) => [name, previous.get(name) ?? new TriggerCard(name)]));
-      showChildren(list, cardsByName);
+      const elements = [...cardsByName.values()].map(({ element }) => element);
+      arrangeChildren(list, elements);
       for (const trigger of triggers) cardsByName.get(trigger.name).show(trigger, health.triggers?.of[trigger.name]);
       placeholder.hidden = triggers.length > 0;
       cardsByName.get(nameToReveal)?.element.focus();
@@ -78,10 +79,10 @@ class TriggerCard {
     this.runsByKey = new Map(
       (runs ?? []).map(run => {
         const key = JSON.stringify(run);
-        return [key, previous.get(key) ?? { element: renderRun(run) }];
+        return [key, previous.get(key) ?? renderRun(run)];
       }),
     );
-    showChildren(this.runs, this.runsByKey);
+    arrangeChildren(this.runs, [...this.runsByKey.values()]);
     this.runs.hidden = this.runsByKey.size === 0;
     this.note.hidden = !this.runs.hidden;
     setText(
@@ -89,15 +90,6 @@ class TriggerCard {
       runs ? "None since this broker started." : "Only clients that may read all graphs see the runs.",
     );
   }
-}
-
-/** Make the elements of a map's values the children of `parent`. Those that stay are not moved, and keep the focus. */
-function showChildren(parent, itemsByKey) {
-  const elements = [...itemsByKey.values()].map(({ element }) => element);
-  for (const child of [...parent.children]) if (!elements.includes(child)) child.remove();
-  elements.forEach((element, index) => {
-    if (parent.children[index] !== element) parent.insertBefore(element, parent.children[index] ?? null);
-  });
 }
 
 /** Render an update's text so that no line breaks between a question mark and the name of its variable. */

@@ -80,3 +80,14 @@ export const usedPrefixes = sparql =>
       .filter(({ kind, text }) => kind === "pname" && !text.startsWith("_:"))
       .map(({ text }) => text.split(":")[0]),
   );
+
+/** Apply edits of the form [start, end, replacement] to a text. */
+export function applyEdits(sparql, edits) {
+  let result = "";
+  let copiedUpTo = 0;
+  for (const [start, end, replacement] of edits.sort((a, b) => a[0] - b[0])) {
+    result += sparql.slice(copiedUpTo, start) + replacement;
+    copiedUpTo = end;
+  }
+  return result + sparql.slice(copiedUpTo);
+}

@@ -31,6 +31,15 @@ export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
+/** Make `elements` the children of `parent` with few moves, because moving an element takes its focus. */
+export function arrangeChildren(parent, elements) {
+  const wanted = new Set(elements);
+  for (const child of [...parent.children]) if (!wanted.has(child)) child.remove();
+  elements.forEach((element, index) => {
+    if (parent.children[index] !== element) parent.insertBefore(element, parent.children[index] ?? null);
+  });
+}
+
 /** Wrap an async action so that calls are ignored while it runs. `control` is shown as disabled during that time. */
 export function preventOverlap(control, action) {
   let isRunning = false;

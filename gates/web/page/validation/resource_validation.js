@@ -4,10 +4,10 @@ import { isValidationEnabled } from "../api/settings.js";
 import { findReportSource } from "../rdf/derived_graphs.js";
 import { rowKey } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
-import { el, setText } from "../ui/dom.js";
+import { arrangeChildren, el, setText } from "../ui/dom.js";
 import { routeHref } from "../ui/router.js";
 import { MAX_RESULTS, buildResourceQuery } from "./report_queries.js";
-import { arrangeChildren, keepPreferredLanguage, messageText, renderResultItem } from "./result_view.js";
+import { keepPreferredLanguage, messageText, renderResultItem } from "./result_view.js";
 import { compareSeverities, severityBadge } from "./severities.js";
 
 const MAX_LISTED_RESULTS = 50;

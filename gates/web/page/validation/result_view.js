@@ -50,12 +50,3 @@ export function renderResultItem(result) {
     details.length > 0 && el("dl", {}, ...details),
   );
 }
-
-/** Make `elements` the children of `parent` with few moves, because moving an element takes its focus. */
-export function arrangeChildren(parent, elements) {
-  const wanted = new Set(elements);
-  for (const child of [...parent.children]) if (!wanted.has(child)) child.remove();
-  elements.forEach((element, index) => {
-    if (parent.children[index] !== element) parent.insertBefore(element, parent.children[index] ?? null);
-  });
-}

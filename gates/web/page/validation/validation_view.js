@@ -8,11 +8,11 @@ import { QueryResults } from "../results/query_results.js";
 import { createStateBadge } from "../results/results_status.js";
 import { throttle } from "../ui/batching.js";
 import { emptyState } from "../ui/controls.js";
-import { button, el, setText } from "../ui/dom.js";
+import { arrangeChildren, button, el, setText } from "../ui/dom.js";
 import { navigate } from "../ui/router.js";
 import { MessageGroup } from "./message_group.js";
 import { buildGapsQuery, buildMessagesQuery, buildReportsQuery, buildTotalsQuery } from "./report_queries.js";
-import { arrangeChildren, keepPreferredLanguage } from "./result_view.js";
+import { keepPreferredLanguage } from "./result_view.js";
 import { compareSeverities, severityCountBadge } from "./severities.js";
 
 const GROUPS_PER_PAGE = 100;
