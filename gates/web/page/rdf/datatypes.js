@@ -1,27 +1,12 @@
 // Validation of the lexical forms of XSD datatypes, with the same rules as triplewire.jsap.
 
-import { XSD } from "./terms.js";
+import { INTEGER_TYPES, XSD } from "./terms.js";
 
 const DECIMAL = "[+-]?(\\d+(\\.\\d*)?|\\.\\d+)";
 const FLOAT = `${DECIMAL}([eE][+-]?\\d+)?|[+-]?INF|NaN`;
 const DATE = "-?\\d{4,}-(0[1-9]|1[0-2])-(0[1-9]|[12]\\d|3[01])";
 const TIME = "(([01]\\d|2[0-3]):[0-5]\\d:[0-5]\\d(\\.\\d+)?|24:00:00)";
 const ZONE = "(Z|[+-]\\d\\d:[0-5]\\d)";
-const INTEGER_TYPES = [
-  "integer",
-  "long",
-  "int",
-  "short",
-  "byte",
-  "nonNegativeInteger",
-  "positiveInteger",
-  "unsignedLong",
-  "unsignedInt",
-  "unsignedShort",
-  "unsignedByte",
-  "nonPositiveInteger",
-  "negativeInteger",
-];
 const PATTERNS_BY_DATATYPE = new Map(
   Object.entries({
     boolean: "true|false|1|0",

@@ -1,26 +1,22 @@
 // Conversion of RDF terms, as in SPARQL's JSON results, to text, numbers and timestamps.
 
 export const XSD = "http://www.w3.org/2001/XMLSchema#";
-const NUMERIC_TYPES = new Set(
-  [
-    "integer",
-    "decimal",
-    "double",
-    "float",
-    "int",
-    "long",
-    "short",
-    "byte",
-    "nonNegativeInteger",
-    "positiveInteger",
-    "nonPositiveInteger",
-    "negativeInteger",
-    "unsignedInt",
-    "unsignedLong",
-    "unsignedShort",
-    "unsignedByte",
-  ].map(name => XSD + name),
-);
+export const INTEGER_TYPES = [
+  "integer",
+  "long",
+  "int",
+  "short",
+  "byte",
+  "nonNegativeInteger",
+  "positiveInteger",
+  "unsignedLong",
+  "unsignedInt",
+  "unsignedShort",
+  "unsignedByte",
+  "nonPositiveInteger",
+  "negativeInteger",
+];
+const NUMERIC_TYPES = new Set([...INTEGER_TYPES, "decimal", "double", "float"].map(name => XSD + name));
 const DATE_TYPES = new Set(["dateTime", "date", "dateTimeStamp", "gYear", "gYearMonth"].map(name => XSD + name));
 const MEASUREMENT_TYPES = new Set([...NUMERIC_TYPES, ...DATE_TYPES, `${XSD}boolean`]);
 const DATE_PATTERN = /^(-?)(\d{4,})(-\d\d)?(-\d\d)?(T[\d:.]+)?(Z|[+-]\d\d:\d\d)?$/;
