@@ -1,7 +1,6 @@
 // The views of a history's aggregates: a chart of lines or bars, numbers with trend lines, and bars of totals.
 
 import { BarChart } from "../charts/bar_chart.js";
-import { DrawingView } from "../charts/drawing_view.js";
 import { NO_VALUE, renderFigures } from "../charts/number_view.js";
 import { patchChildren } from "../charts/patch.js";
 import { nameRows } from "../charts/row_names.js";
@@ -14,7 +13,7 @@ import { formatAge, formatDateTime, formatNumber } from "../ui/format.js";
 import { ADDITIVE_AGGREGATES, COMBINATIONS } from "./aggregates.js";
 import { describeSpan, labelInterval, listIntervals } from "./calendar_intervals.js";
 import { coversInterval, describeCoverage } from "./coverage.js";
-import { describeMissingPeriods } from "./history_display.js";
+import { HistoryDrawing, describeMissingPeriods } from "./history_display.js";
 import { findPauses } from "./history_model.js";
 import { describeLastReading } from "./recency.js";
 
@@ -22,26 +21,10 @@ const EMPTY_TEXT = "No values in this period.";
 const MAX_ROW_DELAY_MS = 60_000; // by which the present interval may arrive late, or the clocks may differ
 
 /** Base class for views of a HistoryResults that loads an Aggregation. A subclass implements `drawSeries`. */
-class AggregationDisplay extends DrawingView {
-  constructor(history, label, options) {
-    super(label, { isCompact: true, options });
-    Object.assign(this, { history, format: new ValueFormat(options) });
-    this.element.classList.add("results-display", "history-display");
-    history.addEventListener("points", () => this.redraw());
-    this.resizeObserver = new ResizeObserver(
-      ([{ contentRect }]) => contentRect.width && history.setWidth(contentRect.width),
-    );
-    this.resizeObserver.observe(this.element);
-  }
-
+class AggregationDisplay extends HistoryDrawing {
   /** Show the unit of the data, unless the tile's options have a unit. */
   setUnit(unit) {
     this.format = new ValueFormat(this.options, unit);
-    this.redraw();
-  }
-
-  /** Draw again, as a ResultsDisplay does. */
-  refresh() {
     this.redraw();
   }
 
@@ -66,11 +49,6 @@ class AggregationDisplay extends DrawingView {
       aggregation.hasMoreKeys && `Showing the first ${series.length} series.`,
       aggregation.reader.warning && `Warning: ${aggregation.reader.warning}`,
     );
-  }
-
-  destroy() {
-    this.resizeObserver.disconnect();
-    super.destroy();
   }
 }
 

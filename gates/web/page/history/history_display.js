@@ -14,12 +14,36 @@ import { describeLastReading } from "./recency.js";
 const MAX_TABLE_ROWS = 100;
 const MAX_DESCRIBED_PERIODS = 2;
 
+/** Base class for views of a HistoryResults. A subclass implements `redraw`. */
+export class HistoryDrawing extends DrawingView {
+  constructor(history, label, options) {
+    super(label, { isCompact: true, options });
+    Object.assign(this, { history, format: new ValueFormat(options) });
+    this.element.classList.add("results-display", "history-display");
+    history.addEventListener("points", () => this.redraw());
+    this.resizeObserver = new ResizeObserver(
+      ([{ contentRect }]) => contentRect.width && history.setWidth(contentRect.width),
+    );
+    this.resizeObserver.observe(this.element);
+  }
+
+  /** Draw again, as a ResultsDisplay does. */
+  refresh() {
+    this.redraw();
+  }
+
+  destroy() {
+    this.resizeObserver.disconnect();
+    super.destroy();
+  }
+}
+
 /** View of a HistoryResults, which it tells how wide the chart is and where the user zooms. It fills its parent. */
-export class HistoryDisplay extends DrawingView {
+export class HistoryDisplay extends HistoryDrawing {
   /** @param settings A tile's `options`, and `onDraw`, which is called with a summary such as "12 values". */
   constructor(history, label, { options = {}, onDraw = () => {} }) {
-    super(label, { isCompact: true, options });
-    Object.assign(this, { history, onDraw, format: new ValueFormat(options) });
+    super(history, label, options);
+    this.onDraw = onDraw;
     const onZoom = zoomRange => {
       history.zoomTo(zoomRange);
       this.redraw();
@@ -27,14 +51,8 @@ export class HistoryDisplay extends DrawingView {
     this.chart = new TimeChart(label, { isCompact: true, onZoom });
     this.table = el("table", { "aria-label": label });
     this.tableArea = el("div", { class: "wide", role: "group", "aria-label": label, tabindex: 0 }, this.table);
-    this.element.classList.add("results-display", "history-display");
     this.resetButton = labeledButton("Maximize", "Reset zoom", () => onZoom(null), { class: "quiet", hidden: true });
     this.body.append(this.chart.element, this.tableArea, this.resetButton);
-    history.addEventListener("points", () => this.redraw());
-    this.resizeObserver = new ResizeObserver(
-      ([{ contentRect }]) => contentRect.width && history.setWidth(contentRect.width),
-    );
-    this.resizeObserver.observe(this.element);
     this.redraw();
   }
 
@@ -43,11 +61,6 @@ export class HistoryDisplay extends DrawingView {
     const format = new ValueFormat(this.options, unit);
     if (format.unit === this.format.unit) return;
     this.format = format;
-    this.redraw();
-  }
-
-  /** Draw again, as a ResultsDisplay does. */
-  refresh() {
     this.redraw();
   }
 
@@ -133,7 +146,6 @@ export class HistoryDisplay extends DrawingView {
   }
 
   destroy() {
-    this.resizeObserver.disconnect();
     this.chart.destroy();
     super.destroy();
   }
