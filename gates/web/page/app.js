@@ -14,7 +14,7 @@ import { Tabs } from "./ui/tabs.js";
 import { createThemeSwitch } from "./ui/theme.js";
 import { DashboardsView } from "./dashboards/dashboards_view.js";
 import { installWarningDismissal } from "./shell/warning.js";
-import { createDataView } from "./data/data_view.js";
+import { DataBrowser } from "./data/data_view.js";
 import { createJsapView } from "./jsap/jsap_view.js";
 import { createLoginView } from "./shell/login_view.js";
 import { createOperationsView } from "./operations/operations_view.js";
@@ -30,7 +30,7 @@ await logInAtStart(document.querySelector("main"), loginView);
 await Promise.all([refreshPrefixes(), loadDatasetDescription()]);
 showDatasetTitle();
 const [dashboardsView, updateView, jsapView] = [new DashboardsView(), createUpdateView(), createJsapView()];
-const dataView = createDataView({
+const dataView = new DataBrowser({
   query: async file => navigate("query", { sparql: await file.text() }),
   update: async file => {
     updateView.setText(await file.text());

@@ -48,7 +48,7 @@ export class Viewport {
     this.resizeObserver.observe(this.element);
   }
 
-  /** Fit all positions unless the user has moved the view. `constrainScale(scale, center)` reduces the largest scale that fits. */
+  /** Fit all positions unless the user has moved the view. `constrainScale(scale)` reduces the largest scale that fits. */
   fit(positions, constrainScale) {
     this.size = [this.element.clientWidth || 1, this.element.clientHeight || 1];
     const extents = [0, 1].map(axis =>
@@ -59,7 +59,7 @@ export class Viewport {
       ([min, max], axis) =>
         Math.max(this.size[axis] - 2 * MARGINS[axis], this.size[axis] * [0.8, 0.6][axis]) / (max - min),
     );
-    this.camera = this.userCamera ?? { center, scale: constrainScale(scale, center) };
+    this.camera = this.userCamera ?? { center, scale: constrainScale(scale) };
   }
 
   toPixel(position) {

@@ -255,5 +255,5 @@ function createSourceChoice(historyName, onSelect) {
     },
     () => {}, // the dashboard already says that the broker is unreachable, and the tile can be edited without the list
   );
-  return { element, select, cancelLoading: () => controller.abort() };
+  return { element, cancelLoading: () => controller.abort() };
 }

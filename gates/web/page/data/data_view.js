@@ -33,15 +33,13 @@ const FILE_OPTIONS = {
   title: "Choose RDF, CSV, XLSX, JSON or Parquet files, or drop them anywhere on the page",
 };
 
-/** Create the Data view. `fileHandlers` has a function for each kind of file that another view opens. */
-export const createDataView = fileHandlers => new DataBrowser(fileHandlers);
-
 /** View for Tabs that switches between the overview and the page of a resource or a history. */
-class DataBrowser {
+export class DataBrowser {
   id = "data";
   title = "Data";
   icon = "Database";
 
+  /** @param fileHandlers Has a function for each kind of file that another view opens. */
   constructor(fileHandlers) {
     this.fileHandlers = fileHandlers;
     this.isEmpty = false;

@@ -1,7 +1,7 @@
 // The map on the page of a resource that has coordinates or a shape, of its own or in a geometry that it links to.
 
 import { isShapeLiteral } from "../charts/coordinates.js";
-import { drawPlace } from "../map/map_view.js";
+import { MapView } from "../map/map_view.js";
 import { QueryResults } from "../results/query_results.js";
 import { el, setText } from "../ui/dom.js";
 import { inAnyGraph } from "./dataset_statistics.js";
@@ -66,9 +66,11 @@ export class ResourcePlace {
     this.element.hidden = position === null;
     if (position === null) return;
     setText(this.coordinates, describePosition(position));
-    if (this.map) return void this.map.show(Object.keys(position), [position]);
-    this.map = drawPlace("Map of the place", position);
-    this.frame.append(this.map.element);
+    if (!this.map) {
+      this.map = new MapView("Map of the place", { isCompact: true });
+      this.frame.append(this.map.element);
+    }
+    this.map.show(Object.keys(position), [position]);
   }
 
   destroy() {

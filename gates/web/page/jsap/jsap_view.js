@@ -63,7 +63,6 @@ export function createJsapView() {
     );
   };
   const openProfile = async file => {
-    if (!file) return;
     try {
       if (file.size > MAX_PROFILE_BYTES) throw new Error(`${file.name} is larger than ${MAX_PROFILE_BYTES} bytes`);
       const profileFile = { name: file.name, text: await file.text() };

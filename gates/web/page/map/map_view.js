@@ -89,17 +89,6 @@ export class MapView extends DrawingView {
   }
 }
 
-/**
- * Draw one place, and return the MapView. Its element fills its parent, which needs a height.
- *
- * @param position RDF terms: { shape } with a WKT or GeoJSON literal, or { lat, long }.
- */
-export function drawPlace(label, position) {
-  const view = new MapView(label, { isCompact: true });
-  view.show(Object.keys(position), [position]);
-  return view;
-}
-
 /** Say how many rows are not drawn for each reason, and name one of them. */
 function describeProblems(problems, marks) {
   const parts = [...problems].slice(0, MAX_LISTED_PROBLEMS).map(([reason, rows]) => {

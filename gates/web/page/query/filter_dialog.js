@@ -1,7 +1,7 @@
 // A dialog that adds a FILTER to the query, for users who do not write SPARQL.
 
 import { classifyColumns } from "../charts/columns.js";
-import { addFilter } from "../rdf/query_builder.js";
+import { addFilter } from "../rdf/query_filter.js";
 import { queryForm } from "../rdf/tokenizer.js";
 import { dropdown, field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";

@@ -6,8 +6,6 @@ import { termToNumber, termToTimestamp } from "./terms.js";
 import { tokenize, upperText, usedPrefixes } from "./tokenizer.js";
 import { unitSymbol } from "./units.js";
 
-export { addFilter } from "./query_filter.js";
-
 const SOSA = "http://www.w3.org/ns/sosa/";
 const LABEL_PROPERTY = /(rdf-schema#label|core#prefLabel)$/;
 export const COORDINATE_PROPERTY = /[#/:](lat|latitude|lon|long|lng|longitude|alt)$/i;

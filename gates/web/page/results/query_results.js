@@ -41,7 +41,6 @@ export class QueryResults extends EventTarget {
     super();
     this.bag = new RowBag();
     this.sparql = null; // of the current results, or null before the first ones
-    this.graphs = {};
     this.error = ""; // why the last run failed
     this.errorStatus = null; // the HTTP status of `error`, if it came with one
     this.warning = ""; // why the rows may be stale or incomplete
@@ -126,7 +125,7 @@ export class QueryResults extends EventTarget {
       if (controller.signal.aborted) return;
       if (variables.length > MAX_COLUMNS) throw new Error(TOO_MANY_COLUMNS);
       this.pendingQuery = null;
-      this.reset(sparql, graphs);
+      this.reset(sparql);
       this.durationMs = durationMs;
       this.brokerWarning = response.warning;
       if (rows.length > MAX_ROWS)
@@ -143,7 +142,7 @@ export class QueryResults extends EventTarget {
   }
 
   subscribe(sparql, graphs) {
-    const subscription = (this.pendingSubscription = { sparql, graphs });
+    const subscription = (this.pendingSubscription = { sparql });
     const handleChange = change => {
       if (subscription === this.pendingSubscription) this.activate(subscription, change);
       else this.batcher.push({ change, receivedAt: Date.now(), isCatchUp: this.warning !== "" });
@@ -181,7 +180,7 @@ export class QueryResults extends EventTarget {
   /** Replace the current subscription with the pending one, whose initial results have arrived. */
   activate(subscription, { variables, rows, ordered }) {
     if (variables.length > MAX_COLUMNS) return this.handleEnd(subscription, TOO_MANY_COLUMNS);
-    this.reset(subscription.sparql, subscription.graphs);
+    this.reset(subscription.sparql);
     this.subscription = subscription;
     this.pendingSubscription = null;
     // Without ORDER BY, the rows of a tile would be in another order each time that it opens.
@@ -197,12 +196,11 @@ export class QueryResults extends EventTarget {
     this.emit("state");
   }
 
-  reset(sparql, graphs) {
+  reset(sparql) {
     this.batcher.clear();
     this.endSubscription();
     this.bag.clear();
     this.sparql = sparql;
-    this.graphs = graphs;
     this.warning = this.brokerWarning = "";
     this.durationMs = null;
   }

@@ -32,7 +32,7 @@ export function installUserFrame(tabs) {
   document.getElementById("theme").before(userInfo);
   if (isAnonymous()) userInfo.replaceChildren(button("Log in", openLoginForm));
   const showUser = () => {
-    for (const scope of ["update", "admin"]) document.body.classList.toggle(`lacks-${scope}`, !may(scope));
+    document.body.classList.toggle("lacks-update", !may("update"));
     for (const [id, isUsable] of Object.entries(IS_USABLE_BY_TAB_ID)) tabs.setAvailable(id, isUsable());
     userInfo.hidden = !hasToken() && !isAnonymous();
     logoutButton.hidden = !hasOwnToken(); // only the proxy or the application can end its login
