@@ -48,14 +48,14 @@ def create_application(
     units: Callable[[], list[dict[str, Any]]],
     streams: Callable[[str | None, str], str],
     count_alarms: AlarmCounter,
-    routers: Iterable[APIRouter] = (),
-    warning: str = "",
-    validates: bool = False,
-    has_alarms: bool = False,
-    describes_dataset: bool = False,
-    map_config: MapConfig | None = None,
-    has_own_streams: bool = False,
-    session_path: str = "",
+    routers: Iterable[APIRouter],
+    warning: str,
+    validates: bool,
+    has_alarms: bool,
+    describes_dataset: bool,
+    map_config: MapConfig,
+    has_own_streams: bool,
+    session_path: str,
 ) -> FastAPI:
     """Create the FastAPI application for the HTTP port.
 
@@ -81,7 +81,6 @@ def create_application(
     """
     # FastAPI's interactive documentation loads from a CDN, which a broker without internet access cannot use.
     app = FastAPI(title="Triplewire", version=version("triplewire"), docs_url=None, redoc_url=None)
-    map_config = map_config or MapConfig()
     html = _render_index(
         paths,
         warning,

@@ -45,6 +45,8 @@ _JSON_MEDIA_TYPE = "application/json"
 _STRING_SCHEMA: OpenApiObject = {"type": "string"}
 _IRI_SCHEMA: OpenApiObject = {"type": "string", "format": "iri"}
 _IRI_LIST_SCHEMA: OpenApiObject = {"type": "array", "items": _IRI_SCHEMA}
+_JSON_OBJECT_CONTENT: OpenApiObject = {_JSON_MEDIA_TYPE: {"schema": {"type": "object"}}}
+_NAME_PARAMETER: OpenApiObject = {"name": "name", "in": "path", "required": True, "schema": _STRING_SCHEMA}
 _ERROR_SCHEMA: OpenApiObject = {
     "type": "object",
     "required": ["error", "status_code", "error_description"],
@@ -154,14 +156,14 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
         PATTERNS_URL_PATH: {
             "post": _build_operation(
                 "Divide a query into patterns that can be counted",
-                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                ok=_JSON_OBJECT_CONTENT,
                 body=_describe_content(_STRING_SCHEMA, SPARQL_QUERY_MEDIA_TYPE),
             )
         },
         REMOVALS_URL_PATH: {
             "post": _build_operation(
                 "Translate an update into queries for what it would remove",
-                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                ok=_JSON_OBJECT_CONTENT,
                 parameters=_describe_graph_parameters(*_UPDATE_GRAPH_PARAMETERS),
                 body=_describe_content(_STRING_SCHEMA, SPARQL_UPDATE),
             )
@@ -169,7 +171,7 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
         PREVIEW_URL_PATH: {
             "post": _build_operation(
                 "Draft a mapping for a small CSV, XLSX, JSON or Parquet file, and show its readings",
-                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                ok=_JSON_OBJECT_CONTENT,
                 parameters=[
                     _describe_parameter("name", _STRING_SCHEMA),
                     _describe_parameter("corrections", _STRING_SCHEMA),
@@ -182,33 +184,29 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
         f"{INPUTS_URL_PATH}/{{name}}": {
             "post": _build_operation(
                 "Apply a message with the update of an input that receives posts",
-                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
-                parameters=[_describe_parameter("name", _STRING_SCHEMA, required=True) | {"in": "path"}],
+                ok=_JSON_OBJECT_CONTENT,
+                parameters=[_NAME_PARAMETER],
                 body=_describe_content({}, _JSON_MEDIA_TYPE),
                 refusals=(404, 409, 422, 500, 502),
             )
         },
-        WHOAMI_URL_PATH: {
-            "get": _build_operation(
-                "Return the client's own name and rights", ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE)
-            )
-        },
+        WHOAMI_URL_PATH: {"get": _build_operation("Return the client's own name and rights", ok=_JSON_OBJECT_CONTENT)},
         PREFIXES_URL_PATH: {
             "get": _build_operation(
                 "Return the prefixes that need no declaration",
-                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                ok=_JSON_OBJECT_CONTENT,
             )
         },
         ALARMS_URL_PATH: {
             "get": _build_operation(
                 "Return each alarm rule's numbers of watched, pending and open keys",
-                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                ok=_JSON_OBJECT_CONTENT,
             )
         },
         ECHO: {
             "get": _build_operation(
                 "Return the request as the broker received it",
-                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                ok=_JSON_OBJECT_CONTENT,
             )
         },
         paths.journal: {
@@ -223,21 +221,21 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
             "post": _build_operation(
                 "Find records for `triplewire journal search`, in a format that is private to that command",
                 ok={"*/*": {}},
-                body=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                body=_JSON_OBJECT_CONTENT,
                 refusals=(404, 409, 410),
             )
         },
         f"{paths.journal}/republish": {
             "post": _build_operation(
                 "Republish the dataset to Kafka",
-                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                ok=_JSON_OBJECT_CONTENT,
                 refusals=(404, 409),
             )
         },
         paths.journal + UNDO_SUBPATH: {
             "post": _build_operation(
                 "Preview or apply the undo of one record",
-                ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
+                ok=_JSON_OBJECT_CONTENT,
                 body=_describe_content({"type": "object", "required": ["sequence"]}, _JSON_MEDIA_TYPE),
                 refusals=(404, 409, 410, 422, 500, 502),
             )
@@ -246,37 +244,40 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
 
 
 def _describe_connectors() -> OpenApiObject:
-    json_object = _describe_content({"type": "object"}, _JSON_MEDIA_TYPE)
-    name = _describe_parameter("name", _STRING_SCHEMA, required=True) | {"in": "path"}
     numbers = [_describe_parameter(bound, {"type": "integer", "minimum": 1}) for bound in ("first", "last")]
 
     def describe(summary: str, *parameters: OpenApiObject) -> OpenApiObject:
-        return _build_operation(summary, ok=json_object, parameters=parameters, refusals=(404, 409))
+        return _build_operation(summary, ok=_JSON_OBJECT_CONTENT, parameters=parameters, refusals=(404, 409))
 
     return {
         CONNECTORS_URL_PATH: {"get": describe("Return the fingerprints of the connectors, for a follower")},
         f"{CONNECTORS_URL_PATH}/inputs/{{name}}/set-aside": {
-            "get": describe("List an input's set-aside messages", name, *numbers),
-            "post": describe("Retry an input's set-aside messages", name, *numbers),
-            "delete": describe("Discard an input's set-aside messages", name, *numbers),
+            "get": describe("List an input's set-aside messages", _NAME_PARAMETER, *numbers),
+            "post": describe("Retry an input's set-aside messages", _NAME_PARAMETER, *numbers),
+            "delete": describe("Discard an input's set-aside messages", _NAME_PARAMETER, *numbers),
         },
-        f"{CONNECTORS_URL_PATH}/inputs/{{name}}": {"delete": describe("Delete an input's orphaned state", name)},
-        f"{CONNECTORS_URL_PATH}/outputs/{{name}}": {"delete": describe("Delete an output's orphaned state", name)},
+        f"{CONNECTORS_URL_PATH}/inputs/{{name}}": {
+            "delete": describe("Delete an input's orphaned state", _NAME_PARAMETER)
+        },
+        f"{CONNECTORS_URL_PATH}/outputs/{{name}}": {
+            "delete": describe("Delete an output's orphaned state", _NAME_PARAMETER)
+        },
     }
 
 
 def _describe_named_updates() -> OpenApiObject:
-    name = _describe_parameter("name", _STRING_SCHEMA, required=True) | {"in": "path"}
-    json_object = _describe_content({"type": "object"}, _JSON_MEDIA_TYPE)
     return {
         "get": _build_operation(
-            "List the variables of a named update", ok=json_object, parameters=[name], refusals=(404,)
+            "List the variables of a named update",
+            ok=_JSON_OBJECT_CONTENT,
+            parameters=[_NAME_PARAMETER],
+            refusals=(404,),
         ),
         "post": _build_operation(
             "Run a named update with the values of its variables",
             ok=_describe_content(_UPDATE_RESPONSE_SCHEMA, _JSON_MEDIA_TYPE),
-            parameters=[name],
-            body=json_object,
+            parameters=[_NAME_PARAMETER],
+            body=_JSON_OBJECT_CONTENT,
             refusals=(404, 409, 422, 500, 502),
         ),
     }
@@ -359,11 +360,10 @@ def _describe_histories() -> OpenApiObject:
         **{name: {"type": "string", "enum": values} for name, values in choices.items()},
         "aggregates": {"type": "array", "items": {"type": "string", "enum": list(AGGREGATES)}},
     }
-    name_parameter = {"name": "name", "in": "path", "required": True, "schema": _STRING_SCHEMA}
     reading = _build_operation(
         "Read points or aggregates from a history",
         ok=_describe_content({}, *(format_.media_type for format_ in RESULTS_FORMATS)),
-        parameters=[name_parameter, *(_describe_parameter(name, schema) for name, schema in schemas.items())],
+        parameters=[_NAME_PARAMETER, *(_describe_parameter(name, schema) for name, schema in schemas.items())],
         refusals=(404, 406, 410, 500),
     )
     reading["responses"]["200"]["headers"] = {
@@ -371,7 +371,7 @@ def _describe_histories() -> OpenApiObject:
     }
     form_reading = _build_operation(
         "Read from a history, with the parameters in a form",
-        parameters=[name_parameter],
+        parameters=[_NAME_PARAMETER],
         body=_describe_content({"type": "object", "properties": schemas}, FORM_MEDIA_TYPE),
         others=reading["responses"],
     )
@@ -381,7 +381,7 @@ def _describe_histories() -> OpenApiObject:
         parameters=[key_parameter],
         refusals=(500,),
     )
-    edits = _describe_history_edits(name_parameter)
+    edits = _describe_history_edits()
     return {
         HISTORY_URL_PATH: {"get": listing},
         f"{HISTORY_URL_PATH}/{{name}}": {"get": reading, **edits.pop("")},
@@ -390,14 +390,14 @@ def _describe_histories() -> OpenApiObject:
     }
 
 
-def _describe_history_edits(name_parameter: OpenApiObject) -> dict[str, OpenApiObject]:
+def _describe_history_edits() -> dict[str, OpenApiObject]:
     """Describe the operations that change a history, by the end of their path."""
 
     def describe(summary: str, *parameters: str, body: OpenApiObject | None = None) -> OpenApiObject:
         return _build_operation(
             summary,
-            ok=_describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
-            parameters=[name_parameter, *(_describe_parameter(name, _STRING_SCHEMA) for name in parameters)],
+            ok=_JSON_OBJECT_CONTENT,
+            parameters=[_NAME_PARAMETER, *(_describe_parameter(name, _STRING_SCHEMA) for name in parameters)],
             body=body,
             refusals=(404, 409, 500, 502),
         )
@@ -451,26 +451,22 @@ def _describe_graph_store(*graph_parameters: OpenApiObject) -> OpenApiObject:
 def _describe_get_and_head_routes() -> OpenApiObject:
     """Return the OpenAPI path entries for the FastAPI routes that accept both GET and HEAD."""
     health_schema: OpenApiObject = {"type": "object", "required": ["status"]}
-    pages: list[tuple[str, str, OpenApiObject, tuple[int, ...]]] = [
-        ("/", "The web interface", _describe_content(_STRING_SCHEMA, "text/html"), ()),
+    pages: list[tuple[str, str, OpenApiObject]] = [
+        ("/", "The web interface", _describe_content(_STRING_SCHEMA, "text/html")),
         (
             "/subscriptions",
             "The queries of active subscriptions, and how their results are kept up to date",
-            _describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
-            (),
+            _JSON_OBJECT_CONTENT,
         ),
         (
             "/units",
             "The contents of /subscriptions with the older field names",
-            _describe_content({"type": "object"}, _JSON_MEDIA_TYPE),
-            (),
+            _JSON_OBJECT_CONTENT,
         ),
-        ("/openapi.json", "This description", _describe_content({"type": "object"}, _JSON_MEDIA_TYPE), ()),
-        ("/metrics", "The broker's Prometheus metrics", _describe_content(_STRING_SCHEMA, "text/plain"), ()),
+        ("/openapi.json", "This description", _JSON_OBJECT_CONTENT),
+        ("/metrics", "The broker's Prometheus metrics", _describe_content(_STRING_SCHEMA, "text/plain")),
     ]
-    paths = {
-        path: {"get": _build_operation(summary, ok=ok, refusals=statuses)} for path, summary, ok, statuses in pages
-    }
+    paths = {path: {"get": _build_operation(summary, ok=ok)} for path, summary, ok in pages}
     health_operation = _build_operation("The broker's health", ok=_describe_content(health_schema, _JSON_MEDIA_TYPE))
     health_operation["responses"]["503"] = {
         "description": "The broker is stuck",
