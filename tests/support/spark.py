@@ -81,7 +81,7 @@ def shared_session(tmp_path_factory: pytest.TempPathFactory) -> SparkSession:
         }
         with pytest.MonkeyPatch.context() as patch:
             patch.setenv("PYSPARK_PYTHON", write_worker_launcher(folder))
-            _session = spark_session("local[2]", "tests", settings, is_short=True)
+            _session = spark_session("local[2]", "tests", settings, value_count=0)
     return _session
 
 

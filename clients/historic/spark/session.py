@@ -118,7 +118,6 @@ def spark_session(
     name: str,
     settings: Mapping[str, str] = NO_SETTINGS,
     *,
-    is_short: bool = False,
     value_count: float = math.inf,
 ) -> SparkSession:
     """Start a Spark session, or return the existing session of this process.
@@ -128,7 +127,6 @@ def spark_session(
             spark-submit's is used.
         name: Name of the Spark application.
         settings: Spark settings, which override `spark-defaults.conf`. A local driver has 2g of memory by default.
-        is_short: Optimize for a small input on this machine, as `value_count=0` does.
         value_count: Number of values in the input, for which a local session is tuned.
 
     Raises:
@@ -143,7 +141,7 @@ def spark_session(
     builder = SparkSession.builder.appName(name)
     if master:
         builder = builder.master(master)
-    for key, value in build_session_settings(master, settings, is_short=is_short, value_count=value_count).items():
+    for key, value in build_session_settings(master, settings, value_count=value_count).items():
         builder = builder.config(key, value)
     with warnings.catch_warnings(), ThreadPoolExecutor(1) as executor:
         # This PySpark module is imported on the first use of NumPy and warns about pandas 3, which is not used
@@ -161,12 +159,12 @@ def spark_session(
 
 
 def build_session_settings(
-    master: str, settings: Mapping[str, str], *, is_short: bool = False, value_count: float = math.inf
+    master: str, settings: Mapping[str, str], *, value_count: float = math.inf
 ) -> dict[str, str]:
     """Merge the defaults, the caller's `settings` and the required settings, in increasing order of priority."""
     is_local = master.startswith("local")
-    is_interpreted = is_local and (is_short or value_count < _MAX_INTERPRETED_VALUES)
-    is_small = is_local and (is_short or value_count < _MAX_SMALL_JOB_VALUES)
+    is_interpreted = is_local and value_count < _MAX_INTERPRETED_VALUES
+    is_small = is_local and value_count < _MAX_SMALL_JOB_VALUES
     merged = {
         **_DEFAULT_SETTINGS,
         **(_LOCAL_MODE_SETTINGS | _LOOPBACK_SETTINGS if is_local else {}),
@@ -180,7 +178,7 @@ def build_session_settings(
         default_collector = _SMALL_JOB_GC_JVM_OPTION if is_interpreted else _THROUGHPUT_GC_JVM_OPTION
         collector = () if _GC_JVM_OPTION_REGEX.search(user_options) else (default_collector,)
         compiler_options = [_JIT_HUGE_METHODS_JVM_OPTION, *([_SMALL_JOB_JVM_OPTIONS] if is_small else [])]
-        if is_short or value_count < _MAX_QUICK_COMPILER_VALUES:
+        if value_count < _MAX_QUICK_COMPILER_VALUES:
             compiler_options.append(_QUICK_COMPILER_JVM_OPTIONS)
         elif is_small:
             compiler_options.append(_SELECTIVE_COMPILER_JVM_OPTIONS)

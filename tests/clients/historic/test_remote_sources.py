@@ -33,7 +33,7 @@ DELTA_PROGRAM = """
 import json, os, sys
 from triplewire.clients.historic.spark.session import spark_session
 
-spark = spark_session("local[1]", "delta", json.loads(sys.argv[1]), is_short=True)
+spark = spark_session("local[1]", "delta", json.loads(sys.argv[1]), value_count=0)
 rows = spark.read.csv("a.csv", "at timestamp_ntz, t double, u int", header=True)
 for version in (rows.withColumn("t", rows.t + 1), rows):
     version.write.save(os.path.abspath("table"), "delta", "overwrite")
@@ -46,7 +46,7 @@ from triplewire.clients.historic.sources import files
 from triplewire.clients.historic.spark.session import spark_session
 
 settings, broker = json.loads(sys.argv[1]), sys.argv[2]
-server = spark_session("local[1]", "server", settings, is_short=True)
+server = spark_session("local[1]", "server", settings, value_count=0)
 expected = set(map_to_quads(server, "m.toml").quads.collect())
 os.environ["SPARK_CONNECT_MODE_ENABLED"] = "1"
 spark = SparkSession.builder.remote("sc://127.0.0.1:" + settings["spark.connect.grpc.binding.port"]).create()

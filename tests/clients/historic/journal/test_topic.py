@@ -30,7 +30,7 @@ from triplewire.clients.historic.journal.topic import READ, changes_of
 from triplewire.clients.historic.spark.session import spark_session
 
 server, topic, jars, folder = sys.argv[1:]
-spark = spark_session("local[1]", "topic", {"spark.jars": jars, "spark.sql.shuffle.partitions": "1"}, is_short=True)
+spark = spark_session("local[1]", "topic", {"spark.jars": jars, "spark.sql.shuffle.partitions": "1"}, value_count=0)
 place = {"kafka.bootstrap.servers": server, "subscribe": topic}
 rows = changes_of(spark.read.format("kafka").options(**READ).options(**place).load())
 stream = changes_of(spark.readStream.format("kafka").options(**READ).options(**place).load())

@@ -53,7 +53,7 @@ def test_spark_starts_without_log_output(tmp_path):
     program = tmp_path / "program.py"
     program.write_text(
         "from triplewire.clients.historic.spark.session import spark_session\n"
-        "print(spark_session('local[1]', 'quiet', is_short=True).range(3).count())\n"
+        "print(spark_session('local[1]', 'quiet', value_count=0).range(3).count())\n"
     )
     process = subprocess.run(
         [sys.executable, "-P", str(program)], capture_output=True, text=True, timeout=300, check=True
@@ -89,12 +89,12 @@ def test_settings_of_the_site_are_kept(tmp_path, launcher):
     assert {"900m", "7", "UTC", "driver", "-XX:-DontCompileHugeMethods", "-Dsite=executor"} <= set(output.split())
 
 
-def test_short_job_flag_disables_spark_code_generation_only_for_local_master():
-    chosen = build_session_settings("local[*]", {"spark.sql.shuffle.partitions": "7"}, is_short=True)
+def test_small_input_disables_spark_code_generation_only_for_local_master():
+    chosen = build_session_settings("local[*]", {"spark.sql.shuffle.partitions": "7"}, value_count=0)
     assert chosen["spark.sql.codegen.wholeStage"] == "false"
     assert chosen["spark.sql.shuffle.partitions"] == "7"
     assert "-XX:TieredStopAtLevel=1" in chosen["spark.driver.extraJavaOptions"]
-    assert build_session_settings("yarn", {}, is_short=True) == build_session_settings("yarn", {})
+    assert build_session_settings("yarn", {}, value_count=0) == build_session_settings("yarn", {})
 
 
 @pytest.mark.parametrize(
