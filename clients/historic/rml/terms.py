@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.values.namespaces import RDF, XSD
+from triplewire.broker.values.xsd import FLOAT_DATATYPES, INTEGER_DATATYPES
 from triplewire.clients.historic.errors import MappingProblem, format_did_you_mean
 from triplewire.clients.historic.lexical import IRI_PATTERN, LANGUAGE_TAG_PATTERN
 from triplewire.clients.historic.plan import (
@@ -48,14 +49,7 @@ _TERM_TYPES_BY_MAP_KIND: dict[str, tuple[TermType, ...]] = {
     "language map": (TermType.LITERAL,),
     "datatype map": (TermType.IRI,),
 }
-_NUMERIC_DATATYPES = {
-    XSD + name
-    for name in (
-        *("integer", "decimal", "double", "float", "long", "int", "short", "byte", "nonNegativeInteger"),
-        *("positiveInteger", "nonPositiveInteger", "negativeInteger"),
-        *("unsignedLong", "unsignedInt", "unsignedShort", "unsignedByte"),
-    )
-}
+_NUMERIC_DATATYPES = INTEGER_DATATYPES | FLOAT_DATATYPES | {XSD + "decimal"}
 _DATE_TIME_DATATYPES = {XSD + "dateTime", XSD + "dateTimeStamp"}
 _TERM_TYPE_LABELS = {TermType.IRI: "an IRI", TermType.BLANK: "a blank node", TermType.LITERAL: "a literal"}
 
