@@ -204,16 +204,13 @@ def _normalize_separators(text: str, number_format: NumberFormat) -> str:
         raise RowRejected(RowRejectionReason.BAD_NUMBER)
     if number_format.thousands_separator and number_format.thousands_separator in rest:
         groups = whole.split(number_format.thousands_separator)
-        is_grouped = re.fullmatch("[0-9]{1,3}", groups[0]) and all(
-            re.fullmatch("[0-9]{3}", group) for group in groups[1:]
-        )
         # A group separator after the point, or a group of the wrong size, is an error: 1,5 is not 15.
         exponent = re.fullmatch(r"([0-9]{3})([eE][+-]?[0-9]+)", groups[-1]) if not point else None
         if exponent is not None:
             groups[-1] = exponent[1]
-            is_grouped = re.fullmatch("[0-9]{1,3}", groups[0]) and all(
-                re.fullmatch("[0-9]{3}", group) for group in groups[1:]
-            )
+        is_grouped = re.fullmatch("[0-9]{1,3}", groups[0]) and all(
+            re.fullmatch("[0-9]{3}", group) for group in groups[1:]
+        )
         if not is_grouped:
             raise RowRejected(RowRejectionReason.BAD_NUMBER)
         whole = "".join(groups) + (exponent[2] if exponent is not None else "")
