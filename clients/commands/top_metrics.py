@@ -45,12 +45,9 @@ class MetricsSnapshot:
             raise BrokerMisbehaved("the server is not a Triplewire broker: its metrics lack triplewire_healthy")
         return cls(samples, at)
 
-    def sum_matching_samples(self, name: str, **labels: str) -> float | None:
-        """Return the sum of the samples of metric `name` that have `labels`, or None if there are none."""
-        required_labels = labels.items()
-        values = [
-            value for sample_labels, value in self.samples.get(name, {}).items() if required_labels <= sample_labels
-        ]
+    def sum_matching_samples(self, name: str) -> float | None:
+        """Return the sum of the samples of metric `name`, or None if there are none."""
+        values = self.samples.get(name, {}).values()
         return sum(values) if values else None
 
     def sum_by_labels(self, name: str, *labels: str) -> dict[tuple[str, ...], float]:
@@ -75,10 +72,10 @@ class MetricsInterval:
         """The length of the interval."""
         return self.end_snapshot.taken_at - self.start_snapshot.taken_at
 
-    def counter_rate(self, name: str, **labels: str) -> float | None:
+    def counter_rate(self, name: str) -> float | None:
         """Return a counter's increase per second, or None if the counter is missing or the broker has restarted."""
-        before = self.start_snapshot.sum_matching_samples(name, **labels)
-        now = self.end_snapshot.sum_matching_samples(name, **labels)
+        before = self.start_snapshot.sum_matching_samples(name)
+        now = self.end_snapshot.sum_matching_samples(name)
         if before is None or now is None or now < before or self.duration_s <= 0:
             return None
         return (now - before) / self.duration_s

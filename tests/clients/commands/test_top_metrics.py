@@ -35,10 +35,8 @@ def test_metric_value_is_summed_over_labels_that_are_not_specified(page):
     page.errors.labels("stream", "401").inc(3)
     page.errors.labels("http", "500").inc(7)
     reading = page.read(0)
-    assert reading.sum_matching_samples("triplewire_errors_total", status="401") == 5
     assert reading.sum_matching_samples("triplewire_errors_total") == 12
     assert reading.sum_matching_samples("triplewire_nothing") is None
-    assert reading.sum_matching_samples("triplewire_errors_total", status="404") is None
     assert reading.sum_by_labels("triplewire_errors_total", "gate") == {("http",): 9, ("stream",): 3}
 
 
@@ -50,7 +48,6 @@ def test_rate_is_the_increase_per_second_between_readings(page):
     page.errors.labels("http", "429").inc(3)
     between = MetricsInterval(before, page.read(13))
     assert between.counter_rate("triplewire_errors_total") == pytest.approx(3)
-    assert between.counter_rate("triplewire_errors_total", status="401") == pytest.approx(2)
     assert between.counter_rates_by_label("triplewire_errors_total", "status") == pytest.approx(
         {"401": 2.0, "429": 1.0}
     )
