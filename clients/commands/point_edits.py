@@ -18,7 +18,7 @@ from triplewire.clients.history_editor import HistoryEditor
 from triplewire.clients.protocol.history_edits import DeletionOptions
 from triplewire.jsap.lexical import to_lexical_form
 
-from .common import format_count
+from .common import apply_click_options, format_count
 from .help import SectionOption
 from .point_keys import parse_keys
 from .query import print_table
@@ -161,6 +161,4 @@ def edit_options(command: CommandT) -> CommandT:
         edit = EditOptions(**{field.name: values.pop(field.name) for field in fields(EditOptions)})
         return command(edit=edit, **values)
 
-    for option in reversed(_OPTIONS):
-        with_options = option(with_options)
-    return cast("CommandT", with_options)
+    return cast("CommandT", apply_click_options(_OPTIONS, with_options))

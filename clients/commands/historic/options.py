@@ -25,6 +25,7 @@ from triplewire.broker.values.redaction import redact_url
 from triplewire.broker.values.times import parse_time_option
 from triplewire.clients.commands.common import (
     CredentialAndTlsOptions,
+    apply_click_options,
     choose_load_target,
     credential_and_tls_options,
     timeout_option,
@@ -217,9 +218,7 @@ def _option_group(
             values = {key: kwargs.pop(key) for key in inspect.signature(build_argument).parameters}
             return command(*args, **kwargs, **{name: build_argument(**values)})
 
-        for option in reversed(options):
-            with_group = option(with_group)
-        return cast("CommandT", with_group)
+        return cast("CommandT", apply_click_options(options, with_group))
 
     return decorate
 
