@@ -89,13 +89,13 @@ class ConfigTable:
         self.add_validation_problem(name, f"must be true or false, not {raw_value!r}")
         return default
 
-    def get_strings(self, name: str, default: tuple[str, ...] = ()) -> tuple[str, ...]:
+    def get_strings(self, name: str) -> tuple[str, ...]:
         """Return the value of a key that must be a string or a list of strings."""
         raw_value = self.get(name)
         if all(isinstance(text, str) for text in as_list(raw_value)):
-            return default if raw_value is None else tuple(as_list(raw_value))
+            return tuple(as_list(raw_value))
         self.add_validation_problem(name, f"must be a string or a list of strings, not {raw_value!r}")
-        return default
+        return ()
 
     def get_scalars_as_strings(self, name: str, default: tuple[str, ...] = ()) -> tuple[str, ...]:
         """Return the value of a key that must be a string, a number or a list of them, converted to strings."""
