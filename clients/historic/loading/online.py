@@ -112,11 +112,10 @@ class OnlineLoadSettings:
 
 @dataclass(slots=True)
 class LoadSummary:
-    """Statistics of a load: lines sent, lines from an earlier run, requests, and duration."""
+    """Statistics of a load: lines sent, lines from an earlier run, and duration."""
 
     sent_line_count: int = 0
     previously_loaded_line_count: int = 0
-    request_count: int = 0
     duration_s: float = 0.0
     restarted_after_data_loss: bool = False  # The broker had lost acknowledged lines.
     retention_may_have_run: bool = False  # See `RETENTION_RAN_WARNING`.
@@ -347,7 +346,6 @@ class OnlineLoader:
         has_been_silent = time.monotonic() > self._last_response_at + _SUSPECT_BROKER_RESTART_AFTER_S
         if self._broker_may_have_restarted or has_been_silent:
             self._verify_acknowledged_data()
-        self.summary.request_count += 1
         self._retention.record_request()
         self._client.update(update)
 

@@ -64,10 +64,10 @@ def test_loader_uploads_all_files_in_chunks_and_reports_progress_after_each(fake
     loaded = create_loader(client, files, on_progress=progress.append).run()
 
     assert set(fake.store) == parse_quads(LINES)
-    assert (loaded.sent_line_count, loaded.previously_loaded_line_count, loaded.request_count) == (
+    assert (loaded.sent_line_count, loaded.previously_loaded_line_count, count_updates(fake)) == (
         len(LINES),
         0,
-        12,
+        3 + 12,  # Three empty updates measure the overhead of a request.
     )
     assert progress == [0, *(part * 400 + chunk for part in range(3) for chunk in (100, 200, 300, 400))]
     assert progress_file_for(files).read() == LoadPosition(3)
