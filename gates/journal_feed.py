@@ -56,7 +56,6 @@ class JournalReplicationGate:
         self._authority = authority
         self._config = config
         self._loop = asyncio.get_running_loop()
-        self._follower_wakeup_events: set[asyncio.Event] = set()
         self._is_closing = False
         self.follower_count = 0
         # The last record sent to each follower, by its wakeup event.
@@ -81,12 +80,12 @@ class JournalReplicationGate:
 
     def _wake_followers_threadsafe(self) -> None:
         """Wake the tasks that send journal records to followers. This may be called from any thread."""
-        if self._follower_wakeup_events:
+        if self._last_sent_sequence_by_follower:
             self._loop.call_soon_threadsafe(self._wake_followers)
 
     def _wake_followers(self) -> None:
-        for event in self._follower_wakeup_events:
-            event.set()
+        for wakeup in self._last_sent_sequence_by_follower:
+            wakeup.set()
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Send a follower the dataset's snapshot, or stream the journal records after the sequence number it gives.
@@ -168,7 +167,6 @@ class JournalReplicationGate:
 
     async def _stream_records(self, response: HttpResponse, journal: Journal, after: int) -> None:
         wakeup = asyncio.Event()
-        self._follower_wakeup_events.add(wakeup)
         self._last_sent_sequence_by_follower[wakeup] = after
         reader = journal.read(after)
         try:
@@ -201,7 +199,6 @@ class JournalReplicationGate:
             await response.end_streaming()
         finally:
             reader.close()
-            self._follower_wakeup_events.discard(wakeup)
             del self._last_sent_sequence_by_follower[wakeup]
 
 
