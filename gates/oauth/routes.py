@@ -17,6 +17,7 @@ from triplewire.broker.security.clients import RegisteredClient
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.token_authority import TokenAuthority
 from triplewire.broker.wire.address_proof import ADDRESS_URL_PATH
+from triplewire.gates.http.logins import SECURE_URL_PATH_PREFIX
 from triplewire.gates.http.router import require_token_scope
 
 from .addresses import AddressEndpoints, refuse_at_follower
@@ -33,17 +34,9 @@ _CLIENT_AUTH_METHODS = ("client_secret_basic", "client_secret_post")
 # A verifier fetches the keys again when it meets an unknown key. This limits how long it may still trust a removed
 # key.
 _PUBLIC_CACHE_CONTROL = "public, max-age=300"
-_SECURE_URL_PATH_PREFIX = "/secure"
 _OAUTH_METADATA_PATH = "/.well-known/oauth-authorization-server"
 # Brokers that use this one as their identity provider look for the metadata here (RFC 8414, 5).
 _OPENID_METADATA_PATH = "/.well-known/openid-configuration"
-_TOKEN_FORM_SCHEMA = {
-    "type": "object",
-    "properties": {
-        name: {"type": "string"}
-        for name in ("grant_type", "client_id", "client_secret", "scope", "token", "token_type_hint")
-    },
-}
 _REGISTRATION_REQUEST_SCHEMA = {
     "type": "object",
     "required": ["register"],
@@ -62,7 +55,6 @@ _REGISTRATION_REQUEST_SCHEMA = {
         }
     },
 }
-_OPENAPI_FORM_REQUEST_BODY = {"application/x-www-form-urlencoded": {"schema": _TOKEN_FORM_SCHEMA}}
 _OPENAPI_ANY_JSON_REQUEST_BODY: dict[str, Any] = {"application/json": {"schema": {}}}
 
 
@@ -185,14 +177,15 @@ def create_oauth_routes(server: AuthorizationServer, paths: PathsConfig, base_ur
         endpoints.register,
         {"application/json": {"schema": _REGISTRATION_REQUEST_SCHEMA}},
     )
+    token_form = _describe_form("grant_type", "client_id", "client_secret", "scope", "token", "token_type_hint")
     _add_route_also_under_secure_path(
         router,
         paths.token,
         "POST",
         endpoints.token,
-        _OPENAPI_FORM_REQUEST_BODY | _OPENAPI_ANY_JSON_REQUEST_BODY,
+        token_form | _OPENAPI_ANY_JSON_REQUEST_BODY,
     )
-    _add_route_also_under_secure_path(router, paths.revoke, "POST", endpoints.revoke, _OPENAPI_FORM_REQUEST_BODY)
+    _add_route_also_under_secure_path(router, paths.revoke, "POST", endpoints.revoke, token_form)
     _add_route_also_under_secure_path(router, paths.keys, "GET", metadata.keys)
     _add_route_also_under_secure_path(router, f"{paths.keys}/rotate", "POST", administration.rotate)
     _add_route_also_under_secure_path(router, paths.clients, "GET", administration.list)
@@ -266,7 +259,7 @@ def _add_route_also_under_secure_path(
 ) -> None:
     """Add a route for `path`, and an undocumented route for the same path under /secure."""
     _add_route(router, path, method, handler, body_schema)
-    _add_route(router, _SECURE_URL_PATH_PREFIX + path, method, handler, is_documented=False)
+    _add_route(router, SECURE_URL_PATH_PREFIX + path, method, handler, is_documented=False)
 
 
 def _add_route(
