@@ -15,7 +15,7 @@ from triplewire.broker.history.read.reading import KeyTerm, ReadDeadline, open_s
 from triplewire.broker.model import Term
 from triplewire.gates.http.parameters import UrlParameters
 
-from .parameters import parse_key_terms, parse_selection
+from .parameters import parse_choice, parse_key_terms, parse_selection
 
 
 def refuse_unknown_parameters(parameters: UrlParameters, names: Collection[str]) -> None:
@@ -27,10 +27,7 @@ def refuse_unknown_parameters(parameters: UrlParameters, names: Collection[str])
 
 def parse_dry_run(parameters: UrlParameters) -> bool:
     """Return whether the request asks only for the counts."""
-    text = parameters.get_single("dry_run")
-    if text not in {None, "true", "false"}:
-        raise MalformedRequest(f"the parameter dry_run must be true or false, not {text!r:.100}")
-    return text == "true"
+    return parse_choice(parameters, "dry_run", ["true", "false"]) == "true"
 
 
 def plan_deletion(history: History, parameters: UrlParameters, deadline: ReadDeadline) -> dict[str, Any]:

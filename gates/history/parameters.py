@@ -100,7 +100,7 @@ def parse_selection(
         end_us = _parse_time(parameters, "at", now, MAX_TIME_US) + 1
         last_count = 1
     intervals = _parse_intervals(parameters, zone)
-    if (choice := _parse_choice(parameters, "restarts", list(RESTARTS))) is not None:
+    if (choice := parse_choice(parameters, "restarts", list(RESTARTS))) is not None:
         restarts = RESTARTS[choice]
     selection = Selection(
         key_terms=_parse_keys(parameters, key_variables),
@@ -111,11 +111,11 @@ def parse_selection(
         last_count=last_count,
         aggregates=_parse_aggregates(parameters) or (() if intervals is None else DEFAULT_AGGREGATES),
         intervals=intervals,
-        fill=_parse_choice(parameters, "fill", ["previous"]) is not None,
+        fill=parse_choice(parameters, "fill", ["previous"]) is not None,
         max_hold_us=_parse_max_hold(parameters.get_single("max_hold"), max_hold_us),
         restarts=restarts,
-        combination=_parse_choice(parameters, "combine", COMBINATIONS),
-        is_ordered_by_time=_parse_choice(parameters, "order", ["key", "time"]) == "time",
+        combination=parse_choice(parameters, "combine", COMBINATIONS),
+        is_ordered_by_time=parse_choice(parameters, "order", ["key", "time"]) == "time",
         limit=_parse_count(parameters, "limit", MAX_ROWS),
         page_start=page_start,
         cursor=parameters.get_single("after"),
@@ -159,7 +159,8 @@ def _check_selection(selection: Selection) -> None:
         )
 
 
-def _parse_choice(parameters: UrlParameters, name: str, choices: Sequence[str]) -> str | None:
+def parse_choice(parameters: UrlParameters, name: str, choices: Sequence[str]) -> str | None:
+    """Return the value of a parameter that must be one of `choices`, or None if it is absent."""
     text = parameters.get_single(name)
     if text is not None and text not in choices:
         raise _invalid(name, text, " or ".join(choices))
@@ -245,7 +246,7 @@ def _parse_count(parameters: UrlParameters, name: str, maximum: int) -> int | No
 
 def _parse_intervals(parameters: UrlParameters, zone: tzinfo) -> Intervals | None:
     text = parameters.get_single("every")
-    is_aligned = _parse_choice(parameters, "align", ["calendar"]) is not None
+    is_aligned = parse_choice(parameters, "align", ["calendar"]) is not None
     if text is None:
         return None
     duration = parse_duration(text) if len(text) <= _MAX_DURATION_CHARS else None
