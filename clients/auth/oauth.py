@@ -125,11 +125,9 @@ def discover_provider_endpoints(issuer: str, settings: ClientSettings) -> HttpFl
         BrokerMisbehaved: The metadata belongs to another issuer, or has no token endpoint.
     """
     try:
-        document = yield from _fetch_provider_metadata(_openid_metadata_url(issuer, "openid-configuration"), settings)
+        document = yield from _fetch_provider_metadata(_openid_metadata_url(issuer), settings)
     except BrokerRefused:
-        document = yield from _fetch_provider_metadata(
-            _oauth_metadata_url(issuer, "oauth-authorization-server"), settings
-        )
+        document = yield from _fetch_provider_metadata(_oauth_metadata_url(issuer), settings)
     if str(document.get("issuer", "")).rstrip("/") != issuer.rstrip("/"):
         raise BrokerMisbehaved(f"the OAuth metadata of {issuer} names a different issuer")  # RFC 8414, 3.3
     url = document.get("token_endpoint")
@@ -139,13 +137,15 @@ def discover_provider_endpoints(issuer: str, settings: ClientSettings) -> HttpFl
     return IdentityProviderEndpoints(url, revoke_url if isinstance(revoke_url, str) else None)
 
 
-def _openid_metadata_url(issuer: str, name: str) -> str:
-    return f"{issuer.rstrip('/')}/.well-known/{name}"  # OpenID Connect Discovery 1.0, 4
+def _openid_metadata_url(issuer: str) -> str:
+    return f"{issuer.rstrip('/')}/.well-known/openid-configuration"  # OpenID Connect Discovery 1.0, 4
 
 
-def _oauth_metadata_url(issuer: str, name: str) -> str:
+def _oauth_metadata_url(issuer: str) -> str:
     parts = urlsplit(issuer)
-    return f"{parts.scheme}://{parts.netloc}/.well-known/{name}{parts.path.rstrip('/')}"  # RFC 8414, 3
+    return (
+        f"{parts.scheme}://{parts.netloc}/.well-known/oauth-authorization-server{parts.path.rstrip('/')}"  # RFC 8414, 3
+    )
 
 
 def _fetch_provider_metadata(url: str, settings: ClientSettings) -> HttpFlow[dict[str, Any]]:
