@@ -17,6 +17,7 @@ import logging
 from collections.abc import Callable, Generator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
+from functools import partial
 from typing import Any, NamedTuple, TypeAlias, TypeVar
 from urllib.parse import unquote, urlencode
 
@@ -279,35 +280,14 @@ def build_query_request(url: str, query: Query, method: Method, *, streamed: boo
         *(("default-graph-uri", graph) for graph in query.default_graphs),
         *(("named-graph-uri", graph) for graph in query.named_graphs),
     )
+    build_request = partial(HttpRequestAction, is_safe_to_retry=True, is_response_streamed=streamed)
     if method is Method.GET:
-        return HttpRequestAction(
-            "GET",
-            url,
-            (("query", query.sparql), *graphs),
-            is_safe_to_retry=True,
-            is_response_streamed=streamed,
-        )
+        return build_request("GET", url, (("query", query.sparql), *graphs))
     if method is Method.URL_ENCODED_POST:
         body = urlencode((("query", query.sparql), *graphs)).encode()
-        return HttpRequestAction(
-            "POST",
-            url,
-            (),
-            {"content-type": _FORM_MEDIA_TYPE},
-            body,
-            is_safe_to_retry=True,
-            is_response_streamed=streamed,
-        )
+        return build_request("POST", url, (), {"content-type": _FORM_MEDIA_TYPE}, body)
     headers = {"content-type": "application/sparql-query"}
-    return HttpRequestAction(
-        "POST",
-        url,
-        graphs,
-        headers,
-        query.sparql.encode(),
-        is_safe_to_retry=True,
-        is_response_streamed=streamed,
-    )
+    return build_request("POST", url, graphs, headers, query.sparql.encode())
 
 
 def build_update_request(url: str, update: Update, method: Method) -> HttpRequestAction:
