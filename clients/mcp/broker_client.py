@@ -10,6 +10,7 @@ from urllib.parse import quote, urlsplit
 
 from triplewire.broker.errors import BrokerMisbehaved, ProtocolError
 from triplewire.broker.model import Query, Update
+from triplewire.broker.runtime.addresses import format_address
 from triplewire.broker.wire.event_json import encode_event_as_json
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.media import N_TRIPLES, TSV_RESULTS_FORMAT, bare_media_type
@@ -91,7 +92,7 @@ def default_streams_url(url: str) -> str:
     """Return the URL where a broker serves event streams by default: the host of `url`, with port 8001 or 8444."""
     parts = urlsplit(url)
     host = parts.hostname or "localhost"
-    return f"{parts.scheme}://{f'[{host}]' if ':' in host else host}:{DEFAULT_STREAM_PORT_BY_SCHEME[parts.scheme]}"
+    return f"{parts.scheme}://{format_address(host, DEFAULT_STREAM_PORT_BY_SCHEME[parts.scheme])}"
 
 
 class McpBrokerClient:

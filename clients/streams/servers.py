@@ -18,6 +18,7 @@ from urllib.parse import parse_qsl, urlencode, urljoin, urlsplit, urlunsplit
 import httpx
 
 from triplewire.broker.errors import BrokerRefused
+from triplewire.broker.runtime.addresses import format_address
 from triplewire.clients.protocol.flows import HttpReply
 
 from .settings import StreamSettings
@@ -52,8 +53,7 @@ class Origin(NamedTuple):
         return cls(parts.scheme, parts.hostname, parts.port or _DEFAULT_PORTS[parts.scheme])
 
     def __str__(self) -> str:
-        host = f"[{self.host}]" if ":" in self.host else self.host
-        return f"{self.scheme}://{host}:{self.port}"
+        return f"{self.scheme}://{format_address(self.host, self.port)}"
 
 
 class TokenForwardingPolicy:
