@@ -10,7 +10,8 @@ import hashlib
 import logging
 import secrets
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 
 from triplewire.broker.errors import ClientError
 from triplewire.broker.model import Query
@@ -113,6 +114,15 @@ class McpCaller:
             del self._listener_count_by_subscription[subscription_id]
         if subscription_id in self._last_used_at_by_subscription:
             self._last_used_at_by_subscription[subscription_id] = time.monotonic()
+
+    @contextmanager
+    def count_as_listener(self, subscription_id: str) -> Iterator[None]:
+        """Count one more client as waiting for a subscription while the block runs."""
+        self.adjust_resource_listener_count(subscription_id, 1)
+        try:
+            yield
+        finally:
+            self.adjust_resource_listener_count(subscription_id, -1)
 
     def exempt_from_idle_expiry(self, subscription_id: str) -> None:
         """Exempt a subscription from ending when it is idle."""

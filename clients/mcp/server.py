@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import AsyncIterator, Iterator
-from contextlib import ExitStack, asynccontextmanager, contextmanager
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, asynccontextmanager
 from importlib.metadata import version
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
@@ -277,7 +277,7 @@ class ResourceUpdateListeners:
         allowed = params.notifications.model_copy(update={"resource_subscriptions": owned_uris})
         with ExitStack() as stack:
             for uri in owned_uris:
-                stack.enter_context(_count_as_subscription_listener(caller, ids_by_uri[uri]))
+                stack.enter_context(caller.count_as_listener(ids_by_uri[uri]))
             return await self._update_stream_handler(ctx, params.model_copy(update={"notifications": allowed}))
 
     def add_session(self, uri: str, session: ServerSession) -> None:
@@ -291,12 +291,3 @@ class ResourceUpdateListeners:
     def close(self) -> None:
         """End every open stream of change notifications to MCP clients gracefully."""
         self._update_stream_handler.close()
-
-
-@contextmanager
-def _count_as_subscription_listener(caller: McpCaller, subscription_id: str) -> Iterator[None]:
-    caller.adjust_resource_listener_count(subscription_id, 1)
-    try:
-        yield
-    finally:
-        caller.adjust_resource_listener_count(subscription_id, -1)

@@ -136,11 +136,8 @@ class McpTools:
         subscription = caller.get_subscription(arguments["subscription"])
         since = arguments.get("since")
         if arguments.get("wait_s"):
-            caller.adjust_resource_listener_count(subscription.id, 1)
-            try:
+            with caller.count_as_listener(subscription.id):
                 await subscription.wait_for_change(since, arguments["wait_s"])
-            finally:
-                caller.adjust_resource_listener_count(subscription.id, -1)
         return subscription.read_changes_and_results(since, self._get_requested_row_limit(arguments))
 
     async def _unsubscribe(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
