@@ -23,6 +23,7 @@ from typing import TypeAlias
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import replace_text_spans
+from triplewire.broker.sparql.prologue import has_scheme
 from triplewire.broker.values.xsd import INTEGER_DATATYPES
 
 from .json_members import join_dotted_path
@@ -32,7 +33,6 @@ from .variable_scan import VariableRole, VariableScanResult, VariableScope, Vari
 TextEdit: TypeAlias = tuple[int, int, str]  # start offset, end offset, replacement
 
 _MAX_NAMES_IN_ERROR_MESSAGE = 10
-_ABSOLUTE_IRI = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:")  # RFC 3986, 3.1
 # Oxigraph evaluates `?s NOT IN ()` to an error if ?s is an IRI, so an empty list gets a member that matches nothing.
 _EMPTY_IN_LIST_PLACEHOLDER = "<urn:triplewire:empty-list>"
 _INTEGER_LITERAL = re.compile(r'"\+?([0-9]+)"(?:\^\^<(.*)>)?')  # a literal as `term` writes it
@@ -159,7 +159,7 @@ def _reject_relative_iris(
     if any(token.is_keyword("BASE") for token in scan.tokens):
         return
     for name, term_text in terms.items():
-        if term_text.startswith("<") and caller_values.get(name) is not None and not _ABSOLUTE_IRI.match(term_text):
+        if term_text.startswith("<") and caller_values.get(name) is not None and not has_scheme(term_text):
             raise ProfileError(
                 join_dotted_path(path, name),
                 f"{term_text} is not an absolute IRI, and the SPARQL text has no BASE to resolve it against",

@@ -14,7 +14,7 @@ from typing import Any, Final, Self, TypeAlias
 
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
-from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.namespaces import XSD, XSD_STRING
 from triplewire.broker.values.xsd import INTEGER_DATATYPES
 
 from .exact_values import ExactDate, ExactDateTime, ExactDecimal, ExactDuration, ExactTime
@@ -69,7 +69,7 @@ def to_python_value(term: NamedNode | BlankNode | Literal | Triple) -> Value:
     if term.language is not None:
         return term if term.direction is not None else Text(term.value, term.language)
     datatype = term.datatype.value
-    if datatype == _XSD_STRING:
+    if datatype == XSD_STRING:
         return term.value
     reader = _LITERAL_PARSER_BY_DATATYPE.get(datatype)
     if reader is None:
@@ -175,7 +175,6 @@ def _read_duration(text: str, term: Literal) -> timedelta:
 _SUB_MICROSECOND_DIGITS_PATTERN: Final = re.compile(r"\.\d{6}0*[1-9]")
 _TIME_ZONE_SUFFIX: Final = re.compile(r"(?:Z|[+-]\d\d:\d\d)$")
 _DAY_TIME_DURATION_PATTERN: Final = re.compile(r"(-?)P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d+))?S)?)?")
-_XSD_STRING: Final = XSD + "string"
 # Each reader takes a valid lexical form, and the literal that it belongs to.
 _LITERAL_PARSER_BY_DATATYPE: Final[dict[str, Callable[[str, Literal], Value]]] = {
     **dict.fromkeys(INTEGER_DATATYPES, lambda text, _: int(text)),
