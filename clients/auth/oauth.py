@@ -143,9 +143,8 @@ def _openid_metadata_url(issuer: str) -> str:
 
 def _oauth_metadata_url(issuer: str) -> str:
     parts = urlsplit(issuer)
-    return (
-        f"{parts.scheme}://{parts.netloc}/.well-known/oauth-authorization-server{parts.path.rstrip('/')}"  # RFC 8414, 3
-    )
+    path = parts.path.rstrip("/")
+    return f"{parts.scheme}://{parts.netloc}/.well-known/oauth-authorization-server{path}"  # RFC 8414, 3
 
 
 def _fetch_provider_metadata(url: str, settings: ClientSettings) -> HttpFlow[dict[str, Any]]:
