@@ -40,8 +40,11 @@ def changes_of(messages: DataFrame) -> DataFrame:
 
     The messages must have been read with the options `READ`. The rows are those of the source `triplewire-journal`.
 
-    A streaming frame gives a streaming frame. The Spark job fails if a message is not a journal record.
+    A streaming frame gives a streaming frame. Messages with a key, which brokers send to each other, are skipped. The
+    Spark job fails if another message is not a journal record.
     """
+    if "key" in messages.columns:
+        messages = messages.filter("key IS NULL")
     return messages.select("value", "headers").mapInArrow(_convert_message_batches, CHANGE_ROW_SCHEMA)
 
 

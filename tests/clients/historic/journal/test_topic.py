@@ -19,6 +19,7 @@ from support.spark import write_worker_launcher
 from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
 from triplewire.broker.journal.record import JournalRecord, encode_record
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.replication.topic import STATE_KEY
 from triplewire.clients.historic.journal.change_rows import iter_change_rows
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(600)]
@@ -91,6 +92,7 @@ async def test_kafka_source_yields_committed_changes_in_batch_and_streaming_mode
             await producer.begin_transaction()
             headers = [("writer", OXIGRAPH_VERSION.encode())]
             await producer.send_and_wait("dataset", encode_record(record), headers=headers)
+            await producer.send_and_wait("dataset", b"{}", key=STATE_KEY)
             await (producer.commit_transaction() if is_committed else producer.abort_transaction())
         await producer.stop()
         arguments = [kafka.address, "dataset", jars, str(tmp_path)]
