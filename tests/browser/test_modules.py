@@ -144,6 +144,12 @@ def test_js_and_python_read_the_same_entries_and_variables_from_bundled_jsap_fil
             assert variables == {name: set(entry.forced_bindings) for name, entry in entries.items()}
 
 
+def test_error_about_invalid_graphs_names_the_entry_of_the_profile(call):
+    text = '{"queries": {"ROOMS": {"sparql": "ASK {}", "graphs": []}}}'
+    script = "(() => { try { it.parseProfile(arguments[0]) } catch (error) { return error.message } })()"
+    assert "queries.ROOMS.graphs" in call("jsap/jsap", script, text)
+
+
 def test_removing_a_duplicate_result_row_drops_one_copy_and_removing_an_absent_row_throws(call):
     outcome = call(
         "results/row_bag",

@@ -45,14 +45,14 @@ function parseEntry(kind, name, entry, profileJson) {
       isRequired: value == null || (value === "" && binding.type !== "literal"),
     };
   });
-  return { kind, name, sparql: entry.sparql, forcedBindings, graphs: parseGraphs(kind, entry, profileJson) };
+  return { kind, name, sparql: entry.sparql, forcedBindings, graphs: parseGraphs(kind, entry, path, profileJson) };
 }
 
 /** Return an entry's graph parameters, with the profile's as defaults (SPARQL 1.1 Protocol, 2.1.4 and 2.2.3). */
-function parseGraphs(kind, entry, profileJson) {
+function parseGraphs(kind, entry, path, profileJson) {
   const parameters = {};
   for (const name of GRAPH_PARAMETERS[kind]) {
-    const iris = getObject(entry, "graphs", entry.name)[name] ?? getObject(profileJson, "graphs", "")[name];
+    const iris = getObject(entry, "graphs", path)[name] ?? getObject(profileJson, "graphs", "")[name];
     if (iris !== undefined && iris !== null) parameters[name] = [iris].flat().map(String);
   }
   return parameters;
