@@ -147,7 +147,7 @@ def build_rollup_ntriples(samples: DataFrame, rollup: RollupSettings) -> DataFra
     Samples of a sensor that is a blank node are omitted, because a rollup cannot refer to such a sensor.
 
     Raises:
-        ValueError: `rollup.base` or `rollup.archive` is not an IRI.
+        ValueError: `rollup.base_iri` or `rollup.archive_urn` is not an IRI.
     """
     terms = _RollupTermColumns(rollup)
     named_samples = samples.filter(F.col("sensor").startswith("<"))
