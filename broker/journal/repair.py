@@ -55,7 +55,10 @@ def repair(directory: Path) -> RepairResult:
         reason = f"the journal begins with record {segment_starts[0]}" if segment_starts else "there is no journal"
         raise JournalDamaged(str(directory / SEGMENTS_FOLDER), 0, f"an intact snapshot: {reason}")
     scan = _JournalCorruptionScan(directory, 0)
-    return RepairResult(tuple(_quarantine_snapshots(directory, unusable_snapshots) + scan.quarantine_corrupt_records()))
+    findings = _quarantine_snapshots(directory, unusable_snapshots) + scan.quarantine_corrupt_records()
+    if 0 in sequences:
+        findings.append("the data that was loaded before the first update is missing; load it again")
+    return RepairResult(tuple(findings))
 
 
 class _JournalCorruptionScan:

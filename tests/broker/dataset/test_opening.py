@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import io
 import shutil
 import subprocess
 import sys
@@ -15,6 +16,7 @@ from support.deltas import replacement
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset import store_files
+from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.inspection import iter_journal_records, verify_data_directory
@@ -227,6 +229,22 @@ def test_repair_falls_back_to_an_older_snapshot_if_the_newest_is_damaged(tmp_pat
     assert "00000000000000000019.0.aside" in finding
     dataset = open_directory(tmp_path)
     assert read_content(dataset) == before
+    dataset.close()
+
+
+def test_repair_reports_that_a_damaged_first_load_is_missing(tmp_path):
+    with OfflineRdfLoader(tmp_path) as loader:
+        loader.load(io.BytesIO(b"<urn:a> <urn:b> <urn:c> ."), pyoxigraph.RdfFormat.N_TRIPLES, "urn:base", None)
+    dataset = open_directory(tmp_path)
+    write_values(dataset, [1])
+    dataset.close()
+    part = next((tmp_path / "snapshots" / f"{0:020}").glob("part*"))
+    part.write_bytes(part.read_bytes()[:-1])
+    damage, loss = repair(tmp_path).findings
+    assert ".aside" in damage
+    assert "loaded" in loss
+    dataset = open_directory(tmp_path)
+    assert frozenset(dataset.store) == replacement(1).inserted
     dataset.close()
 
 
