@@ -74,7 +74,7 @@ jobs:
       - name: Fetch the last release, for the rolling upgrade
         uses: actions/checkout@v7
         with:
-          ref: 0a8e8d0e37376648e2561b8aa6f44d54fd2566d7 # 0.9.0
+          ref: 82dfd97ebbb5de2f01d64d17ee92ebdfa9554efe # 1.0.0
           path: release
       - name: Install the last release
         working-directory: release
