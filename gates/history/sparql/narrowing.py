@@ -83,10 +83,8 @@ class KeysQueryBuilder:
         pattern = _join_connected(conditions, {key})
         if not pattern:
             return None
-        query = self._parsed.syntax_tree
-        dataset = [f"FROM {graph.text}" for graph in query.default_graphs]
-        dataset += [f"FROM NAMED {graph.text}" for graph in query.named_graphs]
-        return f"{self._parsed.prologue.base_declaration} SELECT DISTINCT {key} {' '.join(dataset)} {{ {pattern} }}"
+        dataset = self._parsed.syntax_tree.dataset_clauses
+        return f"{self._parsed.prologue.base_declaration} SELECT DISTINCT {key} {dataset} {{ {pattern} }}"
 
     def _descend_to(self, node: tree.TreeNode, conditions: list[_Condition]) -> _Scope:
         """Add the conditions on the way from the query to a node, and return the node's scope."""
