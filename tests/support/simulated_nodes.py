@@ -16,7 +16,7 @@ from triplewire.gates.relay.protocol.statuses import (
     TrackerInstructions,
     TrackerMessageLimits,
 )
-from triplewire.gates.relay.protocol.tickets import TrackerSigningKey, encode_base64url
+from triplewire.gates.relay.protocol.tickets import TrackerSigningKey, TrustedTrackerKeys, encode_base64url
 from triplewire.gates.relay.tracker.state import TrackerState
 
 if TYPE_CHECKING:
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 _PRIVATE = Ed25519PrivateKey.generate()
 KEY = encode_base64url(_PRIVATE.public_key().public_bytes_raw())
 WALL_CLOCK_START = 1_800_000_000.0
+DEGREE = 4  # the tracker's default number of neighbors
 
 
 def publisher_statuses(node: str, *streams: str, **fields: Any) -> dict[str, NodeStreamStatus]:
@@ -66,7 +67,7 @@ class SimulatedNode:
     taken: dict[str, tuple[str, int]] = field(default_factory=dict)
     rtt_ms: Callable[[str, str], float] = lambda _, __: 1.0
     reaches: Callable[[str, str], bool] = lambda _, __: True
-    apply_stream_instructions: int = 0
+    applied_instruction_count: int = 0
     more: dict[str, Any] = field(default_factory=dict)
 
     def build_status_report(self) -> NodeStatus:
@@ -88,7 +89,7 @@ class SimulatedNode:
             if stream_instructions.refused:
                 self.links.pop(stream, None)
             elif epoch != parsed.epoch or stream_instructions.counter >= counter:
-                self.apply_stream_instructions += epoch != parsed.epoch or stream_instructions.counter > counter
+                self.applied_instruction_count += epoch != parsed.epoch or stream_instructions.counter > counter
                 self.links[stream] = {neighbour.node for neighbour in stream_instructions.neighbours}
                 self.taken[stream] = (parsed.epoch, stream_instructions.counter)
 
@@ -213,6 +214,24 @@ def make_overlay(count, *, regions=4, **settings):
         world.step(0.02)
     world.settle()
     return world
+
+
+def trusted_keys(world):
+    keys = TrustedTrackerKeys()
+    keys.add_tracker_keys(world.key.export_jwks(), "http://t")
+    return keys
+
+
+def stream_instructions(world, name, stream="S"):
+    return world.tracking.get_instructions_for_node(name).streams[stream]
+
+
+def isolate_tracker(world, seconds):
+    """Let time pass without any contact between the tracker and its nodes."""
+    for _ in range(int(seconds * 4)):
+        world.now += 0.25
+        world.tracking.run_periodic_work(world.now)
+        world.tracking.pop_nodes_due_for_instructions(world.now)
 
 
 class OnlyAnnPolicy(AllowAllPolicy):

@@ -9,14 +9,13 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 from support.examples import examples
-from support.simulated_nodes import TrackerSimulation, make_node_status
+from support.simulated_nodes import DEGREE, TrackerSimulation, make_node_status
 
 from triplewire.broker.rights import UNRESTRICTED_ACCESS
 from triplewire.gates.relay.protocol.statuses import NodeStreamStatus
 
 NAMES = [f"n{number}" for number in range(14)]
 STREAMS = ["S", "T", "U"]
-DEGREE = 4
 
 names = st.sampled_from(NAMES)
 streams = st.sets(st.sampled_from(STREAMS))
