@@ -184,8 +184,7 @@ def test_resubscribing_during_updates_starts_from_complete_results(sparql, broke
             break
         disconnect_now.wait()
         disconnect_now.clear()
-        subscriber.socket.socket.close()
-        subscriber.close()
+        subscriber.cut()
     publishing.join()
     notifications += get_notifications(subscriber)
     subscriber.close()

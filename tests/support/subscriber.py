@@ -6,6 +6,7 @@ import asyncio
 import json
 from collections import Counter
 from functools import partial
+from socket import SHUT_RDWR
 from typing import Any, Self
 
 from websockets.asyncio.client import connect as connect_async
@@ -74,8 +75,13 @@ class Subscriber:
         self._context.__exit__(None, None, None)
 
     def cut(self) -> None:
-        """Abort the TLS connection without a closing handshake."""
-        self.socket.cut()
+        """Abort the connection without a closing handshake."""
+        if isinstance(self.socket, TlsWebSocket):
+            self.socket.cut()
+        else:
+            # Closing the socket would not end the connection while the client's thread is blocked in `recv`.
+            self.socket.socket.shutdown(SHUT_RDWR)
+            self.close()
 
     def say(self, message: Any) -> None:
         """Send a message as JSON. Strings and bytes are sent unchanged."""

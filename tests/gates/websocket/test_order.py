@@ -142,8 +142,7 @@ def test_closed_or_lost_socket_ends_only_its_own_subscriptions(url, sparql):
     sparql.wait_for_health(subscriptions=4)
 
     clients[0].close()
-    clients[1].socket.socket.close()
-    clients[1].close()
+    clients[1].cut()
     sparql.wait_for_health(subscriptions=2)
     sparql.update("DROP ALL")
     sparql.update(build_counter_update(1))

@@ -25,8 +25,7 @@ def test_rows_that_start_matching_a_now_filter_reach_connected_and_resumed_subsc
     spuid = lost.subscribe(DUE, resume={})["spuid"]
     subscriber.subscribe(DUE)
     sparql.update(build_due_update(0.3, "a", "b"))
-    lost.socket.socket.close()
-    lost.close()
+    lost.cut()
     assert names(subscriber.notification()["addedResults"]) == ["a", "b"]
     assert len(sparql.rows(DUE)) == 2, "the notification came before the rows were due"
     with Subscriber(url) as resumed:

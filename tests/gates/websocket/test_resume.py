@@ -22,12 +22,6 @@ def short_resume_broker(broker_with):
     return broker_with("limits.resume_s=0.5")
 
 
-def drop_connection(client):
-    """Close the TCP connection without a closing handshake."""
-    client.socket.socket.close()
-    client.close()
-
-
 def get_objects(results):
     return sorted(row["o"] for row in values(results))
 
@@ -37,7 +31,7 @@ def test_resumed_subscription_gets_all_missed_changes_in_one_notification(subscr
     spuid = lost.subscribe(ALL, alias="then", resume={})["spuid"]
     sparql.update("INSERT DATA { <a> <p> 1 }")
     lost.notification()
-    drop_connection(lost)
+    lost.cut()
     sparql.wait_for_health(sockets=1, subscriptions=0, away=1)
     sparql.update("INSERT DATA { <a> <p> 2, 3 }")
     sparql.update("DELETE DATA { <a> <p> 1, 3 }")
@@ -57,7 +51,7 @@ def test_resume_replays_notifications_that_were_sent_but_not_received(subscriber
     for number in range(5):
         sparql.update(f"INSERT DATA {{ <a> <p> {number} }}")
     lost.all_so_far()
-    drop_connection(lost)
+    lost.cut()
 
     received = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 2})
     assert received["sequence"] == 3
@@ -67,7 +61,7 @@ def test_resume_replays_notifications_that_were_sent_but_not_received(subscriber
 def test_resume_without_missed_changes_gets_an_empty_notification(subscriber, sparql, url):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, resume={})["spuid"]
-    drop_connection(lost)
+    lost.cut()
     received = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
 
     empty = {"head": {"vars": ["s", "o"]}, "results": {"bindings": []}}
@@ -88,7 +82,7 @@ def test_resuming_closes_the_old_connection_if_still_open_and_continues_its_subs
 def test_subscription_not_marked_as_resumable_ends_as_soon_as_its_connection_is_lost(subscriber, sparql, url, resume):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, resume=resume)["spuid"]
-    drop_connection(lost)
+    lost.cut()
     sparql.wait_for_health(sockets=1, subscriptions=0, away=0, units=0)
     received = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0})
     assert (received["sequence"], received["spuid"] == spuid) == (0, False)
@@ -104,7 +98,7 @@ def test_normal_closure_ends_resumable_subscriptions_immediately(subscriber, spa
 def test_resume_with_another_query_starts_a_new_subscription(subscriber, sparql, url):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, resume={})["spuid"]
-    drop_connection(lost)
+    lost.cut()
     received = subscriber.subscribe(OTHER, resume={"spuid": spuid, "sequence": 0})
     assert (received["sequence"], received["spuid"] == spuid) == (0, False)
     sparql.wait_for_health(subscriptions=1, away=0)
@@ -114,7 +108,7 @@ def test_resume_with_another_query_starts_a_new_subscription(subscriber, sparql,
 def test_resume_from_an_unsent_sequence_number_starts_a_new_subscription(subscriber, sparql, url, sequence):
     lost = Subscriber(url)
     spuid = lost.subscribe(ALL, resume={})["spuid"]
-    drop_connection(lost)
+    lost.cut()
     received = subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": sequence})
     assert (received["sequence"], received["spuid"] == spuid) == (0, False)
     sparql.wait_for_health(subscriptions=1, away=0)
@@ -123,7 +117,7 @@ def test_resume_from_an_unsent_sequence_number_starts_a_new_subscription(subscri
 def test_only_resumable_subscriptions_are_kept_after_their_connection_is_lost(subscriber, sparql, url):
     lost = Subscriber(url)
     spuids = [lost.subscribe(ALL, **extra)["spuid"] for extra in ({"resume": {}}, {})]
-    drop_connection(lost)
+    lost.cut()
     sparql.wait_for_health(sockets=1, subscriptions=0, away=1)
     received = [subscriber.subscribe(ALL, resume={"spuid": spuid, "sequence": 0}) for spuid in spuids]
     assert [notification["sequence"] for notification in received] == [1, 0]
@@ -134,7 +128,7 @@ def test_resume_after_the_timeout_starts_a_new_subscription(short_resume_broker)
     with Sparql(short_resume_broker.http) as sparql:
         lost = Subscriber(short_resume_broker.ws)
         spuid = lost.subscribe(ALL, resume={})["spuid"]
-        drop_connection(lost)
+        lost.cut()
         sparql.wait_for_health(subscriptions=0, away=0, units=0)
         sparql.update("INSERT DATA { <a> <p> 1 }")
         with Subscriber(short_resume_broker.ws) as client:
@@ -148,5 +142,5 @@ def test_resume_timeout_of_zero_keeps_no_subscriptions_after_a_lost_connection(b
     with Sparql(running.http) as sparql:
         lost = Subscriber(running.ws)
         lost.subscribe(ALL, resume={})
-        drop_connection(lost)
+        lost.cut()
         sparql.wait_for_health(subscriptions=0, away=0, units=0)
