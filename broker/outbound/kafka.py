@@ -62,17 +62,22 @@ def _send(connection: Any, request: Any, expect_response: bool = True) -> Any:
         return waiting
     waiting.close()
     *_, response = connection._requests[-1]  # noqa: SLF001
-    return _wait_for_response(response, connection._reader._buffer, connection._request_timeout)  # noqa: SLF001
+    return _wait_for_response(connection, response, connection._reader._buffer)  # noqa: SLF001
 
 
-async def _wait_for_response(response: asyncio.Future[Any], received: bytearray, timeout_s: float) -> Any:
+async def _wait_for_response(connection: Any, response: asyncio.Future[Any], received: bytearray) -> Any:
     try:
         while not response.done():
             previous_size = len(received)
-            await asyncio.wait({response}, timeout=timeout_s)
+            await asyncio.wait({response}, timeout=connection._request_timeout)  # noqa: SLF001
             if not response.done() and len(received) == previous_size:
                 raise TimeoutError
         return response.result()
+    except asyncio.CancelledError:
+        # A starting client has not registered its first connection, so closing the client would leave that one open.
+        if connection._on_close_cb is None:  # noqa: SLF001
+            connection.close()
+        raise
     finally:
         response.cancel()
 

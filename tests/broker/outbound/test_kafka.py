@@ -109,13 +109,17 @@ def test_consumer_passes_a_control_batch_without_records():
     assert (list(records), records.next_fetch_offset) == ([], offset + 1)
 
 
+async def read_request(reader):
+    return await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
+
+
 @pytest.mark.parametrize(("is_complete", "is_ours"), [(True, True), (False, True), (True, False)])
 async def test_our_request_times_out_only_when_its_response_stops_arriving(is_complete, is_ours):
     address = TopicAddress.from_kafka_journal_settings("127.0.0.1:1", "t")
     client_id = client_options("journal", JournalConfig(), address)["client_id"] if is_ours else "application"
 
     async def respond_slowly(reader, writer):
-        request = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
+        request = await read_request(reader)
         response = struct.pack(">i4shi", 10, request[4:8], 0, 0)  # to ApiVersions, with no error and no versions
         with contextlib.closing(writer):
             for byte in response if is_complete else response[:-1]:
@@ -129,6 +133,28 @@ async def test_our_request_times_out_only_when_its_response_stops_arriving(is_co
                 *server.sockets[0].getsockname(), client_id=client_id, request_timeout_ms=200
             )
             connection.close()
+
+
+async def test_client_that_is_cancelled_while_it_starts_closes_its_first_connection():
+    address = TopicAddress.from_kafka_journal_settings("127.0.0.1:1", "t")
+    client_id = client_options("journal", JournalConfig(), address)["client_id"]
+    connections = asyncio.Queue()
+
+    async with await asyncio.start_server(lambda *streams: connections.put_nowait(streams), "127.0.0.1", 0) as server:
+        port = server.sockets[0].getsockname()[1]
+        consumer = AIOKafkaConsumer(bootstrap_servers=f"127.0.0.1:{port}", client_id=client_id)
+        starting = asyncio.create_task(consumer.start())
+        reader, writer = await connections.get()
+        with contextlib.closing(writer):
+            request = await read_request(reader)
+            # The response to ApiVersions has no error, and offers versions 0 and 1 of Metadata.
+            writer.write(struct.pack(">i4shi3h", 16, request[4:8], 0, 1, 3, 0, 1))
+            await read_request(reader)
+
+            starting.cancel()
+            await asyncio.wait({starting})
+            await close_consumer(consumer)
+            assert await asyncio.wait_for(reader.read(), 30) == b""
 
 
 async def test_each_login_uses_the_last_usable_password(tmp_path):
