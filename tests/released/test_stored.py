@@ -404,20 +404,22 @@ def test_streams_continue_into_their_graphs_without_storing_an_event_twice(store
 
 @with_stored("late")
 def test_late_alarm_remains_and_its_readings_raise_no_second_one(stored):
-    # A broker judges and deletes the marks of waiting readings soon after its start, so they are read without one.
+    # A broker deletes the marks of waiting readings soon after its start, so read them before starting one.
     run("journal", "restore", "data", "stored.nq")
     stored_lines = sorted(Path("stored.nq").read_text(encoding="utf-8").splitlines())
     stored.check("dataset", stored_lines)
 
+    marks_query = "SELECT * { ?mark <urn:triplewire:alarms:too_warm#lateFor> ?sensor }"
     with serve("--config", "broker.toml") as broker:
         client = Client(broker.http)
-        wait_until(lambda: not client.select("SELECT * { ?mark <urn:triplewire:alarms:too_warm#lateFor> ?sensor }"))
+        wait_until(lambda: not client.select(marks_query))
         assert client.read_dataset() == [line for line in stored_lines if ":too_warm:mark-" not in line]
 
         post_reading(client, "attic", 20, "2025-01-01T20:00:00Z")
         for sensor in ("hall", "attic"):
             post_late_readings(client, sensor)
         wait_until(lambda: any(row["sensor"]["value"].endswith("attic") for row in client.select(LATE_ALARMS)))
+        wait_until(lambda: not client.select(marks_query))
         assert len(client.select("SELECT * { ?alarm a tw:Alarm }")) == 2
 
 
