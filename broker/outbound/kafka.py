@@ -74,7 +74,8 @@ async def _wait_for_response(connection: Any, response: asyncio.Future[Any], rec
                 raise TimeoutError
         return response.result()
     except asyncio.CancelledError:
-        # A starting client has not registered its first connection, so closing the client would leave that one open.
+        # Only the connections in a client's pool have this callback. The first connection of a starting client is not
+        # in the pool, so closing the client would leave it open.
         if connection._on_close_cb is None:  # noqa: SLF001
             connection.close()
         raise
@@ -126,7 +127,7 @@ def client_options(path: str, config: ServerLogin, address: TopicAddress, timeou
     options: dict[str, Any] = {
         "bootstrap_servers": [f"{host}:{port}" for host, port in address.hosts],
         "client_id": _CLIENT_ID,
-        # If aiokafka is cancelled while connecting, it leaks a socket. So it must time out before the caller does.
+        # aiokafka must time out before the caller does, so that it can try another host or report the failure.
         "request_timeout_ms": max(1000, int(timeout_s * 1000 / 3)),
     }
     if address.is_tls:
