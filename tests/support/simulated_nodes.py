@@ -216,13 +216,15 @@ def make_overlay(count, *, regions=4, **settings):
     return world
 
 
-def trusted_keys(world):
+def build_trusted_keys(world):
+    """Return the keys with which a node verifies the tracker's tickets and certificates."""
     keys = TrustedTrackerKeys()
     keys.add_tracker_keys(world.key.export_jwks(), "http://t")
     return keys
 
 
-def stream_instructions(world, name, stream="S"):
+def get_stream_instructions(world, name, stream="S"):
+    """Return the tracker's current instructions for a node in one stream."""
     return world.tracking.get_instructions_for_node(name).streams[stream]
 
 

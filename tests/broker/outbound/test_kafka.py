@@ -109,14 +109,18 @@ def test_consumer_passes_a_control_batch_without_records():
     assert (list(records), records.next_fetch_offset) == ([], offset + 1)
 
 
+def get_our_client_id():
+    address = TopicAddress.from_kafka_journal_settings("127.0.0.1:1", "t")
+    return client_options("journal", JournalConfig(), address)["client_id"]
+
+
 async def read_request(reader):
     return await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
 
 
 @pytest.mark.parametrize(("is_complete", "is_ours"), [(True, True), (False, True), (True, False)])
 async def test_our_request_times_out_only_when_its_response_stops_arriving(is_complete, is_ours):
-    address = TopicAddress.from_kafka_journal_settings("127.0.0.1:1", "t")
-    client_id = client_options("journal", JournalConfig(), address)["client_id"] if is_ours else "application"
+    client_id = get_our_client_id() if is_ours else "application"
 
     async def respond_slowly(reader, writer):
         request = await read_request(reader)
@@ -136,13 +140,11 @@ async def test_our_request_times_out_only_when_its_response_stops_arriving(is_co
 
 
 async def test_client_that_is_cancelled_while_it_starts_closes_its_first_connection():
-    address = TopicAddress.from_kafka_journal_settings("127.0.0.1:1", "t")
-    client_id = client_options("journal", JournalConfig(), address)["client_id"]
     connections = asyncio.Queue()
 
     async with await asyncio.start_server(lambda *streams: connections.put_nowait(streams), "127.0.0.1", 0) as server:
         port = server.sockets[0].getsockname()[1]
-        consumer = AIOKafkaConsumer(bootstrap_servers=f"127.0.0.1:{port}", client_id=client_id)
+        consumer = AIOKafkaConsumer(bootstrap_servers=f"127.0.0.1:{port}", client_id=get_our_client_id())
         starting = asyncio.create_task(consumer.start())
         reader, writer = await connections.get()
         with contextlib.closing(writer):

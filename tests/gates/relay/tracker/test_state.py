@@ -12,9 +12,9 @@ from support.simulated_nodes import (
     WALL_CLOCK_START,
     SimulatedNode,
     TrackerSimulation,
+    build_trusted_keys,
+    get_stream_instructions,
     make_overlay,
-    stream_instructions,
-    trusted_keys,
 )
 
 from triplewire.broker.errors import Conflict, NotFound
@@ -44,11 +44,11 @@ def test_all_nodes_get_the_full_degree_with_symmetric_links():
 
 def test_both_ends_of_a_link_get_the_same_valid_ticket():
     world = make_overlay(8)
-    keys = trusted_keys(world)
+    keys = build_trusted_keys(world)
     world.now += 200
     found = {}
     for name in world.nodes:
-        for neighbour in stream_instructions(world, name).neighbours:
+        for neighbour in get_stream_instructions(world, name).neighbours:
             ticket = keys.verify_link_ticket(neighbour.ticket, WALL_CLOCK_START + world.now)
             assert ticket.node_id_pair == {name, neighbour.node}
             assert ticket.stream_name == "S"
@@ -59,14 +59,22 @@ def test_both_ends_of_a_link_get_the_same_valid_ticket():
 
 def test_link_tickets_are_renewed_without_changing_neighbors_or_the_instruction_number():
     world = make_overlay(8)
-    before = stream_instructions(world, "n000")
+    before = get_stream_instructions(world, "n000")
     world.now += world.config.ticket_s / 2 + 1
-    after = stream_instructions(world, "n000")
+    after = get_stream_instructions(world, "n000")
     assert after.counter == before.counter
     assert {neighbour.node for neighbour in after.neighbours} == {neighbour.node for neighbour in before.neighbours}
     assert {neighbour.ticket for neighbour in after.neighbours}.isdisjoint(
         neighbour.ticket for neighbour in before.neighbours
     )
+
+
+def test_instructions_include_the_number_of_nodes_in_the_stream():
+    world = TrackerSimulation()
+    world.join("a")
+    assert get_stream_instructions(world, "a").nodes == 1
+    world.join("b", "S", "T")
+    assert (get_stream_instructions(world, "a").nodes, get_stream_instructions(world, "b", "T").nodes) == (2, 1)
 
 
 def test_join_notifies_at_most_five_other_nodes():
@@ -128,12 +136,12 @@ def test_node_leaves_a_stream_by_omitting_it_from_its_status():
         world.join(f"n{number}", "S", "T")
         world.settle()
     node = world.nodes["n5"]
-    counter = stream_instructions(world, "n5", "T").counter
+    counter = get_stream_instructions(world, "n5", "T").counter
     del node.links["S"]
     world.speak("n5")
     world.settle()
     assert set(world.tracking.get_instructions_for_node("n5").streams) == {"T"}
-    assert stream_instructions(world, "n5", "T").counter == counter
+    assert get_stream_instructions(world, "n5", "T").counter == counter
     assert set(world.degrees("S").values()) == {DEGREE}
     assert "n5" not in world.degrees("S")
 
@@ -183,11 +191,11 @@ def test_new_process_gets_a_node_id_only_after_the_old_one_has_ended():
         world.tracking.handle_node_status(again.build_status_report(), UNRESTRICTED_ACCESS, world.now)
     assert world.tracking.nodes.get("n003").last_reported_status.instance == "1"
     world.tracking.nodes.close_instruction_stream(world.tracking.nodes.get("n003"), world.now)
-    before = stream_instructions(world, "n003").counter
+    before = get_stream_instructions(world, "n003").counter
     world.nodes["n003"] = again
     world.speak("n003")
     assert world.tracking.nodes.get("n003").last_reported_status.instance == "2"
-    assert stream_instructions(world, "n003").counter > before
+    assert get_stream_instructions(world, "n003").counter > before
     world.settle()
     assert set(world.degrees().values()) == {DEGREE}
 
@@ -198,7 +206,7 @@ def test_neighbors_learn_of_a_changed_link_url():
     world.tracking.handle_node_status(moved, UNRESTRICTED_ACCESS, world.now)
     world.settle()
     for name in ("n001", "n002", "n003", "n004", "n005"):
-        for neighbour in stream_instructions(world, name).neighbours:
+        for neighbour in get_stream_instructions(world, name).neighbours:
             assert neighbour.node != "n000" or neighbour.links_at == "ws://moved:1/links"
 
 
@@ -350,9 +358,9 @@ def test_link_swap_uses_more_of_a_nodes_quota_if_only_that_node_reports_the_link
 
 def test_instructions_carry_the_p99_delay_once_it_is_estimated():
     world = make_overlay(6)
-    assert stream_instructions(world, "n000").p99_ms == 0.0
+    assert get_stream_instructions(world, "n000").p99_ms == 0.0
     world.tracking.overlay_manager.get_overlay_or_raise("S").delivery_delay_p99_ms = 123.457
-    assert stream_instructions(world, "n000").p99_ms == 123.457
+    assert get_stream_instructions(world, "n000").p99_ms == 123.457
 
 
 def test_links_are_swapped_only_in_overlays_up_to_the_configured_size():

@@ -10,11 +10,11 @@ from support.simulated_nodes import (
     WALL_CLOCK_START,
     OnlyAnnPolicy,
     TrackerSimulation,
+    build_trusted_keys,
+    get_stream_instructions,
     make_node_status,
     make_overlay,
     publisher_statuses,
-    stream_instructions,
-    trusted_keys,
 )
 
 from triplewire.broker.errors import Forbidden, NotFound
@@ -42,7 +42,7 @@ def test_publisher_gets_a_certificate_that_is_renewed_at_half_its_lifetime():
     world = TrackerSimulation(judge=OnlyAnnPolicy())
     status, who = publisher_status("a")
     certificate = world.tracking.handle_node_status(status, who, world.now).streams["S"].certificate
-    verified = trusted_keys(world).verify_certificate(certificate, WALL_CLOCK_START + world.now)
+    verified = build_trusted_keys(world).verify_certificate(certificate, WALL_CLOCK_START + world.now)
     assert (verified.publisher_client_id, verified.node_id, verified.chain_id, verified.link_url) == (
         "ann",
         "a",
@@ -59,12 +59,12 @@ def test_revoked_rights_are_pushed_without_waiting_for_a_status():
     world = TrackerSimulation(judge=judge)
     status, who = publisher_status("a", streams=("S", "T"))
     world.tracking.handle_node_status(status, who, world.now)
-    assert stream_instructions(world, "a", "T").certificate
+    assert get_stream_instructions(world, "a", "T").certificate
     judge.allowed = frozenset()
     world.tracking.reauthorize_nodes(world.now)
     assert world.tracking.pop_nodes_due_for_instructions(world.now + 1) == ["a"]
-    assert stream_instructions(world, "a", "T").refused == "not for you"
-    assert stream_instructions(world, "a", "S").certificate == ""
+    assert get_stream_instructions(world, "a", "T").refused == "not for you"
+    assert get_stream_instructions(world, "a", "S").certificate == ""
     assert world.tracking.overlay_manager.list_streams() == ["S"]
 
 
@@ -137,17 +137,9 @@ def test_restarted_tracker_changes_no_links_and_admits_no_node_until_it_reads_th
     assert world.links() == before
 
 
-def test_instructions_include_the_number_of_nodes_in_the_stream():
-    world = TrackerSimulation()
-    world.join("a")
-    assert stream_instructions(world, "a").nodes == 1
-    world.join("b", "S", "T")
-    assert (stream_instructions(world, "a").nodes, stream_instructions(world, "b", "T").nodes) == (2, 1)
-
-
 def test_same_key_gives_a_different_publisher_id_for_each_node_and_stream():
     world = TrackerSimulation()
-    keys = trusted_keys(world)
+    keys = build_trusted_keys(world)
     replies = [world.tracking.handle_node_status(*publisher_status(name, streams="ST"), world.now) for name in "ab"]
     chains = {
         keys.verify_certificate(instructions.certificate, WALL_CLOCK_START + world.now).chain_id
@@ -162,7 +154,7 @@ def test_only_nodes_in_a_stream_get_a_ticket_to_connect_to_its_publishing_node()
     world.tracking.handle_node_status(*publisher_status("p"), world.now)
     chain = derive_chain_id("S", "p", decode_base64url(KEY)).hex()
     found = world.tracking.find_publishing_node("n002", "S", chain)
-    ticket = trusted_keys(world).verify_link_ticket(found.ticket, WALL_CLOCK_START + world.now)
+    ticket = build_trusted_keys(world).verify_link_ticket(found.ticket, WALL_CLOCK_START + world.now)
     assert (found.node, found.links_at) == ("p", "ws://p.example:8002/links")
     assert (ticket.stream_name, ticket.node_id_pair) == ("S", {"n002", "p"})
     for name, stream, asked, error in (

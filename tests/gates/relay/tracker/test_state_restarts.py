@@ -9,11 +9,11 @@ from support.simulated_nodes import (
     DEGREE,
     KEY,
     TrackerSimulation,
+    get_stream_instructions,
     isolate_tracker,
     make_node_status,
     make_overlay,
     publisher_statuses,
-    stream_instructions,
 )
 
 from triplewire.broker.rights import UNRESTRICTED_ACCESS
@@ -47,6 +47,27 @@ def test_tracker_restart_keeps_at_least_95_percent_of_the_links(count):
     assert len(world.links() & before) >= 0.95 * len(before)
     assert set(world.degrees().values()) == {min(DEGREE, count - 1)}
     assert {epoch for node in world.nodes.values() for epoch, _ in node.taken.values()} == {world.tracking.epoch}
+
+
+def test_node_leaving_just_after_a_tracker_restart_keeps_95_percent_of_the_other_links():
+    world = make_overlay(64, collect_s=4.0, seed=5)
+    world.run(5)
+    before = world.links()
+    world.started(seed=2)
+    names = list(world.nodes)
+    for number, name in enumerate(names):
+        world.speak(name)
+        if number == len(names) // 2:
+            gone = names[3]
+            world.die(gone)
+            world.tracking.remove_node(gone, world.now)
+            for node in world.nodes.values():
+                node.links["S"].discard(gone)
+    world.run(5)
+    world.settle()
+    left = {link for link in before if gone not in link}
+    assert len(world.links() & left) >= 0.95 * len(left)
+    assert set(world.degrees().values()) == {DEGREE}
 
 
 def test_new_node_gets_no_neighbors_until_a_restarted_tracker_has_collected_existing_links():
@@ -135,20 +156,23 @@ def test_nodes_that_leave_during_a_failover_leave_no_links_behind():
     assert world.tracking.collect_metrics()["links"] == 2 * 8
 
 
+def report_false_link(world, name="liar"):
+    """Add a node that reports a link to an unknown node, and return whether the stream is in a grace period."""
+    stream_status = NodeStreamStatus("unknown-epoch", 1, {"unknown-node": 1.0})
+    status = make_node_status(name, streams={"S": stream_status})
+    world.tracking.handle_node_status(status, UNRESTRICTED_ACCESS, world.now)
+    return world.tracking.collect_metrics()["collecting"] == 1
+
+
 def test_false_link_reports_cannot_repeatedly_make_the_tracker_wait_for_returning_nodes():
     world = make_overlay(10, return_s=5.0)
-
-    def lie(name):
-        status = make_node_status(name, streams={"S": NodeStreamStatus("elsewhere", 1, {"nobody": 1.0})})
-        world.tracking.handle_node_status(status, UNRESTRICTED_ACCESS, world.now)
-        return world.tracking.collect_metrics()["collecting"]
-
-    assert lie("liar0") == 1
+    assert report_false_link(world, "liar0")
     world.run(6.0)
     assert world.tracking.collect_metrics()["collecting"] == 0
-    assert lie("liar1") == 0
+    report_false_link(world, "liar1")
+    assert world.tracking.collect_metrics()["collecting"] == 0
     world.now += 50
-    assert lie("liar2") == 1
+    assert report_false_link(world, "liar2")
 
 
 @pytest.mark.parametrize("count", [2, 64])
@@ -195,9 +219,9 @@ def test_tracker_stall_removes_no_node_and_changes_no_link():
 
 def test_new_nodes_without_links_do_not_extend_the_trackers_wait_for_returning_nodes():
     world = make_overlay(12)
-    assert lie(world)
+    assert report_false_link(world)
     began = world.now
-    while lie(world):
+    while report_false_link(world):
         world.join(f"new{len(world.nodes)}")
         world.run(1.0)
     assert 9.0 <= world.now - began <= 12.0
@@ -235,13 +259,6 @@ def test_returning_nodes_extend_a_restarted_trackers_wait_only_up_to_the_configu
     assert world.tracking.collect_metrics()["collecting"] == 0
 
 
-def lie(world, name="liar"):
-    """Add a node that reports a link to an unknown node, and return whether the stream is in a grace period."""
-    status = make_node_status(name, streams={"S": NodeStreamStatus("elsewhere", 1, {"nobody": 1.0})})
-    world.tracking.handle_node_status(status, UNRESTRICTED_ACCESS, world.now)
-    return world.tracking.collect_metrics()["collecting"] == 1
-
-
 def test_existing_nodes_keep_their_neighbors_while_the_tracker_waits_for_returning_nodes():
     world = make_overlay(16)
     world.nodes["n003"].more = {
@@ -250,24 +267,24 @@ def test_existing_nodes_keep_their_neighbors_while_the_tracker_waits_for_returni
         "proof": publisher_statuses("n003", "S")["S"].proof,
     }
     world.run(4.0)
-    before = {name: stream_instructions(world, name) for name in world.nodes}
+    before = {name: get_stream_instructions(world, name) for name in world.nodes}
     assert before["n003"].certificate
-    assert lie(world)
+    assert report_false_link(world)
     for name in world.nodes:
         world.speak(name)
-        assert stream_instructions(world, name) == replace(before[name], nodes=17)
+        assert get_stream_instructions(world, name) == replace(before[name], nodes=17)
     world.join("new")
     assert "S" not in world.tracking.get_instructions_for_node("new").streams
     gone = next(name for name in before if name not in world.nodes["n003"].links["S"] | {"n003"})
-    bereaved = world.nodes[gone].links["S"]
+    former_neighbors = world.nodes[gone].links["S"]
     world.tracking.remove_node(gone, world.now)
     world.die(gone)
     world.step(0.2)
     for name in before.keys() & world.nodes.keys():
-        instructions = stream_instructions(world, name)
-        assert world.nodes[name].links["S"] == {one.node for one in instructions.neighbours}
+        instructions = get_stream_instructions(world, name)
+        assert world.nodes[name].links["S"] == {neighbor.node for neighbor in instructions.neighbours}
         assert gone not in world.nodes[name].links["S"]
-        assert (instructions.counter > before[name].counter) == (name in bereaved)
+        assert (instructions.counter > before[name].counter) == (name in former_neighbors)
     world.run(14.0)
     world.settle()
     assert not world.tracking.collect_metrics()["collecting"]
@@ -281,7 +298,7 @@ def test_degree_change_alters_no_link_while_the_tracker_waits_for_returning_node
         world.join(f"n{number}")
     world.settle()
     before = world.links()
-    assert lie(world)
+    assert report_false_link(world)
     degrees["S"] = 5
     world.tracking.reauthorize_nodes(world.now)
     world.settle()
@@ -294,14 +311,14 @@ def test_degree_change_alters_no_link_while_the_tracker_waits_for_returning_node
 
 def test_trackers_wait_for_returning_nodes_is_not_restarted_soon_after_it_timed_out():
     world = TrackerSimulation()
-    assert lie(world)
+    assert report_false_link(world)
     world.join("a")
     world.run(6.0)
-    assert lie(world)  # The liar keeps reporting.
+    assert report_false_link(world)  # The liar keeps reporting.
     world.run(5.0)
     assert not world.tracking.collect_metrics()["collecting"]
-    assert not lie(world, "liar2")
-    assert lie(TrackerSimulation())
+    assert not report_false_link(world, "liar2")
+    assert report_false_link(TrackerSimulation())
     world = make_overlay(8)
     assert not world.tracking.collect_metrics()["collecting"]
-    assert lie(world)
+    assert report_false_link(world)
