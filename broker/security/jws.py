@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-from jwt import PyJWTError
+from jwt import Key, PyJWTError
 from jwt.api_jws import PyJWS
 from jwt.utils import base64url_decode
 
@@ -109,7 +109,7 @@ class Jws:
         if self.algorithm != algorithm:
             raise invalid_token_error("the token's alg does not match the algorithm of its signing key")
         try:
-            _JWS_VERIFIER.decode(self.token, key, algorithms=[algorithm])
+            _JWS_VERIFIER.decode(self.token, Key.load(key, algorithm), algorithms=[algorithm])
         except PyJWTError as error:
             raise invalid_token_error("the token's signature is wrong") from error
 

@@ -65,7 +65,7 @@ class Session:
             GENERATION_CLAIM: self.generation,
             "exp": self.compute_extended_expiry(now),
         }
-        return jwt.encode(claims, _derive_key(session_key, self.client), _ALGORITHM)
+        return jwt.encode(claims, _derive_key(session_key, self.client))
 
 
 def verify_session(text: str, session_key: bytes, clients: ClientRegistry, now: float) -> Session | None:
@@ -176,5 +176,5 @@ def _is_open_invitation(client: RegisteredClient) -> bool:
     return invitation is not None and invitation.accepted_at is None
 
 
-def _derive_key(session_key: bytes, client: RegisteredClient) -> bytes:
-    return hmac.digest(client.secret_hash.encode(), session_key, "sha256")
+def _derive_key(session_key: bytes, client: RegisteredClient) -> jwt.Key:
+    return jwt.Key.from_secret(hmac.digest(client.secret_hash.encode(), session_key, "sha256"), _ALGORITHM)

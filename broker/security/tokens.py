@@ -89,7 +89,8 @@ class TokenIssuer:
         if generation is not None:
             claims[GENERATION_CLAIM] = generation
         key = self._signing_keys.current_signing_key
-        token = jwt.encode(claims, key.private_key, algorithm=key.algorithm, headers={"kid": key.kid, "typ": "at+jwt"})
+        headers = {"kid": key.kid, "typ": "at+jwt"}
+        token = jwt.encode(claims, jwt.Key.load(key.private_key, key.algorithm), headers=headers)
         return IssuedToken(token, jti, expires, lifetime_s, scopes, now if generation is None else generation)
 
     def verify(self, token: str) -> TokenClaims:

@@ -9,6 +9,7 @@ from base64 import urlsafe_b64encode
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from jwt import Key
 from jwt.api_jws import PyJWS
 
 from triplewire.broker.config import SecurityConfig
@@ -77,7 +78,7 @@ class SecurityHarness:
         key = key or self.keys.current_signing_key
         header = {"alg": key.algorithm, "kid": key.kid, "typ": "at+jwt"} | header
         payload = payload if isinstance(payload, bytes) else json.dumps(payload or self.claims()).encode()
-        return PyJWS().encode(payload, key.private_key, headers=header)
+        return PyJWS().encode(payload, Key.load(key.private_key, key.algorithm), headers=header)
 
 
 def encode_jwt_segment(content) -> str:

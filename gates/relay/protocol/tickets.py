@@ -65,7 +65,7 @@ class TrackerSigningKey:
     """A tracker's signing key. Its key ID `kid` is its thumbprint (RFC 7638)."""
 
     def __init__(self, private_key: Ed25519PrivateKey, clock: Callable[[], float] = time.time) -> None:
-        self._private_key = private_key
+        self._private_key = jwt.Key.load(private_key, SIGNING_ALGORITHM)
         self._clock = clock
         self._encoded_public_key = encode_base64url(private_key.public_key().public_bytes_raw())
         self.kid = compute_jwk_thumbprint(self._encoded_public_key)
@@ -131,7 +131,6 @@ class TrackerSigningKey:
         return jwt.encode(
             {"iss": JWT_ISSUER, "aud": audience, **times, **claims},
             self._private_key,
-            algorithm=SIGNING_ALGORITHM,
             headers={"kid": self.kid, "typ": typ},
         )
 

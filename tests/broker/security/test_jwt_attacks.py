@@ -173,9 +173,8 @@ async def test_token_whose_key_id_is_a_path_or_injection_is_rejected(world, kid)
 
 async def test_token_without_kid_is_rejected(world):
     header = {"alg": world.config.algorithm, "typ": "at+jwt"}
-    token = PyJWS().encode(
-        json.dumps(world.claims()).encode(), world.keys.current_signing_key.private_key, headers=header
-    )
+    key = jwt.Key.load(world.keys.current_signing_key.private_key, header["alg"])
+    token = PyJWS().encode(json.dumps(world.claims()).encode(), key, headers=header)
     assert "kid" not in jwt.get_unverified_header(token)
     await assert_rejected(world, token, "key is unknown")
 

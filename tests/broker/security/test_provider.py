@@ -25,6 +25,7 @@ from triplewire.broker.security.token_authority import TokenAuthority
 
 PROVIDER_URL = "https://provider.example/realm"
 PROVIDER_KEY = SigningKey.generate("ES256", 0)
+PROVIDER_JWT_KEY = jwt.Key.load(PROVIDER_KEY.private_key, "ES256")
 
 
 @pytest.fixture(scope="module")
@@ -65,7 +66,7 @@ def judge(clock):
         payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": clock() + 60, "sub": "user"} | claims
         payload = {name: value for name, value in payload.items() if value is not None}
         header = {"alg": "ES256", "kid": PROVIDER_KEY.kid, "typ": "JWT"} | dict(header)
-        token = PyJWS().encode(json.dumps(payload).encode(), PROVIDER_KEY.private_key, headers=header)
+        token = PyJWS().encode(json.dumps(payload).encode(), PROVIDER_JWT_KEY, headers=header)
         return IdentityProvider(config, clock, StaticProviderKeys()).verify_jws(Jws.parse(token))
 
     return verify_token
@@ -161,7 +162,7 @@ async def test_provider_tokens_are_cached_only_as_long_as_its_keys(tmp_path, clo
     payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": world.clock() + 600, "sub": "user"}
     token = PyJWS().encode(
         json.dumps(payload).encode(),
-        PROVIDER_KEY.private_key,
+        PROVIDER_JWT_KEY,
         headers={"alg": "ES256", "kid": PROVIDER_KEY.kid},
     )
     access = await guarded.verify_token(token)
@@ -185,7 +186,7 @@ async def test_unknown_issuer_is_rejected_without_fetching_keys(provider, tmp_pa
     request_count = provider.asked(JWKS)
     payload = json.dumps(world.claims(iss="https://evil.example")).encode()
     token = PyJWS().encode(
-        payload, PROVIDER_KEY.private_key, headers={"alg": "ES256", "kid": PROVIDER_KEY.kid, "typ": "at+jwt"}
+        payload, PROVIDER_JWT_KEY, headers={"alg": "ES256", "kid": PROVIDER_KEY.kid, "typ": "at+jwt"}
     )
     with pytest.raises(Unauthorized, match="different issuer"):
         await guarded.verify_token(token)
@@ -228,7 +229,7 @@ def verify_access(tmp_path):
     def verify(**claims):
         payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": world.clock() + 60, "sub": "user"} | claims
         header = {"alg": "ES256", "kid": PROVIDER_KEY.kid}
-        token = PyJWS().encode(json.dumps(payload).encode(), PROVIDER_KEY.private_key, headers=header)
+        token = PyJWS().encode(json.dumps(payload).encode(), PROVIDER_JWT_KEY, headers=header)
         return authority.verify_token(token)
 
     return verify
@@ -439,7 +440,7 @@ async def test_only_configured_asymmetric_algorithms_are_accepted(clock):
     payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": clock() + 60, "sub": "user"}
     signed = PyJWS().encode(
         json.dumps(payload).encode(),
-        PROVIDER_KEY.private_key,
+        PROVIDER_JWT_KEY,
         headers={"alg": "ES256", "kid": PROVIDER_KEY.kid},
     )
     for token in (
@@ -455,9 +456,7 @@ async def test_expired_token_does_not_cause_a_key_fetch(clock):
     keys = StaticProviderKeys()
     judge = IdentityProvider(SecurityConfig(provider=PROVIDER_URL), clock, keys)
     payload = {"iss": PROVIDER_URL, "aud": "triplewire", "exp": clock() - 60, "sub": "user"}
-    token = PyJWS().encode(
-        json.dumps(payload).encode(), PROVIDER_KEY.private_key, headers={"alg": "ES256", "kid": "new"}
-    )
+    token = PyJWS().encode(json.dumps(payload).encode(), PROVIDER_JWT_KEY, headers={"alg": "ES256", "kid": "new"})
     with pytest.raises(Unauthorized, match="expired"):
         await judge.verify_jws(Jws.parse(token))
     assert keys.asked == 0

@@ -359,7 +359,7 @@ async def test_short_rsa_key_fails_verification(stub, clock):
     jwk = RSAAlgorithm.to_jwk(short_key.public_key(), as_dict=True) | {"kid": "k"}
     result = await keys_from_stub(stub, [jwk], clock).find("k", "RS256")
     with warnings.catch_warnings(action="ignore"):
-        token = jwt.encode({"a": 1}, short_key, "RS256", headers={"kid": "k"})
+        token = jwt.encode({"a": 1}, jwt.Key.load(short_key, "RS256"), headers={"kid": "k"})
     with pytest.raises(Unauthorized, match="signature"):
         Jws.parse(token).verify(result.key, "RS256")
 

@@ -44,7 +44,7 @@ async def test_every_advertised_endpoint_accepts_the_request_of_its_standard(off
     token = (await office.post(paths["token_endpoint"], data=form | login, auth=auth)).json()["access_token"]
 
     keys = jwt.PyJWKSet.from_dict((await office.get(paths["jwks_uri"])).json())
-    key = keys[jwt.get_unverified_header(token)["kid"]].key
+    key = keys[jwt.get_unverified_header(token)["kid"]]
     assert jwt.decode(token, key, ["ES256"], audience="triplewire")["sub"] == "sensor"
 
     # RFC 7009, 2.1 and 2.2: neither a wrong hint nor an invalid token is an error.

@@ -32,7 +32,9 @@ def sign_with_stored_hash(security_directory, client_id):
         [(secret_hash,)] = database.execute("SELECT secret_hash FROM clients WHERE client_id = ?", (client_id,))
     key = hmac.digest(secret_hash.encode(), b"triplewire session", "sha256")
     claims = {"sub": client_id, "jti": f"of {client_id}", "iat": time.time(), "exp": time.time() + 600}
-    return {f"__Secure-triplewire-session-{hashlib.sha256().hexdigest()[:8]}": jwt.encode(claims, key)}
+    return {
+        f"__Secure-triplewire-session-{hashlib.sha256().hexdigest()[:8]}": jwt.encode(claims, jwt.Key.from_secret(key))
+    }
 
 
 def renew(broker, cookies):

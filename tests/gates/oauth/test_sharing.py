@@ -141,7 +141,8 @@ def test_cookie_is_no_token_and_cannot_be_altered_or_used_by_other_sites(secured
     assert query(secured, {"Authorization": f"Bearer {cookie}"}).status_code == 401
     secured.secret("admin")
     claims = jwt.decode(cookie, options={"verify_signature": False}) | {"sub": "admin"}
-    for text in (token, "x", cookie[:-4], jwt.encode(claims, "k" * 32), jwt.encode(claims, None, "none")):
+    wrong_key = jwt.Key.from_secret("k" * 32)
+    for text in (token, "x", cookie[:-4], jwt.encode(claims, wrong_key), jwt.encode(claims, None, "none")):
         assert Browser(secured, {name: text}).post("renew").status_code == 204
     for action in ("start", "renew", "end"):
         for headers in ({"Sec-Fetch-Site": "same-site"}, {"Origin": "https://localhost:1"}, {"Origin": "null"}):

@@ -89,7 +89,7 @@ def altered_ticket(header=None, claims=None, key=PRIVATE, algorithm="EdDSA"):
     defaults.update(claims or {})
     payload = {name: value for name, value in defaults.items() if value is not ...}
     headers = {"kid": TRACKER.kid, "typ": "tw-link+jwt", **(header or {})}
-    return jwt.encode(payload, key, algorithm=algorithm, headers=headers)
+    return jwt.encode(payload, key and jwt.Key.load(key, algorithm), algorithm=algorithm, headers=headers)
 
 
 @pytest.mark.parametrize(
@@ -269,7 +269,7 @@ def test_exported_jwk_set_is_standard_and_other_key_types_are_ignored():
     jwks = json.loads(json.dumps(TRACKER.export_jwks()))
     claims = jwt.decode(
         make_ticket(),
-        jwt.PyJWK(jwks["keys"][0]).key,
+        jwt.PyJWK(jwks["keys"][0]),
         algorithms=["EdDSA"],
         audience="triplewire-links",
         options={"verify_exp": False, "verify_iat": False},
