@@ -168,4 +168,6 @@ def _read_spark_rows(frame: Any, key_columns: Sequence[str]) -> Iterator[Sequenc
         F.monotonically_increasing_id().alias("position"),
     )
     # The broker stores the points of one key fastest if they come together, and keeps the last one for each time.
-    return iter(rows.orderBy(*key_columns, "time", "position").drop("position").toLocalIterator())
+    ordered = rows.orderBy(*key_columns, "time", "position").drop("position")
+    points: Iterator[Sequence[Any]] = ordered.toLocalIterator()
+    return points

@@ -166,7 +166,7 @@ def refresh_day_totals(connection: sqlite3.Connection, after: SeriesDay, end_us:
     day_count = 1  # one day can have millions of points
     while True:
         arguments = {"series": after[0], "day": after[1], "end": end_us, "count": day_count}
-        batch_end = execute(_BATCH_END_SQL, arguments).fetchone()
+        batch_end: tuple[int, int] | None = execute(_BATCH_END_SQL, arguments).fetchone()
         if batch_end is None:
             return None
         after = batch_end

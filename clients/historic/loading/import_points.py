@@ -98,13 +98,12 @@ def compare_points(lines: Iterable[bytes], client: SparqlClient, history: Histor
 def find_emptied_key(record: ImportRecord, client: SparqlClient, history: History) -> tuple[str, ...] | None:
     """Return a key of an import for which a history has no point in the imported period, or None."""
     points = map(parse_point, record.open_parts().read_lines())
-    key: tuple[str, ...]
     for key, series in groupby(points, lambda point: point.key):
         while batch := set(islice(series, POINTS_PER_CHUNK)):
             if any(parse_point(line).key == key for line in _download_period(batch, client, history)):
                 break
         else:
-            return key
+            return tuple(key)
     return None
 
 
