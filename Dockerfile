@@ -12,7 +12,7 @@
 
 FROM docker.io/library/python:3.13-slim AS build
 WORKDIR /source
-COPY pyproject.toml requirements.lock README.md LICENSE ./
+COPY pyproject.toml setup.py requirements.lock README.md LICENSE ./
 RUN python -m venv /opt/triplewire
 COPY broker broker
 COPY clients clients

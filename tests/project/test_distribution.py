@@ -134,6 +134,27 @@ def test_wheel_has_every_source_file_once(wheel):
 
 
 @packaging
+@pytest.mark.promise
+@pytest.mark.timeout(300)
+def test_build_in_a_clone_neither_takes_nor_leaves_files_of_other_versions(tmp_path):
+    clone = copy_project(tmp_path)
+    stale_module = clone / "build/lib/triplewire/broker/stale.py"
+    stale_module.parent.mkdir(parents=True)
+    stale_module.touch()
+    (clone / "triplewire.egg-info").mkdir()
+    (clone / "triplewire.egg-info/SOURCES.txt").write_text("gates/web/page/README.md\n")
+
+    command = [sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", tmp_path, clone]
+    subprocess.run(command, check=True, capture_output=True)
+
+    (wheel,) = tmp_path.glob("*.whl")
+    with zipfile.ZipFile(wheel) as archive:
+        names = {name.removeprefix("triplewire/") for name in archive.namelist() if ".dist-info" not in name}
+    assert names == shipped_sources()
+    assert [path for path in (clone / "build").rglob("*") if path.is_file()] == [stale_module]
+
+
+@packaging
 @pytest.mark.timeout(300)
 def test_wheel_metadata_is_valid_and_complete(wheel):
     about = f"triplewire-{VERSION}.dist-info"
