@@ -39,6 +39,12 @@ final class JenaFaults {
         return NodeValue.makeDouble(call.first().getFloat());
     }
 
+    static NodeValue trimBeforeCast(Call call) {
+        boolean isCast = call.is("xsd:boolean", "xsd:dateTime", "xsd:decimal", "xsd:double", "xsd:float", "xsd:integer");
+        if (!isCast || !call.first().isString()) return call.proceed();
+        return call.with(0, NodeValue.makeString(call.first().getString().trim())).proceed();
+    }
+
     static NodeValue keepSignOfZero(Call call) {
         NodeValue result = call.proceed();
         if (!call.is("round") || result.isDecimal() || result.getDouble() != 0) return result;

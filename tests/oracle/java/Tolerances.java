@@ -24,7 +24,6 @@ final class Tolerances {
         new Call.Rule("casts-by-digits", Tolerances::castByDigits),
         new Call.Rule("decimal-places", Tolerances::limitDecimalPlaces),
         new Call.Rule("decimal-to-double", Tolerances::convertLongDecimals),
-        new Call.Rule("no-boolean-order", Tolerances::refuseBooleanOrder),
         new Call.Rule("no-order-of-nan", Tolerances::refuseOrderOfNan),
         new Call.Rule("regex-classes", Tolerances::widenRegexClasses),
         new Call.Rule("jena-substring", JenaFaults::startSubstringAtOne),
@@ -32,6 +31,7 @@ final class Tolerances {
         new Call.Rule("jena-parts-of-durations", JenaFaults::refusePartsOfDurations),
         new Call.Rule("jena-large-rounding", JenaFaults::keepLargeNumbersWhenRounding),
         new Call.Rule("jena-float-casts", JenaFaults::widenFloat),
+        new Call.Rule("jena-cast-spaces", JenaFaults::trimBeforeCast),
         new Call.Rule("jena-negative-zero", JenaFaults::keepSignOfZero),
         new Call.Rule("jena-order-of-zeros", JenaFaults::compareZerosAsEqual),
         new Call.Rule("jena-long-fractions", JenaFaults::checkFractionOfSecond),
@@ -145,10 +145,10 @@ final class Tolerances {
     private static NodeValue castByDigits(Call call) {
         NodeValue number = call.first();
         boolean isFloatingPoint = number.isNumber() && !number.isDecimal() && Double.isFinite(number.getDouble());
-        if (!call.is("xsd:decimal", "xsd:integer") || !isFloatingPoint) return call.proceed();
+        if (!call.is("xsd:decimal") || !isFloatingPoint) return call.proceed();
         var digits = new BigDecimal(number.asString());
         if (digits.scale() > DECIMAL_PLACES) {
-            digits = new BigDecimal(new BigDecimal(number.getDouble() * 1e18).toBigInteger(), DECIMAL_PLACES);
+            digits = new BigDecimal(number.getDouble()).setScale(DECIMAL_PLACES, RoundingMode.HALF_DOWN);
         }
         return call.with(0, NodeValue.makeDecimal(digits)).proceed();
     }
@@ -170,13 +170,6 @@ final class Tolerances {
             BigDecimal number = value.getDecimal();
             return NodeValue.makeDouble(number.unscaledValue().doubleValue() / Math.pow(10, number.scale()));
         }).proceed();
-    }
-
-    private static NodeValue refuseBooleanOrder(Call call) {
-        if (call.is("<", "<=", ">", ">=") && call.first().isBoolean() && !call.first().equals(call.last())) {
-            throw new ExprEvalException("booleans have no order");
-        }
-        return call.proceed();
     }
 
     private static NodeValue refuseOrderOfNan(Call call) {

@@ -1,4 +1,4 @@
-"""Casts to integers and decimals keep the digits of doubles and floats, and derived types have their ranges."""
+"""Casts to decimals keep the digits of doubles and floats, and derived types have their ranges."""
 
 from __future__ import annotations
 
@@ -35,7 +35,9 @@ from triplewire.broker.model import Query, Update
         ("xsd:positiveInteger(0.5)", "-"),
         ("xsd:negativeInteger(-1)", "-1"),
         ("xsd:int(xsd:short(xsd:byte(xsd:unsignedByte(COUNT(*)))))", "1"),
-        (r"<http://www.w3.org/2001/XMLSchema#\u0069nteger>(3.6e6)", "3600000"),
+        (r"<http://www.w3.org/2001/XMLSchema#dec\u0069mal>(21.3e0)", "21.3"),
+        ("xsd:integer(3.6e6)", "3600000"),
+        ("xsd:integer(' 12 ')", "12"),
     ],
 )
 def test_cast_has_the_right_value(expression, value):
@@ -51,8 +53,8 @@ def test_cast_of_a_product_is_the_same_if_the_product_cannot_be_copied(cast):
 
 
 def test_cast_with_a_relative_iri_is_exact():
-    query = "BASE <http://www.w3.org/2001/XMLSchema> SELECT (<#integer>(3.6e6) AS ?value) {}"
-    assert ask(embedded(), query) == ["3600000"]
+    query = "BASE <http://www.w3.org/2001/XMLSchema> SELECT (<#decimal>(21.3e0) AS ?value) {}"
+    assert ask(embedded(), query) == ["21.3"]
 
 
 @pytest.mark.parametrize(

@@ -49,6 +49,8 @@ def store():
         ("xsd:date(?T) + COALESCE(?unbound, ?D)", "2020-01-02Z"),
         ("xsd:time(?T) + 'PT1H'^^xsd:dayTimeDuration", "01:00:00Z"),
         ("?T + IF(EXISTS { _:b :at [] }, ?D, ?D + ?D)", "2020-01-02T00:00:00Z"),
+        ("?D + ?T - ?T + ?T", "2020-01-02T00:00:00Z"),
+        ("NOW() - NOW() + ?T", "2020-01-01T00:00:00Z"),
         ("?D + ?D", "P2D"),
         ("?T + ?T", "-"),
         ("?T + 1", "-"),
