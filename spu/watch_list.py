@@ -15,14 +15,14 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
 
-from .term_order import Kind, to_comparison_key
+from .comparison_keys import Kind, to_comparison_key
 
 SELF_EQUAL_KINDS = frozenset({Kind.NO_LITERAL, Kind.TEXT})  # a term of these kinds equals no other term
 _MAX_PRINTED_ROWS = 3
 
 
 class EqualityKey(NamedTuple):
-    """The kind of a term (see `term_order`), and its value.
+    """The kind of a term (see `comparison_keys`), and its value.
 
     Two terms of one kind are equal for `=` exactly if their keys are, except for `Kind.OTHER`. The keys say nothing
     about terms of different kinds, such as `1` and `1e0`, unless one kind is among the `SELF_EQUAL_KINDS`.

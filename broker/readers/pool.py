@@ -22,7 +22,6 @@ from .launchers import ReaderProcessLauncher
 from .memory import ReaderProcessMemoryMonitor
 from .probes import Measurement, Probe
 from .process import (
-    OrderByCrashedProcessError,
     PointInTimeReaderProcess,
     ReaderProcess,
     ReaderProcessDiskFullError,
@@ -134,8 +133,8 @@ class ReaderProcessPool:
             process = self._acquire_process(check_canceled)
             try:
                 return run(process)
-            except (ReaderProcessDiskFullError, OrderByCrashedProcessError):
-                pass  # retry: the next process reads the broker's files, or sorts in a safe way
+            except ReaderProcessDiskFullError:
+                pass  # retry: the next process reads the broker's files
             except BrokerError as error:
                 if process.has_died and self._is_closed:
                     raise ShuttingDown("the broker is shutting down") from error

@@ -7,7 +7,6 @@ import shutil
 import signal
 import socket
 import time
-from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -20,8 +19,6 @@ from triplewire.broker.errors import (
     StoreError,
 )
 from triplewire.broker.model import QuadDelta, QueryForm
-from triplewire.broker.sparql.budget import query_fingerprint
-from triplewire.broker.sparql.workarounds.sorting import may_have_order_by, rewrite_to_sort_by_type_first
 from triplewire.broker.wire.media import ResponseFormat
 
 from . import wire
@@ -34,15 +31,8 @@ from .query import AskResultSink, CancelCheck, ResultFormatChooser, SerializedRe
 from .wire import Frame
 
 _ERROR_CLASS_BY_NAME = {failure.__name__: failure for failure in ERRORS_FORWARDED_TO_PARENT}
-# Shapes of queries whose ORDER BY has crashed a process. All pools share this, because a subscription sorts like
-# the same query.
-_QUERIES_THAT_CRASHED_SORTING: deque[str] = deque(maxlen=256)
 # A process that is still starting after this time is assumed to hang, and is stopped when its query is canceled.
 _MAX_START_DURATION_S = 30.0
-
-
-class OrderByCrashedProcessError(RequestError):
-    """Raised if a process crashed while sorting, before any results. A retry sorts safely (`workarounds.sorting`)."""
 
 
 class ReaderProcessDiskFullError(StoreError):
@@ -91,7 +81,7 @@ class ReaderProcess:
         self.started_at = time.monotonic()
         # Whether the process is certainly waiting for a query. It can then be reused, even after an exception.
         self.is_idle = True
-        self.has_died = self._has_responded_to_query = False
+        self.has_died = False
         # A stale process is stopped after its current query.
         self.must_stop_after_query = False
         self.idle_since = 0.0
@@ -142,13 +132,8 @@ class ReaderProcess:
         """
         if self._is_starting:
             self._wait_until_started(check_canceled)
-        self.is_idle = self._has_responded_to_query = False
+        self.is_idle = False
         check_canceled = wrap_with_resident_limit(self.pid, self._max_query_memory_bytes, check_canceled)
-        needs_safe_sort = (
-            bool(_QUERIES_THAT_CRASHED_SORTING) and query_fingerprint(query.text) in _QUERIES_THAT_CRASHED_SORTING
-        )
-        if needs_safe_sort:
-            query = query.with_text(rewrite_to_sort_by_type_first(query.text))
         try:
             self._send_query_and_receive_results(query, choose_format, sink, check_canceled)
         except wire.ChannelClosed:
@@ -156,12 +141,6 @@ class ReaderProcess:
             if status == -signal.SIGPROF:
                 raise EvaluationTooSlow(f"the query takes more than {query.max_cpu_s:g} s") from None
             self.has_died = True
-            if status == -signal.SIGABRT and not needs_safe_sort and may_have_order_by(query.text):
-                _QUERIES_THAT_CRASHED_SORTING.append(query_fingerprint(query.text))
-                if not self._has_responded_to_query:
-                    raise OrderByCrashedProcessError(
-                        "ORDER BY met values that can't be compared: ask again", code="query_failed"
-                    ) from None
             raise self._make_crash_error(describe_exit_status(status)) from None
 
     def run_probes(self, probes: Sequence[Probe], check_canceled: CancelCheck) -> list[Measurement]:
@@ -217,7 +196,6 @@ class ReaderProcess:
         expected_form = form.value if expected_format else ""
         self._send_after_queued_writes(_encode_query(query, expected_form, format_id), check_canceled)
         kind, payload = channel.receive(check_canceled)
-        self._has_responded_to_query = True
         if kind == wire.UNEXPECTED_QUERY_FORM_FRAME:
             self._send_result_format(QueryForm(payload.decode()), choose_format, sink, check_canceled)
         elif kind == wire.EXPECTED_QUERY_FORM_FRAME:

@@ -78,11 +78,7 @@ class ValidatedQuery:
         """Return the query with `now_ns` in place of NOW(), and a VALUES block at the start of its WHERE clause."""
         if self.oxigraph_translation is None or not (self.now_ns or values_clause):
             return self
-        return self.with_text(self.oxigraph_translation.build_text(self.now_ns, values_clause))
-
-    def with_text(self, text: str) -> ValidatedQuery:
-        """Return a copy of the query with another text."""
-        return replace(self, text=text)
+        return replace(self, text=self.oxigraph_translation.build_text(self.now_ns, values_clause))
 
     def build_oxigraph_options(self) -> dict[str, Any]:
         """Return the keyword arguments for Oxigraph's `Store.query`, as `run_translated_query` takes them."""

@@ -14,7 +14,6 @@ from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
 from .shapes import split_without_lexer_check
-from .workarounds.sorting import may_have_order_by
 
 # A join over this many solutions takes a few milliseconds.
 _LOGARITHM_OF_MAX_JOIN_STEPS = math.log(30_000)
@@ -55,8 +54,6 @@ class QueryTimeBudget:
 
         `key_count` is the number of rows that the query is restricted to, or None if it is unrestricted.
         """
-        if may_have_order_by(sparql):  # even a fast sort can abort the process
-            return False
         if " SERVICE " in sparql:  # the other server may take any time
             return False
         timing = self._timings_by_query_fingerprint.get((fingerprint, key_count is None))

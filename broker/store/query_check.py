@@ -1,8 +1,8 @@
 """A check whether Oxigraph accepts a query, without evaluating the query.
 
-Even an empty store would not make an evaluation safe: a product of VALUES blocks can run for hours, and ORDER BY can
-abort the process. But Oxigraph parses, optimizes and compiles a query before it looks at the substitutions of
-variables. So a substitution of an unknown variable stops it after all its checks, and before the first solution.
+Even an empty store would not make an evaluation safe, because a product of VALUES blocks can run for hours. But
+Oxigraph parses, optimizes and compiles a query before it looks at the substitutions of variables. So a substitution of
+an unknown variable stops it after all its checks, and before the first solution.
 """
 
 from __future__ import annotations

@@ -7,27 +7,31 @@ and the encoder of notifications replaces them with one key for each row.
 A key has one part for each condition. No part is a prefix of another, so keys compare part by part, and inverting the
 bits of a part reverses its order.
 
-Unbound values come first, then blank nodes, IRIs, literals and triple terms (SPARQL 1.1 Query, 15.1). The standard
-leaves the order of incomparable literals open, and Oxigraph's is not transitive. Here they are grouped as in `_Rank`.
-Numbers of all datatypes are ordered by their digits. Rankings, MIN and MAX use the same order (`spu/term_order.py`).
+The order of terms is that of Oxigraph's ORDER BY, MIN and MAX, which is total. `encode_term` is its only copy, and
+rankings and aggregates use it too. `_Rank` lists the groups of terms. Within a group, numbers compare exactly, and a
+time without a zone counts as UTC. A literal that Oxigraph cannot hold as a value, because it is invalid or out of
+range, is sorted by its text.
 """
 
 from __future__ import annotations
 
+import math
 import re
 import string
 from binascii import b2a_base64
+from bisect import bisect_left
 from collections.abc import Callable, Sequence
 from datetime import date
 from decimal import Decimal
 from enum import IntEnum, auto
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import NamedTuple
 
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
 from triplewire.broker.model import Row, Term
 from triplewire.broker.values.namespaces import RDF, XSD, XSD_STRING
+from triplewire.broker.values.xsd import INTEGER_DATATYPES, is_well_formed
 
 SORT_COLUMN_PREFIX = "_triplewire_sort"
 SORT_KEY_FUNCTION = NamedNode("urn:x-triplewire:sort-key")
@@ -38,18 +42,19 @@ _TO_ASCENDING_BASE64 = bytes.maketrans(
     f"{string.ascii_uppercase}{string.ascii_lowercase}{string.digits}+/".encode(),
     f"-{string.digits}{string.ascii_uppercase}_{string.ascii_lowercase}".encode(),
 )
-_SHORT_DATATYPES = {f"{RDF}langString": "\1", XSD_STRING: "\2"}
+_COMMON_DATATYPES = (f"{RDF}langString", XSD_STRING)  # in ascending order
+_DIGITS_TO_NIBBLES = str.maketrans(string.digits, "123456789a")
 _MAX_VALUE_CHARS = 400  # the longest double has about 330
+# Oxigraph's integers have 64 bits. Its decimals, which also hold its seconds, have 128 bits and 18 fractional digits.
+_INTEGER_LIMIT, _DECIMAL_LIMIT, _DECIMAL_PLACES = 2**63, 2**127, 18
+_FLOAT_BITS, _MIN_FLOAT_EXPONENT, _FLOAT_LIMIT = 24, -149, 2.0**128
 
-_NUMBER = re.compile(r"[+-]?(?:(?:\d+(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d{1,4})?|INF)", re.ASCII)
 _INSTANT = re.compile(
-    r"(-?\d{4,})(?:-(\d\d)(?:-(\d\d)(?:T(\d\d):(\d\d):(\d\d)(?:\.(\d+))?)?)?)?(?:Z|([+-])(\d\d):(\d\d))?", re.ASCII
+    r"(-?\d{4,})(?:-(\d\d)(?:-(\d\d)(?:T(\d\d):(\d\d):([\d.]+))?)?)?(?:Z|([+-])(\d\d):(\d\d))?", re.ASCII
 )
-_DURATION = re.compile(
-    r"(-?)P(?:(\d+)Y)?(?:(\d+)M)?(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d+))?S)?)?", re.ASCII
-)
+_DURATION = re.compile(r"(-?)P(?:(\d+)Y)?(?:(\d+)M)?(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:([\d.]+)S)?)?", re.ASCII)
 _DAYS_IN_400_YEARS = 146_097
-_SECONDS_OF_DURATION_FIELDS = (31_556_952, 2_629_746, 86_400, 3600, 60, 1)  # with the mean year and month
+_SECONDS_IN_DAY = 86_400
 
 
 class _Rank(IntEnum):
@@ -58,8 +63,15 @@ class _Rank(IntEnum):
     UNBOUND = auto()
     BLANK_NODE = auto()
     IRI = auto()
-    NUMBER = auto()
-    INSTANT = auto()
+    NUMBER = auto()  # including the booleans, as 0 and 1
+    NOT_A_NUMBER = auto()
+    DATE = auto()
+    TIMESTAMP = auto()
+    DAY = auto()
+    MONTH = auto()
+    MONTH_AND_DAY = auto()
+    YEAR = auto()
+    YEAR_AND_MONTH = auto()
     TIME_OF_DAY = auto()
     DURATION = auto()
     TEXT = auto()
@@ -98,20 +110,22 @@ def encode_sort_key(row: Row, columns: Sequence[SortColumn]) -> str:
 
 def encode_key_part(term: Term | None, is_descending: bool) -> str:
     """Return the part of a key that stands for the value of one condition."""
-    data = encode_term(term)
-    if is_descending:
-        data = reverse_order(data)
+    data = encode_conditions((term,), (is_descending,))
     return b2a_base64(data, newline=False).translate(_TO_ASCENDING_BASE64, b"=").decode()
+
+
+def encode_conditions(terms: Row, descending: Sequence[bool]) -> bytes:
+    """Return bytes that sort like a row whose conditions have the values `terms`."""
+    key = b""
+    for term, is_descending in zip(terms, descending, strict=True):
+        data = encode_term(term)
+        key += data.translate(_INVERTED_BYTES) if is_descending else data
+    return key
 
 
 def compute_key_part(term: Term, is_descending: Term) -> Literal:
     """Implement `SORT_KEY_FUNCTION`, which is `encode_key_part` inside a query."""
     return Literal(encode_key_part(term, is_descending == Literal(True)))
-
-
-def reverse_order(data: bytes) -> bytes:
-    """Convert a result of `encode_term` to bytes that sort in the opposite order."""
-    return data.translate(_INVERTED_BYTES)
 
 
 def encode_term(term: Term | None) -> bytes:
@@ -134,12 +148,35 @@ def encode_term(term: Term | None) -> bytes:
 def _encode_literal(literal: Literal) -> bytes:
     text = literal.value
     datatype = literal.datatype.value
-    if datatype in _PARSERS_BY_DATATYPE and len(text) <= _MAX_VALUE_CHARS:
-        rank, parse = _PARSERS_BY_DATATYPE[datatype]
-        if (value := parse(text)) is not None:
-            return b"%c%b" % (rank, _encode_number(value))
-    suffix = _SHORT_DATATYPES.get(datatype, datatype) + (literal.language or "")
-    return b"%c%b%b" % (_Rank.TEXT, _encode_text(text), _encode_text(suffix))
+    may_have_value = datatype in _PARSERS_BY_DATATYPE and len(text) <= _MAX_VALUE_CHARS
+    if may_have_value and (data := _encode_value(text, datatype)):
+        return data
+    language = literal.language or ""
+    if literal.direction is not None:
+        language += f" {literal.direction}"
+    return b"%c%b%b%b" % (_Rank.TEXT, _encode_text(text), _encode_datatype(datatype), _encode_text(language))
+
+
+@lru_cache(maxsize=1024)  # many queries compare the values of the same update
+def _encode_value(text: str, datatype: str) -> bytes | None:
+    """Encode the value of a number, a boolean, a time or a duration. Return None if Oxigraph sees no value."""
+    if not is_well_formed(text, datatype):
+        return None
+    if text == "NaN":
+        return b"%c" % _Rank.NOT_A_NUMBER
+    rank, parse = _PARSERS_BY_DATATYPE[datatype]
+    try:
+        return b"%c%b" % (rank, _encode_number(parse(text)))
+    except OverflowError:
+        return None
+
+
+def _encode_datatype(datatype: str) -> bytes:
+    """Encode an IRI as its position among the common datatypes, followed by its text unless it is one of them."""
+    position = 2 * bisect_left(_COMMON_DATATYPES, datatype)
+    if datatype in _COMMON_DATATYPES:
+        return b"%c" % (position + 1)
+    return b"%c%b" % (position, _encode_text(datatype))
 
 
 def _encode_text(text: str) -> bytes:
@@ -148,59 +185,123 @@ def _encode_text(text: str) -> bytes:
 
 
 def _encode_number(value: Decimal) -> bytes:
-    """Encode a number as its sign, its exponent and its significant digits."""
+    """Encode a number as its sign, its exponent and its significant digits, of which two fit into a byte."""
     if not value:
         return b"\x80"
     if value.is_infinite():
         magnitude = b"\xff"
     else:
-        digits = "".join(map(str, value.as_tuple().digits)).rstrip("0")
-        magnitude = (0xC000 + value.adjusted()).to_bytes(2) + digits.encode() + b"\0"
+        nibbles = f"{value:f}".replace(".", "").strip("-0").translate(_DIGITS_TO_NIBBLES)
+        end = "0" if len(nibbles) % 2 else "00"
+        magnitude = (0xC000 + value.adjusted()).to_bytes(2) + bytes.fromhex(nibbles + end)
     return magnitude.translate(_INVERTED_BYTES) if value.is_signed() else magnitude
 
 
-def _parse_number(text: str) -> Decimal | None:
-    return Decimal(text) if _NUMBER.fullmatch(text) else None
+# --- values -----------------------------------------------------------------------------------------------------------
+# These functions take a well-formed text. They raise OverflowError if Oxigraph cannot hold its value.
 
 
-def _parse_instant(text: str) -> Decimal | None:
-    """Return the start of a timestamp, day, month or year in seconds. A value without a time zone counts as UTC."""
+def _parse_boolean(text: str) -> Decimal:
+    return Decimal(text in {"true", "1"})
+
+
+def _parse_integer(text: str) -> Decimal:
+    if not -_INTEGER_LIMIT <= int(text) < _INTEGER_LIMIT:
+        raise OverflowError
+    return Decimal(text)
+
+
+def _parse_decimal(text: str) -> Decimal:
+    _scale(text)
+    return Decimal(text)
+
+
+def _scale(text: str) -> int:
+    """Return a decimal as the integer that Oxigraph stores for it."""
+    digits, _, fraction = text.partition(".")
+    fraction = fraction.rstrip("0")
+    if len(fraction) > _DECIMAL_PLACES:
+        raise OverflowError
+    return _check_range(int(digits + fraction.ljust(_DECIMAL_PLACES, "0")))
+
+
+def _check_range(scaled: int) -> int:
+    if not -_DECIMAL_LIMIT <= scaled < _DECIMAL_LIMIT:
+        raise OverflowError
+    return scaled
+
+
+def _unscale(scaled: int) -> Decimal:
+    return Decimal(f"{scaled}e-{_DECIMAL_PLACES}")  # a division would be rounded
+
+
+def _parse_double(text: str) -> Decimal:
+    return Decimal(float(text))
+
+
+def _parse_float(text: str) -> Decimal:
+    """Round a number to single precision."""
+    value = float(text)
+    if abs(value) < _FLOAT_LIMIT:
+        unit = 2.0 ** max(math.frexp(value)[1] - _FLOAT_BITS, _MIN_FLOAT_EXPONENT)
+        units = value / unit
+        if units % 1 == 0.5:  # the double is halfway between two floats, but the text need not be
+            units += int(Decimal(text).compare(Decimal(value))) / 4
+        value = round(units) * unit
+    return Decimal(value if abs(value) < _FLOAT_LIMIT else value * math.inf)
+
+
+def _count_days(year: int, month: int, day: int) -> int:
+    """Return the number of days since the start of the year 1."""
+    cycle, year_in_cycle = divmod(year - 1, 400)  # `date` has only the years 1 to 9999
+    return date(year_in_cycle + 1, month, day).toordinal() - 1 + cycle * _DAYS_IN_400_YEARS
+
+
+def _parse_instant(text: str) -> Decimal:
+    """Return the start of a timestamp, day, month or year in seconds."""
     match = _INSTANT.fullmatch(text)
-    if match is None:
-        return None
-    year, month, day, hour, minute, second, fraction, zone_sign, zone_hour, zone_minute = match.groups("0")
-    cycle, year_in_cycle = divmod(int(year), 400)  # `date` has only the years 1 to 9999
-    try:
-        days = date(400 + year_in_cycle, int(month) or 1, int(day) or 1).toordinal() + cycle * _DAYS_IN_400_YEARS
-    except ValueError:
-        return None
+    assert match is not None, "the text is well-formed"
+    year, month, day, hour, minute, second, zone_sign, zone_hour, zone_minute = match.groups("0")
+    days = _count_days(int(year), int(month) or 1, int(day) or 1)
     zone_minutes = (int(zone_hour) * 60 + int(zone_minute)) * (-1 if zone_sign == "-" else 1)
-    seconds = ((days * 24 + int(hour)) * 60 + int(minute) - zone_minutes) * 60 + int(second)
-    return Decimal(f"{seconds * 10 ** len(fraction) + int(fraction)}e-{len(fraction)}")  # a sum would be rounded
+    minutes = (days * 24 + int(hour)) * 60 + int(minute) - zone_minutes
+    return _unscale(_check_range(minutes * 60 * 10**_DECIMAL_PLACES + _scale(second)))
 
 
-def _parse_time_of_day(text: str) -> Decimal | None:
-    return _parse_instant(f"1972-12-31T{text}")  # the reference day of XPath's op:time-less-than
+def _parse_recurring_instant(start: str, text: str) -> Decimal:
+    """Parse a value without a year, whose missing fields are in `start`."""
+    return _parse_instant(start + text.lstrip("-").replace("24:00:00", "00:00:00"))
 
 
-def _parse_duration(text: str) -> Decimal | None:
+def _parse_duration(text: str) -> Decimal:
+    """Return the seconds that a duration has if it starts with the year 1."""
     match = _DURATION.fullmatch(text)
-    if match is None:
-        return None
-    sign, *fields, fraction = match.groups("0")
-    seconds = sum(int(field) * factor for field, factor in zip(fields, _SECONDS_OF_DURATION_FIELDS, strict=True))
-    return Decimal(f"{sign}{seconds}.{fraction}")
+    assert match is not None, "the text is well-formed"
+    minus, years, months, days, hours, minutes, seconds = match.groups("0")
+    sign = -1 if minus else 1
+    year_count, month = divmod(int(_parse_integer(f"{minus}{int(years) * 12 + int(months)}")), 12)
+    days_of_months = _count_days(year_count + 1, month + 1, 1)
+    whole_minutes = (int(days) * 24 + int(hours)) * 60 + int(minutes)
+    rest = _check_range(sign * (whole_minutes * 60 * 10**_DECIMAL_PLACES + _scale(seconds)))
+    return _unscale(days_of_months * _SECONDS_IN_DAY * 10**_DECIMAL_PLACES + rest)
 
 
-_PARSERS_BY_DATATYPE: dict[str, tuple[_Rank, Callable[[str], Decimal | None]]] = {
-    XSD + name: (rank, parse)
-    for rank, parse, names in (
-        (_Rank.NUMBER, _parse_number, "decimal double float integer long int short byte"),
-        (_Rank.NUMBER, _parse_number, "positiveInteger negativeInteger nonPositiveInteger nonNegativeInteger"),
-        (_Rank.NUMBER, _parse_number, "unsignedLong unsignedInt unsignedShort unsignedByte"),
-        (_Rank.INSTANT, _parse_instant, "dateTime dateTimeStamp date gYearMonth gYear"),
-        (_Rank.TIME_OF_DAY, _parse_time_of_day, "time"),
-        (_Rank.DURATION, _parse_duration, "duration dayTimeDuration yearMonthDuration"),
-    )
-    for name in names.split()
+_PARSERS_BY_DATATYPE: dict[str, tuple[_Rank, Callable[[str], Decimal]]] = {
+    **dict.fromkeys(INTEGER_DATATYPES, (_Rank.NUMBER, _parse_integer)),
+    f"{XSD}boolean": (_Rank.NUMBER, _parse_boolean),
+    f"{XSD}decimal": (_Rank.NUMBER, _parse_decimal),
+    f"{XSD}double": (_Rank.NUMBER, _parse_double),
+    f"{XSD}float": (_Rank.NUMBER, _parse_float),
+    f"{XSD}date": (_Rank.DATE, _parse_instant),
+    f"{XSD}dateTime": (_Rank.TIMESTAMP, _parse_instant),
+    f"{XSD}dateTimeStamp": (_Rank.TIMESTAMP, _parse_instant),
+    f"{XSD}gDay": (_Rank.DAY, partial(_parse_recurring_instant, "1972-12-")),
+    f"{XSD}gMonth": (_Rank.MONTH, partial(_parse_recurring_instant, "1972-")),
+    f"{XSD}gMonthDay": (_Rank.MONTH_AND_DAY, partial(_parse_recurring_instant, "1972-")),
+    f"{XSD}gYear": (_Rank.YEAR, _parse_instant),
+    f"{XSD}gYearMonth": (_Rank.YEAR_AND_MONTH, _parse_instant),
+    f"{XSD}time": (_Rank.TIME_OF_DAY, partial(_parse_recurring_instant, "1972-12-31T")),
+    f"{XSD}duration": (_Rank.DURATION, _parse_duration),
+    f"{XSD}dayTimeDuration": (_Rank.DURATION, _parse_duration),
+    f"{XSD}yearMonthDuration": (_Rank.DURATION, _parse_duration),
 }

@@ -26,6 +26,7 @@ from triplewire.broker.sparql.tree import COMPARISONS
 from triplewire.broker.sparql.workarounds.products import convert_to_double
 from triplewire.spu.analysis.clock import NowComparison
 from triplewire.spu.analysis.occurrence import parse_canonical_term
+from triplewire.spu.comparison_keys import Kind, to_comparison_key
 from triplewire.spu.deadlines import parse_exact_timestamp
 from triplewire.spu.numbers import (
     DECIMAL,
@@ -39,7 +40,6 @@ from triplewire.spu.numbers import (
     scale_decimal,
 )
 from triplewire.spu.row_queries import RowQuery
-from triplewire.spu.term_order import Kind, to_comparison_key
 from triplewire.spu.watch_list import WatchList, to_equality_key
 
 from .run import Run
@@ -206,9 +206,9 @@ class _Value(NamedTuple):
     """The value of a term, in the form that comparisons and arithmetic need.
 
     Attributes:
-        kind: The kind of literals among which `key` is comparable (see `term_order`), or None if Python cannot tell.
+        kind: The kind of literals among which `key` is comparable, or None if Python cannot tell.
         key: The value to compare. For integers and decimals, it is the number times `DECIMAL_SCALE`.
-        is_ordered: Whether `<` is defined for the kind. Booleans and tagged strings only have a sort order.
+        is_ordered: Whether `<` is defined for the kind. Tagged strings only have a sort order.
         approximation: For numbers, the value as a double.
         is_decimal: Whether the datatype is xsd:decimal.
     """
@@ -240,7 +240,7 @@ def _parse_value(term: Term) -> _Value:
     if kind == Kind.TEXT:
         return _Value(kind, key, is_ordered=term.language is None)
     if (number := parse_number(term)) is None:
-        return _Value(kind, key, is_ordered=term not in (TRUE, FALSE))
+        return _Value(kind, key, is_ordered=True)
     if number.exact_value is None:
         return _Value(kind, number.float_value, True, number.float_value)
     return _Value(kind, scale_decimal(term.value), True, number.float_value, term.datatype == DECIMAL)

@@ -16,17 +16,16 @@ from triplewire.broker.model import Bindings, QuadMatcher, Query, Row, VariableV
 from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.workarounds.jena import find_concatenated_operands
+from triplewire.broker.wire.sort_keys import encode_conditions
 from triplewire.spu.analysis.analysis import QueryAnalysis, QueryAnalyzer
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.instances import ParameterValue, QueryTemplateInstance
 from triplewire.spu.row_queries import is_cheap_function
-from triplewire.spu.term_order import StoreEvaluationRequired
 
 from .deltas import RowLimit
 from .network import DataflowLimits, Network
 from .operators.ranked_window import WindowSpec
 from .operators.ranking import RankingOperator
-from .operators.row_order import RowOrder
 from .operators.sorting import sort_by_columns
 from .parameters import ParameterRow, ParameterTable
 from .program import Program, has_operator_as_output
@@ -101,12 +100,8 @@ class CompiledSelect:
             return True
         if not key_count:
             return False
-        order = RowOrder(window.descending)
-        try:
-            sort_keys = {order.make_key(row[-key_count:]) for row, _ in rows}
-        except StoreEvaluationRequired:
-            return False
-        return len(sort_keys) == len(rows) and not order.depends_on_rounding
+        sort_keys = {encode_conditions(row[-key_count:], window.descending) for row, _ in rows}
+        return len(sort_keys) == len(rows)
 
 
 def _is_supported(node: tree.TreeNode, query: tree.Select) -> bool:

@@ -67,7 +67,7 @@ from .description import choose_label, describe_plan
 from .loading import StateLoader
 from .network import Network
 from .operators.operator import QueryState, RowBag
-from .operators.ranking import UNSORTABLE_VALUES, RankingOperator
+from .operators.ranking import RankingOperator
 from .operators.sorting import sort_by_columns
 from .parameters import ParameterRow, ParameterTable
 from .path_loading import LoadedReachability, PathLoader
@@ -265,7 +265,7 @@ class DataflowSpu(Spu):
         return bool(is_ordered) and not self._is_ranking
 
     def _find_order(self, query: Query, results: Bindings, dataset: DatasetView) -> Bindings | None:
-        """Return a query's results in order if they need sorting. The store evaluates them if Python cannot sort."""
+        """Return a query's results in order if they need sorting. The store evaluates them if a key is no column."""
         if not self._needs_sorting(query):
             return None
         return self._try_sort(query, results) or dataset.evaluate(query)
@@ -559,17 +559,8 @@ class DataflowSpu(Spu):
         return errors
 
     def describe_evaluation(self) -> str:
-        """Describe the plan in one line, and say if the store has to sort a ranking."""
-        states = [row.state for row in list(self._parameters.rows.values()) if row.state] if self._is_ranking else []
-        sorted_by_store = [
-            isinstance(ranking := state.operators[-1], RankingOperator) and ranking.is_sorted_by_store
-            for state in states
-        ]
-        if not any(sorted_by_store):
-            return describe_plan(self.plan)
-        if all(sorted_by_store):
-            return f"full: {UNSORTABLE_VALUES}"
-        return f"{describe_plan(self.plan)}; for some queries, {UNSORTABLE_VALUES}"
+        """Describe the plan in one line."""
+        return describe_plan(self.plan)
 
 
 def _list_results(instance: QueryTemplateInstance, state: QueryState) -> Bindings:

@@ -138,14 +138,12 @@ def test_sum_of_doubles_is_right_after_a_huge_outlier_is_removed():
         core.assert_results_are_current()
 
 
-def test_ranking_over_mixed_types_is_evaluated_once_per_update_and_explained_as_such():
-    core = CountingCore([*map(observation, range(9)), ":broken :v 'n/a'"])
-    core.subscribe("SELECT ?o { ?o :v ?v } ORDER BY ?v LIMIT 2")
+def test_ranking_over_mixed_types_is_incremental():
+    core = CountingCore([*map(observation, range(9)), ":broken :v 'n/a', true, '2026-01-01'^^xsd:date"])
+    core.subscribe("SELECT ?o { ?o :v ?v } ORDER BY ?v ?o LIMIT 2")
     for number in range(3):
         core.update(f"DELETE DATA {{ {observation(number)} }}")
-    assert core.store.evaluations == 1
-    assert core.registry.describe_largest_query_groups(1)[0]["followed"].startswith("full:")
-    core.update("DELETE DATA { :broken :v 'n/a' }")
+        assert core.store.evaluations == 0
     assert not core.registry.describe_largest_query_groups(1)[0]["followed"].startswith("full:")
     core.assert_results_are_current()
 

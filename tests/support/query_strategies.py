@@ -293,8 +293,7 @@ _SELECTS = one_of_weighted(
     (2, st.builds("SELECT DISTINCT {} {{ {} }}".format, _SHOWN, patterns())),
     (1, st.builds("SELECT ({} AS ?constant) {} {{ {} }}".format, values, _SHOWN, patterns())),
     (1, st.builds("SELECT ?s (STR(?v) AS ?text) {{ {} }}".format, patterns())),
-    # Sort by text: mixed value types would crash the evaluating process (see broker/sparql/sorting.py).
-    (1, st.builds("SELECT {} {{ {} }} ORDER BY DESC(STR({})) STR(?s)".format, _SHOWN, patterns(), variables)),
+    (1, st.builds("SELECT {} {{ {} }} ORDER BY DESC({}) STR(?s)".format, _SHOWN, patterns(), variables)),
     # A slice is deterministic if tied rows are identical.
     (1, st.builds("SELECT (STR({}) AS ?k) {{ {} }} ORDER BY ?k LIMIT 2".format, variables, patterns())),
     (1, st.builds("SELECT {} {{ {} }} VALUES ?s {{ {} }}".format, _SHOWN, patterns(), things)),

@@ -3,7 +3,7 @@
 | module            | what Oxigraph does                                                                           |
 |-------------------|----------------------------------------------------------------------------------------------|
 | `blank_nodes`     | Returns the same node for `BNODE(text)` in every solution and every request.                 |
-| `casts`           | Loses digits when it casts a double to an integer or a decimal. Has no cast to `xsd:int`.    |
+| `casts`           | Casts a double to a decimal with all its binary digits. Has no cast to `xsd:int`.            |
 | `columns`         | Sorts the columns of `SELECT *`. Refuses some names in queries with aggregates.              |
 | `datasets`        | Matches a triple once for each default graph that has it.                                    |
 | `functions`       | Fails on `IN ()`, errors in COUNT and non-strings in GROUP_CONCAT. Miscounts `DISTINCT *`.   |
@@ -12,8 +12,7 @@
 | `paths`           | Finds no path of length zero at an absent constant. Repeats matches of `+` in `GRAPH ?g`.    |
 | `products`        | Leaves many products and quotients of decimals without a value.                              |
 | `regex`           | Reads patterns and replacement strings in another syntax. Finds short patterns too large.    |
-| `sorting`         | Aborts when it sorts values that cannot be compared.                                         |
-| `time_arithmetic` | Swaps the operands of `+`, and then cannot add a time to a duration.                         |
+| `time_arithmetic` | Adds a duration to a time, but not a time to a duration.                                     |
 
 `translation` applies most of them to each query and WHERE clause, with the help of `patterns`, and `evaluation` runs
 the result. One more workaround is outside this package, because the parser applies it: `sparql.trig`, for the

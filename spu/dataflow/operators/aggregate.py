@@ -16,11 +16,10 @@ from collections.abc import Mapping
 from operator import itemgetter
 
 from triplewire.broker.model import Row
-from triplewire.spu.term_order import StoreEvaluationRequired
 
 from .group_reader import GroupReader, Groups
 from .groups import AggregatePlan, StoredAggregateGroup
-from .operator import Operator, OperatorInputs, RowWeights, add_weight, name_cause
+from .operator import Operator, OperatorInputs, RowWeights, StoreEvaluationRequired, add_weight, name_cause
 
 _BY_WEIGHT = itemgetter(1)
 

@@ -18,8 +18,8 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
 from triplewire.broker.sparql.workarounds.choices import BoundColumns, assign_sample_columns
+from triplewire.broker.wire.sort_keys import encode_term
 from triplewire.spu.mistakes import InconsistentState
-from triplewire.spu.term_order import StoreEvaluationRequired, to_order_key
 from triplewire.spu.units.unit import StateUnavailable
 
 from .operator import Spend, add_weight, spend_for_each
@@ -79,14 +79,10 @@ class Samples:
 
 
 def _make_sort_key(row: Row) -> tuple[Any, ...]:
-    """Return a key that orders single terms of one kind as MIN does, and longer rows by their texts."""
+    """Return a key that orders single terms as MIN does, and longer rows by their texts."""
     if len(row) > 1:
         return tuple(map(str, row))
-    try:
-        value = to_order_key(row[0]).sort_value
-    except StoreEvaluationRequired:
-        return (True, str(row[0]))
-    return (False, value, str(row[0]))
+    return encode_term(row[0]), str(row[0])
 
 
 class Concatenations:

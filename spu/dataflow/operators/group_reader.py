@@ -19,10 +19,9 @@ from triplewire.broker.model import DatasetView, Query, Row, Term
 from triplewire.broker.sparql.parser import unused_variable_names
 from triplewire.spu.analysis.analysis import QueryAnalyzer
 from triplewire.spu.numbers import parse_count
-from triplewire.spu.term_order import StoreEvaluationRequired
 
 from .groups import AggregatePlan, StoredAggregateGroup
-from .operator import OperatorInputs
+from .operator import OperatorInputs, StoreEvaluationRequired
 from .sources import GroupedSource, format_variables
 from .sums import MAX_FLOATS_SUMMED_BY_STORE, RunningSum
 from .totals import RunningTotals, count_successors
@@ -131,11 +130,10 @@ class GroupReader:
     def _read_successors(self, name: str, totals: RunningTotals, key: Row, dataset: DatasetView) -> None:
         """Store a group's next least or greatest values, which can replace a removed minimum or maximum."""
         limit = count_successors(max(totals.bound_value_count, _MIN_GROUP_SIZE_FOR_SUCCESSORS))
-        for function, window in list(totals.extremes.items()):
+        for function in list(totals.extremes):
             order = f"ORDER BY {'DESC' if function == 'MAX' else 'ASC'}(?{name}) LIMIT {limit}"
             rows = self._evaluate(self._build_query(["COUNT(*)"], [name], order), [key], dataset)
-            kinds = window.order.kinds[0] if len(rows) == limit else None
-            totals.set_extreme_values(function, self._count_values(name, rows), kinds)
+            totals.set_extreme_values(function, self._count_values(name, rows), is_complete=len(rows) < limit)
 
     def _count_values(self, name: str, rows: Iterable[Row]) -> Counter[Term]:
         """Return the count for each bound value of the variable `name`, from rows that were also grouped by it."""
@@ -163,6 +161,6 @@ def _list_groups_for_successors(totals_by_group: Mapping[Row, RunningTotals]) ->
     groups = [
         (key, totals)
         for key, totals in totals_by_group.items()
-        if totals.bound_value_count >= _MIN_GROUP_SIZE_FOR_SUCCESSORS or totals.has_uncertain_extremes
+        if totals.bound_value_count >= _MIN_GROUP_SIZE_FOR_SUCCESSORS
     ]
     return sorted(groups, key=lambda item: -item[1].bound_value_count)

@@ -11,10 +11,9 @@ from pyoxigraph import Literal
 from triplewire.broker.model import Row, Term
 from triplewire.spu.mistakes import InconsistentState
 from triplewire.spu.numbers import parse_count
-from triplewire.spu.term_order import StoreEvaluationRequired
 
 from .choices import Concatenations, Samples, concatenate, list_distinct_texts
-from .operator import Spend
+from .operator import Spend, StoreEvaluationRequired
 from .sources import GROUP_CONCAT, SAMPLE
 from .totals import DISTINCT_GROUP_CONCAT, FUNCTIONS_OF_VALUES, RunningTotals, running_totals_expressions
 

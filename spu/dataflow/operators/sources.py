@@ -165,16 +165,6 @@ class SelectSource:
             body += ["HAVING", *(f"({rewriter.text_of(condition)})" for condition in select.having)]
         return self._create_query(" ".join(projection.values()), " ".join(body)), sort_columns
 
-    def build_ranking(self) -> Query:
-        """Return the SELECT with its DISTINCT, ORDER BY, OFFSET and LIMIT, as a query of its own."""
-        select, (rows, _) = self.select, self.build_rows(self.create_names())
-        assert select.order_by_text_span is not None, "the operator is a ranking"
-        modifiers = [SparqlTextRewriter(self.parsed).text_between(*select.order_by_text_span)]
-        modifiers += [
-            f"{name} {size.text}" for name, size in (("LIMIT", select.limit), ("OFFSET", select.offset)) if size
-        ]
-        return (rows.make_distinct() if select.distinct or select.reduced else rows).build(" ".join(modifiers))
-
     def _format_where(self, rewriter: SparqlTextRewriter, graph_variable: str = "") -> str:
         where = rewriter.text_between(self.select.where_body_start_offset - 1, self.select.where_end_offset)
         if self.graph_name is None:

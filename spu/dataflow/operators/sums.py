@@ -29,7 +29,8 @@ from triplewire.spu.numbers import (
     parse_number,
     scale_decimal,
 )
-from triplewire.spu.term_order import StoreEvaluationRequired
+
+from .operator import StoreEvaluationRequired
 
 MAX_FLOATS_SUMMED_BY_STORE = 32
 # Oxigraph stores a decimal as a 128-bit multiple of 10^-18. Values anywhere near that limit are left to Oxigraph.

@@ -1,7 +1,7 @@
 """Running totals of a group's values, from which aggregates are computed without reading the group again.
 
 Counts, sums (`sums.py`), and the minimum and maximum (`ranked_window.py`) are updated from the added and removed
-solutions. If that cannot be exact, as for texts among numbers, the aggregate is computed from the group's stored
+solutions. If that cannot be exact, as for a sum with a text, the aggregate is computed from the group's stored
 values. If those are not stored, `StoreEvaluationRequired` is raised, and the store evaluates the group.
 
 An aggregate with DISTINCT needs the values. For other aggregates they are *optional*: the operator stores them only if
@@ -21,9 +21,8 @@ from triplewire.broker.sparql.tree import FunctionCall
 from triplewire.spu.mistakes import InconsistentState
 from triplewire.spu.numbers import parse_count
 from triplewire.spu.row_queries import aggregate_values
-from triplewire.spu.term_order import StoreEvaluationRequired, kind_expression
 
-from .operator import Spend, spend_for_each
+from .operator import Spend, StoreEvaluationRequired, spend_for_each
 from .ranked_window import RankedWindow, WindowSpec
 from .sources import GROUP_CONCAT, SAMPLE
 from .sums import MAX_FLOATS_SUMMED_BY_STORE, RunningSum, add_doubles_in_order, is_floating_point
@@ -93,10 +92,10 @@ class RunningTotals:
             with suppress(StoreEvaluationRequired):
                 totals.running_sum = RunningSum.from_columns(column_values[1:3])
         if functions & _MIN_MAX_FUNCTIONS:
-            kinds, least, greatest = column_values[-3:]
+            least, greatest = column_values[-2:]
             for function, term in (("MIN", least), ("MAX", greatest)):
                 if function in functions and term is not None:
-                    totals.set_extreme_values(function, {term: 1}, parse_count(kinds))
+                    totals.set_extreme_values(function, {term: 1}, is_complete=False)
         return totals
 
     @property
@@ -115,28 +114,19 @@ class RunningTotals:
         return self.running_sum is not None and self.functions.isdisjoint(_MIN_MAX_FUNCTIONS)
 
     @property
-    def has_uncertain_extremes(self) -> bool:
-        """Whether MIN or MAX needs further values, because rounding can decide among those near the extreme."""
-        return any(window.is_exhausted for window in self.extremes.values())
-
-    @property
     def stored_value_count(self) -> int:
         """The number of single values that the totals store."""
         count = len(self.value_counts or ())
         return count + sum([window.size for window in self.extremes.values()]) if self.extremes else count
 
-    def set_extreme_values(self, function: str, counts: Mapping[Term, int], kinds: int | None) -> None:
-        """Store the first values in the order of MIN or MAX, unless Python cannot compare the group's values.
-
-        `kinds` has the kinds of all those values, or is None if the group has no values besides `counts`.
-        """
+    def set_extreme_values(self, function: str, counts: Mapping[Term, int], *, is_complete: bool) -> None:
+        """Store the first values in the order of MIN or MAX. With `is_complete`, the group has no others."""
         window: RankedWindow[Term] = RankedWindow(_EXTREME_WINDOWS[function], max(len(counts), _MIN_SUCCESSOR_COUNT))
-        with suppress(StoreEvaluationRequired):
-            for term, count in counts.items():
-                window.update(term, (term,), count)
-            if kinds is not None:
-                window.mark_incomplete([[kinds]])
-            self.extremes[function] = window
+        for term, count in counts.items():
+            window.update(term, (term,), count)
+        if not is_complete:
+            window.mark_incomplete()
+        self.extremes[function] = window
 
     def add_or_remove_value(self, term: Term | None, count: int) -> None:
         """Add `count` solutions with the value `term`, or remove them if `count` is negative."""
@@ -150,11 +140,8 @@ class RunningTotals:
                 self.running_sum.add(term, count)
             except StoreEvaluationRequired:
                 self.running_sum = None
-        try:
-            for window in self.extremes.values():
-                window.update(term, (term,), count)
-        except StoreEvaluationRequired:
-            self.extremes = {}
+        for window in self.extremes.values():
+            window.update(term, (term,), count)
 
     def _change_value_count(self, counts: Counter[Term], term: Term, change: int) -> None:
         count = counts[term] = counts[term] + change
@@ -248,5 +235,5 @@ def running_totals_expressions(functions: frozenset[str], name: str) -> list[str
     if functions & _SUM_FUNCTIONS:
         expressions += RunningSum.exact_expressions(name)
     if functions & _MIN_MAX_FUNCTIONS:
-        expressions += [f"SUM(DISTINCT {kind_expression(name)})", f"MIN(?{name})", f"MAX(?{name})"]
+        expressions += [f"MIN(?{name})", f"MAX(?{name})"]
     return expressions

@@ -3,69 +3,85 @@
 from __future__ import annotations
 
 from itertools import pairwise
+from random import Random
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal, NamedNode, Store, Triple
+from support.examples import examples
+from support.mixed_terms import draw_terms
 
 from triplewire.broker.values.namespaces import XSD
-from triplewire.broker.wire.sort_keys import SortColumn, encode_key_part, encode_sort_key, find_sort_columns
+from triplewire.broker.wire.sort_keys import (
+    SortColumn,
+    encode_key_part,
+    encode_sort_key,
+    encode_term,
+    find_sort_columns,
+)
+
+IRI = NamedNode("urn:a")
 
 
 def typed(datatype, *texts):
     return [Literal(text, datatype=NamedNode(XSD + datatype)) for text in texts]
 
 
-def literals(datatype, texts):
-    return texts.map(lambda text: typed(datatype, text)[0])
+def store_columns(rng):
+    """Return a store whose rows have a random value or none in each of the columns `urn:a` and `urn:b`."""
+    store = Store()
+    count = rng.choice([3, 60])
+    triples = [f"<urn:{index:02}> a <urn:row> ." for index in range(count)]
+    for column in "ab":
+        triples += [f"<urn:{index:02}> <urn:{column}> {term} ." for index, term in enumerate(draw_terms(rng, count), 1)]
+    store.update(f"INSERT DATA {{ {' '.join(triples)} }}")
+    return store
 
 
-def zoned(values):
-    return st.builds(lambda value, zone: value.isoformat() + zone, values, st.sampled_from(["Z", "+14:00", "-03:30"]))
+@pytest.mark.hypothesis
+def test_keys_sort_any_terms_as_the_store_does():
+    rng = Random(1)
+    for _ in range(examples(2000)):
+        directions = rng.choices(["ASC", "DESC"], k=2)
+        rows = store_columns(rng).query(
+            "SELECT ?a ?b ?row { ?row a <urn:row> OPTIONAL { ?row <urn:a> ?a } OPTIONAL { ?row <urn:b> ?b } }"
+            f" ORDER BY {directions[0]}(?a) {directions[1]}(?b) ?row"
+        )
+        columns = [SortColumn(position, direction == "DESC") for position, direction in enumerate([*directions, ""])]
+        for first, second in pairwise(map(tuple, rows)):
+            assert encode_sort_key(first, columns) < encode_sort_key(second, columns), (directions, first, second)
 
 
-IRI = NamedNode("urn:a")
-TEXTS = st.text("\0\1\2 aB\xe9\uffff\U0001f600", max_size=4)
-KINDS = [
-    st.builds(Literal, TEXTS, language=st.sampled_from([None, "de", "en", "en-gb"])),
-    st.integers(-(2**63), 2**63 - 1).map(Literal) | literals("decimal", st.decimals(-99, 99, places=3).map(str)),
-    st.floats(allow_nan=False).map(Literal) | st.integers(-9, 9).map(Literal),
-    st.booleans().map(Literal) | st.none() | st.just(IRI),
-    literals("dateTime", zoned(st.datetimes())),
-    literals("date", zoned(st.dates())),
-    literals("time", zoned(st.times())),
-    literals("gYear", st.integers(1000, 20_000).map("-{}".format)),
-    literals("dayTimeDuration", st.from_regex(r"-?P[0-9]DT[0-9]{1,2}H[0-9]\.[0-9]S", fullmatch=True)),
-]
-ROWS = st.tuples(st.sampled_from(KINDS), st.sampled_from(KINDS)).flatmap(lambda kinds: st.lists(st.tuples(*kinds)))
+@pytest.mark.hypothesis
+def test_min_and_max_of_the_store_have_the_least_and_the_greatest_key():
+    rng = Random(2)
+    for _ in range(examples(1000)):
+        store = store_columns(rng)
+        keys = [encode_term(quad.object) for quad in store.quads_for_pattern(None, IRI, None)]
+        [extremes] = store.query("SELECT (MIN(?a) AS ?min) (MAX(?a) AS ?max) { ?row <urn:a> ?a }")
+        assert list(map(encode_term, extremes)) == [min(keys), max(keys)]
 
 
-@given(ROWS, st.tuples(st.sampled_from(["ASC", "DESC"]), st.sampled_from(["ASC", "DESC"])))
-def test_keys_sort_rows_as_the_store_does(rows, directions):
-    values = " ".join(f"({index} {a or 'UNDEF'} {b or 'UNDEF'})" for index, (a, b) in enumerate(rows))
-    query = f"SELECT ?i {{ VALUES (?i ?a ?b) {{ {values} }} }} ORDER BY {directions[0]}(?a) {directions[1]}(?b) ?i"
-    columns = [SortColumn(position, direction == "DESC") for position, direction in enumerate(directions)]
-    by_keys = sorted(range(len(rows)), key=lambda index: encode_sort_key(rows[index], columns))
-    assert by_keys == [int(solution["i"].value) for solution in Store().query(query)]
-
-
-def test_terms_of_different_kinds_have_a_total_order():
+def test_groups_of_terms_have_the_order_that_the_manual_describes():
     ascending = [
         None,
         BlankNode("b"),
         IRI,
-        *typed("double", "-INF", "-1e9999", "1e-9999"),
+        *typed("double", "-INF", "-1e300"),
+        Literal(False),
+        *typed("decimal", "0.1"),
+        *typed("double", "0.1"),
+        *typed("float", "0.1"),
+        Literal(True),
         *typed("int", "9", "+010"),
-        *typed("float", "INF"),
-        *typed("date", "-0044-03-15", "2026-01-01"),
-        *typed("dateTime", "2026-01-01T12:00:00"),
-        *typed("gYear", "2027"),
-        *typed("duration", "P27D", "P1M", "P1Y"),
+        *typed("float", "INF", "NaN"),
+        *typed("date", "-0044-03-15", "2026-12-24"),
+        *typed("dateTime", "2026-01-01T14:00:00+05:00", "2026-01-01T11:00:00", "2026-01-01T12:00:00Z"),
+        *typed("gYear", "2020"),
+        *typed("time", "08:00:00"),
+        *typed("duration", "P30D", "P1M", "P32D", "P1Y"),
         *typed("date", "2026-02-30"),
         Literal("5"),
         *typed("integer", "9" * 5000),
-        *typed("double", "NaN"),
         Triple(IRI, IRI, Literal(9)),
         Triple(IRI, IRI, Literal(10)),
     ]

@@ -11,7 +11,6 @@ from support.clocked import PROLOGUE
 from support.limited_core import LimitedCore
 
 from triplewire.broker.model import Query
-from triplewire.spu.dataflow.operators.ranking import UNSORTABLE_VALUES
 
 DEVICES = " ".join(f":d{number} :in :hall ; :v {number} ." for number in range(2000))
 
@@ -48,14 +47,6 @@ def test_large_state_names_its_setting_only_for_the_same_rights(core, caplog):
     assert (
         core.subscriptions.find_background_reason(replace(Query(PROLOGUE + text), readable_graphs=frozenset())) is None
     )
-
-
-def test_slow_ranking_names_the_values_that_only_the_store_can_sort(core, caplog):
-    text = "SELECT ?s { ?s :rank ?v } ORDER BY ?v LIMIT 3"
-    core.start(text)
-    core.timeout_probability = 1
-    core.update("INSERT DATA { :a :rank 1, 'first' }")
-    assert_reason_has(core, caplog, text, UNSORTABLE_VALUES)
 
 
 def test_slow_full_evaluation_names_the_feature_that_needs_it(core, caplog):

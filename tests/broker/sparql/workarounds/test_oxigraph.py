@@ -4,9 +4,6 @@ from __future__ import annotations
 
 import pkgutil
 import re
-import subprocess
-import sys
-from itertools import permutations
 
 import pytest
 from pyoxigraph import RdfFormat, parse
@@ -27,8 +24,7 @@ DATA = """
 # A module, a query that Oxigraph gets wrong, and the right rows.
 FAULTS = [
     ("blank_nodes", "SELECT (COUNT(DISTINCT BNODE('x')) AS ?n) { VALUES ?v { 1 2 } }", ["2"]),
-    ("casts", "SELECT (xsd:integer(3.6e6) AS ?n) {}", ["3600000"]),
-    ("casts", "SELECT (xsd:decimal(1234.5e0) AS ?n) {}", ["1234.5"]),
+    ("casts", "SELECT (xsd:decimal(21.3e0) AS ?n) {}", ["21.3"]),
     ("casts", "SELECT (xsd:int(3.6e6) AS ?n) (xsd:byte(128) AS ?m) {}", ["3600000 -"]),
     ("columns", "SELECT * { VALUES (?b ?a) { (1 2) } }", ["1 2"]),
     ("columns", "SELECT (COUNT(*) AS ?n) (?n + 1 AS ?m) {}", ["1 2"]),
@@ -53,8 +49,9 @@ FAULTS = [
     ("regex", "SELECT (REGEX('e', '[a-z-[aeiou]]') AS ?matches) {}", ["false"]),
     ("regex", r"SELECT (REGEX('ab', '^\\w{1,20}$') AS ?matches) {}", ["true"]),
     ("regex", "SELECT (REPLACE('ab', '(a)', '$1_') AS ?text) {}", ["a_b"]),
+    ("time_arithmetic", "SELECT ('P1D'^^xsd:duration + ?day AS ?next) { :a :at ?day }", ["2020-01-02"]),
 ]
-TESTED_SEPARATELY = {"long_lists", "sorting", "time_arithmetic"}
+TESTED_SEPARATELY = {"long_lists"}
 HELPER_MODULES = {"choices", "jena", "copies", "evaluation", "patterns", "registers"}
 
 
@@ -96,23 +93,6 @@ def test_workaround_applies_to_operands_that_cannot_be_copied(store, module, que
     spans = sorted((operand.start_offset, operand.end_offset) for operand in operands)
     changes = [(start, end, wrapper.format(query[start:end])) for start, end in spans]
     assert ask(store, replace_text_spans(query, changes)) == rows, f"`{module}` depends on the spelling"
-
-
-def test_oxigraph_adds_a_duration_to_a_time_only_under_some_names(store):
-    query = "SELECT (?{0} + ?{1} AS ?sum) {{ :a :at ?{0} VALUES ?{1} {{ 'P1D'^^xsd:duration }} }}"
-    assert ["-"] in [ask_oxigraph(store, query.format(*names)) for names in permutations("abc", 2)]
-
-
-def test_oxigraph_aborts_when_it_sorts_numbers_among_strings():
-    program = """if True:
-        import random, resource, pyoxigraph
-        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
-        values = " ".join(f'"{n}"' if n % 2 else str(n) for n in random.Random(1).sample(range(300), 300))
-        list(pyoxigraph.Store().query(f"SELECT * {{ VALUES ?v {{ {values} }} }} ORDER BY ?v"))
-    """
-    process = subprocess.run([sys.executable, "-c", program], capture_output=True, check=False)
-    assert process.returncode
-    assert b"total order" in process.stderr
 
 
 def test_trig_reader_puts_a_second_annotation_block_on_the_first_reifier():

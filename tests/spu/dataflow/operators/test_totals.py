@@ -11,8 +11,9 @@ from pyoxigraph import Literal, NamedNode, Quad, Store
 from support.examples import examples
 
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.wire.sort_keys import encode_term
+from triplewire.spu.dataflow.operators.operator import StoreEvaluationRequired
 from triplewire.spu.dataflow.operators.totals import _MIN_MAX_FUNCTIONS, RunningTotals, running_totals_expressions
-from triplewire.spu.term_order import StoreEvaluationRequired, are_close, compare_close_numbers
 
 FUNCTIONS = ("COUNT", "SUM", "AVG", "MIN", "MAX")
 P = NamedNode("urn:p")
@@ -94,8 +95,7 @@ def test_running_totals_agree_with_oxigraph_or_request_an_evaluation(first, more
             except StoreEvaluationRequired:
                 continue
             if function in _MIN_MAX_FUNCTIONS and actual is not None:  # either of two equal values is correct
-                other = expected[function]
-                assert actual == other or (are_close(actual, other) and not compare_close_numbers(actual, other))
+                assert encode_term(actual) == encode_term(expected[function])
             else:
                 assert actual == expected[function], (function, group)
 

@@ -1,33 +1,22 @@
-"""Rankings, MIN and MAX over numbers of several datatypes stay incremental, and agree with a new evaluation."""
+"""Rankings, MIN and MAX over terms of several datatypes stay incremental, and agree with a new evaluation."""
 
 from __future__ import annotations
 
 from collections import Counter
-from functools import cache
-from itertools import permutations
 from random import Random
 
 import pytest
-from pyoxigraph import Store
 from support.clocked import PROLOGUE
 from support.counting_core import CountingCore
 from support.examples import examples
 from support.growth import count_work, toggle
+from support.mixed_terms import draw_terms
 from support.tiny_limits import set_tiny_limits
 
 from triplewire.broker.model import Query
+from triplewire.broker.wire.sort_keys import encode_term
 from triplewire.spu.dataflow import unit
 
-# SPARQL rounds the numbers in each of these lists before it compares them.
-CLOSE_NUMBERS = [
-    ["10", "10.0", "10e0", "'10'^^xsd:float", "10.000000000000000001", "10.0000001", "9.999999999999999999"],
-    ["0.1", "0.1e0", "'0.1'^^xsd:float", "0.100000000000000001", "0.100000001e0", "0.100000001"],
-    ["21.333333333333333333", "21.333333333333332e0", "21.333333333333336e0", "'21.333334'^^xsd:float"],
-    ["9007199254740992", "9007199254740993", "9007199254740992e0", "9007199254740994e0"],
-    ["16777216", "16777217", "'16777216'^^xsd:float", "16777217e0"],
-    ["'NaN'^^xsd:double", "'NaN'^^xsd:float", "'INF'^^xsd:double", "'INF'^^xsd:float", "'-INF'^^xsd:double"],
-    ["0", "'-0'^^xsd:double", "-1.5", "10.5e0", "11", ":iri"],
-]
 RANKINGS = [
     "SELECT ?s ?v { ?s :v ?v } ORDER BY ?v ?s",
     "SELECT ?s ?v { ?s :v ?v } ORDER BY DESC(?v) ?s",
@@ -36,33 +25,19 @@ RANKINGS = [
     "SELECT ?s ?v { { SELECT ?s ?v (COUNT(*) AS ?n) { ?s :v ?v } GROUP BY ?s ?v } } ORDER BY DESC(?v) ?s",
 ]
 EXTREMES = "SELECT ?group (MIN(?v) AS ?least) (MAX(?v) AS ?greatest) { ?s :v ?v ; :in ?group } GROUP BY ?group"
-MAX_SUBJECTS = 14  # Oxigraph can abort when it sorts more than 20 rows that have no consistent order
-
-
-@cache
-def compare_in_store(left, right):
-    """Return -1, 0 or 1, as ORDER BY compares two terms."""
-    query = f"{PROLOGUE} SELECT ?n {{ VALUES (?v ?n) {{ ({left} 0) ({right} 1) }} }} ORDER BY ?v"
-    return sum(int(next(Store().query(f"{query} {order}"))[0].value) for order in ("?n", "DESC(?n)")) - 1
-
-
-def has_consistent_order(values):
-    return not any(
-        compare_in_store(a, b) <= 0 and compare_in_store(b, c) <= 0 and compare_in_store(a, c) > 0
-        for a, b, c in permutations(set(values), 3)
-    )
+MAX_SUBJECTS = 30
 
 
 def assert_extremes_tie(rows, expected):
     expected_by_group = {group: extremes for group, *extremes in expected}
     assert len(rows) == len(expected_by_group)
     for group, *extremes in rows:
-        assert not any(map(compare_in_store, extremes, expected_by_group[group])), (extremes, expected_by_group[group])
+        assert list(map(encode_term, extremes)) == list(map(encode_term, expected_by_group[group]))
 
 
 def check_seed(seed, tally):
     rng = Random(seed)
-    pool = [number for numbers in rng.sample(CLOSE_NUMBERS, rng.randint(1, 3)) for number in rng.sample(numbers, 3)]
+    pool = draw_terms(rng, rng.choice([4, 20]))
     values = {subject: rng.choice(pool) for subject in range(rng.choice([0, 8, MAX_SUBJECTS]))}
     groups = (f":s{subject} :in :g{subject % 2}" for subject in range(MAX_SUBJECTS))
     core = CountingCore([*groups, *(f":s{subject} :v {value}" for subject, value in values.items())])
@@ -77,10 +52,8 @@ def check_seed(seed, tally):
             update += f" ; INSERT DATA {{ :s{subject} :v {values[subject]} }}"
         core.update(update)
         tally["incremental"] += not core.store.evaluations
-        if has_consistent_order(values.values()):  # otherwise even Oxigraph's rows depend on the order of its input
-            tally["compared"] += 1
-            assert core.rows[ranking_id] == core.store.evaluate(Query(PROLOGUE + ranking)).bag(), (seed, ranking)
-            assert_extremes_tie(+core.rows[extremes_id], core.store.evaluate(Query(PROLOGUE + EXTREMES)).rows)
+        assert core.rows[ranking_id] == core.store.evaluate(Query(PROLOGUE + ranking)).bag(), (seed, ranking)
+        assert_extremes_tie(+core.rows[extremes_id], core.store.evaluate(Query(PROLOGUE + EXTREMES)).rows)
     assert Counter(core.subscribe(ranking).delta.added) == core.rows[ranking_id]
 
 
@@ -88,14 +61,14 @@ def check_seed(seed, tally):
 @pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("has_small_reserves", [True, False])
-def test_results_with_close_numbers_agree_with_a_new_evaluation(monkeypatch, caplog, has_small_reserves):
+def test_results_with_mixed_terms_agree_with_a_new_evaluation(monkeypatch, caplog, has_small_reserves):
     if has_small_reserves:
         set_tiny_limits(monkeypatch)
         monkeypatch.setattr(unit, "_MAX_INITIAL_SCAN_STEPS", 0)  # so that the store loads the state
     tally, count = Counter(), examples(400)
     for seed in range(count):
         check_seed(seed, tally)
-    assert min(tally["compared"], tally["incremental"]) > 5 * count
+    assert tally["incremental"] > 5 * count
     assert not caplog.records  # a mistake would have been logged, and corrected
 
 
@@ -106,6 +79,7 @@ def test_results_with_close_numbers_agree_with_a_new_evaluation(monkeypatch, cap
         "10.5e0",
         "10.5e0, 10.25, '10.75'^^xsd:float, 21.333333333333333333, 21.333333333333332e0",
         "'NaN'^^xsd:double, '-INF'^^xsd:float, 0.1, 0.1e0, '0.1'^^xsd:float",
+        "'n/a', '2026-03-01'^^xsd:date, '2026-06-01T08:00:00Z'^^xsd:dateTime, 'P1M'^^xsd:duration, 'x'^^:unit, :iri",
     ],
 )
 @pytest.mark.parametrize(
@@ -116,7 +90,7 @@ def test_results_with_close_numbers_agree_with_a_new_evaluation(monkeypatch, cap
         "SELECT ?group (MIN(?v) AS ?a) (MAX(?v) AS ?b) { ?s :v ?v ; :in ?group } GROUP BY ?group",
     ],
 )
-def test_fractions_among_integers_need_no_evaluation(query, numbers):
+def test_other_terms_among_integers_need_no_evaluation(query, numbers):
     cards = (f":s{number} :v {number} ; :in :g{number % 2}" for number in range(1200))
     core = CountingCore([*cards, f":s11 :v {numbers}", ":new :in :g1"])
     core.subscribe(query)
@@ -137,7 +111,7 @@ def test_small_group_with_floats_and_doubles_is_read_only_once():
         "SELECT ?s { ?s :v ?v } GROUP BY ?s ORDER BY DESC(AVG(?v)) ?s LIMIT 3",
     ],
 )
-def test_ties_beyond_the_reserve_need_no_evaluation_if_rounding_matters_only_elsewhere(monkeypatch, query):
+def test_ties_beyond_the_reserve_need_no_evaluation(monkeypatch, query):
     set_tiny_limits(monkeypatch)
     ties = (f":s{number} :v {('5', '5e0')[number % 2]}" for number in range(400))
     core = CountingCore([*ties, ":low :v 1.333333333333333333"])
@@ -145,7 +119,7 @@ def test_ties_beyond_the_reserve_need_no_evaluation_if_rounding_matters_only_els
     count_work(core, toggle(":a :v 5", ":z :v 5.0", ":b :v 2"))
 
 
-def test_row_that_only_rounding_moves_ahead_of_the_whole_reserve_enters_the_ranking():
+def test_double_enters_a_ranking_ahead_of_floats_with_the_same_digits():
     core = CountingCore(f":a{number} :v '0.1'^^xsd:float" for number in range(200))
     core.subscribe("SELECT ?s { ?s :v ?v } ORDER BY ?v ?s LIMIT 3")
     assert core.count_changes("INSERT DATA { :z :v 0.1e0 }") == (1, 1)
