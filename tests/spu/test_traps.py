@@ -85,9 +85,7 @@ def pass_outer_values_into_optional(monkeypatch):
     monkeypatch.setattr(
         GroupPlanner,
         "_add_optional",
-        lambda self, group, earlier, fragment, context: add(
-            self, group, earlier, fragment, context._replace(outer=dict(fragment.scope))
-        ),
+        lambda self, group, fragment, context: add(self, group, fragment, context._replace(outer=dict(fragment.scope))),
     )
 
 

@@ -31,6 +31,11 @@ def invent(rng):
     return lambda request: tuple(Figures(draw(), draw(), draw(), draw()) for _ in request.patterns)
 
 
+def withhold_figures():
+    """Return a context in which no store has figures, like a core whose probes have not yet finished."""
+    return mock.patch.object(FigureReader, "read", return_value=None)
+
+
 def translate(sparql, find_figures=None, **options):
     return translation.translate_query_for_oxigraph(
         sparql, Prologue.get_cached(), find_figures=find_figures, **options

@@ -33,6 +33,7 @@ The package uses these terms:
 A plan needs the figures of all its predicates, because a mixture of figures and guesses can be far worse than either.
 Without figures, Oxigraph orders the joins. The exceptions are EXISTS and queries with given variables, which Oxigraph
 does not optimize: the planner orders those by Oxigraph's own assumptions. A query that has LATERAL is not planned.
+The results are the same in every case, because `scopes` also restricts the lookups that Oxigraph may choose.
 
 The figures about each predicate come from *probes* in a reader process (`broker/store/statistics.py`). Reader threads
 and background evaluations wait for missing figures. The core and the event loop only read cached ones, and leave the

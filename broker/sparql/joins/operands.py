@@ -18,7 +18,7 @@ from triplewire.broker.sparql.workarounds.paths import may_match_absent_constant
 from triplewire.broker.sparql.workarounds.patterns import GroupContext
 
 from .conditions import list_selective_tests
-from .scopes import list_mentioned_variables, list_required_variables
+from .scopes import commutes, list_mentioned_variables, list_required_variables
 from .seeds import FilterSeed, can_move_values, list_equalities
 
 
@@ -121,7 +121,7 @@ class OperandReader:
         non_filters = [element for element in elements if not isinstance(element.node, tree.Filter)]
         parts: list[list[Operand] | Element] = []
         for is_run, members in groupby(
-            _put_constant_binds_first(non_filters, group), lambda element: _commutes(element.node)
+            _put_constant_binds_first(non_filters, group), lambda element: commutes(element.node)
         ):
             if is_run:
                 parts.append([operand for element in members for operand in self._read_operands(element, group)])
@@ -186,10 +186,6 @@ def _binds_constant(element: Element) -> bool:
         case tree.Bind(expression):
             return not (expression.variables or expression.exists_patterns or tree.calls_volatile_function(expression))
     return False
-
-
-def _commutes(node: GroupElement) -> bool:
-    return not isinstance(node, tree.OptionalPattern | tree.Bind | tree.Minus)
 
 
 def _list_blocks_if_only_triples(group: GroupGraphPattern) -> list[TriplesBlock]:

@@ -35,8 +35,8 @@ _ASSUMED_TABLE_DOMAIN = 2
 _MAX_DOMAIN = 1e100
 
 
-class TooManyJoinOrders(Exception):
-    """Raised when the search for a plan has tried more than `_MAX_TRIED_JOINS` joins."""
+class CannotPlan(Exception):
+    """The search has tried more than `_MAX_TRIED_JOINS` joins, or the results would depend on the plan."""
 
 
 class _OuterScope(NamedTuple):
@@ -54,7 +54,7 @@ class _OuterScope(NamedTuple):
 
 
 class JoinPlanner:
-    """A planner of one query's groups. Its methods raise `TooManyJoinOrders`.
+    """A planner of one query's groups. Its methods raise `CannotPlan`.
 
     Args:
         parsed: The query.
@@ -212,6 +212,9 @@ class JoinPlanner:
     def _add_bind_or_minus(self, plan: PartialPlan, element: Element) -> PartialPlan:
         """Extend a plan by a BIND or a MINUS. Both stay in place, and are assumed to keep the number of rows."""
         match element.node:
+            case tree.Bind(_, name) if name in plan.given:
+                # The standard leaves this open inside EXISTS. A lookup would see the new value, and a join the old.
+                raise CannotPlan
             case tree.Bind(tree.Term(constant), name):
                 inner_plans: tuple[GroupPlan, ...] = ()
                 added = Estimate(0, 1, {name: Binding(values=(constant,))})
@@ -233,7 +236,7 @@ class JoinPlanner:
         """Extend a plan by one operand, with the cheaper join method."""
         self._tried_join_count += 1
         if self._tried_join_count > _MAX_TRIED_JOINS:
-            raise TooManyJoinOrders
+            raise CannotPlan
         variables = frozenset(list_variables(operand))
         if isinstance(operand, FilterSeed) and operand.variable in plan.bindings:
             # The variable is already bound, so the seed adds no step. It still reduces the rows, because Oxigraph

@@ -13,7 +13,7 @@ from triplewire.broker.sparql.workarounds.patterns import find_group_contexts, r
 
 from .figures import Figures, NeededFigures, PatternKey, list_pattern_keys
 from .plan import GroupPlan
-from .planner import JoinPlanner, TooManyJoinOrders
+from .planner import CannotPlan, JoinPlanner
 from .seeds import list_equalities
 
 # Oxigraph's time to optimize nested LATERALs grows faster than their number, and the complexity limits of `guard` have
@@ -85,10 +85,10 @@ class QueryJoins:
             if not any(isinstance(node, tree.Exists) for node in self._nodes):
                 return []
             return [planner.plan_exists(group, bound) for group, bound in _find_exists(self._query, self._given)]
-        except TooManyJoinOrders:
+        except CannotPlan:
             if figures is None:
                 return []
-            return self.plan(None)  # the patterns of EXISTS alone may be small enough
+            return self.plan(None)  # the patterns of EXISTS alone may still have a plan
 
     @property
     def can_start_from_given(self) -> bool:

@@ -1,19 +1,27 @@
-"""The check that wrapping a pattern in a LATERAL preserves its results.
+"""The check that a pattern may be evaluated once for each outer row, as a LATERAL does.
 
 SPARQL evaluates an inner group on its own, and joins it afterwards. In a LATERAL, the group sees the outer solution
 from its start. That makes no difference to triple patterns. A FILTER, a BIND or an OPTIONAL gives the same results if
 the group has by then bound each outer variable that the element mentions.
+
+The planner asks `is_safe_in_lateral` before it chooses lookups. Where there is no plan, Oxigraph chooses lookups
+itself, and its own check overlooks the variables of an EXISTS and most of what is inside an OPTIONAL. So
+`find_barriers` applies the same rule to each lookup that Oxigraph could choose, and the writer prevents wrong ones.
 """
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable, Iterator
 from collections.abc import Set as AbstractSet
+from itertools import chain, groupby
 
 from triplewire.broker.sparql.tree import (
     Bind,
     Filter,
     GroupElement,
     GroupGraphPattern,
+    Lateral,
     Minus,
     NamedGraphPattern,
     OptionalPattern,
@@ -71,13 +79,13 @@ def is_safe_in_lateral(element: GroupElement, outer: AbstractSet[str]) -> bool:
     """Check that a LATERAL around an element keeps its results. `outer` has the variables of the elements before it."""
     for node in walk(element):
         match node:
-            case Minus() | SubSelect() | Service():
-                return False  # these must be evaluated on their own, without the outer row
             case GroupGraphPattern() if _has_absent_constant_path(node):
                 return False  # the workaround for that path has a VALUES block; see the next case
             case Values(variables) if not outer.isdisjoint(variables):
                 return False  # Oxigraph refuses this in a LATERAL
-    return not calls_volatile_function(element) and _ignores_outer_variables(element, outer)
+    if _needs_own_evaluation(element):
+        return False
+    return not any(_group_reads_outer_variables(group, element, outer) for group in list_inner_groups(element))
 
 
 def _has_absent_constant_path(group: GroupGraphPattern) -> bool:
@@ -87,19 +95,65 @@ def _has_absent_constant_path(group: GroupGraphPattern) -> bool:
     return any(may_match_absent_constant(triple, nodes) for block in blocks for triple in block.triple_patterns)
 
 
-def _ignores_outer_variables(parent: GroupElement, outer: AbstractSet[str]) -> bool:
-    """Check that no OPTIONAL, BIND or FILTER inside `parent` mentions an `outer` variable that its group lacks."""
-    for group in list_inner_groups(parent):
-        unbound = set(outer)  # the outer variables that the group has not yet bound itself
-        for element in group.elements:
-            if isinstance(element, OptionalPattern | Bind) and unbound & list_mentioned_variables(element):
-                return False
-            if not _ignores_outer_variables(element, outer):
-                return False
-            unbound -= list_required_variables(element)
-        if isinstance(parent, OptionalPattern):
-            continue  # the filters of an OPTIONAL see the row on its left anyway
-        for element in group.elements:
-            if isinstance(element, Filter) and unbound & list_mentioned_variables(element):
-                return False
-    return True
+def find_barriers(group: GroupGraphPattern) -> Iterator[tuple[GroupGraphPattern, int]]:
+    """Find the operands of a group's joins that Oxigraph must not evaluate for each row of the other operands.
+
+    Yield each as a group and the number of its elements that form the operand. That is either all of an inner group,
+    or the part of `group` up to an OPTIONAL, a BIND or a LATERAL, which is joined with the elements after it.
+    """
+    earlier: list[GroupElement] = []
+    earlier_variables: set[str] = set()
+    patterns = [(index, element) for index, element in enumerate(group.elements) if not isinstance(element, Filter)]
+    for is_run, members in groupby(patterns, lambda pair: commutes(pair[1])):
+        positions, elements = zip(*members, strict=True)
+        scopes = [variables_in_scope(element) for element in elements]
+        # The operands of a run can come in any order, so each may get the variables of all the others.
+        later_counts = Counter(chain.from_iterable(scopes) if is_run else ())
+        if is_run and (any(map(_needs_own_evaluation, earlier)) or _reads_outer_variables(earlier, set(later_counts))):
+            yield group, positions[0]
+            earlier = []
+        for element, scope in zip(elements, scopes, strict=True):
+            later_counts -= Counter(scope)
+            for inner in list_inner_groups(element):
+                outer = earlier_variables.union(later_counts)
+                if _needs_own_evaluation(inner) or _group_reads_outer_variables(inner, element, outer):
+                    yield inner, len(inner.elements)
+            earlier_variables |= scope
+        earlier += elements
+
+
+def commutes(element: GroupElement) -> bool:
+    """Check whether an element is simply joined, unlike those that depend on all that precedes them."""
+    return not isinstance(element, OptionalPattern | Bind | Minus | Lateral)
+
+
+def _needs_own_evaluation(root: TreeNode) -> bool:
+    """Check for a part whose results can change if it is evaluated for each outer row, whatever its variables are."""
+    return any(
+        isinstance(node, Minus | SubSelect | Service) or (isinstance(node, Bind) and calls_volatile_function(node))
+        for node in walk(root)
+    )
+
+
+def _group_reads_outer_variables(group: GroupGraphPattern, parent: GroupElement, outer: AbstractSet[str]) -> bool:
+    """Check whether an OPTIONAL, a BIND or a FILTER below a group mentions an `outer` variable that its group lacks."""
+    if _reads_outer_variables(group.elements, outer):
+        return True
+    if isinstance(parent, OptionalPattern):
+        return False  # the filters of an OPTIONAL see the row on its left anyway
+    unbound = outer - list_required_variables(group)
+    return any(
+        isinstance(element, Filter) and unbound & list_mentioned_variables(element) for element in group.elements
+    )
+
+
+def _reads_outer_variables(elements: Iterable[GroupElement], outer: AbstractSet[str]) -> bool:
+    """Check the first elements of a group like `_group_reads_outer_variables`, without the group's own filters."""
+    unbound = set(outer)  # the outer variables that the group has not yet bound itself
+    for element in elements:
+        if not commutes(element) and unbound & list_mentioned_variables(element):
+            return True
+        if any(_group_reads_outer_variables(group, element, outer) for group in list_inner_groups(element)):
+            return True
+        unbound -= list_required_variables(element)
+    return False

@@ -2,13 +2,14 @@
 
 Lookups are written as LATERAL. For a plain join, Oxigraph would choose a method itself, and might evaluate either side
 again for each row of the other. It never does that with a side that has a MINUS. So both sides of a hash join end in a
-*barrier*: a MINUS that removes nothing.
+*barrier*: a MINUS that removes nothing. A group without a plan gets barriers where lookups would change the results.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
+from itertools import pairwise
 
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
@@ -19,6 +20,7 @@ from triplewire.broker.sparql.workarounds.datasets import BasicGraphPatternRewri
 from .conditions import Conditions, list_selective_tests
 from .operands import Element, Operand, Pattern
 from .plan import GroupPlan, JoinMethod, Step
+from .scopes import find_barriers
 from .seeds import FilterSeed
 
 _BARRIER = f"MINUS {{ {ABSENT_IRI} {ABSENT_IRI} {ABSENT_IRI} }}"
@@ -45,6 +47,8 @@ class PlanWriter:
         self._pattern_rewriter = pattern_rewriter
         self._plan_by_offset: dict[int, GroupPlan] = {}
         self._add_plans(plans)
+        self._barrier_positions_by_offset: dict[int, set[int]] = defaultdict(set)
+        self._add_barriers(parsed.syntax_tree)
         # Each LATERAL starts a new group, and two groups cannot share a blank node. So blank nodes become variables.
         names = unused_variable_names("blank", parsed.variable_names())
         self._variable_by_blank_node: dict[str, str] = defaultdict(lambda: f"?{next(names)}")
@@ -63,6 +67,13 @@ class PlanWriter:
             if isinstance(step.operand, list):
                 self._add_plans_of_steps(step.operand)
 
+    def _add_barriers(self, query: Select) -> None:
+        for node in tree.walk(query, services=False):
+            if isinstance(node, GroupGraphPattern):
+                for group, position in find_barriers(node):
+                    if not isinstance(group.elements[0], tree.SubSelect):  # which Oxigraph never looks up
+                        self._barrier_positions_by_offset[group.start_offset].add(position)
+
     def _expand_inner_stars(self, query: Select) -> None:
         """Name the columns of each nested `SELECT *`, which would otherwise include the variables for blank nodes."""
         for node in tree.walk(query, services=False):
@@ -72,10 +83,21 @@ class PlanWriter:
                     self._rewriter.replace(*span, " ".join(f"?{name}" for name in names))
 
     def write_group(self, group: GroupGraphPattern) -> None:
-        """Replace the content of a group with its plan, if it has one. Call this after all other edits inside it."""
-        plan = self._plan_by_offset.get(group.start_offset)
-        if plan is None or not plan.steps:
-            return
+        """Replace the content of a group with its plan, or add its barriers. Call this after all edits inside it."""
+        if (plan := self._plan_by_offset.get(group.start_offset)) and plan.steps:
+            self._write_plan(plan)
+        elif positions := self._barrier_positions_by_offset.get(group.start_offset):
+            self._write_barriers(group, positions)
+
+    def _write_barriers(self, group: GroupGraphPattern, positions: Iterable[int]) -> None:
+        """Insert a barrier before the elements at some positions. The position after the last element is the end."""
+        starts = [*group.element_start_offsets, group.end_offset - 1]
+        cuts = [group.start_offset + 1, *(starts[position] for position in sorted(positions)), group.end_offset - 1]
+        parts = [self._rewriter.text_between(start, end) for start, end in pairwise(cuts)]
+        self._rewriter.replace(cuts[0], cuts[-1], f" {_BARRIER} ".join(parts))
+
+    def _write_plan(self, plan: GroupPlan) -> None:
+        group = plan.group
         parts: list[str] = []
         for step in plan.steps:
             parts.append(self._format_step(step))

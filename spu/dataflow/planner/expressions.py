@@ -163,11 +163,6 @@ class ExpressionPlanner(TriplePlanner, ABC):
         return Call("!", (test,)) if membership.is_negated else test
 
     def _plan_exists(self, group: tree.GroupGraphPattern, fragment: Fragment, context: Context) -> Slot:
-        # Depending on its order of joins, Oxigraph shows the pattern variables that are not in scope.
-        joined_names = {name for element in context.joined_elements for name in tree.variables_in_scope(element)}
-        for name in self.parsed.variable_names(group.start_offset, group.end_offset) if joined_names else ():
-            if name in joined_names and not (name in fragment.scope and fragment.scope[name].is_certain):
-                raise UnsupportedQuery(f"EXISTS uses ?{name}, which is bound outside the group of EXISTS")
         first = self.next_slot
         inner = self.plan_group(group, Context(dict(fragment.scope), context.graph_slot, context.graph_name, True))
         fragment.items.append(exists := self.create_exists(inner.items, first))

@@ -60,24 +60,23 @@ class GroupPlanner(ExpressionPlanner, ABC):
         blocks = self.split_paths(element for element in group.elements if isinstance(element, tree.TriplesBlock))
         nodes = GraphNodes([triple for block in blocks for triple in block])
         fragment = Fragment([], dict(context.outer))
-        for position, element in enumerate(group.elements):
-            first, earlier = self.next_slot, group.elements[:position]
-            own_context = context.join_with(group.elements[position + 1 :])
+        for element in group.elements:
+            first = self.next_slot
             match element:
                 case tree.TriplesBlock():
                     triples = self.plan_triples(blocks.pop(0), nodes, fragment.scope, context)
                     self._join(fragment, triples, first)
                 case tree.Bind(expression, variable):
-                    self.add_binding(variable, expression, fragment, own_context)
+                    self.add_binding(variable, expression, fragment, context)
                 case tree.OptionalPattern(inner):
-                    self._add_optional(inner, earlier, fragment, own_context)
+                    self._add_optional(inner, fragment, context)
                 case tree.Minus(inner):
-                    self._add_minus(inner, fragment, context._replace(joined_elements=()))
+                    self._add_minus(inner, fragment, context)
                 case tree.Filter():
                     pass
                 case _:
-                    own_context = own_context._replace(anchors={**context.anchors, **select_certain(fragment.scope)})
-                    self._join(fragment, self._plan_operand(element, own_context.join_with(earlier)), first)
+                    own_context = context._replace(anchors={**context.anchors, **select_certain(fragment.scope)})
+                    self._join(fragment, self._plan_operand(element, own_context), first)
             check_size(fragment.items)
         fragment.scope = {name: binding for name, binding in fragment.scope.items() if not name.startswith("_:")}
         return fragment
@@ -94,7 +93,7 @@ class GroupPlanner(ExpressionPlanner, ABC):
             case tree.Values():
                 return self._plan_values(element)
             case tree.SubSelect(select):
-                return self.plan_sub_select(select, context._replace(joined_elements=(), anchors={}))
+                return self.plan_sub_select(select, context._replace(anchors={}))
         raise AssertionError("the analysis refuses LATERAL and SERVICE")
 
     def _join(self, left: Fragment, right: Fragment, first_right_slot: Slot) -> None:
@@ -154,12 +153,10 @@ class GroupPlanner(ExpressionPlanner, ABC):
                 branch.items.append(Equal(scope[name].slot, branch.get_slot(name)))
         return Fragment([self.create_union([branch.items for branch in branches], first_own_slot, outputs)], scope)
 
-    def _add_optional(
-        self, group: tree.GroupGraphPattern, earlier: Sequence[tree.GroupElement], fragment: Fragment, context: Context
-    ) -> None:
-        first, context = self.next_slot, context._replace(is_correlated=True, anchors=select_certain(fragment.scope))
+    def _add_optional(self, group: tree.GroupGraphPattern, fragment: Fragment, context: Context) -> None:
+        first, context = self.next_slot, context._replace(anchors=select_certain(fragment.scope))
         matched = Fragment([], dict(fragment.scope))
-        self._join(matched, self._plan_elements(group, context.join_with(earlier)), first)
+        self._join(matched, self._plan_elements(group, context), first)
         self._add_filters(group, matched, context)  # they also see the variables before the OPTIONAL
         exists = self.create_exists(matched.items, first)
         unmatched = Fragment([exists, Filter(Call("!", (exists.target,)))], fragment.scope)

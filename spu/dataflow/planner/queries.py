@@ -197,8 +197,8 @@ class _QueryPlanner(GroupPlanner):
         is_in_each_graph = isinstance(context.graph_name, str)
         if is_in_each_graph and context.graph_name not in columns:
             context = context._replace(graph_name="")
-        if select.has_limit_or_offset and (context.is_correlated or is_in_each_graph):
-            raise UnsupportedQuery("LIMIT or OFFSET inside OPTIONAL, EXISTS or GRAPH ?g")
+        if select.has_limit_or_offset and (context.is_in_exists or is_in_each_graph):
+            raise UnsupportedQuery("LIMIT or OFFSET inside EXISTS or GRAPH ?g")
         if context.graph_slot is not None and any(part.exists_patterns for part in select.expressions_outside_where):
             raise UnsupportedQuery("EXISTS in the columns of a sub-SELECT inside GRAPH")
         if not select.is_aggregate:

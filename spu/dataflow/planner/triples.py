@@ -76,8 +76,7 @@ class Context(NamedTuple):
         outer: Inside EXISTS, the variables of the solution that is tested. Every group starts with them.
         graph_slot: Inside GRAPH, the slot of the graph's name.
         graph_name: The constant or variable after GRAPH. It is "" for a variable that a sub-SELECT hides.
-        is_correlated: Whether Oxigraph may evaluate the pattern once for each outer solution.
-        joined_elements: The parts of the enclosing groups that the pattern is joined with, but does not see.
+        is_in_exists: Whether the pattern is inside EXISTS, and so is evaluated once for each outer solution.
         anchors: The certain variables of the solutions that the pattern's solutions must agree with. A pattern does not
             see them, but may be restricted to their values, which gives a path of length zero a place to start.
     """
@@ -85,13 +84,8 @@ class Context(NamedTuple):
     outer: Mapping[str, Binding] = {}
     graph_slot: Slot | None = None
     graph_name: str | tree.Constant | None = None
-    is_correlated: bool = False
-    joined_elements: tuple[tree.GroupElement, ...] = ()
+    is_in_exists: bool = False
     anchors: Mapping[str, Binding] = {}
-
-    def join_with(self, elements: Iterable[tree.GroupElement]) -> Context:
-        """Return the context with further `joined_elements`."""
-        return self._replace(joined_elements=(*self.joined_elements, *elements))
 
     @property
     def graph_slots(self) -> tuple[Slot, ...]:

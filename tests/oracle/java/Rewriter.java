@@ -102,12 +102,6 @@ final class Rewriter {
         }
 
         @Override
-        public Op transform(OpJoin op, Op left, Op right) {
-            List.of(left, right).forEach(Tolerances::checkLimitInOptional);
-            return super.transform(op, left, right);
-        }
-
-        @Override
         public Op transform(OpFilter op, Op input) {
             return OpFilter.filterDirect(watchConditions(op.getExprs()), input);
         }

@@ -112,17 +112,6 @@ final class Tolerances {
         });
     }
 
-    /** Notes whether one side of a join has an OPTIONAL with LIMIT or OFFSET inside. */
-    static void checkLimitInOptional(Op side) {
-        if (!allows("limit-in-optional")) return;
-        OpWalker.walk(side, new OpVisitorBase() {
-            @Override
-            public void visit(OpLeftJoin optional) {
-                if (optional.getRight().toString().contains("(slice ")) isUndetermined = true;
-            }
-        });
-    }
-
     private static NodeValue lowercaseLanguage(Call call) {
         NodeValue result = call.proceed();
         return call.is("lang") ? NodeValue.makeString(result.getString().toLowerCase(Locale.ROOT)) : result;

@@ -74,10 +74,11 @@ QUERIES_BY_LABEL = {
         "SELECT DISTINCT ?s { ?s :p ?o } OFFSET 1",
         "SELECT REDUCED ?s { ?s :p ?o } LIMIT 2",
         "SELECT ?s { { SELECT ?s { ?s :p ?o } LIMIT 9 } ?s :q ?x }",
+        "SELECT ?s { ?s :p ?o OPTIONAL { SELECT ?s { ?s :q ?x } LIMIT 9 } }",
         "SELECT ?s (SAMPLE(?o) AS ?n) { ?s :p ?o } GROUP BY ?s ORDER BY ?n",
     ],
     "whole": [
-        "SELECT ?s { ?s :p ?o OPTIONAL { SELECT ?s { ?s :q ?x } LIMIT 1 } }",
+        "SELECT ?s { ?s :p ?o FILTER EXISTS { SELECT ?s { ?s :q ?x } LIMIT 1 } }",
         "SELECT (SAMPLE(?o) AS ?n) { SELECT ?o { ?s :p ?o } ORDER BY ?o }",
         "SELECT * { GRAPH ?g { SELECT REDUCED ?s { ?s :p ?o } } }",
         "SELECT ?s (NOW() AS ?t) { ?s :p ?o }",
