@@ -56,6 +56,7 @@ class PatternGenerator:
     def __init__(self, random: Random) -> None:
         self._random = random
         self._numbers = count()
+        self._exists_depth = 0
 
     def new_variable(self, scope: Scope, kind: str) -> str:
         """Add a variable to `scope`, and return it."""
@@ -79,6 +80,10 @@ class PatternGenerator:
                 parts.append(self._draw_nested(scope, depth - 1))
             else:
                 parts.append(random.choice(elements)(scope))
+        # Engines differ in what an inner group of an EXISTS sees, and the standard is unclear about it.
+        outer = {variable: anchor[variable] for variable in resources if variable not in scope}
+        if outer and not self._exists_depth and random.random() < 0.3:
+            parts.append(self._draw_use_of_outer_variable(scope, outer))
         return " ".join(parts)
 
     def draw_where(self, scope: Scope, graph_share: float = 0.12) -> str:
@@ -141,11 +146,30 @@ class PatternGenerator:
         ]
         return f"VALUES ({' '.join(columns)}) {{ ({') ('.join(rows)}) }}"
 
+    def _draw_use_of_outer_variable(self, scope: Scope, outer: Scope) -> str:
+        """Draw an element that mentions a variable of an enclosing group, which has no value in this group."""
+        random = self._random
+        variable = random.choice(list(outer))
+        triple = self._draw_triple({variable: outer[variable]})
+        match random.choice(["EXISTS", "EXISTS", "BIND EXISTS", "BIND", "FILTER", "MINUS"]):
+            case "EXISTS":
+                return f"FILTER {random.choice(['', 'NOT '])}EXISTS {{ {triple} }}"
+            case "BIND EXISTS":
+                return f"BIND(EXISTS {{ {triple} }} AS {self.new_variable(scope, 'boolean')})"
+            case "BIND":
+                return f"BIND(BOUND({variable}) AS {self.new_variable(scope, 'boolean')})"
+            case "FILTER":
+                return f"FILTER(!BOUND({variable}))"
+        return f"MINUS {{ {triple} }}"
+
     def _draw_nested(self, scope: Scope, depth: int) -> str:
         random = self._random
         inner: Scope = {}
+        forms = ["OPTIONAL"] * 3 + ["EXISTS", "SELECT"] * 2 + ["MINUS", "UNION", "GRAPH", "BIND EXISTS", "group"]
+        form = random.choice(forms)
+        self._exists_depth += "EXISTS" in form
         group = self.draw_group(inner, depth, scope)
-        form = random.choice(["OPTIONAL"] * 3 + ["EXISTS", "SELECT"] * 2 + ["MINUS", "UNION", "GRAPH", "BIND EXISTS"])
+        self._exists_depth -= "EXISTS" in form
         if form in {"OPTIONAL", "EXISTS"} and random.random() < 0.4:
             group += " " + self._draw_filter(scope | inner)
         match form:
@@ -157,6 +181,8 @@ class PatternGenerator:
                 return f"BIND(EXISTS {{ {group} }} AS {self.new_variable(scope, 'boolean')})"
             case "OPTIONAL":
                 text = f"OPTIONAL {{ {group} }}"
+            case "group":
+                text = f"{{ {group} }}"
             case "GRAPH":
                 text = self._wrap_in_graph(inner, group)
             case "UNION":

@@ -26,25 +26,34 @@ GROUP BY ?room HAVING(AVG(?celsius) * 1.8 + 32 > 86)"""
 CONVERT_TO_CELSIUS = """DELETE { ?sensor :fahrenheit ?fahrenheit } INSERT { ?sensor :celsius ?celsius }
 WHERE { ?sensor :fahrenheit ?fahrenheit BIND((?fahrenheit - 32) * (5 / 9) AS ?celsius) }"""
 RECORD_HOT_ROOMS = f"INSERT {{ ?room :wasHot ?fahrenheit }} WHERE {{ {MEAN_IN_FAHRENHEIT} }}"
+WITHHOLD_FIGURES = """
+from triplewire.broker.store.figure_supply import FigureReader
+FigureReader.read = lambda *arguments: None
+"""
 
 
 @pytest.fixture(scope="module")
-def broker():
+def broker(request, tmp_path_factory):
+    """A broker. With the parameter "without figures", it leaves the order of joins to Oxigraph."""
+    folder = tmp_path_factory.mktemp("hook")
+    if getattr(request, "param", "") == "without figures":
+        (folder / "sitecustomize.py").write_text(WITHHOLD_FIGURES)
     # On a busy machine, the default would move ordinary subscriptions to the background.
-    running = RunningBroker.start("--set", "scheduler.evaluation_s=10")
+    running = RunningBroker.start("--set", "scheduler.evaluation_s=10", env={"PYTHONPATH": str(folder)})
     yield running
     assert running.stop() == 0
 
 
 @pytest.mark.hypothesis
 @pytest.mark.timeout(3600)
+@pytest.mark.parametrize("broker", ["with figures", "without figures"], indirect=True)
 def test_generated_requests_give_jenas_results(broker, jena):
     seed = int(os.environ.get(SEED_VARIABLE) or (0 if settings.default.derandomize else secrets.randbelow(10**9)))
     reports = []
 
     with closing(Comparison(broker, jena)) as comparison:
         counts = comparison.counts
-        while (cases := counts["query"] + counts["update"] + counts["subscription"]) < examples(10_000):
+        while (cases := counts["query"] + counts["update"] + counts["subscription"]) < examples(5000):
             comparison.run_scenario(seed)
             reports += [f"{SEED_VARIABLE}={seed}: {text}" for text in comparison.differences[len(reports) :]]
             seed += 1

@@ -1,13 +1,14 @@
 """Seeded queries that place each construct wherever the grammar allows, compared with `NaiveSpu`.
 
 They include EXISTS in any expression, sub-SELECTs with grouping and LIMIT, unbound variables, and invalid queries. They
-run over values of several kinds, datasets that a request names, and graphs that the client may not read.
-TRIPLEWIRE_EXAMPLES sets the number of queries.
+run over values of several kinds, datasets that a request names, and graphs that the client may not read. Every second
+query is evaluated without figures, so that Oxigraph orders its joins. TRIPLEWIRE_EXAMPLES sets the number of queries.
 """
 
 from __future__ import annotations
 
 import os
+from contextlib import nullcontext
 from random import Random
 
 import pytest
@@ -20,6 +21,7 @@ from support.equivalence import (
 )
 from support.examples import examples
 from support.grammar import DATASETS, expand_rule, vary_query
+from support.join_plans import withhold_figures
 from support.sparql_strategies import PROLOGUE
 
 from triplewire.broker.errors import SparqlSyntaxError
@@ -57,11 +59,13 @@ def run_query(tally, rng, text):
 @pytest.mark.slow
 @pytest.mark.promise
 @pytest.mark.hypothesis
-@pytest.mark.parametrize("rule", ["QUERY", "CHOICE"])
+@pytest.mark.parametrize("rule", ["QUERY", "CHOICE", "SCOPES"])
 def test_notifications_agree_with_full_reevaluation_on_generated_queries(rule):
     tally = CoverageCounts()
-    for rng in map(Random, range(EXAMPLES)):
-        run_query(tally, rng, expand_rule(rng, rule))
+    for seed in range(EXAMPLES):
+        rng = Random(seed)
+        with withhold_figures() if seed % 2 else nullcontext():
+            run_query(tally, rng, expand_rule(rng, rule))
     assert tally.changed.total() > EXAMPLES
 
 

@@ -50,6 +50,18 @@ GRAMMAR_RULES = {
     " | MINUS { $GROUP } | { $GROUP } UNION { $GROUP } | GRAPH :g { $GROUP } | GRAPH ?g { $GROUP } | { $SELECT }"
     " | BIND($NUMBER AS $WHAT) | BIND($NODE AS $WHO) | BIND($TEST AS ?b) | $VALUES | LATERAL { $SELECT }",
     "GROUP": "$TRIPLE | $TRIPLE $PART | $TRIPLE $PART | $TRIPLE $PART $PART | $PART $PART",
+    # The inner groups mention ?x, which only the outermost group is certain to bind.
+    "READER": "FILTER EXISTS { ?x $LINK ?o } | FILTER NOT EXISTS { ?x $LINK ?o } | FILTER NOT EXISTS { ?x :v $N }"
+    " | BIND(EXISTS { ?x $LINK ?o } AS ?b) | BIND(COALESCE(?x, :a) AS ?b) | FILTER(!BOUND(?x) || ?x = $THING)"
+    " | FILTER EXISTS { ?o $LINK ?y FILTER(?y = ?x) } | MINUS { ?x $LINK ?o } | OPTIONAL { ?x $LINK ?o }"
+    " | OPTIONAL { ?o :q ?x } $READER | OPTIONAL { SELECT ?s ?v { ?s :v ?v } ORDER BY ?s ?v LIMIT $N }",
+    "INNER": "?s $LINK ?o $READER | ?s $LINK ?o $READER | ?s $LINK ?o $READER $PART | ?s $HAS ?w $NESTED",
+    "NESTED": "{ $INNER } | { $INNER } UNION { ?s :t ?t } | OPTIONAL { $INNER } | OPTIONAL { $INNER }"
+    " | GRAPH :g { $INNER } | GRAPH ?g { $INNER } | MINUS { $INNER }",
+    "OUTER": "?s $LINK ?x . $NESTED | $NESTED ?s $LINK ?x | $INNER ?s $LINK ?x"
+    " | VALUES (?s ?x) { ($THING $THING) ($THING $THING) } $NESTED",
+    "SCOPES": "SELECT * { $OUTER } | SELECT * { $OUTER } | SELECT ?x (COUNT(*) AS ?n) { $OUTER } GROUP BY ?x"
+    " | SELECT * { $INNER } VALUES (?s ?x) { ($THING $THING) ($THING $THING) }",
     "LATEST": "?o :p ?s ; :t ?t ; :v ?v FILTER NOT EXISTS { ?x :p ?s ; :t ?w . $PART FILTER(?w $OP ?t) }"
     " | ?o :p ?s ; :t ?t ; :v ?v OPTIONAL { ?x :p ?s ; :t ?w FILTER(?w $OP ?t) } FILTER(!BOUND(?x)) $PART"
     " | { SELECT ?s ($FUNCTION(?w) AS ?t) { ?x :p ?s ; :t ?w } GROUP BY ?s } ?o :p ?s ; :t ?t ; :v ?v . $PART"
@@ -98,7 +110,7 @@ DATASETS = [
     {"readable_graphs": frozenset({DEFAULT_GRAPH, G})},
     {"readable_graphs": frozenset({G, H})},
 ]
-_RECURSIVE_RULES, _MAX_DEPTH = {"PATH", "TEST", "NUMBER", "PART", "GROUP"}, 7
+_RECURSIVE_RULES, _MAX_DEPTH = {"PATH", "TEST", "NUMBER", "PART", "GROUP", "INNER"}, 7
 _LIST_PATTERNS = {
     "THINGS": r"(?<=IN \():[^)]*",
     "ENTRIES": r"(?<=IN \()\d[^)]*",

@@ -35,6 +35,7 @@ GRAMMAR = {
         *["T", "OPTIONAL { I }", "OPTIONAL { I }", "GRAPH G { I }", "FILTER(F)"] * 3,
         *["D", "D", "{ I }", "{ I } UNION { I }", "MINUS { I }", "?s :p ?t FILTER NOT EXISTS { ?s P ?x ; P ?t }"],
         *["BIND(COALESCE(V, 0) AS ?b#)", "BIND(C AS ?w)", "{ SELECT ?s ?t { I } LIMIT 100000 }"],
+        *["FILTER NOT EXISTS { T }", "FILTER EXISTS { T }", "BIND(EXISTS { T } AS ?b#)"],
         *["{ SELECT DISTINCT * { I } }", "{ SELECT ?s (COUNT(DISTINCT *) AS ?b#) { I } GROUP BY ?s }"],
         *[
             "{ SELECT ?s ?v { I } VALUES ?s { N N } }",
@@ -53,7 +54,6 @@ GRAMMAR = {
         "T",
     ],
     "W": ["A E", "A E E", "A E E E", "GRAPH G { A E } E", "GRAPH G { A E E }", "E E"],
-    # Oxigraph may show outer variables to an EXISTS in an inner group, so only the outermost group has arbitrary ones.
     "Q": ["{ W }", "{ W }", "{ A FILTER EXISTS { I E } }", "{ W } D"],
 }
 
@@ -97,8 +97,7 @@ def compare_plans(seed, form):
         where = generate(rng, form)
         for number in range(where.count("#")):
             where = where.replace("#", str(number), 1)
-        is_undefined = re.search(r"\?w.*EXISTS.*AS \?w", where)  # it assigns a variable of the tested row
-        if len(where) > 450 or is_undefined:
+        if len(where) > 450:
             continue
         query = f"SELECT ?s ?t ?u ?v ?w ?p ?g ?b0 ?b1 {where}"
         dataset = rng.choice(DATASETS)
