@@ -13,8 +13,9 @@ from urllib.parse import urljoin
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.config import LimitsConfig
+from triplewire.broker.runtime.text_files import transcode_to_utf8
 from triplewire.broker.sparql.network_access import is_url_allowed
-from triplewire.broker.wire.depth import check_rdf_nesting_depth
+from triplewire.broker.wire.depth import check_json_ld_depth
 from triplewire.broker.wire.linked_contexts import MAX_CONTEXT_BYTES, ContextError, inline_contexts, may_link_contexts
 from triplewire.broker.wire.media import JSON_LD, bare_media_type
 from triplewire.broker.wire.plain_json import JSON_LD_FORMATS
@@ -70,7 +71,7 @@ class DocumentDownloader:
         """
         if format_ not in JSON_LD_FORMATS or not may_link_contexts(data):
             return data
-        check_rdf_nesting_depth(data, format_, self._limits.nesting)
+        check_json_ld_depth(data, self._limits.nesting)
         inlined = b"".join(inline_contexts(data, base_iri, self._read_context, self._remaining_context_bytes))
         self._remaining_context_bytes -= max(0, len(inlined) - len(data))
         return inlined
@@ -83,7 +84,7 @@ class DocumentDownloader:
             # JSON-LD 1.1, 6.2: schema.org, for example, responds with HTML and a link to its context.
             if download.json_ld_url is not None and not bare_media_type(download.content_type).endswith("json"):
                 download = self._download_context(download.json_ld_url)
-            check_rdf_nesting_depth(download.data, RdfFormat.JSON_LD, self._limits.nesting)
+            check_json_ld_depth(transcode_to_utf8(download.data), self._limits.nesting)
             self._contexts_by_url[url] = download.data
         return self._contexts_by_url[url]
 

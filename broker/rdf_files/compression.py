@@ -7,14 +7,19 @@ without them.
 
 from __future__ import annotations
 
+import copy
 import gzip
 import re
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import IO, Final, Protocol, cast
+from itertools import chain
+from typing import IO, TYPE_CHECKING, Final, Protocol, cast
 
 from .chunks import CHUNK_BYTES, open_chunks, peek, read_chunks
+
+if TYPE_CHECKING:
+    from zipfile import ZipFile
 
 COMPRESSION_EXTENSIONS: Final = (".gz", ".bz2", ".xz", ".zip")
 ZIP_MAGICS: Final = (b"PK\x03\x04", b"PK\x05\x06")
@@ -82,6 +87,41 @@ def decompress(chunks: Iterator[bytes]) -> Iterator[bytes]:
     if _TAR_MAGIC_PATTERN.match(head) or head.startswith(ZIP_MAGICS):
         raise UnreadableFile("a tar archive, or a zip archive that is packed again, is not supported: unpack it first")
     return chunks
+
+
+def read_zip_member(archive: ZipFile, name: str) -> Iterator[bytes]:
+    """Yield the content of a member in chunks of a bounded size. Raise the errors of `zipfile`, or `UnreadableFile`."""
+    import zipfile
+
+    info = archive.getinfo(name)
+    if info.compress_type not in {zipfile.ZIP_BZIP2, zipfile.ZIP_LZMA}:
+        with archive.open(name) as member:
+            yield from read_chunks(member)
+        return
+    # With these methods, `zipfile` unpacks all that it has read in one step, and a kilobyte can be a gigabyte.
+    packed = copy.copy(info)
+    packed.compress_type = zipfile.ZIP_STORED
+    packed.file_size = info.compress_size
+    del packed.CRC
+    checksum = 0
+    with archive.open(packed) as member:
+        for chunk in _decompress_member(member, info.file_size, is_lzma=info.compress_type == zipfile.ZIP_LZMA):
+            checksum = zlib.crc32(chunk, checksum)
+            yield chunk
+    if checksum != info.CRC:
+        raise UnreadableFile("a checksum is wrong")
+
+
+def _decompress_member(member: IO[bytes], size: int, *, is_lzma: bool) -> Iterator[bytes]:
+    if not is_lzma:
+        import bz2
+
+        return _decompress_streams(read_chunks(member), "bzip2", bz2.BZ2Decompressor, OSError)
+    import lzma
+
+    # After a version and a length come the five bytes with which a .lzma file starts (APPNOTE 5.8.8).
+    header = member.read(9)[4:] + size.to_bytes(8, "little")
+    return read_chunks(lzma.LZMAFile(open_chunks(chain([header], read_chunks(member))), format=lzma.FORMAT_ALONE))
 
 
 def _decompress_gzip(chunks: Iterator[bytes]) -> Iterator[bytes]:

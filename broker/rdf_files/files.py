@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import io
 import sys
 import zlib
 from collections.abc import Callable, Generator, Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -14,8 +15,10 @@ from urllib.parse import quote
 
 from pyoxigraph import Quad, RdfFormat, parse
 
+from triplewire.broker.wire.rdf_xml import open_rdf_xml
+
 from .chunks import open_chunks, read_chunks
-from .compression import ZIP_MAGICS, UnreadableFile, decompress, remove_compression_extension
+from .compression import ZIP_MAGICS, UnreadableFile, decompress, read_zip_member, remove_compression_extension
 from .encoding import convert_to_utf_8
 from .spool import Spool
 
@@ -48,6 +51,11 @@ class RdfFile:
         read = partial(_read_file, lambda: path.open("rb"))
         return cls(str(path), path.resolve().as_uri(), path.stat().st_size, read)
 
+    @classmethod
+    def from_bytes(cls, name: str, data: bytes) -> RdfFile:
+        """Create an `RdfFile` without a base IRI for content that is in memory."""
+        return cls(name, "", len(data), partial(_read_file, lambda: io.BytesIO(data)))
+
     @contextmanager
     def open(self, on_progress: Callable[[int], None] = lambda _: None) -> Iterator[IO[bytes]]:
         """Open the document as uncompressed UTF-8 without a byte order mark.
@@ -66,9 +74,17 @@ class RdfFile:
         with closing(self.read_raw_chunks()) as chunks:
             yield open_chunks(convert_to_utf_8(decompress(map(report_progress, chunks))))
 
+    def open_for_parser(
+        self, format_: RdfFormat, on_progress: Callable[[int], None] = lambda _: None
+    ) -> AbstractContextManager[IO[bytes]]:
+        """Open the document like `open`, in the form that Oxigraph must get. The caller parses it within the block."""
+        if format_ != RdfFormat.RDF_XML:
+            return self.open(on_progress)
+        return open_rdf_xml(partial(self.open, on_progress), self.base_iri)
+
     def read_quads(self, format_: RdfFormat, on_progress: Callable[[int], None] = lambda _: None) -> Iterator[Quad]:
         """Yield the document's quads. Raise `SyntaxError` if it is invalid, and the errors of `open`."""
-        with self.open(on_progress) as source:
+        with self.open_for_parser(format_, on_progress) as source:
             yield from parse(source, format_, base_iri=self.base_iri)
 
 
@@ -97,6 +113,10 @@ class RdfFileOpener:
     def open_standard_input(self) -> list[RdfFile]:
         """Read standard input to its end, and return its documents like `open_path`."""
         return self._copy_pipe(sys.stdin.buffer, "standard input", Path.cwd() / "stdin")
+
+    def open_bytes(self, name: str, data: bytes) -> list[RdfFile]:
+        """Return the documents in the content of a file, like `open_path`."""
+        return self._unpack(RdfFile.from_bytes(name, data), lambda: io.BytesIO(data))
 
     def find_member(self, iri: str) -> RdfFile | None:
         """Return the member of an archive that has this base IRI, even if `open_path` has left it out."""
@@ -154,8 +174,7 @@ class RdfFileOpener:
     def _read_member(self, open_raw: Callable[[], IO[bytes]], name: str) -> Generator[bytes, None, None]:
         archive = self._open_archive(open_raw)
         try:
-            with archive.open(name) as member:
-                yield from read_chunks(member)
+            yield from read_zip_member(archive, name)
         except RuntimeError as error:  # a password, or an unknown method of compression
             raise UnreadableFile(f"cannot unpack the file: {error}") from error
         except Exception as error:  # each method of compression has its own errors

@@ -30,7 +30,7 @@ _MAX_LINE_BYTES: Final = 16 << 20
 _NTRIPLES_TERM_PATTERN: Final = r'(?:<[^>\s]*>|_:\S+|"(?:[^"\\\n]|\\.)*"(?:\^\^<[^>\s]*>|@[\w-]+)?)'
 # Tried in this order. TriG includes Turtle and N-Triples.
 _FORMAT_DETECTION_PATTERNS: Final = (
-    (re.compile(r"<(?:\?xml\b|!--|!DOCTYPE\b|[\w.-]+:RDF\b|[\w.:-]+\s)"), RdfFormat.RDF_XML),
+    (re.compile(r"<(?:\?xml\b|\?[^>]*\?>|!--|(?i:!DOCTYPE\b|html>)|[\w.-]+:RDF\b|[\w.:-]+\s)"), RdfFormat.RDF_XML),
     # In Turtle, `[]` is a subject, so more text follows it.
     (re.compile(r"(?!\[\s*\]\s*\S)[{\[]\s*(?:[\"{}\[\]]|$)"), RdfFormat.JSON_LD),
     (
@@ -72,13 +72,18 @@ def detect_format(file: RdfFile) -> RdfFormat | None:
     by_extension = find_format_by_name(file.name)
     if by_extension is not None and _get_extension(file.name) not in _AMBIGUOUS_EXTENSIONS:
         return by_extension
+    return detect_format_by_content(file) or by_extension
+
+
+def detect_format_by_content(file: RdfFile) -> RdfFormat | None:
+    """Detect a file's format from its first statements, or return None. Raise the errors of `RdfFile.open`."""
     with file.open() as source:
         text = source.read(_SNIFF_BYTES).decode("utf-8", "replace")
     text = text[_LEADING_COMMENTS_REGEX.match(text).end() :]  # type: ignore[union-attr]  # the pattern always matches
     by_content = next((format_ for start, format_ in _FORMAT_DETECTION_PATTERNS if start.match(text)), None)
     if by_content == RdfFormat.TRIG and _has_quad_after_triples(file):
         return RdfFormat.N_QUADS
-    return by_content or by_extension
+    return by_content
 
 
 def _has_quad_after_triples(file: RdfFile) -> bool:
@@ -93,7 +98,7 @@ def _has_quad_after_triples(file: RdfFile) -> bool:
 
 def has_triples(file: RdfFile, format_: RdfFormat) -> bool | None:
     """Return whether a file has a triple, by parsing it up to the first. Return None if an error comes first."""
-    with suppress(SyntaxError, UnreadableFile, ValueError, MemoryError), file.open() as source:
+    with suppress(SyntaxError, UnreadableFile, ValueError, MemoryError), file.open_for_parser(format_) as source:
         return next(parse(source, format_, base_iri=file.base_iri), None) is not None
     return None
 

@@ -24,7 +24,7 @@ def read_prefixes(file: RdfFile, format_: RdfFormat) -> dict[str, str]:
     # Otherwise the parser would wait for the end of the outermost object before it reads the context.
     if format_ in JSON_LD_FORMATS:
         format_ = RdfFormat.STREAMING_JSON_LD
-    with suppress(SyntaxError, UnreadableFile, MemoryError), file.open() as source:
+    with suppress(SyntaxError, UnreadableFile, MemoryError), file.open_for_parser(format_) as source:
         parser = parse(source.read(_HEAD_BYTES), format_, base_iri=file.base_iri, lenient=True)
         with suppress(SyntaxError):  # the head can end anywhere
             # In XML and JSON-LD, the parser forgets a prefix at the end of its element or object.

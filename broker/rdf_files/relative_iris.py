@@ -13,6 +13,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from itertools import islice
 from typing import IO, Final
 
@@ -78,7 +79,7 @@ def find_relative_iri(file: RdfFile, format_: RdfFormat) -> str | None:
     with suppress(SyntaxError, UnreadableFile, MemoryError):
         if not _may_have_relative_iris(file, format_):
             return None
-        with file.open() as source:
+        with replace(file, base_iri=_PROBE_BASE_IRI).open_for_parser(format_) as source:
             quads = parse(source, format_, base_iri=_PROBE_BASE_IRI, lenient=format_ not in JSON_LD_FORMATS)
             for quad in islice(quads, _MAX_JSON_LD_QUADS if format_ in JSON_LD_FORMATS else None):
                 if _PROBE_SCHEME in str(quad) and (iri := next(_find_probe_iris(quad), None)):

@@ -26,6 +26,7 @@ from triplewire.broker.errors import TermTooLong
 from triplewire.broker.values.namespaces import RDF
 from triplewire.broker.wire.parse_errors import describe_parse_error
 from triplewire.broker.wire.plain_json import JSON_LD_FORMATS
+from triplewire.broker.wire.rdf_xml import RdfXmlReader
 
 from .chunks import CHUNK_BYTES
 from .compression import UnreadableFile
@@ -124,7 +125,7 @@ def _has_errors(file: RdfFile, format_: RdfFormat) -> bool:
     The lenient mode would take the following statements for a part of that term.
     """
     has_errors = False
-    with file.open() as source:
+    with file.open_for_parser(format_) as source:
         quads = parse(source, format_, base_iri=file.base_iri)
         while True:
             try:
@@ -144,19 +145,25 @@ def _select_valid_quads(
     file: RdfFile, format_: RdfFormat, report: Callable[[InvalidStatement], None]
 ) -> Iterator[Quad]:
     with file.open() as source:
-        reader = _LineReader(source)
+        reader: RdfXmlReader | _LineReader = _LineReader(source)
+        if format_ == RdfFormat.RDF_XML:
+            reader = RdfXmlReader(source, file.base_iri, is_lenient=True, tracks_lines=True)
         # RDF/XML allows labels of blank nodes that N-Quads does not.
         quads = parse(cast("IO[bytes]", reader), format_, base_iri=file.base_iri, lenient=True, rename_blank_nodes=True)
-        for quad in quads:
-            try:
-                for term in quad:
-                    _check_term(term)
-            except ValueError as error:
-                if format_ != RdfFormat.RDF_XML and any(map(_has_unclosed_iri, quad)):
-                    raise SyntaxError(f"line {reader.line_number}: an IRI lacks its closing >") from error
-                report(InvalidStatement(reader.line_number, str(error), f"{quad} ."))
-            else:
-                yield quad
+        try:
+            for quad in quads:
+                try:
+                    for term in quad:
+                        _check_term(term)
+                except ValueError as error:
+                    if format_ != RdfFormat.RDF_XML and any(map(_has_unclosed_iri, quad)):
+                        raise SyntaxError("an IRI lacks its closing >") from error
+                    report(InvalidStatement(reader.line_number, str(error), f"{quad} ."))
+                else:
+                    yield quad
+        except SyntaxError as error:
+            error.lineno = error.lineno or reader.line_number
+            raise
 
 
 def _report_dropped_json_ld(file: RdfFile, format_: RdfFormat, report: Callable[[InvalidStatement], None]) -> None:

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import io
 import json
 import time
-from typing import Any
+from typing import IO, Any
 
 import httpx
 import pyoxigraph
@@ -31,6 +32,7 @@ from triplewire.broker.wire.media import (
     bare_media_type,
     rdf_format,
 )
+from triplewire.broker.wire.rdf_xml import RdfXmlReader
 from triplewire.broker.wire.results import decode_term, encode_term, parse_results
 from triplewire.broker.wire.serializers import write_results, write_triples
 from triplewire.broker.wire.xml_output import InexpressibleInXml
@@ -82,12 +84,18 @@ def read_bindings(
 def _parse_triples(content: bytes, format_: RdfFormat) -> list[Row]:
     """Parse a graph into rows. Invalid IRIs become the same terms as in the results of a SELECT."""
     try:
-        return [(quad.subject, quad.predicate, quad.object) for quad in pyoxigraph.parse(content, format=format_)]
+        return [(quad.subject, quad.predicate, quad.object) for quad in _parse_graph(io.BytesIO(content), format_)]
     except SyntaxError:
         return [
             tuple(decode_term(json.loads(encode_term(term))) for term in (quad.subject, quad.predicate, quad.object))
-            for quad in pyoxigraph.parse(content, format=format_, lenient=True)
+            for quad in _parse_graph(io.BytesIO(content), format_, is_lenient=True)
         ]
+
+
+def _parse_graph(file: IO[bytes], format_: RdfFormat, *, is_lenient: bool = False) -> pyoxigraph.QuadParser:
+    if format_ == RdfFormat.RDF_XML:
+        file = RdfXmlReader(file, None, is_lenient=is_lenient).as_file()
+    return pyoxigraph.parse(file, format=format_, lenient=is_lenient)
 
 
 def _read_body(response: httpx.Response, max_bytes: int, timeout_s: float | None) -> bytes:
@@ -203,7 +211,7 @@ def _convert_result_format(
 ) -> None:
     file: Any = body
     if form.returns_triples:
-        triples = pyoxigraph.parse(file, format=_detect_graph_format(content_type))
+        triples = _parse_graph(file, _detect_graph_format(content_type))
         write_triples(triples, sink, format_.oxigraph_format)  # type: ignore[arg-type]  # the serializer matches the query form
         return
     received_format = next(

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-import pyoxigraph
 from pyoxigraph import Quad
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.outbound.documents import DocumentDownloader, DownloadFailed
-from triplewire.broker.wire.depth import check_rdf_nesting_depth
 from triplewire.broker.wire.encodings import apply_charset, transcode_document
 from triplewire.broker.wire.media import GRAPH_FORMATS, rdf_format
 from triplewire.broker.wire.parse_errors import describe_parse_error
+from triplewire.broker.wire.parsing import open_parser
 from triplewire.broker.wire.plain_json import NO_RDF_IN_JSON, is_plain_json
 
 _ACCEPT_HEADER = ", ".join(format_.media_type for format_ in GRAPH_FORMATS)
@@ -30,10 +29,10 @@ def load_document(url: str, limits: LimitsConfig, context_hosts: Iterable[str] =
     try:
         download = downloader.download(url, _ACCEPT_HEADER)
         format_ = rdf_format(download.content_type, url.rpartition(".")[2].partition("?")[0])
-        data = transcode_document(apply_charset(download.data, download.content_type), format_)
+        data = transcode_document(apply_charset(download.data, format_, download.content_type), format_)
         data = downloader.inline_contexts(data, format_, url)
-        check_rdf_nesting_depth(data, format_, limits.nesting)
-        quads = list(pyoxigraph.parse(data, format=format_, base_iri=url, rename_blank_nodes=True))
+        with open_parser(data, format_, url, limits.nesting) as parser:
+            quads = list(parser)
     except DownloadFailed as error:
         raise RequestError(f"LOAD <{url:.200}> {error}", code="update_failed") from error
     except (SyntaxError, ValueError) as error:

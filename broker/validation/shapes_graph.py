@@ -8,7 +8,6 @@ from contextlib import closing
 from hashlib import blake2b
 from pathlib import Path
 
-import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.errors import InvalidSetting, RequestError
@@ -17,8 +16,8 @@ from triplewire.broker.rdf_files import RdfFile, RdfFileOpener, UnreadableFile, 
 from triplewire.broker.rdf_files.contexts import LocalContexts
 from triplewire.broker.update.canonical import canonicalize_quads
 from triplewire.broker.values.namespaces import SHACL, STANDARD_PREFIXES, XSD
-from triplewire.broker.wire.depth import check_rdf_nesting_depth
 from triplewire.broker.wire.parse_errors import describe_parse_error
+from triplewire.broker.wire.parsing import open_parser
 from triplewire.broker.wire.plain_json import JSON_LD_FORMATS, is_plain_json
 
 from .reachability import find_reachable
@@ -67,15 +66,11 @@ class ShapesGraph:
         with (contexts.inline(file) if format_ in JSON_LD_FORMATS else file).open() as source:
             data = source.read()
         try:
-            check_rdf_nesting_depth(data, format_, max_depth)
             # The base is that of `triplewire load`, in case the file is also loaded as data.
-            parser = pyoxigraph.parse(data, format=format_, base_iri=file.base_iri, rename_blank_nodes=True)
-            quads = list(parser)
-        except SyntaxError as error:
+            with open_parser(data, format_, file.base_iri, max_depth) as parser:
+                quads = list(parser)
+        except (SyntaxError, RequestError) as error:
             reason = describe_parse_error(error)
-            raise InvalidSetting(SHAPES_SETTING, f"cannot read {file.name} as {format_.name}: {reason}") from error
-        except RequestError as error:  # its own text speaks of a request
-            reason = str(error.__cause__ or error)
             raise InvalidSetting(SHAPES_SETTING, f"cannot read {file.name} as {format_.name}: {reason}") from error
         if not quads and is_plain_json(data, format_):
             raise InvalidSetting(SHAPES_SETTING, f"{file.name} has no RDF, because no @context maps its names to IRIs")

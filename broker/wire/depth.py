@@ -1,7 +1,7 @@
 """Checks that reject deeply nested or expensive documents before a parser crashes or hangs on them.
 
-Measured on pyoxigraph 0.5: 5,000 nested JSON-LD objects or 50,000 triple terms overflow the stack. Parsing does not
-finish for 50,000 nested RDF/XML elements, or for ten lines of entities that expand each other ("billion laughs").
+Measured on pyoxigraph 0.5: 5,000 nested JSON-LD objects or 50,000 triple terms overflow the stack. `rdf_xml/` has the
+limits of RDF/XML.
 """
 
 from __future__ import annotations
@@ -10,11 +10,8 @@ import json
 import re
 from collections.abc import Callable
 from typing import Any, NoReturn
-from xml.parsers import expat
 
-from pyoxigraph import RdfFormat
-
-from triplewire.broker.errors import QueryTooComplex, RequestError
+from triplewire.broker.errors import QueryTooComplex
 from triplewire.broker.sparql.lexer import tokens
 
 # An unterminated string matches the rest of the input, even in the middle of an escape, so nothing is scanned
@@ -25,21 +22,6 @@ _JSON_TOKEN = re.compile(rf"{_JSON_STRING_PATTERN}|[\[{{]|[\]}}]|,", re.DOTALL)
 # Limits for messages and small documents. Real ones have a few dozen tokens.
 MAX_JSON_TOKENS = 50_000
 MAX_JSON_DEPTH = 100
-
-
-def check_rdf_nesting_depth(data: bytes, format_: RdfFormat, max_depth: int) -> None:
-    """Reject an RDF document that is nested deeper than `max_depth`.
-
-    Raises:
-        QueryTooComplex: The document is nested too deeply, or its XML entities expand too much.
-        RequestError: The document is malformed RDF/XML.
-    """
-    if format_ == RdfFormat.RDF_XML:
-        _check_xml_depth(data, max_depth)
-    elif format_ in {RdfFormat.JSON_LD, RdfFormat.STREAMING_JSON_LD}:
-        _check_json_depth(data, max_depth)
-    elif data.count(b"<<") > max_depth:
-        _check_triple_term_depth(data, max_depth)
 
 
 def parse_untrusted_json(text: str, decode: Callable[[str], Any] = json.loads) -> Any:
@@ -77,6 +59,11 @@ def _check_json_token_limits(text: str) -> None:
             raise QueryTooComplex(f"the JSON has more than {MAX_JSON_TOKENS} strings, brackets and commas")
 
 
+def check_json_ld_depth(data: bytes, max_depth: int) -> None:
+    """Raise `QueryTooComplex` if the brackets of JSON-LD in UTF-8 are nested deeper than `max_depth`."""
+    _check_json_depth(data, max_depth)
+
+
 def _check_json_depth(data: bytes, max_depth: int) -> None:
     if data.count(b"{") + data.count(b"[") <= max_depth:
         return
@@ -91,7 +78,10 @@ def _check_json_depth(data: bytes, max_depth: int) -> None:
             depth -= 1
 
 
-def _check_triple_term_depth(data: bytes, max_depth: int) -> None:
+def check_triple_term_depth(data: bytes, max_depth: int) -> None:
+    """Raise `QueryTooComplex` if the triple terms of Turtle or a related format are nested deeper than `max_depth`."""
+    if data.count(b"<<") <= max_depth:
+        return
     depth = 0
     for token in tokens(data.decode("utf-8", "replace")):
         if token.text in {"<<", "<<("}:
@@ -100,37 +90,6 @@ def _check_triple_term_depth(data: bytes, max_depth: int) -> None:
                 _raise_too_deep(max_depth)
         elif token.text in {">>", ")>>"}:
             depth -= 1
-
-
-def _check_xml_depth(data: bytes, max_depth: int) -> None:
-    depth = 0
-
-    def on_start_element(_: str, __: dict[str, str]) -> None:
-        nonlocal depth
-        depth += 1
-        if depth > max_depth:
-            _raise_too_deep(max_depth)
-
-    def on_end_element(_: str) -> None:
-        nonlocal depth
-        depth -= 1
-
-    def on_entity_declaration(name: str, _: bool, value: str | None, *__: str | None) -> None:
-        # expat expands only the entities that are used, but Oxigraph expands all that are declared.
-        if value is not None and "&" in value:
-            raise QueryTooComplex(f"the entity {name:.40} refers to other entities, which is not supported")
-
-    parser = expat.ParserCreate()
-    parser.EntityDeclHandler = on_entity_declaration
-    parser.StartElementHandler = on_start_element
-    parser.EndElementHandler = on_end_element
-    try:
-        # expat limits entity expansion (CVE-2013-0340) and does not fetch external entities.
-        parser.Parse(data, True)
-    except (expat.ExpatError, LookupError) as error:  # LookupError: unknown encoding
-        if isinstance(error, expat.ExpatError) and "amplification" in str(error):
-            raise QueryTooComplex(f"the document's XML entities expand to too much text: {error}") from error
-        raise RequestError(f"the body is not RDF/XML: {error}", code="parsing failed") from error
 
 
 def _raise_too_deep(max_depth: int) -> NoReturn:

@@ -6,7 +6,7 @@ import base64
 import quopri
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import chain, islice, pairwise
 
 import pyoxigraph
@@ -14,13 +14,14 @@ from pyoxigraph import BlankNode, DefaultGraph, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, TermTooLong
 from triplewire.broker.model.derived_graphs import DERIVED_NAME_PREFIXES
+from triplewire.broker.rdf_files.uploads import UploadUnpacker
 from triplewire.broker.sparql.long_texts import join_in_chunks
 
-from .depth import check_rdf_nesting_depth
 from .dumps import DumpMarkers
 from .encodings import apply_charset, transcode_document
 from .media import bare_media_type, media_type_parameter, rdf_format
 from .parse_errors import describe_parse_error
+from .parsing import open_parser
 from .plain_json import NO_RDF_IN_JSON, is_plain_json
 
 _MAX_MULTIPART_FORM_PARTS = 100_000
@@ -30,28 +31,45 @@ _BLANK_LINE = re.compile(rb"\r?\n\r?\n")
 
 @dataclass(frozen=True, slots=True)
 class RdfDocument:
-    """The bytes of an RDF document and their serialization format."""
+    """The bytes of an RDF document, their serialization format, and what an error message calls them."""
 
     data: bytes
     format: RdfFormat
+    name: str = field(default="the body", compare=False)
+
+    @classmethod
+    def decode(cls, data: bytes, format_: RdfFormat, content_type: str | None, name: str = "the body") -> RdfDocument:
+        """Create a document from bytes in the charset of `content_type`. Raise `RequestError` if they are not."""
+        try:
+            return cls(apply_charset(data, format_, content_type), format_, name)
+        except ValueError as error:
+            raise RequestError(f"{name} is not {format_.name}: {error}", code="parsing failed") from error
 
 
-def extract_rdf_documents(body: bytes, content_type: str | None) -> list[RdfDocument]:
-    """Return the RDF documents in a request body.
+def is_form(content_type: str | None) -> bool:
+    """Return whether a request body is a multipart form, whose files may be compressed."""
+    return bare_media_type(content_type) == "multipart/form-data"
+
+
+def extract_rdf_documents(body: bytes, content_type: str | None, max_bytes: int) -> list[RdfDocument]:
+    """Return the RDF documents in a request body. The files of a form may unpack to `max_bytes` in all.
 
     Raises:
         UnsupportedMediaType: A document's media type is not supported.
-        MalformedRequest: The multipart form is malformed.
-        RequestTooLarge: The form has too many parts.
+        RequestError: The multipart form is malformed, or a document is not in its charset.
+        RequestTooLarge: The form has too many documents, or they are too large.
     """
-    if bare_media_type(content_type) != "multipart/form-data":
-        return [RdfDocument(apply_charset(body, content_type), rdf_format(content_type))]
+    if not is_form(content_type):
+        return [RdfDocument.decode(body, rdf_format(content_type), content_type)]
     documents = []
+    unpacker = UploadUnpacker(max_bytes)
     for headers, data in _split_multipart(body, media_type_parameter(content_type, "boundary")):
         file_name = media_type_parameter(headers.get("content-disposition"), "filename") or ""
-        format_ = rdf_format(headers.get("content-type"), file_name)
-        content = apply_charset(_decode_transfer_encoding(data, headers), headers.get("content-type"))
-        documents.append(RdfDocument(content, format_))
+        part_type = headers.get("content-type")
+        for name, content, format_ in unpacker.unpack(_decode_transfer_encoding(data, headers), file_name, part_type):
+            documents.append(RdfDocument.decode(content, format_, part_type, f"{name:.200}" or "the body"))
+            if len(documents) > _MAX_MULTIPART_FORM_PARTS:
+                raise RequestTooLarge(f"the multipart form has more than {_MAX_MULTIPART_FORM_PARTS} files")
     return documents
 
 
@@ -153,17 +171,17 @@ def parse_quads(document: RdfDocument, base: str, max_depth: int, *, rename_blan
         RequestError: The document is malformed, or nested deeper than `max_depth`.
     """
     try:
-        data = transcode_document(document.data, document.format)
-        check_rdf_nesting_depth(data, document.format, max_depth)
-        quads = pyoxigraph.parse(data, format=document.format, base_iri=base, rename_blank_nodes=rename_blank_nodes)
-        first_quads = list(islice(quads, 1))
-        if not first_quads and is_plain_json(data, document.format):
-            raise RequestError(NO_RDF_IN_JSON, code="parsing failed")
-        yield from chain(first_quads, quads)
+        with open_parser(
+            document.data, document.format, base, max_depth, rename_blank_nodes=rename_blank_nodes
+        ) as quads:
+            first_quads = list(islice(quads, 1))
+            if not first_quads and is_plain_json(transcode_document(document.data, document.format), document.format):
+                raise RequestError(NO_RDF_IN_JSON, code="parsing failed")
+            yield from chain(first_quads, quads)
     except SyntaxError as error:
         reason = describe_parse_error(error)
-        raise RequestError(f"the body is not {document.format.name}: {reason}", code="parsing failed") from error
+        raise RequestError(f"{document.name} is not {document.format.name}: {reason}", code="parsing failed") from error
     except MemoryError as error:
         raise TermTooLong from error
     except ValueError as error:
-        raise RequestError(f"the body is not {document.format.name}: {error!s:.300}") from error
+        raise RequestError(f"{document.name} is not {document.format.name}: {error!s:.300}") from error

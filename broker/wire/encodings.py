@@ -7,11 +7,15 @@ import re
 
 from pyoxigraph import RdfFormat
 
-from triplewire.broker.runtime.text_files import detect_encoding, transcode_to_utf8
+from triplewire.broker.runtime.text_files import BOM, detect_encoding, transcode_to_utf8
 
 from .media import media_type_parameter
 
 _XML_DECLARATION = re.compile(rb"""^\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']""")
+_XML_START = re.compile(r"[ \t\r\n]*(?:<|\Z)")
+_HEAD_BYTES = 256
+# These codecs of Python are no character encodings, and some of them take quadratic time.
+_OTHER_CODECS = ("idna", "punycode", "raw-unicode-escape", "unicode-escape")
 
 
 def transcode_document(data: bytes, format_: RdfFormat) -> bytes:
@@ -21,32 +25,70 @@ def transcode_document(data: bytes, format_: RdfFormat) -> bytes:
     encoding, bom_length = detect_declared_encoding(data)
     if encoding is None:
         return data  # The parser will report the unknown encoding.
-    data = data[bom_length:]
-    return declare_utf_8(data if encoding == "utf-8" else data.decode(encoding).encode())
+    return _transcode_xml(data[bom_length:], encoding)
 
 
-def apply_charset(data: bytes, content_type: str | None) -> bytes:
-    """Return XML with the declaration of UTF-8 if its media type says so, because that has priority (RFC 7303, 3.2)."""
-    charset = media_type_parameter(content_type, "charset") or ""
-    return declare_utf_8(data) if charset.lower() == "utf-8" else data
+def apply_charset(data: bytes, format_: RdfFormat, content_type: str | None) -> bytes:
+    """Convert RDF/XML to UTF-8 from the charset of its media type, and return any other document unchanged.
+
+    The charset has priority over the XML declaration, but not over a byte order mark (RFC 7303, 3.2). It is ignored if
+    Python does not know it, or if the document's first bytes cannot be in it.
+
+    Raises:
+        ValueError: The document is not valid in the charset.
+    """
+    charset = media_type_parameter(content_type, "charset") if format_ == RdfFormat.RDF_XML else None
+    if not charset or _detect_unicode_encoding(data) != ("utf-8", 0):
+        return data
+    encoding = _find_encoding(charset, data)
+    # ASCII is a part of the declared encoding, so that one reads a correct document too, and also a mislabeled one.
+    if encoding is None or encoding == "ascii":
+        return data
+    return _transcode_xml(data, encoding)
 
 
 def detect_declared_encoding(head: bytes) -> tuple[str | None, int]:
     """Return the result of `detect_encoding`, but honor an XML declaration. The encoding is None if it is unknown."""
-    encoding, bom_length = detect_encoding(head)
+    encoding, bom_length = _detect_unicode_encoding(head)
     if encoding != "utf-8" or bom_length or not (declared := _XML_DECLARATION.match(head)):
         return encoding, bom_length
-    try:
-        encoding = codecs.lookup(declared[1].decode()).name
-        if encoding.startswith(("ascii", "utf-16")):  # the declaration itself was not in UTF-16
-            return "utf-8", 0
-        # Some of Python's codecs, such as `zlib` and `punycode`, are no character encodings.
-        return (encoding if declared[0].decode(encoding) == declared[0].decode() else None), 0
-    except (LookupError, ValueError):
-        return None, 0
+    name = declared[1].decode()
+    if name.lower().replace("-", "").startswith("utf16"):  # the declaration itself was not in UTF-16
+        return "utf-8", 0
+    declared_encoding = _find_encoding(name, head)
+    return ("utf-8" if declared_encoding == "ascii" else declared_encoding), 0
 
 
 def declare_utf_8(head: bytes) -> bytes:
     """Return the start of a text with UTF-8 as the encoding in its XML declaration, if it declares any."""
     declared = _XML_DECLARATION.match(head)
     return head if declared is None else head[: declared.start(1)] + b"UTF-8" + head[declared.end(1) :]
+
+
+def _detect_unicode_encoding(head: bytes) -> tuple[str, int]:
+    """Return the result of `detect_encoding`, but also recognize XML in UTF-32 (XML 1.0, appendix F)."""
+    for encoding in ("utf-32-le", "utf-32-be"):
+        if head.startswith(BOM.encode(encoding)):
+            return encoding, 4
+        if head.startswith("<".encode(encoding)):
+            return encoding, 0
+    return detect_encoding(head)
+
+
+def _find_encoding(name: str, data: bytes) -> str | None:
+    """Return Python's name for a character encoding, or None if there is none in which `data` starts like XML."""
+    try:
+        encoding = codecs.lookup(name).name
+        if encoding not in _OTHER_CODECS and _XML_START.match(data[:_HEAD_BYTES].decode(encoding, "replace")):
+            return encoding
+    except (LookupError, ValueError):
+        pass
+    return None
+
+
+def _transcode_xml(data: bytes, encoding: str) -> bytes:
+    try:
+        return declare_utf_8(data if encoding == "utf-8" else data.decode(encoding).encode())
+    except UnicodeDecodeError as error:
+        line_number = data[: error.start].decode(encoding, "replace").count("\n") + 1
+        raise ValueError(f"line {line_number} is not valid {encoding}: {error.reason}") from error

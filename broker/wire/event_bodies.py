@@ -19,10 +19,12 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import BrokerError, QueryTooComplex
 
-from .depth import check_rdf_nesting_depth, parse_untrusted_json
-from .encodings import transcode_document
+from .depth import parse_untrusted_json
+from .encodings import apply_charset
 from .items import Item, ItemError
 from .media import bare_media_type
+from .parse_errors import describe_parse_error
+from .parsing import open_parser
 
 JSON_MEDIA_TYPE: Final = "application/json"
 _JSON_LD_MEDIA_TYPE: Final = "application/ld+json"
@@ -123,29 +125,33 @@ def _validate_n3_syntax(body: bytes) -> None:
 
 
 def parse_body_quads(
-    body: bytes, format_: RdfFormat, max_chars: int | None = None, on_invalid: Callable[[str], None] | None = None
+    body: bytes,
+    format_: RdfFormat,
+    max_chars: int | None = None,
+    on_invalid: Callable[[str], None] | None = None,
+    *,
+    syntax: str = "",
 ) -> tuple[Quad, ...]:
     """Return the quads in an event body, or an empty tuple if the body is malformed or nested too deeply.
 
     The result is also empty if the quads would take more than `max_chars` with their prefixes written out.
-    If the body cannot be parsed, `on_invalid` is called with the reason.
+    If the body cannot be parsed, `on_invalid` is called with the reason. `syntax` is the media type, with any charset.
     """
     try:
-        body = transcode_document(body, format_)
-        check_rdf_nesting_depth(body, format_, _MAX_BODY_NESTING_DEPTH)
-        parser = pyoxigraph.parse(body, format=format_, base_iri=_BASE_IRI)
-        if max_chars is None:
-            return tuple(parser)
-        quads = []
-        for quad in parser:
-            max_chars -= len(str(quad))
-            if max_chars < 0:
-                return ()
-            quads.append(quad)
-        return tuple(quads)
+        body = apply_charset(body, format_, syntax)
+        with open_parser(body, format_, _BASE_IRI, _MAX_BODY_NESTING_DEPTH, rename_blank_nodes=False) as parser:
+            if max_chars is None:
+                return tuple(parser)
+            quads = []
+            for quad in parser:
+                max_chars -= len(str(quad))
+                if max_chars < 0:
+                    return ()
+                quads.append(quad)
+            return tuple(quads)
     except (BrokerError, ValueError, SyntaxError) as error:  # Oxigraph raises SyntaxError.
         if on_invalid is not None:
-            on_invalid(str(error))
+            on_invalid(describe_parse_error(error))
         return ()
 
 

@@ -22,9 +22,9 @@ from itertools import groupby
 from mmap import mmap
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from pyoxigraph import RdfFormat, parse
-
 from triplewire.broker.runtime.text_files import transcode_to_utf8
+
+from .relative_iris import resolve_iri
 
 ContextReader: TypeAlias = Callable[[str], bytes]
 
@@ -310,10 +310,7 @@ def _decode_key(key: bytes) -> str:
 
 
 def _resolve_reference(reference: str, base_iri: str) -> str:
-    """Resolve a link as Oxigraph resolves IRIs, which also validates it. `urljoin` knows only some schemes."""
-    escaped = "".join(f"\\U{ord(character):08X}" for character in reference)
     try:
-        (quad,) = parse(f"<{escaped}> a 0 .", RdfFormat.TURTLE, base_iri=base_iri)
-    except (SyntaxError, ValueError, MemoryError) as error:
+        return resolve_iri(reference, base_iri).partition("#")[0]
+    except ValueError as error:
         raise ContextError(ascii(reference)[1:-1], "is not a valid URL") from error
-    return str(quad.subject)[1:-1].partition("#")[0]

@@ -24,4 +24,7 @@ def describe_parse_error(error: Exception, *, with_position: bool = True) -> str
     reason = _POSITION_REGEX.sub("", error.msg)[:_MAX_REASON_CHARS]
     if reason == _BAD_SUBJECT_REASON and error.offset != 1:
         reason = _STRAY_TEXT_REASON
-    return f"line {error.lineno}, column {error.offset}: {reason}" if error.lineno and with_position else reason
+    if not error.lineno or not with_position:
+        return reason
+    column = f", column {error.offset}" if error.offset else ""
+    return f"line {error.lineno}{column}: {reason}"

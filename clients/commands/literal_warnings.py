@@ -85,7 +85,7 @@ def _search_bytes(file: RdfFile, format_: RdfFormat, checks: list[_Check]) -> li
 
 
 def _find_examples(file: RdfFile, format_: RdfFormat, checks: list[_Check]) -> Iterator[tuple[_Check, str]]:
-    with file.open() as source:
+    with file.open_for_parser(format_) as source:
         for quad in parse(source, format_, base_iri=file.base_iri):
             if isinstance(literal := quad.object, Literal):
                 for check in checks:

@@ -267,7 +267,7 @@ def load_into_directory(
             try:
                 # The loader needs no hint for a single file, unless its triples go into another graph.
                 may_have_markers = (len(formats) == 1 and graph is None) or may_be_dump(file, format_)
-                with file.open(advance) as source:
+                with file.open_for_parser(format_, advance) as source:
                     loader.load(source, format_, file.base_iri, graph, may_have_markers=may_have_markers)
             except READ_ERRORS as error:
                 reason = describe_parse_error(error) + suggest_skipping(error, file, format_)

@@ -165,6 +165,6 @@ def event_quads(event: Item) -> tuple[Quad, ...]:
 
 def _parse_quads(event: Item) -> tuple[Quad, ...]:
     try:
-        return parse_body_quads(event.body, rdf_format(event.syntax))
+        return parse_body_quads(event.body, rdf_format(event.syntax), syntax=event.syntax)
     except UnsupportedMediaType:
         return ()

@@ -162,9 +162,13 @@ class BodyReader:
         self._decompressed_byte_count += len(chunk)
         self.check_size(max(self._decompressed_byte_count, self.received_bytes))
         chunks.append(chunk)
-        reserve = get_extension(self._scope, asgi.RESERVE_BODY_BYTES_EXTENSION)
-        if reserve is not None:
-            reserve(len(chunk))
+        _reserve_body_bytes(self._scope, len(chunk))
+
+
+def _reserve_body_bytes(scope: AsgiScope, size: int) -> None:
+    reserve = get_extension(scope, asgi.RESERVE_BODY_BYTES_EXTENSION)
+    if reserve is not None:
+        reserve(size)
 
 
 def _get_body_decoding_lock(scope: AsgiScope) -> AbstractAsyncContextManager[None]:
@@ -292,6 +296,14 @@ class HttpRequest:
         if length is not None and length.isdigit():
             reader.check_size(int(length))
         return await reader.read(self.http_config.body_timeout_s)
+
+    def lock_body_decoding(self) -> AbstractAsyncContextManager[None]:
+        """Return the lock to hold while decompressing a part of the body, so that only one body grows at a time."""
+        return _get_body_decoding_lock(self.scope)
+
+    def reserve_body_bytes(self, size: int) -> None:
+        """Count bytes that were unpacked from the body. Raise `TooManyRequests` if they exceed limits.bodies_bytes."""
+        _reserve_body_bytes(self.scope, size)
 
     def reserve_client_quota(self, resource: QuotaResource) -> AbstractContextManager[object]:
         """Return a context manager that counts one open query, subscription or socket against the client's quota.

@@ -41,7 +41,13 @@ from triplewire.broker.model.derived_graphs import DerivedKind, SourceGraph, par
 from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.rights import DEFAULT_GRAPH, Rights, Scope, graph_name_for_rights, unite_names
 from triplewire.broker.update.document_lines import can_skip_parsing, read_document_lines
-from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_asserted_nquads, to_ntriples
+from triplewire.broker.wire.documents import (
+    RdfDocument,
+    extract_rdf_documents,
+    is_form,
+    to_asserted_nquads,
+    to_ntriples,
+)
 from triplewire.broker.wire.media import GRAPH_FORMATS, N_QUADS, TRIG, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse, build_warning_headers
@@ -329,16 +335,24 @@ class GraphStoreGate:
         content_type = request.header("content-type")
         nesting = request.limits.nesting
         has_key = read_idempotency_key(request) is not None
+        extract = partial(extract_rdf_documents, body, content_type, request.limits.body_bytes)
+        if is_form(content_type):
+            async with request.lock_body_decoding():
+                documents = await asyncio.to_thread(extract)
+        else:
+            documents = await asyncio.to_thread(extract) if len(body) > _MAX_EVENT_LOOP_PARSE_BYTES else extract()
+        size = sum(len(document.data) for document in documents)
+        if size > len(body):
+            request.reserve_body_bytes(size - len(body))
 
-        def read() -> tuple[list[RdfDocument], str, str | None]:
-            documents = extract_rdf_documents(body, content_type)
+        def read() -> tuple[str, str | None]:
             # Multipart boundaries and the labels of converted blank nodes differ between retries; the documents don't
             parts = [part for document in documents for part in (document.format.media_type, document.data)]
             fingerprint = compute_request_fingerprint((request.method, target, *parts)) if has_key else ""
-            return documents, fingerprint, None if may_need_contexts(documents) else convert(documents, base, nesting)
+            return fingerprint, None if may_need_contexts(documents) else convert(documents, base, nesting)
 
-        is_large = len(body) > _MAX_EVENT_LOOP_PARSE_BYTES
-        documents, fingerprint, text = await asyncio.to_thread(read) if is_large else read()
+        is_large = max(size, len(body)) > _MAX_EVENT_LOOP_PARSE_BYTES
+        fingerprint, text = await asyncio.to_thread(read) if is_large else read()
         if text is None:
             documents = await self._contexts.inline(request, documents, base)
             text = await asyncio.to_thread(convert, documents, base, nesting)

@@ -65,7 +65,7 @@ class ServedFiles:
     def _load(self, file: RdfFile, format_: RdfFormat) -> None:
         try:
             is_dump = may_be_dump(file, format_)
-            with file.open() as source:
+            with file.open_for_parser(format_) as source:
                 if is_dump:
                     # The same label means different blank nodes in different files.
                     quads = list(parse(source, format_, base_iri=file.base_iri, rename_blank_nodes=True))

@@ -105,4 +105,4 @@ def _parse_body(event: Item) -> tuple[Quad, ...]:
     max_chars = None
     if len(event.body) > _LARGE_BODY_BYTES:
         max_chars = _MAX_EXPANDED_CHARS_PER_BODY_BYTE * len(event.body)
-    return parse_body_quads(event.body, format_, max_chars, partial(UNPARSED_EVENTS.record, event))
+    return parse_body_quads(event.body, format_, max_chars, partial(UNPARSED_EVENTS.record, event), syntax=event.syntax)

@@ -45,7 +45,8 @@ def parse_event_triples(event: Item, base_iri: str, max_depth: int) -> list[Trip
         supported = ", ".join(RDF_FORMAT_BY_MEDIA_TYPE)
         raise MalformedRequest(f"the Syntax {event.syntax:.100} is not supported; use one of {supported}")
     triples = []
-    for quad in parse_quads(RdfDocument(event.body, format_), base_iri, max_depth, rename_blank_nodes=False):
+    document = RdfDocument.decode(event.body, format_, event.syntax)
+    for quad in parse_quads(document, base_iri, max_depth, rename_blank_nodes=False):
         if format_ == RdfFormat.N3 and not isinstance(quad.graph_name, DefaultGraph):
             raise MalformedRequest("the body has an N3 formula, whose triples are quoted and not asserted")
         triples.append(quad.triple)

@@ -20,6 +20,7 @@ from triplewire.broker.wire.media import GRAPH_FORMATS
 
 BASE = "http://base/"
 NESTING = 100
+MAX_BYTES = 1 << 20
 TRIPLE = '<http://base/a> <http://x/p> "é\\n"@de .\n'
 RDF_XML = (
     '<?xml version="1.0"?><rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#" xmlns:x="http://x/">'
@@ -43,7 +44,7 @@ NAMED_GRAPH_DOCUMENTS = {
 
 def ntriples(body, content_type):
     """Convert a request body to N-Triples."""
-    return to_ntriples(extract_rdf_documents(body, content_type), BASE, NESTING)
+    return to_ntriples(extract_rdf_documents(body, content_type, MAX_BYTES), BASE, NESTING)
 
 
 def multipart(*parts, boundary="cut", file_name="f"):
@@ -75,7 +76,7 @@ def test_empty_rdf_document_never_yields_triples(media_type):
 
 def test_multipart_form_with_parts_in_different_rdf_formats_is_parsed():
     body, kind = multipart(*((media_type, text.encode()) for media_type, text in DOCUMENT_BY_MEDIA_TYPE.items()))
-    assert [document.data.decode() for document in extract_rdf_documents(body, kind)] == list(
+    assert [document.data.decode() for document in extract_rdf_documents(body, kind, MAX_BYTES)] == list(
         DOCUMENT_BY_MEDIA_TYPE.values()
     )
     assert set(ntriples(body, kind).splitlines(keepends=True)) == {TRIPLE}
@@ -112,7 +113,7 @@ def test_rdf_xml_that_is_not_in_its_declared_encoding_is_rejected(encoding):
 @given(st.binary())
 def test_multipart_part_preserves_arbitrary_bytes(data):
     body, kind = multipart(("text/turtle", data), boundary="3f1c9a77")
-    assert extract_rdf_documents(body, kind) == [RdfDocument(data, RdfFormat.TURTLE)]
+    assert extract_rdf_documents(body, kind, MAX_BYTES) == [RdfDocument(data, RdfFormat.TURTLE)]
 
 
 def test_blank_nodes_of_two_documents_stay_different():
@@ -142,7 +143,7 @@ def test_single_graph_upload_that_contains_named_graphs_is_rejected(media_type):
         ("text/n3", "{ <a>", "line 1"),
         ("application/ld+json", '{\n"@id": 1}', "is not JSON-LD"),
         ("application/ld+json", '{"@id": "a",\n}', "line 2"),
-        ("application/rdf+xml", "<a>\n<b></a>", "line 2, column 5"),
+        ("application/rdf+xml", '<a xmlns="x:">\n<b></a>', "line 2, column 6"),
         ("application/rdf+xml", "<a/>", "is not RDF/XML"),
         ("text/turtle", "<a> <b> ex:c .", "line 1, column 9"),
     ],
@@ -201,13 +202,13 @@ def test_arbitrary_bytes_give_triples_or_request_error(media_type, data):
 )
 def test_malformed_multipart_form_is_rejected(content_type, body, error):
     with pytest.raises(error):
-        extract_rdf_documents(body, content_type)
+        extract_rdf_documents(body, content_type, MAX_BYTES)
 
 
 def test_multipart_form_without_the_final_boundary_is_accepted():
     """The gate, not the parser, checks that the body is complete."""
     body, kind = multipart(("text/turtle", b"<a> <b> 1 ."))
-    assert extract_rdf_documents(body.replace(b"--cut--\r\n", b""), kind)
+    assert extract_rdf_documents(body.replace(b"--cut--\r\n", b""), kind, MAX_BYTES)
 
 
 @settings(max_examples=examples(200))
@@ -218,10 +219,10 @@ def test_multipart_form_without_the_final_boundary_is_accepted():
 )
 def test_arbitrary_form_gives_documents_or_request_error(data, boundary, kind):
     with suppress(RequestError):
-        extract_rdf_documents(data, f"multipart/form-data; boundary={boundary}")
+        extract_rdf_documents(data, f"multipart/form-data; boundary={boundary}", MAX_BYTES)
     body, content_type = multipart((kind, data))
     with suppress(RequestError):
-        extract_rdf_documents(body, content_type)
+        extract_rdf_documents(body, content_type, MAX_BYTES)
 
 
 def test_conversion_to_ntriples_preserves_blank_nodes_datatypes_and_triple_terms():
@@ -232,11 +233,23 @@ def test_conversion_to_ntriples_preserves_blank_nodes_datatypes_and_triple_terms
     assert triple.object.object == Literal(1)
 
 
-@pytest.mark.parametrize(("parameter", "encoding"), [("", "latin-1"), ("; charset=UTF-8", "utf-8")])
-def test_charset_utf_8_overrides_the_declaration_of_xml(parameter, encoding):
+@pytest.mark.parametrize(
+    ("parameter", "encoding"),
+    [
+        ("", "latin-1"),
+        ("; charset=UTF-8", "utf-8"),
+        ("; charset=utf8", "utf-8"),
+        ("; charset=macintosh", "mac-roman"),
+        ("; charset=IBM037", "cp037"),
+        ("; charset=UTF-16", "utf-16-be"),
+        ("; charset=macintosh", "utf-8-sig"),
+        *((f"; charset={impossible}", "latin-1") for impossible in ("binary", "us-ascii", "utf-16", "zlib", "idna")),
+    ],
+)
+def test_possible_charset_overrides_the_declaration_of_xml_but_not_a_byte_order_mark(parameter, encoding):
     text = (
         '<?xml version="1.0" encoding="ISO-8859-1"?><rdf:RDF xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#">'
         '<rdf:Description rdf:about="urn:a" rdf:value="Küche"/></rdf:RDF>'
     )
-    documents = extract_rdf_documents(text.encode(encoding), f"application/rdf+xml{parameter}")
+    documents = extract_rdf_documents(text.encode(encoding), f"application/rdf+xml{parameter}", MAX_BYTES)
     assert "Küche" in to_ntriples(documents, BASE, NESTING)

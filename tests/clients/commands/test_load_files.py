@@ -112,3 +112,23 @@ def test_base_option_applies_to_files_without_a_base_and_not_to_links_to_context
     assert load(fake, *files, "--base", "http://e/") == 0
     assert "warning" not in capsys.readouterr().err
     assert {quad.subject.value for quad in fake.store} == {"http://e/1", "http://own/2", "http://e/3"}
+
+
+RDF = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"
+RDF_XML = f"""<!DOCTYPE rdf:RDF [<!ENTITY site "a:"> <!ENTITY rooms "&site;rooms/">
+<!-- <!ENTITY rooms "wrong:"> -->]>
+<rdf:RDF xmlns:rdf="{RDF}"
+  xmlns:a="&site;"><rdf:Description rdf:about="&rooms;1">
+<a:p xml:lang="">hall</a:p>
+<a:p rdf:datatype="{RDF}langString" xml:lang="en">hall</a:p>
+</rdf:Description></rdf:RDF>"""
+
+
+def test_rdf_xml_is_read_as_xml_says_and_its_errors_have_the_line_of_the_file(fake, tmp_path, capsys):
+    (tmp_path / "a.owl").write_text(RDF_XML)
+    for target in (["--url", fake.http], ["--data", str(tmp_path / "data")]):
+        assert cli.run(["load", *target, str(tmp_path / "a.owl")]) == 1
+        assert re.search(r"a\.owl: line 6\b.*--skip-invalid", capsys.readouterr().err)
+        assert cli.run(["load", *target, str(tmp_path / "a.owl"), "--skip-invalid"]) == 0
+        assert re.findall(r"a\.owl:(\d+):", capsys.readouterr().err) == ["6"]
+    assert [str(quad) for quad in fake.store] == ['<a:rooms/1> <a:p> "hall"']
