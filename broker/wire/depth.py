@@ -14,6 +14,8 @@ from typing import Any, NoReturn
 from triplewire.broker.errors import QueryTooComplex
 from triplewire.broker.sparql.lexer import tokens
 
+from .context_depth import has_deep_context
+
 # An unterminated string matches the rest of the input, even in the middle of an escape, so nothing is scanned
 # twice.
 _JSON_STRING_PATTERN = r'"[^"\\]*+(?>\\.[^"\\]*+)*+(?:"|\\?\Z)'
@@ -60,8 +62,10 @@ def _check_json_token_limits(text: str) -> None:
 
 
 def check_json_ld_depth(data: bytes, max_depth: int) -> None:
-    """Raise `QueryTooComplex` if the brackets of JSON-LD in UTF-8 are nested deeper than `max_depth`."""
+    """Raise `QueryTooComplex` if the brackets or the terms of JSON-LD in UTF-8 are nested deeper than `max_depth`."""
     _check_json_depth(data, max_depth)
+    if has_deep_context(data, max_depth):
+        raise QueryTooComplex(f"a @context defines its terms by each other more than {max_depth} deep (limits.nesting)")
 
 
 def _check_json_depth(data: bytes, max_depth: int) -> None:

@@ -5,6 +5,7 @@ Without the guards, each of these texts crashed Oxigraph 0.5 or occupied a threa
 
 from __future__ import annotations
 
+import json
 import threading
 from itertools import cycle
 
@@ -120,11 +121,22 @@ def test_deeply_nested_data_and_templates_are_rejected(sparql, name, form):
     assert not sparql.ask("ASK { ?s ?p ?o }")
 
 
+@pytest.mark.parametrize("pattern", ["FILTER:f(1<{}>0)", "?s ?p :a.b.FILTER(1<{}>0)", "?s ?p ?o; FILTER:f(1<{}%>0)"])
+def test_name_that_oxigraph_would_split_hides_no_brackets(sparql, pattern):
+    """The guard sees a name and a long IRI. In the original text, Oxigraph would see a filter with a comparison."""
+    text = pattern.format(nest("(", "1", ")"))
+    prologue = "PREFIX : <x:> PREFIX FILTER: <x:>"
+
+    assert sparql.query(f"{prologue} ASK {{ {text} }}").status_code == 400
+    assert sparql.post_update(f"{prologue} DELETE {{ ?s ?p ?o }} WHERE {{ {text} }}").status_code == 400
+
+
 LAUGHS = "".join(f'<!ENTITY l{n} "{f"&l{n - 1};" * 10}">' for n in range(1, 12))
 RDF = 'xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#" xmlns:e="http://ex/"'
 DOCUMENTS = {
     "text/turtle": f"<s> <p> {nest('<<( <s> <p> ', '1', ' )>>')} .",
     "application/ld+json": nest('{"http://ex/p":', "1", "}"),
+    "application/ld+json; terms=1": json.dumps({"@context": {f"t{n}": f"t{n + 1}:x" for n in range(LONG)}}),
     "application/rdf+xml": f"<rdf:RDF {RDF}>{nest('<e:A><e:p>', '', '</e:p></e:A>')}</rdf:RDF>",
     "application/rdf+xml; laughs=1": (
         f'<!DOCTYPE x [<!ENTITY l0 "ha">{LAUGHS}]><rdf:RDF {RDF}><e:A><e:p>&l11;</e:p></e:A></rdf:RDF>'

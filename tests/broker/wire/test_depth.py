@@ -93,6 +93,33 @@ def test_brackets_in_strings_comments_and_siblings_do_not_add_depth(format_, tex
     check_rdf_nesting_depth(text.encode(), format_, LIMIT)
 
 
+def chain_terms(link_count, define, innermost=None):
+    """Return a flat context in which each term is defined by the next."""
+    context = {f"t{number}": define(f"t{number + 1}") for number in range(link_count)}
+    return context | {f"t{link_count}": innermost or "http://x/"}
+
+
+@pytest.mark.parametrize("key", ["@context", r"\u0040c\u006Fntext"])
+@pytest.mark.parametrize(
+    "define", [str, "{}:x".format, lambda term: {"@reverse": term}, lambda term: {"@id": "x:y", "@type": term}]
+)
+def test_chain_of_terms_in_a_context_counts_as_nesting(key, define):
+    def check(context):
+        text = f'[{{"@context": {{}}}}, {{"{key}": [{json.dumps(context)}]}}]'
+        check_rdf_nesting_depth(text.encode(), RdfFormat.JSON_LD, LIMIT)
+
+    check(chain_terms(LIMIT, define))
+    check({f"t{number}": define("prefix") for number in range(5 * LIMIT)} | {"prefix": "http://x/"})
+    scoped = {"@id": "x:y", "@context": chain_terms(LIMIT // 2 + 1, define)}
+    for context in (
+        chain_terms(LIMIT + 1, define),
+        chain_terms(LIMIT, define, "t0"),
+        chain_terms(LIMIT // 2, define, scoped),
+    ):
+        with pytest.raises(QueryTooComplex, match=r"limits\.nesting"):
+            check(context)
+
+
 @given(
     st.binary() | st.text('<>(){}[]"\\&;a! ').map(str.encode),
     st.sampled_from([format_ for format_, _ in KINDS]),
