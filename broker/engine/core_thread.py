@@ -8,17 +8,19 @@ bulk job yields to ordinary jobs for up to `scheduler.bulk_wait_s`.
 If the store must be durable before a response is sent, outcomes pass through a sync thread. That thread syncs once for
 all jobs that the core completed during the previous sync (group commit), so the core never waits for the disk.
 
-The threads share only deques, so this module needs no lock.
+A job that waits too long is refused by the event loop, because the core thread may be busy for much longer. Whichever
+of the two threads *claims* a job first decides its fate. Apart from that, the threads share only deques.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+import threading
 import time
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeAlias, TypeVar
 
@@ -64,6 +66,7 @@ log = logging.getLogger("triplewire.broker.scheduler")
 _ResultT = TypeVar("_ResultT")
 
 _THREAD_EXIT_TIMEOUT_S = 1.0
+_MIN_TIMEOUT_CHECK_INTERVAL_S = 0.02  # each check reads the whole queue
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +79,7 @@ class CoreCall:
 JobRequest: TypeAlias = CoreRequest | CoreCall | UpdateSeries
 
 # The broker makes these requests itself, and its state would be inconsistent if one were dropped.
-_REQUESTS_WITHOUT_TIMEOUT = (SubscriberLeft, JournalReplayRequest, OffloadedTaskDone, ClockTick)
+_REQUESTS_WITHOUT_TIMEOUT = (CoreCall, SubscriberLeft, JournalReplayRequest, OffloadedTaskDone, ClockTick)
 
 
 @dataclass(slots=True)
@@ -90,6 +93,17 @@ class CoreJob:
     # The lost connection whose subscription the request resumes.
     resumed_subscriber_id: SubscriberId | None = None
     disk_sync_error: BrokerError | None = None  # fails the sender; subscribers are notified regardless
+    _claim: threading.Lock = field(default_factory=threading.Lock)
+
+    def try_claim(self) -> bool:
+        """Return True for the first caller, who then either runs or refuses the job."""
+        return self._claim.acquire(blocking=False)
+
+    def fail(self, error: BrokerError) -> None:
+        """Give the sender an error, unless it has an outcome already or has stopped waiting."""
+        if not self.result_future.done():
+            self.result_future.set_exception(error)
+            self.result_future.exception()  # prevents asyncio's warning if the sender has disconnected
 
 
 class CoreThread:
@@ -118,6 +132,7 @@ class CoreThread:
         self.finished_jobs: deque[tuple[CoreJob, CoreRequestOutcome | BrokerError]] = deque()
         self._is_loop_wakeup_pending = False
         self._busy_since: float | None = None
+        self._timeout_timer: asyncio.TimerHandle | None = None
         self.queue_wait_histogram = metrics.duration_histogram(
             "core_wait_seconds", "Time that a request waits for the core"
         )
@@ -134,6 +149,28 @@ class CoreThread:
         else:
             self._normal_priority_jobs.add(job, is_from_subscriber=_is_from_subscriber(job.request))
             self._thread.submit(self._run_normal_priority_job)
+        if self._timeout_timer is None:
+            self._set_timeout_timer(job.enqueued_at)
+
+    def _set_timeout_timer(self, enqueued_at: float) -> None:
+        delay_s = max(enqueued_at + self._config.timeout_s - time.monotonic(), _MIN_TIMEOUT_CHECK_INTERVAL_S)
+        self._timeout_timer = self._loop.call_later(delay_s, self._refuse_overdue_jobs)
+
+    def _refuse_overdue_jobs(self) -> None:
+        """Fail the senders of the jobs that have waited for `scheduler.timeout_s`, and set a timer for the next one."""
+        self._timeout_timer = None
+        overdue_before = time.monotonic() - self._config.timeout_s
+        later_times = []
+        for job in (*self._normal_priority_jobs.list_jobs(), *self._low_priority_jobs.copy()):
+            if job.enqueued_at > overdue_before:
+                later_times.append(job.enqueued_at)
+            elif not isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT) and job.try_claim():
+                job.fail(self._create_timeout_error())
+        if later_times:
+            self._set_timeout_timer(min(later_times))
+
+    def _create_timeout_error(self) -> WaitTimedOut:
+        return WaitTimedOut(f"the request waited more than {self._config.timeout_s} s (scheduler.timeout_s)")
 
     def current_job_seconds(self) -> float:
         """Return the seconds that the core thread has spent on its current job, or 0 if it is idle."""
@@ -165,7 +202,7 @@ class CoreThread:
     def _run_job(self, job: CoreJob) -> None:
         started_at = self._busy_since = time.monotonic()
         waited_s = started_at - job.enqueued_at
-        outcome = self._execute_job_request(job, waited_s)
+        outcome = self._execute_job_request(job)
         self._busy_since = None
         self.queue_wait_histogram.observe(waited_s)
         self.work_duration_histogram.observe(time.monotonic() - started_at)
@@ -177,15 +214,14 @@ class CoreThread:
             self._jobs_awaiting_disk_sync.append((job, outcome))
             self._disk_sync_thread.submit(self._sync_store_and_finish_jobs)
 
-    def _execute_job_request(self, job: CoreJob, waited_s: float) -> CoreRequestOutcome | BrokerError:
+    def _execute_job_request(self, job: CoreJob) -> CoreRequestOutcome | BrokerError:
         """Pass a job's request to the core, unless it has timed out in the queue."""
         if isinstance(job.request, CoreCall):
             return call_core_catching_errors("a call on the core thread", job.request.run)
         if job.trace is not None:
             job.trace.end_span("wait")
-        timeout_s = self._config.timeout_s
-        if waited_s > timeout_s and not isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT):
-            return WaitTimedOut(f"the request waited more than {timeout_s} s (scheduler.timeout_s)")
+        if not job.try_claim():
+            return self._create_timeout_error()
         if isinstance(job.request, UpdateSeries):
             return execute_series(job.request, self._execute_update)
         execute = self.executor.execute_request

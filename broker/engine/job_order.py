@@ -37,6 +37,10 @@ class JobLanes(Generic[_JobT]):
         lane = self._subscriber_jobs if is_from_subscriber else self._other_jobs
         lane.append((next(self._arrival_numbers), job))
 
+    def list_jobs(self) -> list[_JobT]:
+        """Return the waiting jobs in any order. Any thread may call this."""
+        return [job for lane in (self._subscriber_jobs, self._other_jobs) for _, job in lane.copy()]
+
     def pop(self) -> _JobT:
         """Remove and return the next job. The queue must not be empty."""
         if not self._other_jobs:

@@ -234,14 +234,12 @@ class WriteQueue:
                 job.result_future.set_result(None)
         else:
             assert request.resume_point is not None, "only resuming can fail"
-            job.request = replace(request, resume_point=SubscriptionResumePoint(request.resume_point.spuid, None))
-            self._submit_job_to_core_thread(job)
+            fresh = replace(request, resume_point=SubscriptionResumePoint(request.resume_point.spuid, None))
+            self._submit_job_to_core_thread(CoreJob(fresh, job.result_future, time.monotonic(), job.trace))
 
     def _fail_job_future(self, job: CoreJob, error: BrokerError) -> None:
         self._statistics.failed_request_count += 1
-        if not job.result_future.cancelled():
-            job.result_future.set_exception(error)
-            job.result_future.exception()  # prevents asyncio's warning if the sender has disconnected
+        job.fail(error)
 
     def deliver_inline_update_outcome(
         self, outcome: CoreRequestOutcome | BrokerError, started_at: float

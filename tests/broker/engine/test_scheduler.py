@@ -109,18 +109,27 @@ async def test_request_beyond_queue_size_is_refused_immediately(running):
     )
 
 
-async def test_request_that_times_out_in_the_queue_is_not_executed(running, advance):
+async def test_request_is_refused_when_its_time_is_up_and_is_never_executed(running, advance):
     engine = running(timeout_s=100)
     engine.gate.clear()
     first, second = engine.submit(insert(1)), engine.submit(insert(2))
     await until(lambda: insert(1) in engine.order and engine.scheduler.pending_request_count == 2)
-    advance(101)
-    engine.gate.set()
-    assert await first == UpdateResult()
+    advance(60)
+    third, fourth = engine.submit(insert(3)), asyncio.ensure_future(engine.scheduler.submit(insert(4), bulk=True))
+    await until(lambda: engine.scheduler.pending_request_count == 4)
+    advance(41)
     with pytest.raises(DeadlineExceeded, match=r"100 s \(scheduler.timeout_s\)"):
         await second
-    assert len(await engine.whole("SELECT ?o { ?s :p ?o }")) == 1
-    assert engine.scheduler.statistics.failed_request_count == 1
+    assert not third.done()
+    advance(60)
+    for refused in (third, fourth):
+        with pytest.raises(DeadlineExceeded):
+            await refused
+    last = engine.submit(insert(5))
+    engine.gate.set()
+    assert await first == await last == UpdateResult()
+    assert len(await engine.whole("SELECT ?o { ?s :p ?o }")) == 2
+    await until(lambda: engine.scheduler.statistics.failed_request_count == 3)
 
 
 async def test_disconnect_ends_subscriptions_even_if_the_queue_is_full_and_its_timeout_passes(running, advance):
