@@ -37,7 +37,8 @@ class UnsentDeltaBacklog:
         if self._max_quads is None:
             self._deltas = [delta]
             return True
-        self._weight += delta.weigh()
+        quad_count = len(delta.inserted) + len(delta.deleted)
+        self._weight += quad_count if quad_count > self._max_quads else delta.weigh()  # weighing reads every quad
         self._deltas.append(delta)
         # Each delta counts too, so that deltas without quads can't pile up without bound.
         if self._weight + len(self._deltas) <= self._max_quads:

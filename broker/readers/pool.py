@@ -6,6 +6,7 @@ the same lock. So every write is either in the process's copy of the store or in
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -91,6 +92,7 @@ class ReaderProcessPool:
         self._killed_unreaped_processes: list[ReaderProcess] = []
         self._starting_process_count = 0
         self._reserved_process_count = 0
+        self._last_query_at = -math.inf
         self._is_closed = False
         self._started_process_count = self._killed_process_count = self._crashed_process_count = 0
         self.last_start_error = ""  # why the last attempt to start a process failed
@@ -129,6 +131,7 @@ class ReaderProcessPool:
         return self._run_in_process(lambda process: process.run_probes(probes, check_canceled), check_canceled)
 
     def _run_in_process(self, run: Callable[[ReaderProcess], _T], check_canceled: CancelCheck) -> _T:
+        self._last_query_at = time.monotonic()
         while True:
             process = self._acquire_process(check_canceled)
             try:
@@ -308,17 +311,40 @@ class ReaderProcessPool:
 
     # --- on the core thread -------------------------------------------------------------------------------------
 
-    def ensure_one_process(self) -> None:
-        """Start a process if there is none. Call this before a large write, during which no process can be started.
+    def prepare_idle_processes(self, *, min_count: int) -> None:
+        """Get processes ready for the queries that arrive while the core holds the store lock for long.
 
-        Raises:
-            StoreError: No process can be started.
+        No process can be started during that time. If clients have queried recently, there are two, so that one slow
+        or killed query does not hold up the others, and otherwise `min_count`. The caller holds the store lock. A
+        failure to start them is left to `last_start_error`.
         """
-        with self._state_changed:
-            if self._running_processes or self._is_closed:
-                return
-            self._starting_process_count += 1
-        self._return_process_to_pool(self._start_process(None))
+        count = 2 if time.monotonic() < self._last_query_at + self._idle_timeout_s else min_count
+        ready: list[ReaderProcess] = []
+        try:
+            with suppress(BrokerError):
+                while len(ready) < count and (process := self._try_acquire_with_store_lock()):
+                    ready.append(process)
+        finally:
+            for process in reversed(ready):
+                self._return_process_to_pool(process)
+
+    def _try_acquire_with_store_lock(self) -> ReaderProcess | None:
+        """Take or start a process like `_acquire_process`, but return None if all are busy."""
+        while True:
+            with self._state_changed:
+                # An outdated process ends after its query, and a starting one waits for the store lock.
+                usable = [process for process in self._running_processes if not process.must_stop_after_query]
+                if self._idle_processes:
+                    process = self._idle_processes.pop()
+                    deltas = process.unsent_delta_backlog.drain()
+                elif self._is_closed or len(usable) - self._reserved_process_count >= self._max_processes:
+                    return None
+                else:
+                    self._starting_process_count += 1
+                    break
+            if self._queue_backlog_or_stop_process(process, deltas):
+                return process
+        return self._start_process(None)
 
     def add_delta_to_backlogs(self, delta: QuadDelta) -> None:
         """Queue a written delta for every reader process, and stop the processes that have fallen too far behind.

@@ -112,6 +112,7 @@ class EndpointStore:
         self._limits = limits
         self._max_wait_s = max_wait_s
         self.store_lock = FairLock()
+        self.quad_count = 0
         self.requires_sync_before_response = False
         self.now_ns = 0  # the endpoint uses its own clock
         self._connection = EndpointConnection(config)

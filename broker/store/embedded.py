@@ -7,11 +7,11 @@ updates of an on-disk store lose data. Queries are in `queries.py`.
 
 from __future__ import annotations
 
-import contextlib
 import time
 from collections.abc import Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, replace
+from functools import partial
 from typing import Any
 
 from pyoxigraph import Quad
@@ -19,7 +19,7 @@ from pyoxigraph import Quad
 from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
-from triplewire.broker.errors import Conflict, StoreError, UpdateAlreadyApplied
+from triplewire.broker.errors import Conflict, UpdateAlreadyApplied
 from triplewire.broker.journal.authors import encode_author
 from triplewire.broker.model import (
     HISTORY_EDIT_PREFIX,
@@ -105,6 +105,10 @@ class EmbeddedStore:
         self._limits = limits
         self.idempotency_tracker = IdempotencyTracker(dataset, idempotency or IdempotencyConfig())
         self.input_order = InputOrder()
+        if reader_pool is not None:
+            # A compaction can replace the store in the middle of a large write, which stops all reader processes too.
+            on_store_replaced = None if dataset.is_on_disk else partial(reader_pool.prepare_idle_processes, min_count=0)
+            dataset.add_change_listener(self._keep_queries_running, on_store_replaced)
         self.figure_supply = FigureSupply(dataset, reader_pool)
         self.set_sparql_config(sparql_config)
 
@@ -348,6 +352,7 @@ class EmbeddedStore:
         """Apply a delta from another broker's journal. Raise `StoreError` if it is out of order or can't be written."""
         # A record does not list the graphs that its first quads created.
         delta = add_implicitly_created_graphs(self.dataset.store, change.delta)
+        self._keep_queries_running(delta)
         listener = self.dataset.record_listener
         has_content = bool(delta or delta.displaced) or change.origin_client_id.startswith(HISTORY_EDIT_PREFIX)
         if listener is not None and has_content and not change.is_rollback:
@@ -358,6 +363,11 @@ class EmbeddedStore:
             listener.record_replay(change)
         if change.origin_client_id:
             self.idempotency_tracker.apply_replicated_receipt(change)
+
+    @property
+    def quad_count(self) -> int:
+        """The number of quads in the dataset."""
+        return self.dataset.deleted_quad_tracker.current_quad_count
 
     @property
     def last_sequence_number(self) -> int | None:
@@ -379,18 +389,26 @@ class EmbeddedStore:
         is_refusable: bool = True,
         author: str = "",
     ) -> None:
+        self._keep_queries_running(delta)
         before_write(delta)  # first, because a failed precondition or a missing right may be why the data is invalid
         if self.derivers.validator is not None and is_refusable:
             self.derivers.check_violations(delta, ALL_RIGHTS if request is None else request.rights)
-        if self.reader_pool is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT:
-            with contextlib.suppress(StoreError):
-                self.reader_pool.ensure_one_process()
         if request is not None and needs_right_to_append(delta, request.rights):
             delta = replace(delta, is_append_only=True)
         if request is not None and request.idempotency_key:
             self.idempotency_tracker.write_with_receipt(delta, request, created_graph)
         elif delta or delta.displaced:
             self.dataset.write_delta(delta, encode_author(author if request is None else request.author))
+
+    def _keep_queries_running(self, delta: QuadDelta) -> None:
+        """Provide reader processes for the time in which a large write holds the store lock.
+
+        This is called twice. The first processes show the dataset before the write, until the store has all of it. The
+        pool then stops them, so no query sees the old state after the new one. The next processes serve while the core
+        notifies subscribers.
+        """
+        if self.reader_pool is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT:
+            self.reader_pool.prepare_idle_processes(min_count=1)
 
     def has_graph(self, graph: str, check_canceled: CancelCheck = never_cancel) -> bool:
         """Return whether a named graph exists. A reader process looks it up, if the store has any."""

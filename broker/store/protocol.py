@@ -145,6 +145,10 @@ class Store(Protocol):
         """Append a record that has an edit of a history and no quads, and return its sequence number."""
 
     @property
+    def quad_count(self) -> int:
+        """The number of quads in the dataset, or 0 if the store reports no exact deltas."""
+
+    @property
     def last_sequence_number(self) -> int | None:
         """The sequence number of the journal's last record, or None if there is no journal."""
 
