@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
-from itertools import chain
+from itertools import chain, islice, product
 from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar
 
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
@@ -21,6 +21,8 @@ from triplewire.broker.model import QuadDelta, QuadPattern, Term
 from triplewire.spu.analysis.occurrence import Anchor, GraphSet
 
 KeyT = TypeVar("KeyT", bound="Hashable")
+
+_MAX_MATCHED_QUADS = 50_000
 
 
 class GraphKind:
@@ -191,6 +193,17 @@ class QuadPatternIndex(Generic[KeyT]):
             return ()
         part = delta.narrow(lambda predicate: None in predicates or predicate in predicates)
         return chain(part.inserted, part.deleted)
+
+    def find_keys_for_delta(self, delta: QuadDelta, total_keys: int) -> dict[KeyT, None]:
+        """Return the keys of the patterns that a changed quad matches, like `find_keys_matching_quads`.
+
+        Of a huge delta, only the predicates and graphs are compared, so the result can have further keys.
+        """
+        if len(delta.inserted) + len(delta.deleted) > _MAX_MATCHED_QUADS and not self.is_empty:
+            pairs = list(islice(product(delta.group_by_predicate(), delta.list_changed_graphs()), _MAX_MATCHED_QUADS))
+            if len(pairs) < _MAX_MATCHED_QUADS:
+                return self.find_keys_for_patterns(QuadPattern(None, each, None, graph) for each, graph in pairs)
+        return self.find_keys_matching_quads(self.select_changed_quads(delta), total_keys)
 
     def find_keys_matching_quads(self, quads: Iterable[Quad], total_keys: int = -1) -> dict[KeyT, None]:
         """Return the keys that `add` registered for any pattern that one of `quads` matches, in the order found.

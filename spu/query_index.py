@@ -160,11 +160,7 @@ class AffectedQueryIndex(Generic[KeyT]):
             affected_keys.update(self._pattern_index.find_keys_for_patterns(change.quad_patterns))
             affected_keys.update(self._find_dependent_on_graph_existence(change.created_or_dropped_graphs))
             return affected_keys
-        affected_keys.update(
-            self._pattern_index.find_keys_matching_quads(
-                self._pattern_index.select_changed_quads(change), len(self._keys_in_pattern_index)
-            )
-        )
+        affected_keys.update(self._pattern_index.find_keys_for_delta(change, len(self._keys_in_pattern_index)))
         if self._queries_by_route:
             for keys in self._find_by_anchors(change, dataset, affected_keys):
                 affected_keys.update(keys)
@@ -182,13 +178,12 @@ class AffectedQueryIndex(Generic[KeyT]):
         self, delta: QuadDelta, dataset: DatasetView | None, known_keys: Container[KeyT]
     ) -> Iterator[dict[KeyT, None]]:
         """Yield the keys whose anchors a write reaches. A route is not followed if it has only `known_keys`."""
-        changed_quads = self._route_index.select_changed_quads(delta)
         if dataset is None or delta.is_large:
-            for queries in self._route_index.find_keys_matching_quads(changed_quads, len(self._queries_by_route)):
+            for queries in self._route_index.find_keys_for_delta(delta, len(self._queries_by_route)):
                 yield from queries.keys_by_constant.values()
             return
         quads_by_route: dict[_AnchoredQueries[KeyT], list[Quad]] = {}
-        for quad in changed_quads:
+        for quad in self._route_index.select_changed_quads(delta):
             for queries in chain.from_iterable(self._route_index.iter_key_sets_for_quads([quad])):
                 quads_by_route.setdefault(queries, []).append(quad)
         walker = RouteWalker(delta, dataset.match_quads, self._neighbors)

@@ -79,6 +79,7 @@ from .background import BackgroundQueryCoordinator
 from .inline import InlineUpdatePolicy
 from .lag_reporter import LagReporter
 from .query_group import QueryGroup, ResultChangesWithSubscriptions
+from .reevaluation import Reevaluation
 from .result_cache import InconsistentCachedResults
 from .subscriptions import SubscriptionRegistry
 
@@ -117,6 +118,7 @@ class _PreparedWrite:
     request: _ClientWrite | None
     quad_delta: QuadDelta | None
     affected_groups: list[QueryGroup]
+    reevaluations: dict[QueryGroup, Reevaluation | None]
 
 
 class Core:
@@ -303,7 +305,7 @@ class Core:
         inline: InlineUpdatePolicy | None = None,
     ) -> CoreRequestOutcome:
         """Call `store_write` to change the dataset, and return its result with the notifications for subscribers."""
-        prepared = _PreparedWrite(request, None, [])
+        prepared = _PreparedWrite(request, None, [], {})
         try:
             created_graph = store_write(partial(self._find_affected_query_groups, prepared, inline))
         except RemoteWritePending as remote_write:
@@ -333,7 +335,7 @@ class Core:
         try:
             self._subscriptions.begin_write(delta, self._store)
             for group in prepared.affected_groups:
-                group_messages = self._notify_after_write(group, delta)
+                group_messages = self._notify_after_write(group, delta, prepared.reevaluations.get(group))
                 messages += group_messages
                 if trace is not None:
                     strategy, form = group.metric_labels
@@ -376,16 +378,23 @@ class Core:
         prepared.affected_groups = self._subscriptions.find_affected_query_groups(change, self._store)
         if inline is not None:
             inline.confirm_or_abandon(prepared.affected_groups)
+        elif delta is not None and delta.is_large:
+            budget = self._subscriptions.write_budget
+            for group in prepared.affected_groups:
+                prepared.reevaluations[group] = Reevaluation.try_start(group, delta, self._store, budget)
         if trace is not None:
             trace.end_span("look", units=len(prepared.affected_groups))
 
-    def _notify_after_write(self, group: QueryGroup, delta: QuadDelta | None) -> _AddressedMessages:
+    def _notify_after_write(
+        self, group: QueryGroup, delta: QuadDelta | None, reevaluation: Reevaluation | None = None
+    ) -> _AddressedMessages:
         """Return the notifications that a write causes for the subscriptions that share one query evaluation."""
         if group.spu.evaluation_strategy is EvaluationStrategy.FULL:  # the dataflow starts a turn for each rule
             self._subscriptions.write_budget.start_turn()
         if group.query_clock is not None:
             group.query_clock.advance_unless_deadline_passed(self._request_time_ns)
-        messages, errors = self._notify_query_group(group, partial(group.after_write, delta, self._store))
+        compute_changes = group.after_write if reevaluation is None else reevaluation.finish
+        messages, errors = self._notify_query_group(group, partial(compute_changes, delta, self._store))
         if errors and self._background is not None:
             for background_group in self._background.move_to_background(group, errors, undo=delta):
                 background_group.after_write(delta, self._store)

@@ -70,7 +70,7 @@ class QueryGroup:
         """
         if self.query_clock is not None:
             dataset.now_ns = self.query_clock.now_ns
-        changes = self._attach_subscriptions(self.spu.after_write(delta, dataset))
+        changes = self.attach_subscriptions(self.spu.after_write(delta, dataset))
         if self.query_clock is not None and delta is not None:
             self.query_clock.update_deadlines_after_write(delta, dataset)
         return changes
@@ -88,11 +88,12 @@ class QueryGroup:
         if not clock.has_loaded_dataset_timestamps or clock.now_ns < previous_ns:
             clock.add_deadlines_for_timestamps(clock.read_dataset_timestamps(None, dataset), clock.now_ns)
         timestamps = clock.list_timestamps(dataset) if due_timestamps is None else due_timestamps
-        return self._attach_subscriptions(self.spu.after_time_passed(timestamps, previous_ns, dataset))
+        return self.attach_subscriptions(self.spu.after_time_passed(timestamps, previous_ns, dataset))
 
-    def _attach_subscriptions(
+    def attach_subscriptions(
         self, changes: Mapping[QueryTemplateInstance, BindingsDelta]
     ) -> ResultChangesWithSubscriptions:
+        """Return each change of query results with the subscriptions to notify of it."""
         if not changes:
             return []
         return [(instance, change, self.subscriptions_of_instance(instance)) for instance, change in changes.items()]

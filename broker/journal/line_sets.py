@@ -27,7 +27,7 @@ from typing import Any, TypeVar
 from pyoxigraph import DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.model import GraphName
-from triplewire.broker.model.quad_sets import LargeQuadSet
+from triplewire.broker.model.quad_sets import CountedQuads, LargeQuadSet
 
 from .quad_lines import parse_quads, serialize_quads
 
@@ -213,7 +213,7 @@ class QuadLines(LargeQuadSet):
         self.clear()
 
 
-class _PredicateGroup(Collection[Quad]):
+class _PredicateGroup(CountedQuads):
     """The quads of a `QuadLines` that have one predicate. With `is_cached`, they are parsed only once."""
 
     def __init__(self, lines_by_graph: dict[GraphName, list[bytes]], *, is_cached: bool) -> None:
@@ -225,9 +225,18 @@ class _PredicateGroup(Collection[Quad]):
     def __iter__(self) -> Iterator[Quad]:
         # This is a generator, so an iteration holds a reference to the group. Otherwise `__del__` could empty the lists
         # during the iteration.
-        if self._is_cached and not self._quads:
-            self._quads = list(_parse_blocks(self._lines_by_graph))
-        yield from self._quads or _parse_blocks(self._lines_by_graph)
+        if self._quads or not self._is_cached:
+            yield from self._quads or _parse_blocks(self._lines_by_graph)
+            return
+        quads: list[Quad] = []
+        for batch in split_into_batches(_parse_blocks(self._lines_by_graph)):  # a reader may stop at the first quad
+            quads += batch
+            yield from batch
+        self._quads = quads
+
+    def count_by_graph(self) -> Mapping[GraphName, int]:
+        """Implement `CountedQuads`."""
+        return {graph: len(lines) for graph, lines in self._lines_by_graph.items()}
 
     def __contains__(self, quad: object) -> bool:
         return any(quad == own_quad for own_quad in self)

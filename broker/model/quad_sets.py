@@ -17,7 +17,15 @@ BYTES_PER_QUAD = 400  # the memory that a quad with short terms takes in the sto
 _T = TypeVar("_T")
 
 
-class LargeQuadSet(AbstractSet[Quad]):
+class CountedQuads(Collection[Quad]):
+    """The interface of a collection that knows the graphs of its quads without parsing them."""
+
+    @abstractmethod
+    def count_by_graph(self) -> Mapping[GraphName, int]:
+        """Return the number of quads in each graph that has any."""
+
+
+class LargeQuadSet(CountedQuads, AbstractSet[Quad]):
     """The interface of a set that holds its quads as text. `QuadLines` in `broker/journal` implements it.
 
     Iterating over such a set parses it. Use the functions of this module where they suffice.
@@ -27,10 +35,6 @@ class LargeQuadSet(AbstractSet[Quad]):
     def _from_iterable(cls, items: Iterable[_T]) -> frozenset[_T]:
         """Build the result of a set operator as a frozenset."""
         return frozenset(items)
-
-    @abstractmethod
-    def count_by_graph(self) -> Mapping[GraphName, int]:
-        """Return the number of quads in each graph that has any."""
 
     @abstractmethod
     def group_by_predicate(self) -> Mapping[NamedNode, Collection[Quad]]:
@@ -50,7 +54,7 @@ def list_graphs(quads: Iterable[Quad]) -> set[GraphName]:
 
 def count_by_graph(quads: Iterable[Quad]) -> Mapping[GraphName, int]:
     """Return how many of `quads` are in each graph that has any."""
-    if isinstance(quads, LargeQuadSet):
+    if isinstance(quads, CountedQuads):
         return quads.count_by_graph()
     return Counter(quad.graph_name for quad in quads)
 

@@ -18,7 +18,8 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 
 from triplewire.broker.errors import EvaluationTooSlow
 
@@ -38,18 +39,30 @@ class WriteBudget:
     """
 
     def __init__(self, limit_s: float = math.inf, clock: Callable[[], float] = time.thread_time) -> None:
-        self._limit_s = limit_s
+        self.limit_s = limit_s
         self._clock = clock
         self._pool_s = math.inf
         self.start_turn()
 
     def begin_write(self) -> None:
         """Fill the pool that the turns of a write share."""
-        self._pool_s = _POOL_SIZE * self._limit_s
+        self._pool_s = _POOL_SIZE * self.limit_s
 
     def end_write(self) -> None:
         """Make the pool unlimited until the next write."""
         self._pool_s = math.inf
+
+    @contextmanager
+    def raise_limit(self, limit_s: float) -> Iterator[None]:
+        """Give the enclosed turns at least this limit, and a pool of their own."""
+        previous = self.limit_s, self._pool_s
+        self.limit_s = max(self.limit_s, limit_s)
+        self.begin_write()
+        self.start_turn()
+        try:
+            yield
+        finally:
+            self.limit_s, self._pool_s = previous
 
     def start_turn(self, extra_s: float = 0.0) -> None:
         """Start a turn. `extra_s` adds to its free time, for work that any query would have, as in a large write."""
@@ -66,9 +79,9 @@ class WriteBudget:
         previous, now = self._checked_at, self._clock()
         self._checked_at = now
         if previous is None:
-            self._free_s = _FREE_TURN * self._limit_s + self._extra_s
+            self._free_s = _FREE_TURN * self.limit_s + self._extra_s
             self._share_s = self._compute_share()
-            self._has_whole_limit = self._share_s == self._limit_s
+            self._has_whole_limit = self._share_s == self.limit_s
             self._longest_interval_s = 0.0
             return
         # A new longest interval is exempt, and the previous longest is charged in its place.
@@ -87,14 +100,14 @@ class WriteBudget:
         Raises:
             EvaluationTooSlow: A write is in progress, and this turn has already waited too long for reader processes.
         """
-        if self._pool_s < math.inf and self._reader_wait_s >= _MAX_READER_WAIT_PER_TURN * self._limit_s:
+        if self._pool_s < math.inf and self._reader_wait_s >= _MAX_READER_WAIT_PER_TURN * self.limit_s:
             raise EvaluationTooSlow("the store's queries take too long together (scheduler.evaluation_s)")
-        return max(self._compute_share(), _MIN_READER_TIME * self._limit_s)
+        return max(self._compute_share(), _MIN_READER_TIME * self.limit_s)
 
     def count_reader_wait(self, seconds: float) -> None:
         """Charge the turn and the pool for the time that the core thread has waited for a reader process."""
         self._reader_wait_s += seconds
-        self._pool_s -= max(seconds - _FREE_TURN * self._limit_s, 0.0)
+        self._pool_s -= max(seconds - _FREE_TURN * self.limit_s, 0.0)
 
     def _compute_share(self) -> float:
-        return min(self._limit_s, max(self._pool_s / 2, 0.0))
+        return min(self.limit_s, max(self._pool_s / 2, 0.0))

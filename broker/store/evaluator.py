@@ -114,7 +114,7 @@ class TimeLimitedQueryEvaluator:
             if is_short:
                 return evaluate_with_variable_values(query, given, self._evaluate_on_core_thread)
             limited_query = replace(query, max_cpu_s=max_cpu_s)
-            check_deadline = _create_wait_limit(_MAX_WALL_TO_CPU_TIME_RATIO * budget.limit_s)
+            check_deadline = _create_wait_limit(_MAX_WALL_TO_CPU_TIME_RATIO * self.write_budget.limit_s)
             results = evaluate_with_variable_values(
                 limited_query,
                 given,

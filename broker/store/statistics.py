@@ -19,14 +19,15 @@ import math
 import threading
 import time
 from collections import Counter, OrderedDict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
-from pyoxigraph import DefaultGraph, Quad
+from pyoxigraph import DefaultGraph
 
 from triplewire.broker.model import GraphName, QuadDelta
+from triplewire.broker.model.quad_sets import count_by_graph
 from triplewire.broker.readers.probes import (
     MAX_COUNTED_SIZE,
     MAX_TERM_COUNT,
@@ -264,15 +265,14 @@ class Statistics:
             return
         changed: list[_PredicateState] = []
         # No other thread uses the pending counters, so this loop, which can be long, does not need the lock.
-        part = delta.narrow(lambda predicate: None in predicates or str(predicate) in predicates)
-        for quads, is_insert in ((part.inserted, True), (part.deleted, False)):
-            for quad in quads:
-                for predicate in (predicates.get(str(quad.predicate)), predicates.get(None)):
-                    if predicate is not None:
-                        _add_pending_quad(predicate, quad, is_insert=is_insert)
-                        # `==` lists the predicate only once, however many of its quads follow.
-                        if predicate.pending_quad_count == _MIN_NOTICED_CHANGE:
-                            changed.append(predicate)
+        for iri, graph, count, is_insert in _count_changes(delta):
+            for predicate in (predicates.get(iri), predicates.get(None)):
+                if predicate is not None:
+                    (predicate.inserted if is_insert else predicate.deleted)[graph] += count
+                    predicate.pending_quad_count += count
+                    # The predicate is listed only once, however many of its quads follow.
+                    if 0 <= predicate.pending_quad_count - _MIN_NOTICED_CHANGE < count:
+                        changed.append(predicate)
         for predicate in changed:
             with self._lock:
                 self._flush_pending_writes(predicate)
@@ -372,10 +372,17 @@ def _round_to_power(figure: float, base: float = math.sqrt(2)) -> float:
     return round(math.pow(base, exponent), 1)
 
 
-def _add_pending_quad(predicate: _PredicateState, quad: Quad, *, is_insert: bool) -> None:
-    counter = predicate.inserted if is_insert else predicate.deleted
-    counter[quad.graph_name] += 1
-    predicate.pending_quad_count += 1
+def _count_changes(delta: QuadDelta) -> Iterator[tuple[str, GraphName, int, bool]]:
+    """Yield predicates and graphs, each with a number of changed quads and whether those are inserted."""
+    if not delta.is_large:
+        for quads, is_insert in ((delta.inserted, True), (delta.deleted, False)):
+            for quad in quads:
+                yield str(quad.predicate), quad.graph_name, 1, is_insert
+        return
+    for predicate, group in delta.group_by_predicate().items():
+        for group_quads, is_insert in ((group.inserted, True), (group.deleted, False)):
+            for graph, count in count_by_graph(group_quads).items():
+                yield str(predicate), graph, count, is_insert
 
 
 def _count_in_graphs(graphs: GraphSet, quads_by_graph: Counter[GraphName]) -> int:

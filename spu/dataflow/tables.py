@@ -248,7 +248,11 @@ class _RereadRows(Collection[Any]):
 
     def __init__(self, read: Callable[[], Iterator[Any]]) -> None:
         self._read = read
-        self._count = sum(1 for _ in read())
+        self._has_rows = any(True for _ in read())
+        self._count: int | None = None  # a plan that is evaluated again never asks for it
+
+    def __bool__(self) -> bool:
+        return self._has_rows
 
     def __iter__(self) -> Iterator[Any]:
         return self._read()
@@ -257,6 +261,8 @@ class _RereadRows(Collection[Any]):
         return row in self._read()
 
     def __len__(self) -> int:
+        if self._count is None:
+            self._count = sum(1 for _ in self._read())
         return self._count
 
 

@@ -31,6 +31,9 @@ on each affected SPU, and then `Network.end_write`. When time alone can have cha
 An instance without operators also collects the changed quads while it loads a window index (`windows`). Its rules
 could be too slow without that index.
 
+In place of `after_write`, the caller may evaluate the queries again (`broker/engine/reevaluation.py`). If the plan has
+operators, it calls `try_reload_states` for that.
+
 If a change removes a row that an instance's state lacks (`spu/mistakes.py`), the SPU loads that state again, and
 returns the difference between the old and the new results.
 
@@ -517,13 +520,17 @@ class DataflowSpu(Spu):
             return self._program.propagate(run, allowance, only)
 
     def _propagate(self, run: Run, quad_count: int) -> dict[QueryTemplateInstance, BindingsDelta]:
-        """Run the program, enforce the limits on state, and record the instances that must be abandoned."""
+        """Run the program, and return the changes of the results."""
         allowance = self._network.limits.grant_allowance(quad_count, len(self._parameters.rows))
         outcome = self._run_program(run, allowance)
         self._network.trim_caches()
         if outcome.errors:
             for row in [row for row, error in outcome.errors.items() if isinstance(error, InconsistentState)]:
                 self._correct_mistake(row, outcome, run.dataset)
+        return self._complete_outcome(outcome)
+
+    def _complete_outcome(self, outcome: Outcome) -> dict[QueryTemplateInstance, BindingsDelta]:
+        """Enforce the limits on state, record the instances that must be abandoned, and return the changes."""
         for row in outcome.changed_states:
             assert row.state is not None
             try:
@@ -541,17 +548,34 @@ class DataflowSpu(Spu):
         report_mistake(old_state.query)
         self._network.clear_caches()  # the mistake may have come from a cache
         try:
-            state = row.state = self._create_loader().load(old_state.query, row.values, dataset)
+            state = self._create_loader().load(old_state.query, row.values, dataset)
         except BrokerError as error:
             outcome.errors[row] = error.with_traceback(None)
             return
-        state.counted_size = old_state.counted_size
         del outcome.errors[row]
-        outcome.changed_states[row] = None
-        difference = Counter(state.results.counts)
-        difference.subtract(old_state.results.counts)
-        if rows := [(result_row, weight) for result_row, weight in difference.items() if weight]:
-            outcome.changes[row] = rows
+        _replace_state(row, state, outcome)
+
+    @property
+    def has_made_choice(self) -> bool:
+        """Whether another evaluation of the same data could give a query other results."""
+        return any(row.state is not None and row.state.has_made_choice for row in self._parameters.rows.values())
+
+    def try_reload_states(self, dataset: DatasetView) -> Mapping[QueryTemplateInstance, BindingsDelta] | None:
+        """Load all operators again after a write, and return the changes like `after_write`. None may be loading.
+
+        Return None, and change nothing, if the new results depend on a free choice, because subscribers must keep
+        the rows that they have. After a BrokerError, nothing has changed either.
+        """
+        states = {}
+        for row in self._parameters.rows.values():
+            assert row.state is not None, "the plan has operators"
+            states[row] = self._create_loader().load(row.state.query, row.values, dataset)
+            if states[row].has_made_choice:
+                return None
+        outcome = Outcome({}, {}, {})
+        for row, state in states.items():
+            _replace_state(row, state, outcome)
+        return self._complete_outcome(outcome)
 
     def take_abandoned_instances(self) -> Mapping[QueryTemplateInstance, BrokerError]:
         """Return each abandoned instance with its error, once. The caller must remove those instances."""
@@ -561,6 +585,18 @@ class DataflowSpu(Spu):
     def describe_evaluation(self) -> str:
         """Describe the plan in one line."""
         return describe_plan(self.plan)
+
+
+def _replace_state(row: ParameterRow, state: QueryState, outcome: Outcome) -> None:
+    """Give an instance another state, and put the difference of its results into `outcome`."""
+    assert row.state is not None, "the plan has operators"
+    state.counted_size = row.state.counted_size
+    difference = Counter(state.results.counts)
+    difference.subtract(row.state.results.counts)
+    row.state = state
+    outcome.changed_states[row] = None
+    if rows := [(result_row, weight) for result_row, weight in difference.items() if weight]:
+        outcome.changes[row] = rows
 
 
 def _list_results(instance: QueryTemplateInstance, state: QueryState) -> Bindings:

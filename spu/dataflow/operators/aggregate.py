@@ -20,6 +20,7 @@ from triplewire.broker.model import Row
 from .group_reader import GroupReader, Groups
 from .groups import AggregatePlan, StoredAggregateGroup
 from .operator import Operator, OperatorInputs, RowWeights, StoreEvaluationRequired, add_weight, name_cause
+from .sums import is_floating_point
 
 _BY_WEIGHT = itemgetter(1)
 
@@ -44,6 +45,12 @@ class AggregateOperator(Operator):
     def size(self) -> int:
         """The number of groups, and of the values that their totals store."""
         return len(self._groups) + self._value_count
+
+    @property
+    def has_made_choice(self) -> bool:
+        """Whether a group has a sample, or a sum whose last digits depend on the order of the additions."""
+        terms = (term for row in self.rows.counts for term in row[self._key_count :])
+        return self._plan.has_choices or (self._plan.has_sums and any(map(is_floating_point, terms)))
 
     def load(self, inputs: OperatorInputs) -> None:
         """Let the store evaluate all groups."""

@@ -104,6 +104,7 @@ class AggregatePlan:
         self._concatenated_arguments = self._list_arguments(GROUP_CONCAT)
         self.joint_arguments = self._list_arguments(SAMPLE, GROUP_CONCAT)
         self.has_choices = bool(self._choosing_calls)
+        self.has_sums = any(function.startswith(("SUM", "AVG")) for function in functions)
         self.has_only_counts = functions <= {"COUNT"}
         self.needs_values = self.has_choices or bool(functions & FUNCTIONS_OF_VALUES)
         self.stores_values = not functions <= {"COUNT", "SUM", "AVG"}

@@ -176,6 +176,11 @@ class Operator(ABC):
     def size(self) -> int:
         """The number of rows and values that the operator stores."""
 
+    @property
+    def has_made_choice(self) -> bool:
+        """Whether another evaluation of the same data could give other rows."""
+        return False
+
     def shrink(self, size: int) -> None:  # noqa: B027 - most operators need all that they store
         """Drop stored values that only save work, until `self.size` is at most `size` or none are left."""
 
@@ -232,6 +237,11 @@ class QueryState:
     def size(self) -> int:
         """The number of rows and values that the operators store."""
         return sum([operator.size for operator in self.operators])
+
+    @property
+    def has_made_choice(self) -> bool:
+        """Whether another evaluation of the same data could give other results."""
+        return any(operator.has_made_choice for operator in self.operators)
 
     def shrink(self, size: int) -> None:
         """Drop stored values that only save work, until `self.size` is at most `size` or none are left."""

@@ -81,6 +81,12 @@ class RankedWindow(Generic[ItemT]):
         return self._cutoff is not None and len(self._positions) < self._spec.end
 
     @property
+    def has_tie_at_end(self) -> bool:
+        """Whether an item in the window may tie with one before or after the window."""
+        keys = [entry.sort_key for entry in self._positions[: self._spec.end + 1]] + [self._cutoff]
+        return any(0 < end < len(keys) and keys[end - 1] == keys[end] for end in (self._spec.start, self._spec.end))
+
+    @property
     def size(self) -> int:
         """The number of stored items."""
         return len(self._positions)

@@ -43,6 +43,11 @@ class RankingOperator(Operator):
         """The operator's rows, in order."""
         return self._window.items()
 
+    @property
+    def has_made_choice(self) -> bool:
+        """Whether rows tie across an end of the window."""
+        return self._window.has_tie_at_end
+
     def load(self, inputs: OperatorInputs) -> None:
         """Let the store find the top rows."""
         if inputs.needs_large_reserves:

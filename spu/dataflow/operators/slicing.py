@@ -46,6 +46,11 @@ class SliceOperator(Operator):
         """The number of shown and hidden rows."""
         return self._position_count
 
+    @property
+    def has_made_choice(self) -> bool:
+        """True, because any of the rows may be in the window."""
+        return True
+
     def load(self, inputs: OperatorInputs) -> None:
         """Let the store find the first rows. Without a reserve, that costs no more than the client's own query."""
         if inputs.needs_large_reserves:
