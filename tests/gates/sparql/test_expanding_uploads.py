@@ -84,6 +84,14 @@ def test_form_that_is_too_large_or_unreadable_changes_nothing(capped, files, sta
     assert not capped.ask("ASK { ?s ?p ?o }")
 
 
+@pytest.mark.slow
+@pytest.mark.promise
+def test_unpacked_files_count_among_the_bodies_of_all_requests(broker_with):
+    with Sparql(broker_with(f"limits.bodies_bytes={len(HALF) // 2}").http) as client:
+        assert client.http.post(URL, files={"file": ("a.ttl.gz", gzip.compress(HALF))}).status_code == 429
+        assert client.http.post(URL, files={"file": ("a.ttl.gz", gzip.compress(TURTLE))}).is_success
+
+
 @pytest.mark.parametrize("method", [zipfile.ZIP_BZIP2, zipfile.ZIP_LZMA])
 def test_zip_member_is_not_unpacked_beyond_the_limit(method):
     data = pack(method, ttl=bytes(24 << 20))

@@ -53,6 +53,14 @@ def test_files_are_served_with_prefixes_inference_and_validation(tmp_path):
     assert rooms.read_text() == ROOMS
 
 
+def test_entity_in_a_comment_of_rdf_xml_has_no_effect(started, tmp_path):
+    doctype = '<!DOCTYPE e:A [<!ENTITY a "right"><!-- <!ENTITY a "wrong"> -->]>'
+    (tmp_path / "a.owl").write_text(f'{doctype}<e:A xmlns:e="e:" e:p="&a;"/>')
+    assert cli.run(["serve", "a.owl"]) == 0
+    ((_, store),) = started
+    assert store.query('ASK { ?s <e:p> "right" }')
+
+
 def test_files_keep_their_graphs_and_their_own_blank_nodes(started, tmp_path):
     (tmp_path / "a.ttl").write_text("_:b <urn:p> 1 .")
     (tmp_path / "b.nt.gz").write_bytes(gzip.compress(b'_:b <urn:p> "2" .'))
