@@ -12,10 +12,12 @@ from pyoxigraph import Literal, Triple
 
 from triplewire.broker.errors import BrokerMisbehaved
 from triplewire.broker.model import Bindings, QuadCounts, Query, Update
+from triplewire.broker.model.dataset_facts import DatasetFacts
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing, Closing
+from triplewire.clients.protocol.dataset_facts import fetch_dataset_facts
 from triplewire.clients.protocol.flows import Method, QueryResults, SparqlRequestFlows
 from triplewire.clients.protocol.histories import (
     ROWS_PER_DOWNLOADED_PAGE,
@@ -180,6 +182,10 @@ class SparqlClient(Closing):
         """
         return self._driver.run_flow(fetch_prefixes(self._flows, self._endpoint_urls.query))
 
+    def dataset_facts(self) -> DatasetFacts:
+        """Return the dataset's `id`, and `has_union` for its default graph, as far as the server states them."""
+        return self._driver.run_flow(fetch_dataset_facts(self._flows, self._endpoint_urls.query))
+
     def histories(self) -> list[History]:
         """Return the histories that the broker records and the client may read. Raises like `query`."""
         return self._driver.run_flow(list_histories(self._flows, self._endpoint_urls.query))
@@ -340,6 +346,10 @@ class AsyncSparqlClient(AsyncClosing):
     async def prefixes(self) -> dict[str, str] | None:
         """Return the prefixes that need no declaration. See `SparqlClient.prefixes`."""
         return await self._driver.run_flow(fetch_prefixes(self._flows, self._endpoint_urls.query))
+
+    async def dataset_facts(self) -> DatasetFacts:
+        """Return what the server states about its dataset. See `SparqlClient.dataset_facts`."""
+        return await self._driver.run_flow(fetch_dataset_facts(self._flows, self._endpoint_urls.query))
 
     async def histories(self) -> list[History]:
         """Return the histories that the broker records and the client may read."""

@@ -20,7 +20,7 @@ _STORE_FILE_REGEX: Final = re.compile(
     r"|\d{6,}\.(?:log|sst|blob|dbtmp)(?:\.trash)?|(?:bulk-)?\d{20,}(?:\.sst)?"
 )
 _TEMPORARY_GLOBS: Final = (
-    *(f"{name}.draft" for name in (*_STATE_FILES, "clients.db")),
+    *(f"{name}.draft" for name in (*_STATE_FILES, "clients.db", "dataset-id")),
     f"{SEGMENTS_FOLDER}/inference.json.draft",
     f"{SNAPSHOTS_FOLDER}/{SNAPSHOT_DRAFT_GLOB}",
     "history/*.sqlite.draft",

@@ -75,7 +75,7 @@ def create_in_process_gates(broker: Broker) -> HostedGates:
     router = Router(config.http, config.limits, authority, _create_pages(broker, ""))
     for part in broker.applier.parts:
         part.add_in_process_routes(router)
-    query_gate = query.QueryGate(broker.engine.scheduler, config.limits, config.dataset)
+    query_gate = query.QueryGate(broker.engine.scheduler, config.limits, config.dataset, broker.dataset_facts)
     router.add_route(paths.query, query_gate, query.METHODS, None)
     update_gate = broker.gate_wrappers.add_tracing(_create_update_gate(broker))
     router.add_route(paths.update, update_gate, update.METHODS, None)
@@ -114,7 +114,7 @@ def create_router(broker: Broker, warning: str = "") -> Router:
         quotas=broker.quotas,
         logins=HttpLogins(authority, access_control.passwords, create_cookie_policy(config)),
     )
-    query_gate = query.QueryGate(broker.engine.scheduler, config.limits, config.dataset)
+    query_gate = query.QueryGate(broker.engine.scheduler, config.limits, config.dataset, broker.dataset_facts)
     update_gate = _create_update_gate(broker)
     store = broker.engine.embedded_store
     digests = None if store is None else DigestReader(store.dataset.graph_digests, hides_derived=store.hides_derived)

@@ -5,9 +5,12 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
+from triplewire.broker.dataset.dataset_id import ensure_dataset_id
+from triplewire.broker.model.dataset_facts import DatasetFacts
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates.origins import create_origin_policy
@@ -49,6 +52,15 @@ def open_access_control(config: Config) -> Iterator[AccessControl]:
         yield access_control
 
 
+def _find_dataset_facts(config: Config) -> DatasetFacts:
+    """Return the facts about an embedded store's dataset."""
+    has_union = config.sparql.union_default_graph
+    if config.follow.url or config.journal.kafka:
+        # An ID of its own would say that an import through another broker has not reached this dataset.
+        return DatasetFacts(has_union=has_union)
+    return DatasetFacts(ensure_dataset_id(Path(config.store.data) if config.store.data else None), has_union)
+
+
 class Broker:
     """The components of one broker, connected to each other. Create it on the event loop. No attribute changes later.
 
@@ -72,6 +84,7 @@ class Broker:
         self.origin_policy = create_origin_policy(config)
         self.supervisor = Supervisor()
         engine = self.engine = Engine(config, store, clock)
+        self.dataset_facts = _find_dataset_facts(config) if isinstance(store, EmbeddedStore) else DatasetFacts()
         self.gate_wrappers = GateWrappers(config.tracing, engine.embedded_store)
         self.replication = Replication(config, engine, access_control, lambda: self.applier.settings.shared_digests)
         self.streams = BrokerEventStreams(

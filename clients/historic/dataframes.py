@@ -31,6 +31,7 @@ from triplewire.clients.historic.loading.corrections import Correction, compare_
 from triplewire.clients.historic.loading.loading import load_into_broker
 from triplewire.clients.historic.loading.online import BULK_LOAD_HTTP_URGENCY, RETENTION_RAN_WARNING, OnlineLoadSettings
 from triplewire.clients.historic.loading.stored_readings import BrokerLookup, ImportedQuads
+from triplewire.clients.historic.overlap_warnings import describe_undecided
 from triplewire.clients.historic.parts.output import PartsManifest
 from triplewire.clients.historic.parts.quarantine import locate_rejected_rows, merge_rejections
 from triplewire.clients.historic.sources.shared_files import prepare_sources
@@ -215,13 +216,17 @@ def load_quads(
 
 
 def _find_corrections(quads: ImportedQuads, client: SparqlClient, retry_timeout_s: float) -> list[Correction]:
+    lookup = BrokerLookup(client, retry_timeout_s)
     try:
-        return compare_with_dataset(quads, BrokerLookup(client, retry_timeout_s)).corrections
+        overlap = compare_with_dataset(quads, lookup)
     except ConnectionLost:
         raise
     except ClientError as error:
         warnings.warn(f"the dataset cannot be queried, so other values of observations stay: {error}", stacklevel=3)
         return []
+    for warning in describe_undecided(overlap, lookup):
+        warnings.warn(warning, stacklevel=3)
+    return overlap.corrections
 
 
 def _write_local_part(rows: Iterable[Sequence[object]], folder: Path) -> None:

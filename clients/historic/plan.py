@@ -381,6 +381,8 @@ class QuadMappingRule:
 
     If any of `skip_if_null_fields` is null, the rule is skipped for that row without being evaluated. Otherwise all
     terms are evaluated, and an invalid term rejects the row even if another term is null.
+
+    A rule `is_reading` if a short mapping's `[[observation]]` has made it for the observation or its quantity.
     """
 
     source_name: str
@@ -391,6 +393,7 @@ class QuadMappingRule:
     join: SourceJoin | None = None
     rejects_row_on_null_term: bool = False
     skip_if_null_fields: tuple[SourceFieldReference, ...] = ()
+    is_reading: bool = field(default=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -400,8 +403,8 @@ class MappingPlan:
     A row that a rule rejects is written to a separate folder, the quarantine.
 
     `reading_prefixes` are the starts of the terms of a short mapping's observations and of their quantities. In each
-    graph, an import keeps only the last row of such an observation, with that row's quantity or none. Other subjects
-    get the quads of all rows, as RML demands.
+    graph, an import keeps only the last row of such an observation, with that row's quantity or none. Rules that are
+    not `is_reading` keep the quads of all rows, whatever their subject, as RML demands.
     """
 
     sources: tuple[MappingSource, ...]

@@ -12,7 +12,7 @@ from triplewire.gates.http.response import HttpResponse
 
 from .graph_store import GraphStoreGate
 from .query import QueryGate
-from .service_description import asks_for_service_description, send_service_description
+from .service_description import asks_for_service_description
 from .update import SPARQL_UPDATE, UpdateGate
 
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS")
@@ -41,7 +41,7 @@ class QueryAndUpdateGate:
             await self._graph_gate.serve(request, response)
         elif asks_for_service_description(request):
             request.client_access.require_scope(Scope.QUERY)
-            await send_service_description(request, response, self._query_gate.dataset_config, accepts_updates=True)
+            await self._query_gate.describe_service(request, response, accepts_updates=True)
         elif "update" in request.url_parameters():
             raise MalformedRequest("an update must be sent by POST, not in the URL (SPARQL 1.1 Protocol 2.2)")
         else:

@@ -22,6 +22,7 @@ from triplewire.broker.errors import (
     UnsupportedMediaType,
 )
 from triplewire.broker.model import Query, QueryForm
+from triplewire.broker.model.dataset_facts import DatasetFacts
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.runtime.text_files import BOM
 from triplewire.broker.wire.media import (
@@ -74,10 +75,12 @@ class QueryResponseBody(Protocol):
 
 
 class QueryGate:
-    """The HTTP handler for SPARQL queries. `dataset_config` goes into the service description."""
+    """The HTTP handler for SPARQL queries. `dataset_config` and `facts` go into the service description."""
 
-    def __init__(self, scheduler: Scheduler, limits: LimitsConfig, dataset_config: DatasetConfig) -> None:
-        self.dataset_config = dataset_config
+    def __init__(
+        self, scheduler: Scheduler, limits: LimitsConfig, dataset_config: DatasetConfig, facts: DatasetFacts
+    ) -> None:
+        self.describe_service = partial(send_service_description, dataset_config=dataset_config, facts=facts)
         self._scheduler = scheduler
         self._limits = limits
 
@@ -88,7 +91,7 @@ class QueryGate:
             BrokerError: The request failed before the response started.
         """
         if asks_for_service_description(request):
-            await send_service_description(request, response, self.dataset_config, accepts_updates=False)
+            await self.describe_service(request, response, accepts_updates=False)
             return
         if request.method == "POST" and request.media_type == FORM_MEDIA_TYPE:
             request.has_query_size_limit = True

@@ -10,6 +10,7 @@ from urllib.parse import quote
 from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.config import DatasetConfig
+from triplewire.broker.model.dataset_facts import EMBEDDED_DATASET, IDENTIFIER, UNION_DEFAULT_GRAPH, DatasetFacts
 from triplewire.broker.rights import NO_GRAPHS
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES
 from triplewire.broker.values.namespaces import RDF
@@ -46,7 +47,9 @@ def _service_description_iri(name: str) -> NamedNode:
     return NamedNode(_SERVICE_DESCRIPTION_NAMESPACE + name)
 
 
-def build_service_description(endpoint: str, languages: tuple[str, ...], dataset_config: DatasetConfig) -> list[Triple]:
+def build_service_description(
+    endpoint: str, languages: tuple[str, ...], dataset_config: DatasetConfig, facts: DatasetFacts
+) -> list[Triple]:
     """Return the triples that describe the service at `endpoint` (Service Description, 3)."""
     service = BlankNode("service")
     dataset = BlankNode("dataset")
@@ -65,6 +68,12 @@ def build_service_description(endpoint: str, languages: tuple[str, ...], dataset
         for language in languages
     ]
     triples.append(Triple(service, _service_description_iri("feature"), _service_description_iri("EmptyGraphs")))
+    if facts.has_union is not None:
+        triples.append(Triple(dataset, _RDF_TYPE, EMBEDDED_DATASET))
+    if facts.has_union:
+        triples.append(Triple(service, _service_description_iri("feature"), UNION_DEFAULT_GRAPH))
+    if facts.id:
+        triples.append(Triple(dataset, IDENTIFIER, Literal(facts.id)))
     for name in _ADVERTISED_RESULT_FORMATS:
         format_ = NamedNode(_SERVICE_DESCRIPTION_PREFIXES["formats"] + name)
         triples.append(Triple(service, _service_description_iri("resultFormat"), format_))
@@ -103,7 +112,12 @@ def _is_browser_navigation(accept: str | None) -> bool:
 
 
 async def send_service_description(
-    request: HttpRequest, response: HttpResponse, dataset_config: DatasetConfig, *, accepts_updates: bool
+    request: HttpRequest,
+    response: HttpResponse,
+    dataset_config: DatasetConfig,
+    facts: DatasetFacts,
+    *,
+    accepts_updates: bool,
 ) -> None:
     """Send the service description as RDF, or redirect a browser to the query editor.
 
@@ -122,7 +136,7 @@ async def send_service_description(
     languages = ("SPARQL10Query", "SPARQL11Query", *(("SPARQL11Update",) if accepts_updates else ()))
     if request.client_access.rights.readable_graphs == NO_GRAPHS:
         dataset_config = DatasetConfig()
-    triples = build_service_description(request.url, languages, dataset_config)
+    triples = build_service_description(request.url, languages, dataset_config, facts)
     body = io.BytesIO()
     write_triples(triples, body, format_.oxigraph_format, _SERVICE_DESCRIPTION_PREFIXES)
     await response.send(200, format_.content_type, body.getvalue(), [("Vary", "Accept")])

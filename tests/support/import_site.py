@@ -29,6 +29,26 @@ MAPPINGS = {
     "rome": MAPPING.format(zone="Europe/Rome", unit=', unit = "°C"'),
     "bare": MAPPING.format(zone="+01:00", unit=""),
 }
+# The quantity is named after its value, and so is shared by all observations with that value.
+RML_MAPPING = """
+prefixes: { sosa: "http://www.w3.org/ns/sosa/", qudt: "http://qudt.org/schema/qudt/" }
+mappings:
+  observation:
+    sources: [[a.csv~csv]]
+    s: http://example.org/reading/$(room)/$(time)
+    po:
+      - [a, sosa:Observation]
+      - [sosa:madeBySensor, http://example.org/rml/$(room)~iri]
+      - [sosa:resultTime, $(time), xsd:dateTime]
+      - [sosa:hasResult, http://example.org/celsius/$(t)~iri]
+  quantity:
+    sources: [[a.csv~csv]]
+    s: http://example.org/celsius/$(t)
+    po:
+      - [a, qudt:QuantityValue]
+      - [qudt:numericValue, $(t), xsd:double]
+      - [qudt:unit, http://qudt.org/vocab/unit/DEG_C~iri]
+"""
 HOURS_BY_FILE = {"a": range(4, 10), "b": range(8, 14), "c": range(5, 7)}
 SOSA = "PREFIX sosa: <http://www.w3.org/ns/sosa/> "
 TO_HISTORY = ("--history", "readings")

@@ -18,6 +18,7 @@ from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
 
 from triplewire.broker.config import Config
+from triplewire.broker.dataset.dataset_id import DATASET_ID_FILE
 from triplewire.broker.history.storage.schema import FILE_SUFFIX, HISTORY_FOLDER, connect_for_reading
 from triplewire.broker.journal.lock import DirectoryLock
 from triplewire.broker.journal.receipts import (
@@ -41,6 +42,7 @@ _JOURNAL_PATHS = ("journal/*.twj", "snapshots")
 _UNNEEDED_PATHS = (
     # These describe one opening of the journal, or the disk engine's copy of it. A restored broker must not trust them.
     *("store", "store.json", "count.json", "epochs.json", "journal/inference.json"),
+    DATASET_ID_FILE,  # A restored dataset may lack the later imports.
     *("lock", "*/lock", "loading", "readers", "lost+found", MANIFEST_FILE_NAME, INCOMPLETE_BACKUP_FILE_NAME),
 )
 # Names in any folder. A database's log is copied with the database.

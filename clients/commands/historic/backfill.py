@@ -8,13 +8,15 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
+from itertools import islice
 from pathlib import Path
 
 import click
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.clients.commands.common import format_count
-from triplewire.clients.historic.loading.backfill import PointUploader, find_history
+from triplewire.clients.historic.loading.backfill import PointUploader, find_history, read_chunk
 from triplewire.clients.historic.loading.history_keys import find_differently_padded_keys, find_disjoint_keys
 from triplewire.clients.historic.loading.history_units import (
     describe_mixed_units,
@@ -24,7 +26,8 @@ from triplewire.clients.historic.loading.history_units import (
 from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.import_points import compare_points
 from triplewire.clients.historic.loading.loading import open_part_files
-from triplewire.clients.historic.loading.resume import START_POSITION, locate_progress_file
+from triplewire.clients.historic.loading.resume import START_POSITION, LoadProgressFile, locate_progress_file
+from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.historic.plain.preview import ImportPreview
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.point_mapping import TIME_PREDICATE, VALUE_PREDICATE, PointMapping, plan_points
@@ -100,8 +103,9 @@ class HistoryDestination:
             progress_file = locate_progress_file(files.directory, files.manifest_hash, self.display_name, os.environ)
             self._warn_of_other_keys(client, files.read_lines, "run `triplewire import undo`, and correct the mapping")
             editor = client.edit_history(self.name)
-            recorder.start_backfill(files, self.name, editor)
-            if pace.restart_from_beginning or not recorder.has_intact_points(editor):
+            recorder.start_backfill(files, self.name, editor, client.dataset_facts().id)
+            has_next_chunk = partial(self._has_next_chunk, client, files, progress_file)
+            if pace.restart_from_beginning or not recorder.has_intact_points(editor, has_next_chunk):
                 progress_file.save(START_POSITION)
             uploader = PointUploader(
                 editor,
@@ -117,6 +121,13 @@ class HistoryDestination:
             finally:  # A user who interrupts a wrong import needs to know what it has replaced.
                 summary = self._summarize(uploader, time.monotonic() - started_at, recorder.undo_command)
                 print(*summary, sep="\n", file=sys.stderr)
+
+    def _has_next_chunk(self, client: SparqlClient, files: NQuadsPartFiles, progress_file: LoadProgressFile) -> bool:
+        """Return whether the history has the points that follow the saved progress."""
+        lines = islice(files.read_lines(), progress_file.read().count_lines(files), None)
+        chunk = read_chunk(lines)
+        stored_points = compare_points(chunk, client, find_history(client, self.name))
+        return sum(stored.is_equal for stored in stored_points) == len(chunk)
 
     def check_preview(self, preview: ImportPreview) -> None:
         """Warn if a dry run continues none of the history's series, and print how many points it would replace."""

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from triplewire.broker.dataset.dataset_id import ensure_dataset_id
 from triplewire.broker.errors import ClientError, ConnectionLost
 from triplewire.clients.commands.common import format_count, warn_of_expired_times
 from triplewire.clients.commands.status import fetch_health
@@ -18,15 +21,18 @@ from triplewire.clients.historic.loading.loading import load_into_broker, load_i
 from triplewire.clients.historic.loading.online import RETENTION_RAN_WARNING, OnlineLoadSettings
 from triplewire.clients.historic.loading.other_series import describe_other_series
 from triplewire.clients.historic.loading.stored_readings import (
+    BrokerLookup,
     ImportedQuads,
     QuadLookup,
     StoreLookup,
-    has_observations,
-    read_subjects,
+    read_readings,
 )
+from triplewire.clients.historic.overlap_warnings import describe_undecided
 from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
+from triplewire.clients.historic.parts.output import hash_mapping_without_paths
 from triplewire.clients.historic.plain.evaluation import format_quad
 from triplewire.clients.historic.plain.preview import ImportPreview
+from triplewire.clients.historic.plan import MappingPlan
 
 from .options import LoadDestination, LoadPacingOptions, SparkOptions
 from .progress import progress_bar
@@ -58,6 +64,8 @@ def load_into_dataset(
     files = open_part_files(directory, spark.start_session)
     if files.has_points:
         raise PartFilesError(f"{directory} has the points of a history: repeat the import with --history")
+    if origin is not None and not origin.mapping_hash:
+        origin = replace(origin, mapping_hash=files.mapping_hash)
     with lock_target(None), destination.create_recorder(origin or ImportOrigin()) as recorder:
         load = _DatasetLoad(files, destination, None if origin is None else recorder)
         if destination.data is None:
@@ -82,7 +90,9 @@ class _DatasetLoad:
             chunk_settings=pace.chunk_settings, retry_timeout_s=pace.retry_timeout_s, target_graph=destination.graph
         )
         with destination.create_client() as client:
-            self._compare_and_record(destination.create_lookup(client, pace.retry_timeout_s))
+            if self._recorder is not None:
+                lookup = BrokerLookup(client, pace.retry_timeout_s)
+                self._compare_and_record(lookup, lookup.facts.id)
             if self._estimate_memory_bytes() >= _MIN_CHECKED_MEMORY_BYTES:
                 with suppress(ClientError):  # Another server, or a secure broker, does not report its memory.
                     health = fetch_health(destination.url, destination.access)
@@ -95,8 +105,9 @@ class _DatasetLoad:
                     settings,
                     corrections=self._overlap.corrections,
                     restart=pace.restart_from_beginning,
-                    has_lines=self._has_first_observations,
-                    on_progress=on_progress,
+                    has_lines=self._has_first_readings,
+                    on_correction=self._confirm_write,
+                    on_progress=partial(self._report_progress, on_progress),
                 )
         if summary.restarted_after_data_loss:
             _print_status("the broker no longer had the data that it had acknowledged, so everything was sent again")
@@ -114,7 +125,7 @@ class _DatasetLoad:
         from triplewire.broker.runtime.system import measure_available_bytes  # which Windows cannot import
 
         def prepare(loader: OfflineRdfLoader) -> Sequence[Correction]:
-            self._compare_and_record(StoreLookup(loader.store))
+            self._compare_and_record(StoreLookup(loader.store), ensure_dataset_id(data))
             self._check_memory(None if loader.is_on_disk else measure_available_bytes())
             return self._overlap.corrections
 
@@ -132,12 +143,23 @@ class _DatasetLoad:
             f"{files.total_lines:,} quads loaded into {data} in {_format_rate(files.total_lines, seconds)}"
         )
 
-    def _compare_and_record(self, lookup: QuadLookup) -> None:
+    def _confirm_write(self) -> None:
+        if self._recorder is not None:
+            self._recorder.confirm_write()
+
+    def _report_progress(self, on_progress: Callable[[int], None], line_count: int) -> None:
+        if line_count:
+            self._confirm_write()
+        on_progress(line_count)
+
+    def _compare_and_record(self, lookup: QuadLookup, dataset_id: str) -> None:
         if self._recorder is None:
             return
+        graph = self._destination.graph
+        earlier = self._recorder.read_earlier_imports(graph, dataset_id)
         overlap = None
         try:
-            overlap = _compare_and_warn(ImportedQuads(self._files.read_blocks, self._destination.graph), lookup)
+            overlap = _compare_and_warn(ImportedQuads(self._files.read_blocks, graph), lookup, earlier)
         except ConnectionLost:
             raise
         except (ClientError, SyntaxError) as error:
@@ -148,15 +170,15 @@ class _DatasetLoad:
         else:
             self._overlap = overlap
             self._has_compared = True
-        self._recorder.start_load(self._files, self._destination.graph, lookup, overlap)
+        self._recorder.start_load(self._files, graph, lookup, dataset_id, overlap)
 
-    def _has_first_observations(self, line_count: int) -> bool:
-        """Return whether the observations in the first lines are intact. Other imports and undos can change them."""
+    def _has_first_readings(self, line_count: int) -> bool:
+        """Return whether the readings in the first lines are intact. Other imports and undos can change them."""
         if not self._has_compared:
             return True
         present = set(map(hash, self._overlap.read_present_lines()))
         quads = ImportedQuads(lambda: islice(self._files.read_lines(), line_count), self._destination.graph)
-        return all(present.issuperset(map(hash, lines)) for lines in read_subjects(quads, has_observations))
+        return all(present.issuperset(map(hash, lines)) for lines in read_readings(quads))
 
     def _estimate_memory_bytes(self) -> int:
         return (self._files.total_lines - self._overlap.present_line_count) * _MEMORY_BYTES_PER_QUAD
@@ -178,14 +200,16 @@ class _DatasetLoad:
                 _print_status(f"to undo this import: {self._recorder.undo_command}")
 
 
-def _compare_and_warn(quads: ImportedQuads, lookup: QuadLookup) -> Overlap:
-    overlap = compare_with_dataset(quads, lookup)
+def _compare_and_warn(quads: ImportedQuads, lookup: QuadLookup, earlier: Iterable[ImportedQuads]) -> Overlap:
+    overlap = compare_with_dataset(quads, lookup, earlier)
+    for text in describe_undecided(overlap, lookup):
+        print_warning(text)
     if warning := describe_other_series(quads, overlap.corrections, lookup):
         print_warning(warning)
     return overlap
 
 
-def print_expected_corrections(preview: ImportPreview, destination: LoadDestination) -> None:
+def print_expected_corrections(preview: ImportPreview, mapping: MappingPlan, destination: LoadDestination) -> None:
     """Print how many stored results an import of the previewed quads would replace, or why that is unknown."""
     if destination.data is not None:
         if destination.data.exists():
@@ -195,7 +219,10 @@ def print_expected_corrections(preview: ImportPreview, destination: LoadDestinat
     quads = ImportedQuads(lambda: [b"".join(lines)], destination.graph)
     try:
         with destination.create_client(retries=0) as client:
-            count = len(_compare_and_warn(quads, destination.create_lookup(client, 0)).corrections)
+            lookup = BrokerLookup(client, 0)
+            recorder = destination.create_recorder(ImportOrigin(mapping_hash=hash_mapping_without_paths(mapping)))
+            earlier = recorder.read_earlier_imports(destination.graph, lookup.facts.id)
+            count = len(_compare_and_warn(quads, lookup, earlier).corrections)
     except ClientError as error:
         _print_status(f"note: the results that the import would replace are not counted: {error}")
         return

@@ -316,7 +316,7 @@ def _run_dry(
         return
     preview = print_mapping_preview(mapping_file, mapping, paths, spark, keeps_all_quads=target is not None)
     if target is not None and preview.readings:
-        print_expected_corrections(preview, target)
+        print_expected_corrections(preview, mapping, target)
 
 
 def _check_zone(mapping_file: Path, notes: tuple[str, ...], *, may_ask: bool) -> None:

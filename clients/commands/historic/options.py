@@ -7,7 +7,7 @@ import inspect
 import math
 import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from importlib.util import find_spec
@@ -16,9 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import click
 from click.core import ParameterSource
-from pyoxigraph import DefaultGraph, Quad
 
-from triplewire.broker.errors import ClientError
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.values.graph_names import is_absolute_iri
 from triplewire.broker.values.redaction import redact_url
@@ -31,7 +29,6 @@ from triplewire.clients.commands.common import (
     timeout_option,
     url_option,
 )
-from triplewire.clients.commands.export_sources import download_quads
 from triplewire.clients.commands.graph_options import resolve_graph_option
 from triplewire.clients.commands.help import SectionOption
 from triplewire.clients.commands.waiting import WaitingTransport
@@ -42,7 +39,6 @@ from triplewire.clients.historic.loading.online import (
     OnlineLoadSettings,
     UploadChunkSettings,
 )
-from triplewire.clients.historic.loading.stored_readings import BrokerLookup
 from triplewire.clients.historic.spark.versions import check_installed_spark
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
@@ -185,21 +181,6 @@ class LoadDestination:
             authorization=self.access.create_token_source(self.url),
             transport=WaitingTransport(settings, self.access.timeout_s),
         )
-
-    def create_lookup(self, client: SparqlClient, retry_timeout_s: float) -> BrokerLookup:
-        """Create a reader of the running broker's readings, which tells the default graph from a union of all."""
-        return BrokerLookup(client, retry_timeout_s, self._is_in_default_graph)
-
-    def _is_in_default_graph(self, quad: Quad) -> bool:
-        start = f"\n{quad} ".encode()
-        text = b"\n"
-        with suppress(ClientError):  # Without an export, assume the usual setting.
-            for chunk in download_quads(self.url, self.access, DefaultGraph()):
-                text = text[-len(start) :] + chunk
-                if start in text:
-                    return True
-            return False
-        return True
 
 
 def is_option_given(name: str) -> bool:

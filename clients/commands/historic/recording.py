@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
-from itertools import takewhile
+from itertools import islice
 from typing import Final, Self
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
@@ -18,7 +18,7 @@ from triplewire.clients.historic.loading.corrections import Overlap
 from triplewire.clients.historic.loading.dataset_undo import has_unreplaced_readings, record_overlap
 from triplewire.clients.historic.loading.import_log import ImportLog, ImportOrigin, ImportRecord
 from triplewire.clients.historic.loading.import_points import has_unreplaced_points
-from triplewire.clients.historic.loading.stored_readings import QuadLookup, has_observations
+from triplewire.clients.historic.loading.stored_readings import ImportedQuads, QuadLookup, has_observations
 from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.history_editor import HistoryEditor
 
@@ -39,6 +39,7 @@ class ImportRecorder:
         self._origin = origin
         self._destination = destination
         self._record: ImportRecord | None = None
+        self._has_no_writes = False
         self._unrecorded_edits: dict[str, Span] = {}
 
     @property
@@ -48,8 +49,20 @@ class ImportRecorder:
             return None
         return self._format_undo_command(self._record)
 
+    def read_earlier_imports(self, graph: str | None, dataset_id: str) -> Iterator[ImportedQuads]:
+        """Yield the quads of the logged imports with the same mapping that have reached a dataset."""
+        with suppress(OSError, RuntimeError):  # `start_load` reports a log that cannot be used.
+            for record in ImportLog(os.environ).list_records() if self._origin.mapping_hash else ():
+                is_similar = (record.origin.mapping_hash, record.history, record.graph) == (
+                    self._origin.mapping_hash,
+                    None,
+                    graph,
+                )
+                if is_similar and record.has_reached(dataset_id, self._destination):
+                    yield record.open_quads()
+
     def start_load(
-        self, parts: NQuadsPartFiles, graph: str | None, lookup: QuadLookup, overlap: Overlap | None
+        self, parts: NQuadsPartFiles, graph: str | None, lookup: QuadLookup, dataset_id: str, overlap: Overlap | None
     ) -> None:
         """Record an import into the dataset, before it stores anything. Raises `ConnectionLost`.
 
@@ -58,32 +71,50 @@ class ImportRecorder:
         with _report_failure():
             if not has_observations(parts.read_blocks()) or (record := self._open(parts, None, graph)) is None:
                 return
+            self._has_no_writes = record.created_ns == record.last_run_ns
+            if overlap is not None:
+                record_overlap(record, overlap, ImportLog(os.environ).list_records(), lookup, dataset_id)
+            record.save_dataset_id(dataset_id)
             if overlap is None:
                 return
-            record_overlap(record, overlap, ImportLog(os.environ).list_records(), lookup)
             self._warn(record, lambda earlier: has_unreplaced_readings(earlier, record, overlap, lookup))
 
-    def start_backfill(self, parts: NQuadsPartFiles, history: str, editor: HistoryEditor) -> None:
+    def start_backfill(self, parts: NQuadsPartFiles, history: str, editor: HistoryEditor, dataset_id: str) -> None:
         """Record an import into a history, before it stores anything. Raises `ConnectionLost`."""
 
         def has_stored_points(earlier: ImportRecord) -> bool:
             if earlier.last_run_ns < time.time_ns() - _LISTED_EDIT_NS:
-                return earlier.destination == self._destination
+                return bool(earlier.has_reached(dataset_id, self._destination))
             return not earlier.read_edits().isdisjoint(edit.edit for edit in editor.iter_edits())
 
         with _report_failure():
             if (record := self._open(parts, history, None)) is not None:
+                record.save_dataset_id(dataset_id)
                 self._warn(
                     record, lambda earlier: has_stored_points(earlier) and has_unreplaced_points(earlier, record)
                 )
 
-    def has_intact_points(self, editor: HistoryEditor) -> bool:
-        """Return False if the last backfill of an earlier run is undone, or a deletion or a rename has followed it."""
+    def confirm_write(self) -> None:
+        """Note that the broker has accepted a part of an import into the dataset."""
+        self._has_no_writes = False
+
+    def has_intact_points(self, editor: HistoryEditor, has_next_chunk: Callable[[], bool]) -> bool:
+        """Return whether no other edit can have changed the points of an earlier run. Without a record, assume so.
+
+        `has_next_chunk` tells whether the broker has stored the request during which that run was interrupted.
+        """
+        if self._record is None:
+            return True
         with suppress(BrokerRefused, OSError):
-            if self._record is not None and (last_edit := self._record.read_last_edit()):
-                backfills = takewhile(lambda edit: edit.kind == "backfill", editor.iter_edits())
-                return any(edit.edit == last_edit for edit in backfills)
-        return True
+            last_edit = self._record.read_last_edit()
+            newest = list(islice(editor.iter_edits(), 2)) if last_edit else []
+            ids = [edit.edit for edit in newest]
+            if last_edit not in ids or last_edit == ids[0]:
+                return last_edit in ids
+            if newest[0].kind == "backfill" and self._record.has_unanswered_request():
+                records = ImportLog(os.environ).list_records()
+                return not any(ids[0] in record.read_edits() for record in records) and has_next_chunk()
+        return False
 
     def add_request(self) -> None:
         """Record that a request for a backfill is about to be sent."""
@@ -102,11 +133,14 @@ class ImportRecorder:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_: object) -> None:
-        # An import that has started during this one must count this one as later.
-        if self._record is not None:
-            with suppress(OSError):
-                self._record.record_run()
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        if self._record is None:
+            return
+        with suppress(OSError):
+            if self._has_no_writes and isinstance(error, BrokerRefused):
+                self._record.remove()  # The import has not reached the dataset.
+            else:
+                self._record.record_run()  # An import that has started during this one must count this one as later.
 
     def _open(self, parts: NQuadsPartFiles, history: str | None, graph: str | None) -> ImportRecord | None:
         log = ImportLog(os.environ)

@@ -14,12 +14,15 @@ from triplewire.clients.historic.loading.dataset_undo import undo_import
 from triplewire.clients.historic.loading.history_undo import undo_backfills
 from triplewire.clients.historic.loading.import_log import ImportLog, ImportRecord
 from triplewire.clients.historic.loading.online import OnlineLoadSettings
+from triplewire.clients.historic.loading.stored_readings import BrokerLookup
+from triplewire.clients.historic.overlap_warnings import UNKNOWN_UNION_WARNING
 from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.sparql import SparqlClient
 
 from .options import LoadDestination
 from .progress import show_spinner
 from .recording import format_start
+from .terminal import print_warning
 from .turns import lock_target
 
 _RETRY_TIMEOUT_S = OnlineLoadSettings().retry_timeout_s
@@ -75,8 +78,16 @@ def _undo_import(id_: str, destination: LoadDestination, client: SparqlClient) -
     if record is None:
         raise click.ClickException(f"another command has removed the import {id_} from the list")
     if record.history is None:
-        lookup = destination.create_lookup(client, _RETRY_TIMEOUT_S)
-        counts = undo_import(record, records, client, lookup, url=url, retry_timeout_s=_RETRY_TIMEOUT_S)
+        lookup = BrokerLookup(client, _RETRY_TIMEOUT_S)
+        counts = undo_import(record, records, lookup, url)
+        if lookup.has_doubts:
+            print_warning(UNKNOWN_UNION_WARNING)
+        if counts.undecided_observations:
+            print_warning(
+                f"the undo keeps {format_count(counts.undecided_observations, 'observation')} that later imports have "
+                f"stated too ({' '.join(counts.undecided_ids)}), because the log does not say whether those went into "
+                "this dataset"
+            )
         summary = f"{counts.removed_quads:,} quads removed"
         if counts.restored_results:
             summary += f", {format_count(counts.restored_results, 'result')} restored"

@@ -6,7 +6,7 @@ shuffle, so that each row is read only once.
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Sequence
+from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 from functools import partial, reduce
 from operator import and_, or_
@@ -65,7 +65,8 @@ class MappedRows:
         rules_with_joins: The rules that need a join, and are therefore evaluated separately.
         quad_records_per_subject: One record for each subject of a valid row.
         quads_per_subject: The terms from which each of those records is built.
-        nquads_line_arrays: Arrays of complete lines, for rules that produce several subjects per row.
+        nquads_line_arrays: Arrays of complete lines, for rules that produce several subjects per row, each with the
+            rule's `is_reading`.
         error_rejects_whole_row: If false, a rejected row still produces the quads of its valid rule groups.
         passed_columns: The columns of the table that each record also gets.
     """
@@ -78,7 +79,7 @@ class MappedRows:
     rules_with_joins: tuple[tuple[QuadMappingRule, SourceJoin], ...]
     quad_records_per_subject: tuple[SubjectQuadsColumns, ...]
     quads_per_subject: tuple[Sequence[QuadColumns], ...]
-    nquads_line_arrays: tuple[Column, ...]
+    nquads_line_arrays: tuple[tuple[Column, bool], ...]
     error_rejects_whole_row: bool = True
     passed_columns: tuple[str, ...] = ()
 
@@ -116,8 +117,8 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
                 if (explanation := builder.text_builder.built_column_cache.get(("why", id(flag)))) is not None:
                     explanations.setdefault(id(flag), ([], explanation))[0].append(flags[key][1])
     rejects_whole_row = len(flags_by_group) == 1
-    quads_by_subject: dict[TermMap, list[QuadColumns]] = {}
-    line_arrays: list[Column] = []
+    quads_by_subject: dict[tuple[TermMap, bool], list[QuadColumns]] = {}
+    line_arrays: list[tuple[Column, bool]] = []
     for rule in rules:
         if rule.join is not None:
             continue
@@ -129,17 +130,19 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
             )
         quad = QuadColumns(tuple(build_terms_from_own_row(builder, rule)), has_inputs)
         if quad.terms[0].is_array:
-            line_arrays.append(quad.build_nquads_line())
+            line_arrays.append((quad.build_nquads_line(), rule.is_reading))
         else:
-            quads_by_subject.setdefault(rule.subject, []).append(quad)
+            quads_by_subject.setdefault((rule.subject, rule.is_reading), []).append(quad)
     is_valid, reasons = _combine_rejection_conditions(list(flags.values()))
     explanation_array = _collect_rejection_messages(
         table,
         [F.when(reduce(or_, shared_flags), explanation) for shared_flags, explanation in explanations.values()],
     )
     subject_records = tuple(
-        build_subject_quads_record(builder.build(subject).term, quads, steps, subject)
-        for subject, quads in quads_by_subject.items()
+        build_subject_quads_record(builder.build(subject).term, quads, steps, (subject, is_reading)).mark(
+            is_reading=is_reading
+        )
+        for (subject, is_reading), quads in quads_by_subject.items()
     )
     joins = tuple((rule, rule.join) for rule in rules if rule.join is not None)
     return MappedRows(
@@ -222,14 +225,17 @@ def _select_records(rows: MappedRows, position: Column) -> DataFrame:
         # Spark's optimizer can lose a column that is selected beside a generator.
         return F.struct(*record.to_named_columns(row_count), *rows.passed_columns)
 
+    def convert_line(*, is_reading: bool) -> Callable[[Column], Column]:
+        return lambda line: to_struct(record_from_nquads_line(line).mark(is_reading=is_reading), F.lit(0))
+
     # A row must be counted even if it produces no quads.
     first, *others = rows.quad_records_per_subject or [build_rejected_row_record(F.lit(None))]
     arrays = [
         F.array(to_struct(first, is_valid & (position == 0)), *[to_struct(record, F.lit(0)) for record in others])
     ]
-    for lines in rows.nquads_line_arrays:
+    for lines, is_reading in rows.nquads_line_arrays:
         lines_or_empty = F.coalesce(lines, F.array().cast("array<string>"))
-        arrays.append(F.transform(lines_or_empty, lambda line: to_struct(record_from_nquads_line(line), F.lit(0))))
+        arrays.append(F.transform(lines_or_empty, convert_line(is_reading=is_reading)))
     rejected_row = F.array(to_struct(rejection, F.lit(1)))
     if rows.error_rejects_whole_row:
         return frame.select(F.inline(F.when(is_valid, F.concat(*arrays)).otherwise(rejected_row)))

@@ -35,6 +35,8 @@ REPEATED_QUAD_COUNT_COLUMN: Final = "repeated"
 """The number of further copies of these quads that the row's rules produced, or null."""
 IS_OBSERVATION_COLUMN: Final = "typed"
 """Whether a quad gives the subject the type sosa:Observation."""
+IS_READING_COLUMN: Final = "reading"
+"""Whether the rules that have made the quads are `is_reading`. Null means false."""
 SENSOR_IRI_COLUMN: Final = "sensor"
 """The subject's sosa:madeBySensor without angle brackets, or null."""
 PROPERTY_IRI_COLUMN: Final = "property"
@@ -57,6 +59,7 @@ _TYPE_BY_COLUMN: Final = {
     QUAD_COUNT_COLUMN: "int",
     REPEATED_QUAD_COUNT_COLUMN: "int",
     IS_OBSERVATION_COLUMN: "boolean",
+    IS_READING_COLUMN: "boolean",
     SENSOR_IRI_COLUMN: "string",
     PROPERTY_IRI_COLUMN: "string",
     OBSERVATION_TIME_COLUMN: "bigint",
@@ -77,6 +80,10 @@ class SubjectQuadsColumns:
             *(F.lit(self.columns.get(name)).cast(type_).alias(name) for name, type_ in _TYPE_BY_COLUMN.items()),
             row_count.cast("int").alias(SOURCE_ROW_COUNT_COLUMN),
         ]
+
+    def mark(self, *, is_reading: bool) -> SubjectQuadsColumns:
+        """Return the record with the origin of its quads."""
+        return SubjectQuadsColumns({**self.columns, IS_READING_COLUMN: F.lit(True)}) if is_reading else self
 
     def when(self, condition: Column, otherwise: SubjectQuadsColumns | None = None) -> SubjectQuadsColumns:
         """Return a copy that has nulls, or the columns of `otherwise`, for the rows where `condition` is not true."""

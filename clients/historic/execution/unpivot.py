@@ -82,6 +82,7 @@ def _describe_group_shape(table: SourceTable, group: Sequence[QuadMappingRule]) 
             _describe_term_shape(rule.object, fields[0]),
             rule.graph,
             rule.rejects_row_on_null_term,
+            rule.is_reading,
         )
         for rule in group
     )

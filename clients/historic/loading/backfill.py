@@ -85,8 +85,7 @@ class PointUploader:
             PartFilesError: The parts do not match their manifest.
         """
         start = progress_file.read()
-        finished_count = sum(part.lines for part in files.manifest_entries[: start.part])
-        self.previous_line_count = finished_count + start.lines
+        self.previous_line_count = start.count_lines(files)
         on_progress(self.previous_line_count)
         for number, part in enumerate(files.manifest_entries[start.part :], start.part):
             with files.open(part) as lines:
@@ -94,17 +93,16 @@ class PointUploader:
                 for chunk_line_count in self.upload_lines(lines):
                     line_count += chunk_line_count
                     progress_file.save(LoadPosition(number, line_count))
-                    on_progress(finished_count + line_count)
+                    on_progress(LoadPosition(number, line_count).count_lines(files))
             if line_count != part.lines:
                 raise PartFilesError(
                     f"{files.directory}/{part.name} has {line_count} lines, its manifest says {part.lines}"
                 )
-            finished_count += line_count
         progress_file.path.unlink(missing_ok=True)
 
     def upload_lines(self, lines: Iterator[bytes]) -> Iterator[int]:
         """Send lines in chunks, and yield the number of lines in each chunk once the broker has acknowledged it."""
-        while chunk := _read_chunk(lines):
+        while chunk := read_chunk(lines):
             result = send_with_retries(
                 partial(self._send_chunk, chunk),
                 self._retry_timeout_s,
@@ -119,7 +117,8 @@ class PointUploader:
         return self._editor.upload(self._header + b"".join(chunk))
 
 
-def _read_chunk(lines: Iterator[bytes]) -> list[bytes]:
+def read_chunk(lines: Iterator[bytes]) -> list[bytes]:
+    """Read the lines for one request."""
     chunk = []
     size = 0
     for line in lines:

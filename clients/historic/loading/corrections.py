@@ -6,7 +6,8 @@ import only adds. All other quads of the observation stay.
 
 SSN allows several links to quantities, such as an x and a y, or the same value in another unit. So a link never
 contradicts another, and the result includes only the observation's *own* quantity, which its IRI identifies, and those
-to which the import itself links.
+to which the import itself links. But RML can name a quantity after its value. So an import also *supersedes* a quantity
+in the same unit as one of its own, if the log says that an earlier import with the same mapping has linked it.
 
 Corrections are sent before the parts. Each one deletes the old result and inserts the new one in the same update, so
 an observation never has two results or none. They are computed from the dataset, so a resumed import finds those that
@@ -18,7 +19,7 @@ from __future__ import annotations
 
 import zlib
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from io import BytesIO
@@ -39,10 +40,9 @@ from .stored_readings import (
     QuadLookup,
     batch_readings,
     fetch_subjects,
-    get_subject,
     parse_lines,
     read_result_links,
-    read_subjects,
+    read_with_results,
     select_shared_readings,
 )
 
@@ -95,9 +95,13 @@ def _name_as_result(subject: object) -> str:
 
 @dataclass(slots=True)
 class Overlap:
-    """The lines of an import that the dataset has already, and the results that the import corrects."""
+    """The lines of an import that the dataset has already, and the results that the import corrects.
+
+    `undecided_links` lead to stored quantities that stay beside a new one, although that may be meant to correct them.
+    """
 
     corrections: list[Correction] = field(default_factory=list)
+    undecided_links: list[Quad] = field(default_factory=list)
     present_line_count: int = 0
     _compressed_blocks: list[bytes] = field(default_factory=list)
 
@@ -112,44 +116,66 @@ class Overlap:
             yield from BytesIO(zlib.decompress(block))
 
 
-def compare_with_dataset(quads: ImportedQuads, lookup: QuadLookup) -> Overlap:
-    """Find out what the dataset has of an import's observations.
+def compare_with_dataset(quads: ImportedQuads, lookup: QuadLookup, earlier: Iterable[ImportedQuads] = ()) -> Overlap:
+    """Find out what the dataset has of an import's readings. `earlier` are its imports with the same mapping.
 
     Raises:
         ClientError: The broker did not answer a query.
         SyntaxError: A line of the import is invalid.
     """
     overlap = Overlap()
-    differing_subjects: set[bytes] = set()
+    other_quads: defaultdict[bytes, list[Quad]] = defaultdict(list)  # the stored parts of results that the import lacks
     for batch in batch_readings(select_shared_readings(quads, lookup)):
         if (stored := fetch_subjects(batch, lookup)) is not None:
-            quad_by_line = parse_lines(list(chain.from_iterable(batch)))
+            quad_by_line = parse_lines(batch)
             overlap.add_present_lines([line for line, quad in quad_by_line.items() if quad in stored])
-            differing_subjects.update(_find_differing_subjects(stored, quad_by_line.values()))
-    if differing_subjects:
-        differing_subjects |= {subject for subject, result in read_result_links(quads) if result in differing_subjects}
-        imported_results = read_results(quads, differing_subjects)
-        for observation, old in fetch_results(imported_results, lookup):
-            new = imported_results.get(observation, frozenset())
-            if _contradicts(new, old):
-                overlap.corrections.append(Correction(observation, omit_other_quantities(old, new), new))
+            for quad in quad_by_line.values():
+                stored.remove(quad)
+            for quad in filter(lambda quad: quad.predicate in _SINGLE_VALUED_PREDICATES, stored):
+                other_quads[str(quad.subject).encode()].append(quad)
+    if not other_quads:
+        return overlap
+    subjects = {*other_quads, *(subject for subject, result in read_result_links(quads) if result in other_quads)}
+    new_results = read_results(quads, subjects)
+    old_results = dict(fetch_results(new_results, lookup))
+    linking = {str(key[0]).encode() for key, old in old_results.items() if _select_links(old - new_results[key])}
+    linked: set[Quad] = set()
+    for other in earlier if linking else ():
+        linked.update(*map(_select_links, read_results(other, linking).values()))
+    for observation, new in new_results.items():
+        # An observation that was deleted can have left its own quantity behind.
+        own_quantity = other_quads.get(_name_as_result(observation[0]).encode(), ())
+        stated = {(quad.subject, quad.graph_name) for quad in new if quad.subject != observation[0]}
+        old = old_results.get(observation, frozenset())
+        old |= {quad for quad in own_quantity if (quad.subject, quad.graph_name) in stated and _can_be_deleted(quad)}
+        if replaced := select_replaced(old, new, linked):
+            overlap.corrections.append(Correction(observation, replaced, new))
+        if _select_links(new - old):
+            links = _select_links(old - new - replaced)
+            overlap.undecided_links += (link for link in links if link in linked or _has_same_unit(link, old, new))
     return overlap
 
 
-def _find_differing_subjects(stored: Store, imported_quads: Iterable[Quad]) -> set[bytes]:
-    """Return the subjects for which `stored` has a part of a result that the import lacks. This empties `stored`."""
-    for quad in imported_quads:
-        stored.remove(quad)
-    return {
-        str(quad.subject).encode()
-        for predicate in _SINGLE_VALUED_PREDICATES
-        for quad in stored.quads_for_pattern(None, predicate, None)
-    }
+def _select_links(quads: Result) -> list[Quad]:
+    return [quad for quad in quads if quad.predicate == HAS_RESULT]
 
 
-def _contradicts(new: Result, old: Result) -> bool:
+def _has_same_unit(link: Quad, old: Result, new: Result) -> bool:
+    """Return whether the quantity at the end of a link in `old` has the unit of a quantity in `new`, or both none."""
+
+    def find_units(link: Quad, result: Result) -> set[object]:
+        return {quad.object for quad in result if (quad.subject, quad.predicate) == (link.object, _UNIT)}
+
+    return any(find_units(other, new) == find_units(link, old) for other in _select_links(new))
+
+
+def select_replaced(old: Result, new: Result, linked: Container[Quad]) -> Result:
+    """Return the quads of `old` that `new` replaces. `linked` has the links that the same mapping has made earlier."""
+    superseded = {link.object for link in _select_links(old - new) if link in linked and _has_same_unit(link, old, new)}
     stated = {(quad.subject, quad.predicate) for quad in new if quad.predicate != HAS_RESULT}
-    return any((quad.subject, quad.predicate) in stated for quad in old - new)
+    if not superseded and not any((quad.subject, quad.predicate) in stated for quad in old - new):
+        return frozenset()
+    return omit_other_quantities(old, new | {quad for quad in old if quad.subject in superseded})
 
 
 def omit_other_quantities(stored: Result, known: Result) -> Result:
@@ -163,12 +189,6 @@ def omit_other_quantities(stored: Result, known: Result) -> Result:
         and _name_as_result(link.object) != _name_as_result(link.subject)
     }
     return frozenset(quad for quad in stored if quad.subject not in others and quad.object not in others)
-
-
-def apply_result(old: Result, new: Result) -> Result:
-    """Return the result that an observation has after `new` is imported over `old`."""
-    replaced = omit_other_quantities(old, new) if _contradicts(new, old) else frozenset()
-    return (old - replaced) | new
 
 
 def build_removal(triples: Sequence[tuple[str, ...]]) -> str:
@@ -194,10 +214,9 @@ def build_removal(triples: Sequence[tuple[str, ...]]) -> str:
 
 def read_results(quads: ImportedQuads, subjects: Collection[bytes]) -> dict[Observation, Result]:
     """Return the results that an import gives to the observations `subjects`, which are in angle brackets."""
-    needed_subjects = {*subjects, *(result for subject, result in read_result_links(quads) if subject in subjects)}
     marks = [f" {predicate} ".encode() for predicate in (*_SINGLE_VALUED_PREDICATES, _QUANTITY_CLASS[1])]
     store = Store()
-    for batch in batch_readings(read_subjects(quads, lambda lines: get_subject(lines) in needed_subjects)):
+    for batch in batch_readings(read_with_results(quads, subjects)):
         lines = [line for line in chain.from_iterable(batch) if any(mark in line for mark in marks)]
         store.load(b"".join(lines), RdfFormat.N_QUADS)
     return _extract_results(store)
@@ -247,7 +266,12 @@ def _describes_quantity(quad: Quad) -> bool:
     return (quad.predicate, quad.object) == _QUANTITY_CLASS
 
 
-def send_corrections(corrections: Sequence[Correction], client: SparqlClient, retry_timeout_s: float) -> None:
+def send_corrections(
+    corrections: Sequence[Correction],
+    client: SparqlClient,
+    retry_timeout_s: float,
+    on_write: Callable[[], None] = lambda: None,
+) -> None:
     """Replace results in a running broker. Sending a correction again changes nothing. Raises `ClientError`."""
     for start in range(0, len(corrections), _CORRECTIONS_PER_UPDATE):
         batch = corrections[start : start + _CORRECTIONS_PER_UPDATE]
@@ -255,8 +279,13 @@ def send_corrections(corrections: Sequence[Correction], client: SparqlClient, re
         added_lines = format_lines(quad for correction in batch for quad in correction.added_quads)
         operations = build_insert_updates(removed_lines, operation=b"DELETE") + build_insert_updates(added_lines)
         if operations:
-            send = partial(client.update, b" ;\n".join(operations).decode())
-            send_with_retries(send, retry_timeout_s, lambda: "run the same command again")
+            send_update(b" ;\n".join(operations), client, retry_timeout_s)
+            on_write()
+
+
+def send_update(update: bytes, client: SparqlClient, retry_timeout_s: float) -> None:
+    """Send an update that is safe to repeat. Raises `ClientError`."""
+    send_with_retries(partial(client.update, update.decode()), retry_timeout_s, lambda: "run the same command again")
 
 
 def format_lines(quads: Iterable[Quad]) -> list[bytes]:

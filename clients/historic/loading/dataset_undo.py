@@ -8,12 +8,13 @@ the dataset lacked that quad before the import. Undoing the import removes the q
 
 A result that the import has corrected is restored first (`previous_results.py`). Other subjects, such as the
 descriptions of sensors, are never removed. Large sets hold the hashes of lines in place of the lines.
+
+Only the log says which later imports have reached the dataset. Where it cannot, the shared observations stay whole.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from functools import partial
+from collections.abc import Container, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Final, NamedTuple
 
@@ -23,7 +24,6 @@ from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.short_mapping.names import QUDT
-from triplewire.clients.sparql import SparqlClient
 
 from .corrections import (
     HAS_RESULT,
@@ -35,6 +35,7 @@ from .corrections import (
     omit_other_quantities,
     read_results,
     send_corrections,
+    send_update,
 )
 from .import_log import ImportRecord
 from .insert_data import build_insert_updates
@@ -45,18 +46,19 @@ from .previous_results import (
     read_previous_results,
     save_previous_results,
 )
-from .retries import send_with_retries
 from .stored_readings import (
+    BrokerLookup,
     QuadLookup,
-    StoreLookup,
     batch_readings,
     fetch_subjects,
     get_subject,
     has_observations,
+    has_stored_line,
     parse_lines,
     read_readings,
     read_result_links,
-    select_stored_lines,
+    read_subjects,
+    read_with_results,
 )
 
 _LINES_PER_UPDATE: Final = 500
@@ -67,24 +69,29 @@ _PREDICATES_THAT_VALUES_NEED: Final = frozenset(
 
 
 class UndoCounts(NamedTuple):
-    """The number of quads that an undo has removed, and of observations that have got another result back."""
+    """The outcome of an undo. The `undecided_observations` stay, because `undecided_ids` may have stated them too."""
 
     removed_quads: int
     restored_results: int
+    undecided_observations: int
+    undecided_ids: Sequence[str]
 
 
 def record_overlap(
-    record: ImportRecord, overlap: Overlap, all_records: Sequence[ImportRecord], lookup: QuadLookup
+    record: ImportRecord, overlap: Overlap, all_records: Sequence[ImportRecord], lookup: QuadLookup, dataset_id: str
 ) -> None:
     """Record what the dataset has before a run of an import, without forgetting what it had before an earlier run.
 
     Raises:
         ClientError: The broker did not answer a query.
     """
-    is_first_run = not record.knows_present_lines
-    confirmed_results = {} if is_first_run else _move_above_later_imports(record, overlap, all_records, lookup)
-    if not is_first_run and not _has_any_line(_read_owned_readings(record), lookup):
-        is_first_run = True  # The broker has lost the earlier run, or has never got it.
+    has_run = record.knows_present_lines and record.has_reached(dataset_id, record.destination)
+    confirmed_results = {}
+    if has_run:
+        later_records, _ = _list_later_imports(record, all_records, dataset_id, record.destination)
+        confirmed_results = _move_above_later_imports(record, overlap, later_records, lookup)
+    is_first_run = not has_run or not has_stored_line(_read_owned_readings(record), lookup)
+    if is_first_run and record.knows_present_lines:  # The dataset has nothing that an earlier run has added.
         record.created_ns = record.last_run_ns
         record.save()
     previous_results = {} if is_first_run else read_previous_results(record) | confirmed_results
@@ -103,13 +110,12 @@ def record_overlap(
 
 
 def _move_above_later_imports(
-    record: ImportRecord, overlap: Overlap, all_records: Sequence[ImportRecord], lookup: QuadLookup
+    record: ImportRecord, overlap: Overlap, later_records: Sequence[ImportRecord], lookup: QuadLookup
 ) -> dict[Observation, PreviousResult]:
     """Put a further run above the imports that have corrected its earlier run.
 
     Return the results that those imports have changed, and that this run does not correct, because it agrees with them.
     """
-    later_records = _list_later_imports(record, all_records, lookup)
     own_times = {observation: result.time_ns for observation, result in read_previous_results(record).items()}
     changed = {
         observation
@@ -124,8 +130,9 @@ def _move_above_later_imports(
     withdrawal.update_later_records()
     subjects = {str(subject).encode() for subject, _ in changed}
     if subjects:
-        subjects |= {result for subject, result in read_result_links(record.open_quads()) if subject in subjects}
-        owned = _hash_lines(lines for lines in _read_owned_readings(record) if lines and get_subject(lines) in subjects)
+        owned = _hash_lines(read_with_results(record.open_quads(), subjects)) & _hash_lines(
+            _read_owned_readings(record)
+        )
         for later in later_records:
             _transfer_shared_lines(owned, later)
     own = read_results(record.open_quads(), subjects) if changed - corrected else {}
@@ -150,17 +157,11 @@ def has_unreplaced_readings(earlier: ImportRecord, record: ImportRecord, overlap
     remaining = (
         [line for line in lines if b" ".join(line.split(b" ", 2)[:2]) not in corrected] for lines in unrepeated
     )
-    return _has_any_line(remaining, lookup)
+    return has_stored_line(remaining, lookup)
 
 
 def undo_import(
-    record: ImportRecord,
-    all_records: Sequence[ImportRecord],
-    client: SparqlClient,
-    lookup: QuadLookup,
-    *,
-    url: str,
-    retry_timeout_s: float,
+    record: ImportRecord, all_records: Sequence[ImportRecord], lookup: BrokerLookup, url: str
 ) -> UndoCounts:
     """Undo an import into the dataset of the broker at `url`. Call this again if it is interrupted.
 
@@ -171,70 +172,56 @@ def undo_import(
     if not record.knows_present_lines:
         raise HistoryError(f"the import {record.id} could not query the broker, so what it has added is not known")
     owned = _hash_lines(_read_owned_readings(record))
-    later_records = _list_later_imports(record, all_records, lookup)
-    if owned and record.read_undo_url() != url:
-        places = (lookup, StoreLookup(_collect_previous_quads(later_records)))
-        if not any(_has_any_line(_read_owned_readings(record), place) for place in places):
-            raise HistoryError(
-                f"this broker has no readings of the import {record.id}, which went to {record.destination}"
-            )
+    # Another dataset can be a restored backup, so it is refused only if there is nothing to undo.
+    is_known = record.has_reached(lookup.facts.id, url) or record.read_undo_url() == url
+    if owned and not is_known and not has_stored_line(_read_owned_readings(record), lookup):
+        raise HistoryError(f"this broker has no readings of the import {record.id}, which went to {record.destination}")
     record.start_undo(url)
 
+    later_records, undecided_records = _list_later_imports(record, all_records, lookup.facts.id, url)
+    undecided_lines = set(chain.from_iterable(map(_hash_all_lines, undecided_records)))
+    observations = filter(has_observations, _read_readings(record) if undecided_records else ())
+    undecided = {get_subject(lines) for lines in observations if not undecided_lines.isdisjoint(map(hash, lines))}
+    if undecided_records:
+        owned -= undecided_lines | _hash_lines(read_with_results(record.open_quads(), undecided))
+
     withdrawal = Withdrawal(record, later_records)
-    corrections = list(withdrawal.find_corrections(lookup))
-    send_corrections(corrections, client, retry_timeout_s)
+    corrections = [
+        each for each in withdrawal.find_corrections(lookup) if str(each.observation[0]).encode() not in undecided
+    ]
+    send_corrections(corrections, lookup.client, lookup.retry_timeout_s)
     withdrawal.update_later_records()
     for later in later_records:
         owned -= _transfer_shared_lines(owned, later)
-
-    def delete(lines: Sequence[bytes]) -> None:
-        for update in build_insert_updates(lines, operation=b"DELETE"):
-            send = partial(client.update, update.decode())
-            send_with_retries(send, retry_timeout_s, lambda: "run the same command again")
-
-    removed_count = _Remover(owned, withdrawal.kept_quads, lookup, delete).remove_readings(record)
-    return UndoCounts(removed_count, len(corrections))
+    removed_count = _Remover(owned, withdrawal.kept_quads, lookup).remove_readings(record)
+    return UndoCounts(removed_count, len(corrections), len(undecided), [other.id for other in undecided_records])
 
 
 def _list_later_imports(
-    record: ImportRecord, all_records: Sequence[ImportRecord], lookup: QuadLookup
-) -> list[ImportRecord]:
-    """Return the imports since `record` that have reached this dataset, and share lines with it or correct any.
-
-    One broker can have several addresses, and an import can fail. So an import counts if one of its other lines is in
-    the dataset, or has been replaced there.
-    """
+    record: ImportRecord, all_records: Sequence[ImportRecord], dataset_id: str, url: str
+) -> tuple[list[ImportRecord], list[ImportRecord]]:
+    """Return the later imports that overlap `record`: those that have reached the dataset, and those that may have."""
     candidates = [
         other
         for other in all_records
         if other.last_run_ns > record.created_ns and other.content_key != record.content_key and not other.history
     ]
-    record_hashes = _hash_lines(_read_readings(record)) if candidates else set()
-    replaced_quads = _collect_previous_quads([record])
-    later_ids = set()
-    for other in sorted(candidates, key=lambda other: other.last_run_ns, reverse=True):
-        has_corrections = any(other.read_previous_results())
-        if not has_corrections and record_hashes.isdisjoint(map(hash, chain.from_iterable(_read_readings(other)))):
-            continue
-        if not any(_exclude_lines(_read_readings(other), record_hashes)) or any(
-            _has_any_line(_exclude_lines(_read_readings(other), record_hashes), place)
-            for place in (lookup, StoreLookup(replaced_quads))
-        ):
-            later_ids.add(other.id)
-            replaced_quads.extend(_collect_previous_quads([other]))
-    return [other for other in candidates if other.id in later_ids]
-
-
-def _collect_previous_quads(records: Iterable[ImportRecord]) -> Store:
-    store = Store()
-    for record in records:
-        store.extend(quad for result in read_previous_results(record).values() for quad in result.quads)
-    return store
+    own_id = record.read_dataset_id()
+    own_lines = _hash_lines(_read_readings(record)) if candidates else set()
+    reached, undecided = [], []
+    for other in candidates:
+        if not own_lines.isdisjoint(_hash_all_lines(other)):
+            if has_reached := other.has_reached(dataset_id or own_id, record.destination, url):
+                reached.append(other)
+            # A dataset that was restored or copied from that of `record` can lack the later imports.
+            elif has_reached is None or own_id in ("", other.read_dataset_id()):
+                undecided.append(other)
+    return reached, undecided
 
 
 def _transfer_shared_lines(owned: set[int], later: ImportRecord) -> set[int]:
     """Make a later import own the lines of `owned` that it has loaded too, and return those."""
-    shared = owned.intersection(map(hash, chain.from_iterable(_read_readings(later))))
+    shared = owned.intersection(_hash_all_lines(later))
     if shared and later.knows_present_lines:
         later.save_present_lines(line for line in later.read_present_lines() if hash(line) not in shared)
     return shared
@@ -243,13 +230,10 @@ def _transfer_shared_lines(owned: set[int], later: ImportRecord) -> set[int]:
 class _Remover:
     """The deletion of an import's quads. `owned` has the hashes of the lines to delete, unless they are in `kept`."""
 
-    def __init__(
-        self, owned: set[int], kept: Store, lookup: QuadLookup, delete: Callable[[Sequence[bytes]], None]
-    ) -> None:
+    def __init__(self, owned: set[int], kept: Store, lookup: BrokerLookup) -> None:
         self._owned = owned
         self._kept = kept
         self._lookup = lookup
-        self._delete = delete
         self._subjects_with_other_values: set[object] = set()
 
     def remove_readings(self, record: ImportRecord) -> int:
@@ -269,7 +253,7 @@ class _Remover:
         stored = fetch_subjects(batch, self._lookup)
         if stored is None:
             return 0
-        quads = parse_lines([line for lines in batch for line in lines if hash(line) in self._owned])
+        quads = parse_lines([line for line in lines if hash(line) in self._owned] for lines in batch)
         quads = {line: quad for line, quad in quads.items() if quad in stored and quad not in self._kept}
         for quad in quads.values():
             stored.remove(quad)
@@ -279,7 +263,8 @@ class _Remover:
             }
         lines = [line for line, quad in quads.items() if not self._is_needed(quad, stored)]
         for start in range(0, len(lines), _LINES_PER_UPDATE):
-            self._delete(lines[start : start + _LINES_PER_UPDATE])
+            for update in build_insert_updates(lines[start : start + _LINES_PER_UPDATE], operation=b"DELETE"):
+                send_update(update, self._lookup.client, self._lookup.retry_timeout_s)
         return len(lines)
 
     def _is_needed(self, quad: Quad, remaining: Store) -> bool:
@@ -298,6 +283,10 @@ def _read_readings(record: ImportRecord) -> Iterator[list[bytes]]:
     return read_readings(record.open_quads())
 
 
+def _hash_all_lines(record: ImportRecord) -> Iterator[int]:
+    return map(hash, chain.from_iterable(read_subjects(record.open_quads(), bool)))
+
+
 def _read_owned_readings(record: ImportRecord) -> Iterator[list[bytes]]:
     return _exclude_lines(_read_readings(record), set(map(hash, record.read_present_lines())))
 
@@ -308,7 +297,3 @@ def _exclude_lines(readings: Iterable[list[bytes]], hashes: Container[int]) -> I
 
 def _hash_lines(readings: Iterable[list[bytes]]) -> set[int]:
     return set(map(hash, chain.from_iterable(readings)))
-
-
-def _has_any_line(readings: Iterable[list[bytes]], lookup: QuadLookup) -> bool:
-    return not lookup.is_empty() and any(select_stored_lines(readings, lookup))

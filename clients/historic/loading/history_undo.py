@@ -71,8 +71,8 @@ def undo_backfills(
     replay.remove()
 
     if record.read_edits() or record.has_unanswered_request():
-        others = [other for other in record_by_id.values() if other.destination == record.destination]
-        others.remove(record)
+        dataset = record.read_dataset_id(), record.destination
+        others = [other for other in record_by_id.values() if other is not record and other.has_reached(*dataset)]
         _refuse_remaining_points(record, find_stored_points(record, others, client, history))
 
 

@@ -4,6 +4,7 @@ The broker does not know which file a reading came from. So each import leaves a
 
 - `record.json` has the fields of `ImportRecord`. It is written last.
 - `parts/` has a copy of the import's part files.
+- `dataset.txt` has the ID of the dataset that the import has reached, if the broker has one. It is new after 1.0.0.
 - `present.nq.gz` has the quads of those parts that the dataset had before. If that is unknown, the file is missing.
 - `previous.jsonl.gz` has a line for each result that the import has replaced: a JSON list of the run's time in
   nanoseconds, and the result as N-Quads.
@@ -28,13 +29,13 @@ import time
 import zlib
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Final
 
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.clients.historic.part_files import MANIFEST_FILE, NQuadsPartFiles, is_local_path, to_local_path
-from triplewire.clients.historic.parts.output import hash_mapping_plan
+from triplewire.clients.historic.parts.output import hash_mapping_without_paths
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.sources.local_files import list_local_files
 
@@ -47,6 +48,7 @@ MAX_BYTES: Final = 1 << 30
 _RECORD_FILE: Final = "record.json"
 _PRESENT_FILE: Final = "present.nq.gz"
 _PREVIOUS_FILE: Final = "previous.jsonl.gz"
+_DATASET_FILE: Final = "dataset.txt"
 _EDITS_FILE: Final = "edits.txt"
 _SPANS_FILE: Final = "spans.jsonl"
 _UNDONE_FILE: Final = "undone.txt"
@@ -95,9 +97,7 @@ class ImportOrigin:
             for source in plan.sources
         ]
         files = [SourceFile.read(path, path.stat().st_size) for each in paths for path in each] if all(paths) else []
-        sources = tuple(replace(source, name="", path="") for source in plan.sources)
-        rules = tuple(replace(rule, source_name="") for rule in plan.rules)
-        return cls(mapping_file.name, hash_mapping_plan(replace(plan, sources=sources, rules=rules)), tuple(files))
+        return cls(mapping_file.name, hash_mapping_without_paths(plan), tuple(files))
 
     def find_shared_file(self, earlier: ImportOrigin) -> SourceFile | None:
         """Return a file that an earlier import has read too: under any name, or before rows were appended to it."""
@@ -146,6 +146,20 @@ class ImportRecord:
     def open_quads(self) -> ImportedQuads:
         """Open the quads of an import into the dataset. Raises `PartFilesError`."""
         return ImportedQuads(self.open_parts().read_blocks, self.graph)
+
+    def read_dataset_id(self) -> str:
+        """Return the ID of the dataset that the import has reached, or an empty string if that is unknown."""
+        return "".join(self._read_lines(_DATASET_FILE))
+
+    def save_dataset_id(self, dataset_id: str) -> None:
+        """Record the ID of the dataset that a run loads into."""
+        write_atomically(self.folder / _DATASET_FILE, dataset_id.encode(), private=True)
+
+    def has_reached(self, dataset_id: str, *addresses: str) -> bool | None:
+        """Return whether the import went into a dataset, or None if an ID is missing and the addresses differ."""
+        if dataset_id and (own_id := self.read_dataset_id()):
+            return own_id == dataset_id
+        return self.destination in addresses or None
 
     @property
     def knows_present_lines(self) -> bool:
@@ -287,7 +301,8 @@ class ImportLog:
         key = short_hash(repr((content, origin.mapping_hash, history, graph)))
         folder = self._locate_record(destination, key)
         record_by_folder = {record.folder: record for record in records}
-        if folder in record_by_folder and not _have_same_lines(record_by_folder[folder].open_parts(), parts):
+        kept = record_by_folder[folder].open_parts() if folder in record_by_folder else parts
+        if kept.manifest_hash != parts.manifest_hash and _compute_checksum(kept) != _compute_checksum(parts):
             # Another version has mapped the same files differently, and its record cannot undo these lines.
             key = short_hash(f"{key} {_compute_checksum(parts)}")
             folder = self._locate_record(destination, key)
@@ -304,10 +319,6 @@ class ImportLog:
 
     def _locate_record(self, destination: str, key: str) -> Path:
         return self._folder / short_hash(f"{destination} {key}")[:8]
-
-
-def _have_same_lines(first: NQuadsPartFiles, second: NQuadsPartFiles) -> bool:
-    return first.manifest_hash == second.manifest_hash or _compute_checksum(first) == _compute_checksum(second)
 
 
 def _compute_checksum(parts: NQuadsPartFiles) -> int:

@@ -14,30 +14,10 @@ from collections.abc import Iterable, Sequence
 # The grammar of N-Quads 4.1, without blank nodes. The broker validates the IRIs.
 _IRI_PATTERN = rb"<[^<>\"\s]*>"
 _LITERAL_PATTERN = rb'"[^"\\\n\r]*(?:\\.[^"\\\n\r]*)*"(?:@[A-Za-z0-9-]+|\^\^' + _IRI_PATTERN + rb")?"
-_OPTIONAL_SPACE = rb"[ \t]*"
-_TRIPLE_REGEX_SOURCE = (
-    rb"("
-    + _IRI_PATTERN
-    + _OPTIONAL_SPACE
-    + _IRI_PATTERN
-    + _OPTIONAL_SPACE
-    + rb"(?:"
-    + _IRI_PATTERN
-    + rb"|"
-    + _LITERAL_PATTERN
-    + rb"))"
-)
-_LINE_END_PATTERN = _OPTIONAL_SPACE + rb"(?:#[^\n\r]*)?[\r\n]*"
+_TRIPLE_PATTERN = rb"%b[ \t]*%b[ \t]*(?:%b|%b)" % (_IRI_PATTERN, _IRI_PATTERN, _IRI_PATTERN, _LITERAL_PATTERN)
+_LINE_END_PATTERN = rb"[ \t]*(?:#[^\n\r]*)?[\r\n]*"
 _NQUADS_LINE_REGEX = re.compile(
-    _OPTIONAL_SPACE
-    + _TRIPLE_REGEX_SOURCE
-    + _OPTIONAL_SPACE
-    + rb"("
-    + _IRI_PATTERN
-    + rb")?"
-    + _OPTIONAL_SPACE
-    + rb"\."
-    + _LINE_END_PATTERN
+    rb"[ \t]*(%b)[ \t]*(%b)?[ \t]*\.%b" % (_TRIPLE_PATTERN, _IRI_PATTERN, _LINE_END_PATTERN)
 )
 _EMPTY_LINE_REGEX = re.compile(_LINE_END_PATTERN)
 _BLANK_NODE_REGEX = re.compile(rb'(?:^|[ \t>"])_:')

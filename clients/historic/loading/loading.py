@@ -53,6 +53,7 @@ def load_into_broker(
     corrections: Sequence[Correction] = (),
     restart: bool = False,
     has_lines: Callable[[int], bool] = lambda _: True,
+    on_correction: Callable[[], None] = lambda: None,
     on_progress: Callable[[int], None] = lambda _: None,
 ) -> LoadSummary:
     """Send the N-Quads in `files` to the running broker at `url`, resuming where an earlier load stopped.
@@ -60,16 +61,16 @@ def load_into_broker(
     See `OnlineLoader.run` for the exceptions.
 
     `corrections` are sent first. The saved progress is ignored with `restart`, or if `has_lines` says that the dataset
-    no longer has that number of first lines. `on_progress` receives the total number of loaded lines.
+    no longer has that number of first lines. `on_correction` is called when the broker has accepted some corrections,
+    and `on_progress` receives the total number of loaded lines.
     """
     settings = settings or OnlineLoadSettings()
     destination = url if settings.target_graph is None else f"{url} {settings.target_graph}"
     progress = locate_progress_file(files.directory, files.manifest_hash, destination, os.environ)
-    start = START_POSITION if restart else progress.read()
-    sent_count = sum(part.lines for part in files.manifest_entries[: start.part]) + start.lines
+    sent_count = 0 if restart else progress.read().count_lines(files)
     if restart or (sent_count and not has_lines(sent_count)):
         progress.save(START_POSITION)
-    send_corrections(corrections, client, settings.retry_timeout_s)
+    send_corrections(corrections, client, settings.retry_timeout_s, on_correction)
     summary = OnlineLoader(client, files, progress, settings, on_progress=on_progress).run()
     if summary.restarted_after_data_loss:
         send_corrections(corrections, client, settings.retry_timeout_s)

@@ -76,19 +76,12 @@ class UploadChunkSizer:
     def record_chunk_duration(self, lines: int, seconds: float) -> None:
         """Adapt the chunk size after the broker acknowledged `lines` lines in `seconds`."""
         measured_per_line = max(seconds - self._request_overhead_s, 1e-6) / max(lines, 1)
-        previous_per_line = self._seconds_per_line
-        self._seconds_per_line = (
-            measured_per_line
-            if previous_per_line is None
-            else previous_per_line + _RESPONSE_TIME_SMOOTHING_WEIGHT * (measured_per_line - previous_per_line)
-        )
+        previous = self._seconds_per_line or measured_per_line
+        self._seconds_per_line = previous + _RESPONSE_TIME_SMOOTHING_WEIGHT * (measured_per_line - previous)
         ideal_lines = self._settings.target_duration_s / self._seconds_per_line
-        self.next_chunk_line_count = self._clamp_line_count(
-            min(
-                max(ideal_lines, self.next_chunk_line_count * _MIN_CHUNK_SHRINK_FACTOR),
-                self.next_chunk_line_count * _MAX_CHUNK_GROWTH_FACTOR,
-            )
-        )
+        least_lines = self.next_chunk_line_count * _MIN_CHUNK_SHRINK_FACTOR
+        most_lines = self.next_chunk_line_count * _MAX_CHUNK_GROWTH_FACTOR
+        self.next_chunk_line_count = self._clamp_line_count(min(max(ideal_lines, least_lines), most_lines))
 
     def record_chunk_too_large(self, lines: int) -> None:
         """Lower the size limit after the broker rejected a chunk of `lines` lines as too large."""
@@ -214,8 +207,7 @@ class OnlineLoader:
 
     def _continue_from(self, position: LoadPosition) -> None:
         self._acknowledged_position = position
-        finished_parts = self._part_files.manifest_entries[: position.part]
-        self._loaded_line_count = sum(part.lines for part in finished_parts) + position.lines
+        self._loaded_line_count = position.count_lines(self._part_files)
         self._broker_may_have_restarted = self._loaded_line_count > 0
         self._last_acknowledged_lines.clear()
         self._on_progress(self._loaded_line_count)
@@ -248,15 +240,12 @@ class OnlineLoader:
 
     def _load_remaining_part_files(self) -> None:
         parts = self._part_files.manifest_entries
-        if (
-            self._broker_may_have_restarted
-            and not self._acknowledged_position.lines
-            and self._acknowledged_position.part
-        ):
-            with self._part_files.open(parts[self._acknowledged_position.part - 1]) as lines:
+        position = self._acknowledged_position
+        if self._broker_may_have_restarted and position.part and not position.lines:
+            with self._part_files.open(parts[position.part - 1]) as lines:
                 self._last_acknowledged_lines.extend(lines)
         with ThreadPoolExecutor(1, "chunks") as executor:
-            for number in range(self._acknowledged_position.part, len(parts)):
+            for number in range(position.part, len(parts)):
                 self._load_part_file(number, parts[number], executor)
         if self._broker_may_have_restarted:
             self._verify_acknowledged_data()
@@ -374,14 +363,10 @@ class OnlineLoader:
         if lines:
             try:
                 is_present = self._client.ask(_build_ask_any_quad_query(lines, self._settings.target_graph))
-            except BrokerRefused as error:
+            except ClientError as error:
                 if classify_failure(error).is_temporary:
                     raise
-                is_present = True  # A client without the right to query must assume that the data is present.
-            except ConnectionLost:
-                raise
-            except ClientError:
-                is_present = True  # The endpoint accepts updates but no queries.
+                is_present = True  # The client may not query, or the endpoint accepts only updates.
             if not is_present:
                 resend_from = self._retention.resend_from
                 if resend_from is None or not resend_from.is_before(self._acknowledged_position):

@@ -3,23 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import chain
 from typing import Final
 
-from pyoxigraph import NamedNode, Quad
+from pyoxigraph import NamedNode
 
 from triplewire.clients.historic.lexical import SOSA
 
 from .corrections import Correction
-from .stored_readings import (
-    ImportedQuads,
-    QuadLookup,
-    batch_readings,
-    fetch_subjects,
-    get_subject,
-    parse_lines,
-    read_subjects,
-)
+from .stored_readings import ImportedQuads, QuadLookup, batch_readings, fetch_subjects, parse_lines, read_with_results
 
 _NOUN_BY_PREDICATE: Final = {
     NamedNode(f"{SOSA}usedProcedure"): "procedure",
@@ -37,8 +28,8 @@ def describe_other_series(quads: ImportedQuads, corrections: Sequence[Correction
         return None
     observations = {correction.observation for correction in corrections}
     subjects = {str(subject).encode() for subject, _ in observations}
-    for batch in batch_readings(read_subjects(quads, lambda lines: get_subject(lines) in subjects)):
-        imported: set[Quad] = set(parse_lines(list(chain.from_iterable(batch))).values())
+    for batch in batch_readings(read_with_results(quads, subjects)):
+        imported = set(parse_lines(batch).values())
         for quad in fetch_subjects(batch, lookup) or ():
             noun = _NOUN_BY_PREDICATE.get(quad.predicate)
             if noun and quad not in imported and (quad.subject, quad.graph_name) in observations:

@@ -9,6 +9,7 @@ A result with a quad that none of these imports knows has been changed by someon
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
@@ -20,11 +21,11 @@ from .corrections import (
     Correction,
     Observation,
     Result,
-    apply_result,
     fetch_results,
     format_lines,
     omit_other_quantities,
     read_results,
+    select_replaced,
 )
 from .import_log import ImportRecord
 from .stored_readings import ImportedQuads, QuadLookup
@@ -70,6 +71,7 @@ class _LaterImport:
     record: ImportRecord
     previous_results: dict[Observation, PreviousResult]
     results: dict[Observation, Result]
+    original_results: dict[Observation, PreviousResult]
 
     def find_time_ns(self, observation: Observation) -> int:
         """Return when the import has set the result of an observation. A repeated import does that more than once."""
@@ -104,15 +106,19 @@ class Withdrawal:
             return
         subjects = {str(subject).encode() for subject, _ in corrected}
         for other, results in zip(later_records, later_previous_results, strict=True):
-            self._later_imports.append(_LaterImport(other, results, read_results(other.open_quads(), subjects)))
+            originals = read_original_results(other, corrected) if other.knows_present_lines else {}
+            self._later_imports.append(
+                _LaterImport(other, results, read_results(other.open_quads(), subjects), originals)
+            )
         starts = read_original_results(record, corrected) | previous_results
         for observation, result in read_results(record.open_quads(), subjects).items():
             if observation in corrected:
-                self._replay(observation, result, starts[observation])
+                self._replay(observation, result, starts[observation], record.origin.mapping_hash)
 
-    def _replay(self, observation: Observation, withdrawn: Result, start: PreviousResult) -> None:
+    def _replay(self, observation: Observation, withdrawn: Result, start: PreviousResult, mapping: str) -> None:
         result = start.quads
         known_quads = result | withdrawn
+        linked_by_mapping = defaultdict(set, {mapping: set(result)})
         for later in sorted(self._later_imports, key=lambda later: later.find_time_ns(observation)):
             time_ns = later.find_time_ns(observation)
             if observation not in later.results or time_ns < start.time_ns:
@@ -121,9 +127,15 @@ class Withdrawal:
             if previous is not None and not previous.quads <= known_quads:
                 later.previous_results[observation] = PreviousResult(previous.quads - (withdrawn - result), time_ns)
                 return
-            later.previous_results[observation] = PreviousResult(result, time_ns)
+            original = later.original_results.get(observation)
+            if previous is None and original and not original.quads and original.time_ns > start.time_ns:
+                result = frozenset()  # The import has found no result, so someone had deleted it.
+            if previous is not None or not result <= later.results[observation]:
+                later.previous_results[observation] = PreviousResult(result, time_ns)
             known_quads |= later.results[observation]
-            result = apply_result(result, later.results[observation])
+            linked = linked_by_mapping[later.record.origin.mapping_hash or later.record.id]
+            linked.update(later.results[observation], previous.quads if previous else ())
+            result = (result - select_replaced(result, later.results[observation], linked)) | later.results[observation]
         self.final_results[observation] = result
         self._known_quads[observation] = known_quads
         self.kept_quads.extend(result)

@@ -23,7 +23,7 @@ from uuid import uuid4
 
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.clients.historic.errors import HistoryError
-from triplewire.clients.historic.part_files import is_local_path, to_local_path
+from triplewire.clients.historic.part_files import NQuadsPartFiles, is_local_path, to_local_path
 from triplewire.clients.historic.sources.local_files import list_local_files
 
 _MAX_STATE_FILE_BYTES = 64 * 1024
@@ -40,6 +40,10 @@ class LoadPosition:
     part: int = 0
     lines: int = 0
     expired: bool = False
+
+    def count_lines(self, files: NQuadsPartFiles) -> int:
+        """Return the number of lines that are loaded at this position."""
+        return sum(part.lines for part in files.manifest_entries[: self.part]) + self.lines
 
     def is_before(self, other: LoadPosition) -> bool:
         """Return whether fewer lines are loaded at this position than at `other`."""
@@ -75,16 +79,13 @@ class LoadProgressFile:
                 text = file.read(_MAX_STATE_FILE_BYTES + 1)
         except FileNotFoundError:
             return START_POSITION
-        try:
+        is_valid = False
+        with suppress(ValueError, RecursionError, KeyError, TypeError):
             document = json.loads(text)
-            manifest, destination = document["manifest"], document["destination"]
-            part, lines = document["part"], document["lines"]
-        except (ValueError, RecursionError, KeyError, TypeError):
-            manifest = ""
-            destination = None
-            part = -1
-            lines = -1
-        if destination != self._destination or not _is_non_negative_int(part) or not _is_non_negative_int(lines):
+            manifest, part, lines = document["manifest"], document["part"], document["lines"]
+            has_counts = all(type(count) is int and count >= 0 for count in (part, lines))
+            is_valid = has_counts and document["destination"] == self._destination
+        if not is_valid:
             raise HistoryError(f"{self.path} is not a valid progress file for this load: remove it to start again")
         if manifest != self._manifest_hash or document.get("undo", "") != self._undo_mark:
             return START_POSITION
@@ -155,10 +156,6 @@ def ensure_state_folder(environment: Mapping[str, str]) -> Path:
 def short_hash(text: str) -> str:
     """Return a short hash of `text` for use in a file name."""
     return hashlib.sha256(text.encode()).hexdigest()[:16]
-
-
-def _is_non_negative_int(value: object) -> bool:
-    return isinstance(value, int) and not isinstance(value, bool) and value >= 0
 
 
 def fingerprint_mapping_inputs(mapping: Path, sources: Iterable[str], *extra_texts: str) -> str:

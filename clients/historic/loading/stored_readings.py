@@ -4,22 +4,24 @@ A *reading* here is a subject of the class `sosa:Observation` or `qudt:QuantityV
 together, so the dataset is asked for a batch of subjects at a time. The answer goes into a small store, which compares
 literals as the dataset does.
 
-Most imports share few observations with the dataset, or none. So `select_shared_readings` first asks only which of the
-observations exist, which costs a small fraction of the load.
+Most imports share few readings with the dataset, or none. So `select_shared_readings` first asks only which of the
+readings exist, which costs a small fraction of the load.
 """
 
 from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from io import BytesIO
 from itertools import chain, groupby, islice, pairwise
 from typing import Final, Protocol
 
 from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store, parse
 
+from triplewire.broker.model.dataset_facts import DatasetFacts
 from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.short_mapping.names import QUDT
@@ -52,8 +54,8 @@ class QuadLookup(Protocol):
     def is_empty(self) -> bool:
         """Return True only if there are no readings to look up."""
 
-    def find_observations(self, subjects: Sequence[str], *, in_named_graphs: bool) -> Iterable[str]:
-        """Return the `subjects` that are observations, either in the default graph or in any named graph."""
+    def find_subjects(self, subjects: Sequence[str], *, in_named_graphs: bool) -> Iterable[str]:
+        """Return the `subjects` with quads, in angle brackets: either in the default graph or in any named graph."""
 
     def find_quads(self, subjects: Sequence[str], *, in_named_graphs: bool) -> Iterable[Quad]:
         """Return the quads of `subjects`, either in the default graph or in all named graphs."""
@@ -62,54 +64,54 @@ class QuadLookup(Protocol):
 class BrokerLookup:
     """A `QuadLookup` for a running broker. After the first response, failed queries are retried as during a load.
 
-    With `sparql.union_default_graph`, a pattern outside of GRAPH matches a triple once for each graph that has it. No
-    query reveals that setting, but `is_in_default_graph` does, if it is asked for a triple that would match only once.
+    With `sparql.union_default_graph`, a pattern outside of GRAPH matches a triple once for each graph that has it.
+
+    Attributes:
+        has_doubts: Whether a named graph's triple was taken to be in the default graph too, because the server does not
+            say whether that is a union. An import then does not own the triple, and its undo keeps it.
     """
 
-    def __init__(
-        self,
-        client: SparqlClient,
-        retry_timeout_s: float,
-        is_in_default_graph: Callable[[Quad], bool] = lambda _: True,
-    ) -> None:
-        self._is_in_default_graph = is_in_default_graph
-        self._has_union: bool | None = None
-        self._client = client
-        self._retry_timeout_s = retry_timeout_s
+    def __init__(self, client: SparqlClient, retry_timeout_s: float) -> None:
+        self.has_doubts = False
+        self.client = client
+        self.retry_timeout_s = retry_timeout_s
         self._has_answered = False
+
+    @cached_property
+    def facts(self) -> DatasetFacts:
+        """What the broker says about its dataset."""
+        return self.client.dataset_facts()
 
     def is_empty(self) -> bool:
         """Query whether no graph has an observation. Raises `ClientError`, as the other methods do."""
         pattern = f"?s a {_OBSERVATION}"
         return not self._select(f"SELECT ?s {{ {{ {pattern} }} UNION {{ GRAPH ?g {{ {pattern} }} }} }} LIMIT 1")
 
-    def find_observations(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[str]:
-        """Query which of `subjects` are observations."""
-        rows = self._select_for_subjects(subjects, f"?s a {_OBSERVATION}", in_named_graphs=in_named_graphs)
-        return [str(row["s"])[1:-1] for row in rows]
+    def find_subjects(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[str]:
+        """Query which of `subjects` have quads."""
+        return [str(row["s"]) for row in self._select_quads("DISTINCT ?s", subjects, in_named_graphs=in_named_graphs)]
 
     def find_quads(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[Quad]:
         """Query the quads of `subjects`."""
-        rows = self._select_for_subjects(subjects, "?s ?p ?o", in_named_graphs=in_named_graphs)
+        rows = self._select_quads("*", subjects, in_named_graphs=in_named_graphs)
         quads = [Quad(row["s"], row["p"], row["o"], row.get("g")) for row in rows]  # type: ignore[arg-type]
-        if in_named_graphs or not quads or self._has_union is False:
+        if in_named_graphs or not quads or self.facts.has_union is False:
             return quads
         named = self.find_quads(subjects, in_named_graphs=True)
-        remaining = Counter(quads) - Counter(Quad(quad.subject, quad.predicate, quad.object) for quad in named)
-        doubtful = next((quad for quad in quads if quad not in remaining and isinstance(quad.object, NamedNode)), None)
-        if doubtful is not None and self._has_union is None:
-            self._has_union = not self._is_in_default_graph(doubtful)
-        return quads if self._has_union is False else list(remaining)
+        certain = Counter(quads) - Counter(Quad(quad.subject, quad.predicate, quad.object) for quad in named)
+        if self.facts.has_union:
+            return list(certain)
+        self.has_doubts |= len(certain) < len(set(quads))
+        return quads
 
-    def _select_for_subjects(self, subjects: Sequence[str], pattern: str, *, in_named_graphs: bool) -> list[Solution]:
-        if in_named_graphs:
-            pattern = f"GRAPH ?g {{ {pattern} }}"
-        return self._select(f"SELECT * {{ VALUES ?s {{ <{'> <'.join(subjects)}> }} {pattern} }}")
+    def _select_quads(self, projection: str, subjects: Sequence[str], *, in_named_graphs: bool) -> list[Solution]:
+        pattern = "GRAPH ?g { ?s ?p ?o }" if in_named_graphs else "?s ?p ?o"
+        return self._select(f"SELECT {projection} {{ VALUES ?s {{ <{'> <'.join(subjects)}> }} {pattern} }}")
 
     def _select(self, query: str) -> list[Solution]:
         if self._has_answered:
-            return send_with_retries(lambda: self._client.select(query), self._retry_timeout_s, lambda: "try again")
-        rows = self._client.select(query)
+            return send_with_retries(lambda: self.client.select(query), self.retry_timeout_s, lambda: "try again")
+        rows = self.client.select(query)
         self._has_answered = True
         return rows
 
@@ -124,10 +126,9 @@ class StoreLookup:
         """Return whether the store has no quads."""
         return next(iter(self._store), None) is None
 
-    def find_observations(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[str]:
-        """Return the `subjects` that are observations."""
-        quads = self.find_quads(subjects, in_named_graphs=in_named_graphs)
-        return [str(quad.subject)[1:-1] for quad in quads if (quad.predicate, quad.object) == (_TYPE, _OBSERVATION)]
+    def find_subjects(self, subjects: Sequence[str], *, in_named_graphs: bool) -> set[str]:
+        """Return the `subjects` that have quads."""
+        return {str(quad.subject) for quad in self.find_quads(subjects, in_named_graphs=in_named_graphs)}
 
     def find_quads(self, subjects: Sequence[str], *, in_named_graphs: bool) -> list[Quad]:
         """Return the quads of `subjects`."""
@@ -175,24 +176,30 @@ def get_subject(lines: Sequence[bytes]) -> bytes:
 
 
 def select_shared_readings(quads: ImportedQuads, lookup: QuadLookup) -> Iterator[list[bytes]]:
-    """Yield the observations of an import that the dataset has too, perhaps with other quads, and their results."""
+    """Yield the readings of an import that the dataset has too, perhaps with other quads, and their results."""
     if not has_observations(quads.read_blocks()) or lookup.is_empty():
         return
     subjects: set[bytes] = set()
-    observations = _list_observations(quads)
-    while batch := list(islice(observations, _SUBJECTS_PER_BATCH)):
+    readings = _list_readings(quads)
+    while batch := list(islice(readings, _SUBJECTS_PER_BATCH)):
         for in_named_graphs in {is_in_named_graph for _, is_in_named_graph in batch}:
-            iris = lookup.find_observations([iri for iri, _ in batch], in_named_graphs=in_named_graphs)
-            subjects.update(f"<{iri}>".encode() for iri in iris)
+            subjects.update(
+                map(str.encode, lookup.find_subjects([iri for iri, _ in batch], in_named_graphs=in_named_graphs))
+            )
     if subjects:
-        subjects |= {result for observation, result in read_result_links(quads) if observation in subjects}
-        yield from read_subjects(quads, lambda lines: get_subject(lines) in subjects)
+        yield from read_with_results(quads, subjects)
 
 
-def _list_observations(quads: ImportedQuads) -> Iterator[tuple[str, bool]]:
-    """Yield the IRI of each observation, and whether it goes into a named graph. Other lines are not looked at."""
-    for block in quads.read_blocks():
-        for before, after in pairwise(block.split(_OBSERVATION_MARK)):
+def read_with_results(quads: ImportedQuads, subjects: Collection[bytes]) -> Iterator[list[bytes]]:
+    """Yield the lines of some subjects of an import, which are in angle brackets, and of their results."""
+    wanted = {*subjects, *(result for subject, result in read_result_links(quads) if subject in subjects)}
+    return read_subjects(quads, lambda lines: get_subject(lines) in wanted)
+
+
+def _list_readings(quads: ImportedQuads) -> Iterator[tuple[str, bool]]:
+    """Yield the IRI of each reading, and whether it goes into a named graph. Other lines are not looked at."""
+    for block, mark in ((block, mark) for block in quads.read_blocks() for mark in (_OBSERVATION_MARK, _RESULT_MARK)):
+        for before, after in pairwise(block.split(mark)):
             if match := _SUBJECT_REGEX.fullmatch(before.rpartition(b"\n")[2] + b"> "):
                 yield match[1].decode(), quads.graph is not None or after.startswith(b"<")
 
@@ -226,14 +233,16 @@ def fetch_subjects(batch: Sequence[list[bytes]], lookup: QuadLookup) -> Store | 
     return store
 
 
-def parse_lines(lines: Sequence[bytes]) -> dict[bytes, Quad]:
-    """Return the quad of each line of N-Quads. Raises `SyntaxError`."""
+def parse_lines(readings: Iterable[list[bytes]]) -> dict[bytes, Quad]:
+    """Return the quad of each line of some readings. Raises `SyntaxError`."""
+    lines = list(chain.from_iterable(readings))
     return dict(zip(lines, parse(b"".join(lines), RdfFormat.N_QUADS), strict=True))
 
 
-def select_stored_lines(readings: Iterable[list[bytes]], lookup: QuadLookup) -> Iterator[bytes]:
-    """Yield those lines of `readings` that are in the dataset."""
-    for batch in batch_readings(readings):
-        if (stored := fetch_subjects(batch, lookup)) is not None:
-            quads = parse_lines([line for lines in batch for line in lines])
-            yield from (line for line, quad in quads.items() if quad in stored)
+def has_stored_line(readings: Iterable[list[bytes]], lookup: QuadLookup) -> bool:
+    """Return whether the dataset has any line of `readings`."""
+    for batch in () if lookup.is_empty() else batch_readings(readings):
+        stored = fetch_subjects(batch, lookup)
+        if stored is not None and any(quad in stored for quad in parse_lines(batch).values()):
+            return True
+    return False

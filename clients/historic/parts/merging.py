@@ -13,6 +13,7 @@ from pyspark.sql import functions as F
 
 from triplewire.clients.historic.execution.records import (
     IS_OBSERVATION_COLUMN,
+    IS_READING_COLUMN,
     MAXIMUM_COLUMN,
     MINIMUM_COLUMN,
     OBSERVATION_TIME_COLUMN,
@@ -121,16 +122,16 @@ class ReadingMerger(QuadMerger):
         self._plan = plan
 
     def keeps_all_lines(self, subject: str) -> bool:
-        """Return whether a subject is neither an observation nor a quantity."""
+        """Return whether a subject cannot be that of a reading, whose records must not be split."""
         return not subject.startswith(self._plan.reading_prefixes)
 
     def prepare(self, records: DataFrame) -> DataFrame:
-        """Add the graphs of each record, and the empty records of quantities."""
+        """Add the graphs of each reading's record, and the empty records of quantities."""
         graphs = F.lit("")
         if any(rule.graph and not isinstance(rule.graph.expression, ConstantTerm) for rule in self._plan.rules):
             line_ends = F.transform(F.split(QUADS_COLUMN, "\n"), lambda line: F.substring_index(line, " ", -2))
             graphs = F.array_join(F.array_distinct(line_ends), "")
-        records = records.withColumn(_GRAPHS_COLUMN, graphs)
+        records = records.withColumn(_GRAPHS_COLUMN, F.when(F.col(IS_READING_COLUMN), graphs))
         if not self._can_lose_quantity():
             return records
         observation_prefix, quantity_prefix = self._plan.reading_prefixes
@@ -138,7 +139,8 @@ class ReadingMerger(QuadMerger):
         values = {name: F.col(name) for name in (*ROW_ORDER_COLUMNS, _GRAPHS_COLUMN)}
         values |= {SUBJECT_COLUMN: quantity, QUAD_COUNT_COLUMN: F.lit(0), SOURCE_ROW_COUNT_COLUMN: F.lit(0)}
         empty = F.struct(*(F.lit(values.get(name)).alias(name) for name in records.columns))
-        lacks_quantity = F.col(IS_OBSERVATION_COLUMN) & ~F.col(QUADS_COLUMN).contains(f"> {SOSA_RESULT} <")
+        is_observation = F.col(IS_READING_COLUMN) & F.col(IS_OBSERVATION_COLUMN)
+        lacks_quantity = is_observation & ~F.col(QUADS_COLUMN).contains(f"> {SOSA_RESULT} <")
         record = F.struct(*records.columns)
         return records.select(F.inline(F.when(lacks_quantity, F.array(record, empty)).otherwise(F.array(record))))
 
@@ -161,8 +163,7 @@ class ReadingMerger(QuadMerger):
     def merge(self, records: DataFrame, keys: Sequence[str], *aggregates: Column) -> DataFrame:
         """Empty the records that a later row replaces, and merge the others. The window needs no further sort."""
         subject = F.col(SUBJECT_COLUMN)
-        observation_prefix, quantity_prefix = self._plan.reading_prefixes
-        is_reading = subject.startswith(observation_prefix) | subject.startswith(quantity_prefix)
+        is_reading = F.col(_GRAPHS_COLUMN).isNotNull()
         latest_first = Window.partitionBy(*keys, _GRAPHS_COLUMN).orderBy(*map(F.desc, ROW_ORDER_COLUMNS))
         ranked = records.withColumn("rank", F.rank().over(latest_first))
         is_replaced = (F.col("rank") > 1) & is_reading

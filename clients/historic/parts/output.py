@@ -12,7 +12,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Final, Protocol
 from uuid import uuid4
 
@@ -63,13 +63,17 @@ class PartsManifest:
     sources: tuple[str, ...] = ()
     format: str = NQUADS_FORMAT
     version: int = 1
+    mapping_without_paths: str = ""
 
     @classmethod
     def for_mapping(
         cls, parts: tuple[PartFileManifestEntry, ...], plan: MappingPlan, part_format: str
     ) -> PartsManifest:
         """Create the manifest of the parts that `plan` produced."""
-        return cls(parts, hash_mapping_plan(plan), tuple(source.path for source in plan.sources), part_format)
+        paths = tuple(source.path for source in plan.sources)
+        return cls(
+            parts, hash_mapping_plan(plan), paths, part_format, mapping_without_paths=hash_mapping_without_paths(plan)
+        )
 
     @property
     def total_lines(self) -> int:
@@ -128,6 +132,13 @@ def hash_mapping_plan(mapping: Any) -> str:
     The hash is taken from the `repr`, which includes every field of the mapping's dataclasses.
     """
     return hashlib.sha256(repr(mapping).encode()).hexdigest()
+
+
+def hash_mapping_without_paths(plan: MappingPlan) -> str:
+    """Return a hash that identifies a mapping, whichever files it is applied to."""
+    sources = tuple(replace(source, name="", path="") for source in plan.sources)
+    rules = tuple(replace(rule, source_name="") for rule in plan.rules)
+    return hash_mapping_plan(replace(plan, sources=sources, rules=rules))
 
 
 def prepare_output_folder(folder: OutputFolder, *, overwrite: bool) -> str:

@@ -69,11 +69,20 @@ _UNKNOWN_ZONE: Final = "?"  # An empty zone would leave the time without an offs
 
 @dataclass(slots=True)
 class MappedRow:
-    """The quads of one row, and the reasons and explanations if some of its values were rejected."""
+    """The quads of one row, and the reasons and explanations if some of its values were rejected.
 
-    quads: list[Quad] = field(default_factory=list)
+    `reading_quads` are from the rules that are `is_reading`, and `other_quads` from all others.
+    """
+
+    reading_quads: list[Quad] = field(default_factory=list)
+    other_quads: list[Quad] = field(default_factory=list)
     reasons: set[RowRejectionReason] = field(default_factory=set)
     explanations: list[str] = field(default_factory=list)
+
+    @property
+    def quads(self) -> list[Quad]:
+        """All quads of the row."""
+        return self.reading_quads + self.other_quads
 
 
 def format_quad(quad: Quad) -> str:
@@ -122,17 +131,20 @@ class SourceMapper:
             evaluator = RowEvaluator(self, row, is_second_hour)
             if not all(map(evaluator.read_values, inputs)):
                 continue
-            quads: list[Quad] = []
+            reading_quads: list[Quad] = []
+            other_quads: list[Quad] = []
             for rule in rules:
+                quads = reading_quads if rule.is_reading else other_quads
                 (quads if rule.join is None else joined_quads).extend(evaluator.build_quads(rule))
             if not evaluator.rejections:
-                result.quads += quads
+                result.reading_quads += reading_quads
+                result.other_quads += other_quads
             for reason, explanation in evaluator.rejections:
                 result.reasons.add(reason)
                 if explanation and explanation not in result.explanations:
                     result.explanations.append(explanation)
         if not result.reasons:  # A join needs the whole row.
-            result.quads += joined_quads
+            result.other_quads += joined_quads
         return result
 
 

@@ -34,7 +34,7 @@ from triplewire.clients.historic.parts.report import (
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.point_mapping import PointMapping
 
-from .evaluation import Quad, format_quad
+from .evaluation import MappedRow, Quad, format_quad
 from .times import format_date_time
 
 _NUMERIC_RESULT_REGEX: Final = re.compile(NUMERIC_RESULT_PATTERN)
@@ -45,7 +45,7 @@ class RowMerger(Protocol):
 
     part_format: str
 
-    def add_row(self, quads: Iterable[Quad], file: str) -> None:
+    def add_row(self, row: MappedRow, file: str) -> None:
         """Add the quads of the next row, which is in the file with the URI `file`."""
 
     def format_lines(self) -> Iterator[str]:
@@ -64,25 +64,30 @@ class QuadMerger:
         self._reading_prefixes = plan.reading_prefixes
         self._files_by_observation: dict[str, tuple[str, str]] = {}
         self._replaced_observations: set[str] = set()
-        self._quads_by_subject: dict[str, set[Quad]] = {}
+        self._readings: dict[str, set[Quad]] = {}
+        self._other_subjects: dict[str, set[Quad]] = {}
         self._subjects_whose_rows_differ: set[str] = set()
         self._quad_count = 0
 
     def __contains__(self, quad: Quad) -> bool:
-        return quad in self._quads_by_subject.get(quad[0], ())
+        return quad in self._readings.get(quad[0], ()) or quad in self._other_subjects.get(quad[0], ())
 
-    def add_row(self, quads: Iterable[Quad], file: str) -> None:
+    def add_row(self, row: MappedRow, file: str) -> None:
         """Add the quads of the next row."""
-        groups = _group_by_subject(quads)
-        for subject, new_quads in groups.items():
+        readings = _group_by_subject(row.reading_quads)
+        for subject, new_quads in readings.items():
             if subject.startswith(self._reading_prefixes[:1]):
                 _extend_file_range(self._files_by_observation, subject, file)
-                if subject in self._quads_by_subject:
+                if subject in self._readings:
                     self._drop_earlier_row(subject, new_quads)
+        self._add_groups(readings, self._readings)
+        self._add_groups(_group_by_subject(row.other_quads), self._other_subjects)
+
+    def _add_groups(self, groups: Mapping[str, list[Quad]], quads_by_subject: dict[str, set[Quad]]) -> None:
         for subject, new_quads in groups.items():
             self._quad_count += len(new_quads)
             distinct_quads = set(new_quads)
-            all_quads = self._quads_by_subject.setdefault(subject, distinct_quads)
+            all_quads = quads_by_subject.setdefault(subject, distinct_quads)
             if all_quads != distinct_quads:
                 all_quads |= distinct_quads
                 self._subjects_whose_rows_differ.add(subject)
@@ -91,26 +96,33 @@ class QuadMerger:
         """Remove an observation and its quantity from the graphs of `new_quads`."""
         graphs = {quad[3:] for quad in new_quads}
         for subject in (observation, self._reading_prefixes[1] + observation.removeprefix(self._reading_prefixes[0])):
-            for quad in self._quads_by_subject.pop(subject, ()):
+            for quad in self._readings.pop(subject, ()):
                 if quad[3:] not in graphs:
-                    self._quads_by_subject.setdefault(subject, set()).add(quad)
+                    self._readings.setdefault(subject, set()).add(quad)
                 elif quad[1] == SOSA_SIMPLE_RESULT and quad not in new_quads:
                     self._replaced_observations.add(observation)
 
+    def _merge_subjects(self) -> dict[str, set[Quad]]:
+        shared = self._readings.keys() & self._other_subjects.keys()
+        merged = {subject: self._readings[subject] | self._other_subjects[subject] for subject in shared}
+        return self._readings | self._other_subjects | merged
+
     def format_lines(self) -> Iterator[str]:
         """Yield the lines of N-Quads."""
-        for subject in sorted(self._quads_by_subject):
-            yield from sorted(map(format_quad, self._quads_by_subject[subject]))
+        quads_by_subject = self._merge_subjects()
+        for subject in sorted(quads_by_subject):
+            yield from sorted(map(format_quad, quads_by_subject[subject]))
 
     def summarize(self) -> MappingReport:
         """Return the figures of all subjects."""
+        quads_by_subject = self._merge_subjects()
         conflicts: dict[str, tuple[str, ...]] = {
             subject: ()
             for subject in self._subjects_whose_rows_differ
-            if sum(quad[1] == SOSA_SIMPLE_RESULT for quad in self._quads_by_subject.get(subject, ())) > 1
+            if sum(quad[1] == SOSA_SIMPLE_RESULT for quad in quads_by_subject.get(subject, ())) > 1
         }
         conflicts |= {subject: self._files_by_observation[subject] for subject in self._replaced_observations}
-        subjects = self._quads_by_subject.values()
+        subjects = quads_by_subject.values()
         return _summarize(list(map(_read_figures, subjects)), self._quad_count - sum(map(len, subjects)), conflicts)
 
 
@@ -126,9 +138,9 @@ class PointMerger:
         self._conflicts: set[str] = set()
         self._point_count = 0
 
-    def add_row(self, quads: Iterable[Quad], file: str) -> None:
+    def add_row(self, row: MappedRow, file: str) -> None:
         """Add the points of the next row. If the row itself repeats a point, the greatest text wins, as on Spark."""
-        for key_and_time, value, point_quads in sorted(self._extract_points(quads)):
+        for key_and_time, value, point_quads in sorted(self._extract_points(row.reading_quads)):
             self._point_count += 1
             _extend_file_range(self._files_by_point, key_and_time, file)
             if key_and_time in self._points and self._points[key_and_time][0] != value:

@@ -173,7 +173,7 @@ def _add_source(
             preview.rejections.append(_describe_rejection(row, source, cause))
         if len(preview.quads) + len(quads) < max_quads:
             quads += mapped.quads
-            merger.add_row(mapped.quads, "")
+            merger.add_row(mapped, "")
         if thing := next((quad[0] for quad in mapped.quads if quad[1] == _IN_REGISTER), None):
             lines_by_thing[thing].append(row.line)
         row_readings: defaultdict[Hashable, list[Reading]] = defaultdict(list)

@@ -122,7 +122,7 @@ class _Run:
         self._row_count += len(rows)
         self._count_missing_cells(rows, mapper, source)
         for row, mapped in map_selected_rows(rows, self._plan, source, self._notes, source.origins.find_original):
-            self._merger.add_row(mapped.quads, format_file_uri(row.file))
+            self._merger.add_row(mapped, format_file_uri(row.file))
             if mapped.reasons:
                 self.rejected_rows.append(
                     {

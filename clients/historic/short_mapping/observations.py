@@ -216,6 +216,7 @@ def build_observation_rules(series: ObservedSeries, shared: SharedObservationSet
         constant_iri_term_map(SOSA + "Observation"),
         shared.target_graph_map,
         skip_if_null_fields=() if series.is_required else (result.expression,),
+        is_reading=True,
     )
     return [
         rule,
@@ -311,7 +312,7 @@ def _build_phenomenon_time_rules(rule: QuadMappingRule, shared: SharedObservatio
     """Yield the rules for the phenomenon time, as an OWL-Time instant with one IRI for each time."""
     instant = _build_iri_with_timestamp("time", (), shared)
     yield replace(rule, predicate=constant_iri_term_map(SOSA + "phenomenonTime"), object=instant)
-    rule = replace(rule, subject=instant)
+    rule = replace(rule, subject=instant, is_reading=False)
     yield replace(rule, object=constant_iri_term_map(OWL_TIME + "Instant"))
     yield replace(
         rule,

@@ -6,7 +6,7 @@ from random import Random
 import pytest
 from pyoxigraph import RdfFormat, Store
 
-from triplewire.clients.historic.loading.corrections import apply_result, build_removal
+from triplewire.clients.historic.loading.corrections import build_removal, select_replaced
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.historic.plain.preview import map_all_rows
@@ -77,6 +77,31 @@ def test_last_row_gives_the_whole_result_in_each_graph(engine, tmp_path, monkeyp
     assert lines == sorted(f"{' '.join(quad)} ." for quad in map_all_rows(mapping).quads)
 
 
+@pytest.mark.promise
+def test_descriptions_neither_replace_a_reading_nor_each_other(engine, tmp_path):
+    (tmp_path / "a.csv").write_text("at,t,by\n2024-01-01T00:00:00Z,115,Ann\n2024-01-01T00:00:00Z,11.5,Bob\n")
+    (tmp_path / "z.csv").write_text("at,flag\n2024-01-01T00:00:00Z,late\n2024-01-01T00:00:00Z,odd\n")
+    (tmp_path / "m.toml").write_text("""
+        base = "http://e/"
+        sensor = "s"
+        source = { path = "a.csv" }
+        time = { column = "at" }
+        observation = [{ property = "t", value = "t", unit = "K" }]
+        description = [
+          { thing = { template = "observation/s/t/{at}" }, label = "by" },
+          { thing = { template = "observation/s/t/{at}" }, source = { path = "z.csv" }, comment = "flag" },
+          { thing = { template = "result/s/t/{at}" }, source = { path = "z.csv" }, comment = "flag" },
+        ]""")
+
+    engine(read_mapping(tmp_path / "m.toml"), {}, str(tmp_path / "out"))
+
+    lines = read_lines(tmp_path / "out")
+    assert len({line.split()[0] for line in lines}) == 2
+    texts = [line.split('"')[1] for line in lines if '"' in line and "resultTime" not in line]
+    assert sorted(texts) == ["1.15E1", "1.15E1", "Ann", "Bob", "late", "late", "odd", "odd"]
+    assert lines == sorted(lines)
+
+
 def write_versions(folder, mapping_name, mapping):
     (folder / "in").mkdir()
     for name, value in (("2 validated.csv", 11.5), ("1 provisional.csv", 115)):
@@ -139,6 +164,7 @@ def test_page_and_command_correct_a_stored_result_alike():
     other_quantity = list_triples("68", "<urn:F>", "<urn:other>")[1:]
     for old, others, new in product(results, ([], other_quantity, list_triples("3", "")), results):
         store = create_store(old + others)
-        expected = apply_result(frozenset(store), frozenset(create_store(new)))
+        stored, imported = frozenset(store), frozenset(create_store(new))
+        expected = stored - select_replaced(stored, imported, ()) | imported
         store.update(f"{build_removal(new)} ;\n{build_insertion(new)}")
         assert set(store) == expected

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import httpx
 import pyoxigraph
 import pytest
 from pyoxigraph import Literal, NamedNode, RdfFormat
+from support.running import RunningBroker
 from support.secured import PERMISSIONS, SecuredBroker
 
 from triplewire.broker.config import DatasetConfig
+from triplewire.broker.model.dataset_facts import DatasetFacts
+from triplewire.clients import SparqlClient
 from triplewire.gates.sparql.service_description import build_service_description
 
 SD = "http://www.w3.org/ns/sparql-service-description#"
@@ -55,7 +59,7 @@ def test_service_description_takes_the_endpoint_url_from_the_host_header(sparql)
 
 
 def test_dataset_without_settings_has_no_title(sparql):
-    assert DCTERMS not in sparql.http.get("/sparql", headers={"Accept": "application/n-triples"}).text
+    assert f"{DCTERMS}title" not in sparql.http.get("/sparql", headers={"Accept": "application/n-triples"}).text
 
 
 @pytest.mark.parametrize(
@@ -70,7 +74,8 @@ def test_dataset_without_settings_has_no_title(sparql):
 def test_dataset_has_its_texts_and_only_a_web_address_as_an_iri(text, term_type):
     config = DatasetConfig(title='The "<b>" prizes', description="Two\nlines", license=text)
     store = pyoxigraph.Store()
-    store.extend(pyoxigraph.Quad(*triple) for triple in build_service_description("http://h/sparql", (), config))
+    triples = build_service_description("http://h/sparql", (), config, DatasetFacts())
+    store.extend(pyoxigraph.Quad(*triple) for triple in triples)
 
     rows = store.query(
         "SELECT ?t ?d ?l { [] sd:defaultDataset [ dct:title ?t ; dct:description ?d ; dct:license ?l ] }",
@@ -95,3 +100,16 @@ def test_only_those_who_may_read_a_graph_learn_the_title(tmp_path, public_graphs
                 response = client.get(path, headers=secured.headers(name))
                 assert ("Laureates" in response.text) == (name in {"all", "some"})
         assert "Laureates" not in client.get("/").text
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_description_says_whether_the_default_graph_is_a_union():
+    for has_union in False, True:
+        broker = RunningBroker.start(f"--set=sparql.union_default_graph={str(has_union).lower()}")
+        try:
+            assert ("UnionDefaultGraph" in httpx.get(f"{broker.http}/query").text) == has_union
+            with SparqlClient(broker.http) as client:
+                assert client.dataset_facts().has_union is has_union
+        finally:
+            broker.kill()

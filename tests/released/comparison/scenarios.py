@@ -78,6 +78,7 @@ def observe_mappings(version):
 
 def observe_imports(version):
     """Import a file, let another program write, import the same or a corrected file, and undo the imports."""
+    version.write("flags.csv", INPUTS["flags"])
     with version.serve("") as http:
         for setting, write, value in product(INPUTS["import_settings"], INPUTS["other_writes"], (20, 21)):
             shutil.rmtree(version.folder / "triplewire", ignore_errors=True)  # the log of imports
@@ -145,11 +146,14 @@ def observe_pager(version):
 
 def _prepare_import(version, file, *settings):
     """Write the mapping that `settings` make of a plain one, and return the arguments that import `file` with it."""
+    if settings == ("RML",):
+        return "import", file, "--mapping", version.write("mapping.yml", INPUTS["rml"]), "--no-spark"
     lines = {line.partition(" = ")[0]: line for line in [*INPUTS["mapping"], *settings]}
     keys = [line.removeprefix("observation.") for line in lines.values() if line.startswith("observation.")]
     text = "\n".join(line for line in lines.values() if not line.startswith("observation."))
     mapping = version.write("mapping.toml", f"{text}\nobservation = [{{ {', '.join(keys)} }}]")
-    return "import", file, "--mapping", mapping, "--no-spark"
+    source = f"rows.csv={file}" if "flags.csv" in text else file
+    return "import", source, "--mapping", mapping, "--no-spark"
 
 
 def _request(http, method, url, headers, **options):

@@ -187,7 +187,16 @@ def test_input_is_copied_with_the_keys_that_it_assigns_until_the_cut(tmp_path):
 
 
 # What a complete backup may lack, in addition to the segments and snapshots that a start does not need.
-NOT_NEEDED = ("lock", "history/lock", "keys/.lock", "owner.json", "epochs.json", "count.json", "journal/inference.json")
+NOT_NEEDED = (
+    "dataset-id",
+    "lock",
+    "history/lock",
+    "keys/.lock",
+    "owner.json",
+    "epochs.json",
+    "count.json",
+    "journal/inference.json",
+)
 STORE_FOLDERS = ("store", "store.json", "readers")
 
 

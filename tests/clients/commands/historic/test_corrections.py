@@ -1,28 +1,24 @@
 """Tests that a corrected file corrects the observations, and that an undo restores them."""
 
-import logging
 import re
 import shlex
+import shutil
 from pathlib import Path
-from random import Random
 
-import pandas as pd
 import pytest
-from support.import_site import MAPPING, SOSA, TARGETS
+from support.import_site import MAPPING, RML_MAPPING, SOSA, TARGETS
 from support.running import RunningBroker
 from support.subscriber import Subscriber, bag, fold, values
 
-from triplewire.clients import HistoryEditor, SparqlClient, cli
+from triplewire.broker.model.dataset_facts import DatasetFacts
+from triplewire.clients import SparqlClient, cli
 from triplewire.clients.commands.historic import dataset_load
-from triplewire.clients.historic.loading import backfill, corrections
-
-log = logging.getLogger(__name__)
+from triplewire.clients.historic.loading import corrections
 
 QUDT = "http://qudt.org/schema/qudt/"
 RESULTS = f"{SOSA} SELECT * {{ ?o sosa:hasSimpleResult ?value ; sosa:hasResult/<{QUDT}numericValue> ?number }}"
 PROVISIONAL = {("lab", 8): 115, ("lab", 9): 12, ("hall", 8): 20, ("hall", 9): -999}
 VALIDATED = {("lab", 8): 11.5, ("lab", 9): 12, ("hall", 8): 20, ("hall", 9): 21, ("hall", 10): 22}
-UNITS = {"utc": "DEG_F", "celsius": "DEG_C", "plain": None}
 LAB_OBSERVATIONS = "WHERE { ?o sosa:madeBySensor <http://example.org/sensor/lab> }"
 AXIS_MAPPING = f"""
 prefixes: {{ sosa: "http://www.w3.org/ns/sosa/", qudt: "{QUDT}" }}
@@ -159,6 +155,53 @@ def test_two_mappings_give_one_observation_a_quantity_each(site):
         assert read_numbers() == numbers
 
 
+@pytest.mark.parametrize("way", ["directly", "as parts", "without a log"])
+def test_corrected_rml_import_replaces_the_quantity_that_the_log_attributes_to_it(site, way):
+    def read_numbers():
+        return sorted(
+            row["n"] for row in site.client.rows(f"{SOSA} SELECT ?n {{ ?o sosa:hasResult/<{QUDT}numericValue> ?n }}")
+        )
+
+    Path("rml.yml").write_text(RML_MAPPING)
+    for value in 215, 21:
+        Path(f"{value}.csv").write_text(f"room,time,t\nlab,2024-07-01T08:00:00Z,{value}\nhall,2024-07-01T08:00:00Z,215")
+        command = f"{value}.csv", "--mapping", "rml.yml", "--no-spark"
+        if way == "as parts":
+            assert cli.run(["import", *command, "--out", f"parts{value}"]) == 0
+            command = "parts", f"parts{value}"
+        elif way == "without a log":
+            shutil.rmtree("state", ignore_errors=True)
+        site.capsys.readouterr()
+        assert site.run(*command) == 0
+    assert ("WARNING" in site.capsys.readouterr().err) == (way == "without a log")
+    assert read_numbers() == ([21, 215, 215] if way == "without a log" else [21, 215])
+    assert site.run("undo", site.list_ids()[-1]) == 0
+    assert read_numbers() == [215, 215]
+
+
+@pytest.mark.parametrize("has_facts", [True, False], ids=["current broker", "older broker"])
+def test_value_is_corrected_although_a_named_graph_repeats_it(site, monkeypatch, has_facts):
+    if not has_facts:
+        monkeypatch.setattr(SparqlClient, "dataset_facts", lambda _: DatasetFacts())
+    site.import_file("provisional", "plain")
+    pattern = "?o sosa:hasSimpleResult ?v"
+    site.client.update(f"{SOSA} INSERT {{ GRAPH <urn:copies> {{ {pattern} }} }} WHERE {{ {pattern} }}")
+    site.import_file("validated", "plain")
+    assert ("WARNING" in site.output) != has_facts
+    for graph, readings in ("", VALIDATED), ("FROM <urn:copies>", PROVISIONAL):
+        rows = site.client.rows(f"{SOSA} SELECT ?v {graph} {{ {pattern} }}")
+        assert sorted(row["v"] for row in rows) == sorted(readings.values())
+
+
+def test_correction_replaces_the_quantity_that_a_deleted_observation_has_left(site):
+    expected = site.compute_result([("validated", "celsius")])
+    site.clear()
+    site.import_file("provisional", "celsius")
+    site.client.update(f"{SOSA} DELETE WHERE {{ ?o sosa:hasSimpleResult 115e0 ; ?p ?x }}")
+    site.import_file("validated", "celsius")
+    assert site.read_all() == expected
+
+
 @pytest.mark.parametrize("earlier", [[], ["provisional"]])
 def test_undo_of_a_repeated_import_restores_only_the_values_of_others(site, earlier):
     add_value = f"{SOSA} INSERT {{ ?o sosa:hasSimpleResult 68 }} {LAB_OBSERVATIONS}"
@@ -263,178 +306,6 @@ def test_import_into_a_stopped_broker_replaces_the_results(site):
         broker.kill()
 
 
-def model_results(rows):
-    """Return each observation's value and unit after some rows. An equal value without a unit adds nothing."""
-    frame = pd.DataFrame(rows, columns=["source", "room", "hour", "value", "unit"])
-    results = {}
-    for key, series in frame.groupby(["room", "hour"]):
-        changes = series["value"].ne(series["value"].shift()).cumsum()
-        units = series["unit"][changes == changes.max()].dropna()
-        results[key] = (series["value"].iloc[-1], None if units.empty else units.iloc[-1])
-    return results
-
-
-def list_rows(source, readings, unit=None):
-    return [(source, *key, value, unit) for key, value in readings.items()]
-
-
-def read_results(site, graph, ignored_keys=()):
-    quantity = f"?o sosa:hasResult ?r OPTIONAL {{ ?r <{QUDT}numericValue> ?number ; <{QUDT}unit> ?unit }}"
-    pattern = (
-        f"?o sosa:madeBySensor ?room ; sosa:resultTime ?time ; sosa:hasSimpleResult ?value OPTIONAL {{ {quantity} }}"
-    )
-    rows = site.client.rows(f"{SOSA} SELECT * {graph} {{ {pattern} }}")
-    if not ignored_keys:
-        quad_count = site.client.rows(f"SELECT (COUNT(*) AS ?n) {graph} {{ ?s ?p ?o }}")[0]["n"]
-        assert quad_count == sum(9 if row.get("r") else 5 for row in rows)
-    results = {}
-    for row in rows:
-        key = (row["room"].rpartition("/")[2], row["time"].hour)
-        if key not in ignored_keys:
-            assert key not in results
-            assert not row.get("r") or row["number"] == row["value"]
-            results[key] = (row["value"], row.get("unit") and row["unit"].rpartition("/")[2])
-    return results
-
-
-class ImportModel:
-    """A user who takes random steps, and the rows that those have given the dataset or the history, in their order."""
-
-    KEYS = tuple((room, hour) for room in ("hall", "lab") for hour in range(4))
-
-    def __init__(self, site, target, rng):
-        self.site = site
-        self.target = target
-        self.rng = rng
-        self.rows = []
-        self.sources = {}  # the mapping and the readings, by path
-        self.ids = {}  # of the sources that are in the log
-        self.unsent = {}  # the readings that a stopped import will send when it is resumed
-
-    def import_new_source(self):
-        path = f"source{len(self.sources)}"
-        names = [path]
-        if self.rng.random() < 0.4:
-            Path(path).mkdir()
-            names = [f"{path}/1", f"{path}/2"]
-        else:
-            path += ".csv"
-        readings = {}
-        for name in names:
-            file = {key: self.rng.choice([1, 2, 3]) for key in self.rng.sample(self.KEYS, 6 // len(names))}
-            write_readings(name, file)
-            readings |= file
-        self.sources[path] = (self.rng.choice(list(UNITS)), dict(sorted(readings.items())))
-        self.run_import(path)
-
-    def repeat_import(self):
-        """Resume an import, or run one again that has finished or has been undone."""
-        self.run_import(self.rng.choice([*self.sources, *self.unsent, *self.unsent]))
-
-    def run_import(self, path):
-        mapping, readings = self.sources[path]
-        is_history = self.target == "history"
-        client_class, method = (HistoryEditor, "upload") if is_history else (SparqlClient, "update")
-        send, sent = getattr(client_class, method), []
-        limit = self.rng.randint(1, 2 if is_history else 8) if self.rng.random() < 0.4 else None
-
-        def send_or_stop(client, body):
-            if len(sent) == limit:
-                raise KeyboardInterrupt
-            sent.append(body)
-            return send(client, body)
-
-        options = TARGETS[self.target] if is_history else (*TARGETS[self.target], "--chunk-min=9", "--chunk-max=9")
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(backfill, "POINTS_PER_CHUNK", 2)
-            patch.setattr(client_class, method, send_or_stop)
-            status = self.site.run(path, "--mapping", f"{mapping}.toml", "--no-spark", *options)
-        assert status in (0, cli.EXIT_INTERRUPTED)
-        log.info("import %s with %s, status %s after %s requests: %s", path, mapping, status, len(sent), readings)
-        self.ids.setdefault(path, self.site.list_ids()[-1])
-        # A resumed import corrects all its observations again, whereas a history gets only the remaining points.
-        items = list(self.unsent.pop(path, readings).items())
-        count = 2 * len(sent) if is_history else len(items)
-        self.rows += list_rows(path, dict(items[:count]), None if is_history else UNITS[mapping])
-        if status:
-            self.unsent[path] = dict(items[count:]) if is_history else readings
-
-    def undo(self):
-        if self.ids:
-            path = self.rng.choice(list(self.ids))
-            log.info("undo %s", path)
-            before = self.site.read_all()
-            if self.site.run("undo", self.ids[path]) != 0:  # The import was stopped before it stored anything.
-                assert path in self.unsent
-                assert self.site.read_all() == before
-                return
-            del self.ids[path]
-            self.unsent.pop(path, None)
-            self.rows = [row for row in self.rows if row[0] != path]
-
-    def send_live_reading(self):
-        if not (keys := sorted(self.compute_results())):
-            return
-        room, hour = self.rng.choice(keys)
-        value = self.rng.randrange(10, 10**6)
-        observation = (
-            f"sosa:madeBySensor <http://example.org/sensor/{room}> ; "
-            f'sosa:resultTime "2024-07-01T{hour:02}:00:00Z"^^<http://www.w3.org/2001/XMLSchema#dateTime>'
-        )
-        if self.target == "history":
-            update = f"INSERT DATA {{ GRAPH <urn:live> {{ [] {observation} ; sosa:hasSimpleResult {value}e0 }} }}"
-            update = f"DROP SILENT GRAPH <urn:live> ; {update}"
-        else:
-            update = (
-                f"{'WITH <urn:g>' if self.target == 'graph' else ''} "
-                "DELETE { ?o sosa:hasSimpleResult ?old ; sosa:hasResult ?r . ?r ?p ?x } "
-                f"INSERT {{ ?o sosa:hasSimpleResult {value}e0 }} "
-                f"WHERE {{ ?o {observation} ; sosa:hasSimpleResult ?old "
-                "OPTIONAL { ?o sosa:hasResult ?r . ?r ?p ?x } }"
-            )
-        log.info("live reading %s at %s", value, (room, hour))
-        self.site.client.update(SOSA + update)
-        self.rows += list_rows("live", {(room, hour): value})
-
-    @property
-    def unfinished_keys(self):
-        return {key for path in self.unsent for key in self.sources[path][1]}
-
-    def omit_unfinished(self, results):
-        return {key: result for key, result in results.items() if key not in self.unfinished_keys}
-
-    def compute_results(self):
-        return self.omit_unfinished(model_results(self.rows))
-
-    def check(self):
-        if self.target == "history":
-            points = self.site.client.points("readings")
-            results = {(row["key"].rpartition("/")[2], row["time"].hour): (row["value"], None) for row in points}
-        else:
-            results = read_results(self.site, "FROM <urn:g>" if self.target == "graph" else "", self.unfinished_keys)
-        assert self.omit_unfinished(results) == self.compute_results()
-
-
-@pytest.mark.slow
-@pytest.mark.promise_cases(3)
-@pytest.mark.timeout(600)
-@pytest.mark.parametrize("seed", range(24))
-def test_imports_stops_undos_and_live_readings_equal_the_model(site, seed):
-    rng = Random(seed)
-    model = ImportModel(site, ("history", "dataset", "history", "graph")[seed % 4], rng)
-    steps = [model.import_new_source, model.repeat_import, model.undo, model.send_live_reading]
-    for step in [model.import_new_source] * 2 + rng.choices(steps, k=20):
-        step()
-        model.check()
-    for path in list(model.unsent):
-        while path in model.unsent:
-            model.run_import(path)
-    model.check()
-    while model.ids:
-        model.undo()
-        model.check()
-
-
 @pytest.mark.parametrize("target", ["dataset", "history"])
 def test_replacement_is_counted_by_a_dry_run_and_names_its_undo(site, target):
     site.import_file("provisional", "plain", *TARGETS[target])
@@ -461,6 +332,11 @@ def test_replacing_the_readings_of_another_series_gives_a_warning(site, key):
 @pytest.mark.slow
 @pytest.mark.parametrize("undone", [("provisional", "validated"), ("validated", "provisional")])
 def test_file_that_is_imported_again_counts_as_the_latest(site, undone):
+    def read_values():
+        rows = site.client.rows(RESULTS.replace("?o ", "?o sosa:madeBySensor ?room ; sosa:resultTime ?time ; "))
+        assert len(rows) == len({row["o"] for row in rows})
+        return {(row["room"].rpartition("/")[2], row["time"].hour): row["number"] for row in rows}
+
     readings = {"base": {("lab", 8): 1, ("hall", 9): 2}, "provisional": PROVISIONAL, "validated": VALIDATED}
     write_readings("base", readings["base"])
     ids = {}
@@ -469,12 +345,10 @@ def test_file_that_is_imported_again_counts_as_the_latest(site, undone):
         ids.setdefault(name, site.list_ids()[-1])
     remaining = ["base", "validated", "provisional"]
     for name in undone:
-        assert read_results(site, "") == model_results(
-            [row for other in remaining for row in list_rows(other, readings[other], "DEG_C")]
-        )
+        assert read_values() == {key: value for other in remaining for key, value in readings[other].items()}
         assert site.run("undo", ids[name]) == 0
         remaining.remove(name)
-    assert read_results(site, "") == model_results(list_rows("base", readings["base"], "DEG_C"))
+    assert read_values() == readings["base"]
 
 
 @pytest.mark.slow

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 from support.examples import slow_after
-from support.import_site import HOURS_BY_FILE, MAPPING, MAPPINGS, SOSA, TARGETS, TO_HISTORY, Site
+from support.import_site import HISTORY, HOURS_BY_FILE, MAPPING, MAPPINGS, SOSA, TARGETS, TO_HISTORY, Site
 from support.running import RunningBroker
 from support.waiting import wait_until
 
@@ -99,16 +99,81 @@ def test_no_warning_unless_earlier_readings_of_the_file_stay(site):
     assert site.import_file("c", "rome") == []
 
 
+@pytest.fixture(scope="module")
+def other_url(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("other")
+    (folder / "broker.toml").write_text(HISTORY)
+    broker = RunningBroker.start(f"--config={folder}/broker.toml", f"--data={folder}/data", memory=False)
+    yield broker.http
+    broker.kill()
+
+
 @pytest.mark.parametrize("target", ["dataset", "history"])
-def test_undo_refuses_a_broker_without_the_import(site, target):
+def test_undo_refuses_a_broker_without_the_import(site, other_url, target):
     site.import_file("c", "utc", *TARGETS[target])
     (id_,) = site.list_ids()
-    site.client.update("DROP ALL")
-    editor = site.client.edit_history("readings")
-    if target == "history":
-        editor.undo(editor.edits()[0].edit)
-    assert (site.run("undo", id_), site.run("undo", "unknown")) == (1, 2)
+    assert (cli.run(["import", "undo", id_, "--url", other_url]), site.run("undo", "unknown")) == (1, 2)
     assert site.list_ids() == [id_]
+
+
+@pytest.mark.parametrize("facts", ["all", "older log", "older log and another address"])
+def test_undo_keeps_the_readings_of_a_later_import_whose_own_reading_was_deleted(site, facts):
+    rows = "room,time,t\nlab,2024-07-01 01:00,1\nlab,2024-07-01 02:00,2\nlab,2024-07-01 03:00,"
+    Path("first.csv").write_text(f"{rows}1150\nhall,2024-07-01 01:00,5\n")
+    Path("second.csv").write_text(f"{rows}115\n")
+    site.import_file("first", "utc")
+    Site(site.url if facts == "older log" else f"{site.url}/sparql", None, site.capsys).import_file("second", "utc")
+    site.client.update(f"{SOSA} DELETE WHERE {{ ?o sosa:hasSimpleResult 115e0 ; ?p ?x }}")
+    for path in Path("state").rglob("dataset.txt") if facts != "all" else ():
+        path.unlink()
+    first_id, second_id = site.list_ids()
+
+    assert site.run("undo", first_id) == 0
+
+    assert (second_id in site.capsys.readouterr().err) == ("address" in facts)
+    query = "SELECT ?n { ?o sosa:resultTime ?t ; sosa:hasResult/<http://qudt.org/schema/qudt/numericValue> ?n }"
+    assert sorted(row["n"] for row in site.client.rows(SOSA + query)) == [1, 2]
+
+
+def test_undo_ignores_a_later_import_that_the_broker_has_refused(site, monkeypatch):
+    def refuse(*_, **__):
+        raise BrokerRefused("forbidden", 403, "no scope")
+
+    empty = site.read_all()
+    site.import_file("c", "utc")
+    with monkeypatch.context() as patch:
+        patch.setattr(SparqlClient, "update", refuse)
+        assert site.run("a.csv", "--mapping", "utc.toml", "--no-spark") == 1
+    assert site.run("undo", site.list_ids()[0]) == 0
+    assert site.read_all() == empty
+
+
+@pytest.mark.parametrize("is_stored", [False, True], ids=["before a request", "during a request"])
+@pytest.mark.parametrize("other", ["nothing", "import", "upload"])
+def test_resumed_backfill_ends_like_an_uninterrupted_one(site, monkeypatch, is_stored, other):
+    expected = site.compute_result([("a", "utc")], *TO_HISTORY)
+    site.clear()
+    upload, uploads = HistoryEditor.upload, []
+
+    def interrupt_second_upload(editor, tsv):
+        uploads.append(tsv)
+        result = upload(editor, tsv) if is_stored or len(uploads) != 2 else None
+        if len(uploads) == 2:
+            raise KeyboardInterrupt
+        return result
+
+    monkeypatch.setattr("triplewire.clients.historic.loading.backfill.POINTS_PER_CHUNK", 2)
+    monkeypatch.setattr(HistoryEditor, "upload", interrupt_second_upload)
+    assert site.run("a.csv", "--mapping", "utc.toml", *site.engine, *TO_HISTORY) == cli.EXIT_INTERRUPTED
+    if other == "import":
+        Path("other.csv").write_text("room,time,t\nlab,2024-07-01 04:00,99\n")
+        site.import_file("other", "utc", *TO_HISTORY)
+    elif other == "upload":
+        point = b"<http://example.org/sensor/lab>\t2024-07-01T04:00:00Z\t99"
+        site.client.edit_history("readings").upload(b"?key\t?time\t?value\n" + point)
+    site.import_file("a", "utc", *TO_HISTORY)
+    assert site.read_all() == expected
+    assert (uploads.count(uploads[0]) == 1) == (other == "nothing")
 
 
 @pytest.mark.parametrize("has_replay", [True, False], ids=["current", "0.9.0"])
