@@ -158,10 +158,9 @@ def _preload_command(name: str) -> None:
 def run(arguments: list[str]) -> int:
     """Run a command and return its exit code. Each error is printed as one line on standard error."""
     if arguments and not arguments[0].startswith("-"):
-        import logging
+        from triplewire.clients.commands.library_log import configure_library_log
 
-        # The commands report errors themselves. The library's warnings would repeat them.
-        logging.getLogger("triplewire.clients").addHandler(logging.NullHandler())
+        configure_library_log()
     try:
         result = _invoke_command(arguments)
         sys.stdout.flush()

@@ -15,8 +15,8 @@ from pyoxigraph import Store
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import ProfileError, RequestError, SparqlSyntaxError
 from triplewire.broker.sparql.guard import check_query_limits, check_update_limits
-from triplewire.broker.sparql.language_tags import find_language_warnings
 from triplewire.broker.sparql.lexer import is_variable_name, replace_text_spans, tokens
+from triplewire.broker.sparql.mistakes import Findings, MistakeKind
 from triplewire.broker.sparql.parser import parse_query_or_where_clauses
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.texts import first_keyword
@@ -221,9 +221,9 @@ def _check_syntax_after_binding(entry: Entry, namespaces: Mapping[str, str], *, 
     )
     fault = find_fault(prefixes + bound_sparql)
     if fault is None:
-        for root in parse_query_or_where_clauses(prefixes + bound_sparql, Prologue(_DUMMY_BASE_IRI), update=is_update):
-            for warning in find_language_warnings(root):
-                yield make_warning(path, warning)
+        roots = parse_query_or_where_clauses(prefixes + bound_sparql, Prologue(_DUMMY_BASE_IRI), update=is_update)
+        for kind, message in Findings(roots).list_mistakes():
+            yield make_error(path, message) if kind is MistakeKind.MISPLACED_AGGREGATE else make_warning(path, message)
         return
     if find_fault_as_other_kind(prefixes + bound_sparql) is None:
         actual_kind, correct_section = ("a query", "queries") if is_update else ("an update", "updates")

@@ -8,8 +8,7 @@ from dataclasses import dataclass, replace
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Query
 from triplewire.broker.sparql.inferred_graphs import hide_inferred_graphs
-from triplewire.broker.sparql.language_tags import find_language_warnings
-from triplewire.broker.sparql.unbound_columns import find_unbound_column_warnings
+from triplewire.broker.sparql.mistakes import Findings
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern, UnsupportedQuery
 from triplewire.spu.analysis.timing import QueryTimeDependence
@@ -125,10 +124,7 @@ def _list_mistake_warnings(analysis: QueryAnalysis) -> tuple[CostWarning, ...]:
         root = analysis.parse().syntax_tree
     except RequestError:  # the planner reports that the query is not understood
         return ()
-    return (
-        *(CostWarning(WarningKind.LANGUAGE_CASE, message) for message in find_language_warnings(root)),
-        *(CostWarning(WarningKind.UNBOUND_COLUMN, message) for message in find_unbound_column_warnings(root)),
-    )
+    return tuple(CostWarning(kind, message) for kind, message in Findings([root]).list_mistakes())
 
 
 def _format_triple_pattern(occurrence: AnalyzedTriplePattern) -> str:

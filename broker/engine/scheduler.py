@@ -32,6 +32,7 @@ from dataclasses import replace
 from functools import partial
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig, SparqlConfig
+from triplewire.broker.engine.mistake_checker import MistakeChecker
 from triplewire.broker.errors import ShuttingDown
 from triplewire.broker.model import (
     Bindings,
@@ -83,8 +84,10 @@ class Scheduler:
         config: The numbers of threads, the sizes of the queues, and the timeouts.
         limits: The limits on connections, queries and resumable subscriptions.
         small_queries: The evaluator for `try_query_inline`.
+        is_remote: Whether the store is a remote one, whose dialect the broker does not know.
 
     Attributes:
+        mistake_checker: The check that the gates apply to the queries and updates of clients.
         statistics: Counters of requests and notifications.
         lost_connections: The disconnected subscribers that can still resume.
         write_admission: The switch that writes must pass.
@@ -98,9 +101,12 @@ class Scheduler:
         config: SchedulerConfig,
         limits: LimitsConfig,
         small_queries: SmallQueryEvaluator | None = None,
+        *,
+        is_remote: bool = False,
     ) -> None:
         self._core = core
         self._store = store
+        self.mistake_checker = MistakeChecker(limits, None if is_remote else lambda: store.sparql_config)
         self.run_history_query: Callable[[Query, QueryStarter], Awaitable[QueryResultStream]] | None = None
         self.statistics = SchedulerStatistics()
         self.lost_connections = LostConnectionRegistry(limits, asyncio.get_running_loop(), self._end_expired_subscriber)

@@ -108,6 +108,8 @@ class SendQueueRegistry:
         send_queue = self._queues_by_subscriber.get(request.subscriber)
         if send_queue is None:
             return
+        if not response.sequence:
+            response.warning = request.warning
         try:
             if request.resumable:
                 send_queue.start_resumable(response)

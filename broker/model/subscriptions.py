@@ -49,7 +49,7 @@ class SubscribeRequest:
     continue. If authentication is on, that subscription must belong to the same `client_id`, which is an OAuth client
     ID. The event loop calls `on_start` with the spuid when it has queued the first notification, before that is sent.
     With `reports_lag`, the subscriber also gets `SubscriptionsBehind`. Any thread may call `is_abandoned`, which
-    returns whether the client has asked to cancel the request.
+    returns whether the client has asked to cancel the request. The initial results carry the `warning`.
 
     An `is_internal` request is the broker's own, as for an output. It should see each later write as a change. So no
     write overtakes it, and the core tries to evaluate its initial results even on a large dataset.
@@ -65,6 +65,7 @@ class SubscribeRequest:
     reports_lag: bool = False
     is_abandoned: Callable[[], bool] | None = field(default=None, repr=False)
     is_internal: bool = False
+    warning: str = ""
 
     def __post_init__(self) -> None:
         if self.is_internal and "NOW" in self.query.sparql.upper():
@@ -105,13 +106,15 @@ class SubscriberLeft:
 class Notification:
     """A message with the added and removed rows of one subscription's results.
 
-    Sequence number 0 has the initial results, and confirms the subscription.
+    Sequence number 0 has the initial results, and confirms the subscription. Only it can have a `warning`, with one
+    line for each mistake in the query.
     """
 
     spuid: str
     alias: str | None
     sequence: int
     delta: BindingsDelta
+    warning: str = ""
 
 
 @dataclass(frozen=True, slots=True)

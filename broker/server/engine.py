@@ -80,7 +80,14 @@ class Engine:
             from triplewire.broker.remote_store.refresh import RefreshingExecutor
 
             self.executor = RefreshingExecutor(self.core, store, self.subscriptions, budget, config.store.refresh_s)
-        self.scheduler = Scheduler(self.executor, store, config.scheduler, config.limits, small_queries)
+        self.scheduler = Scheduler(
+            self.executor,
+            store,
+            config.scheduler,
+            config.limits,
+            small_queries,
+            is_remote=bool(config.store.query_endpoint),
+        )
 
     def require_embedded_store(self) -> EmbeddedStore:
         """Return the store, for a feature whose settings exclude a remote one."""

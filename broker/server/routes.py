@@ -176,7 +176,12 @@ def create_router(broker: Broker, warning: str = "") -> Router:
 
 
 def _create_update_gate(broker: Broker) -> update.UpdateGate:
-    return update.UpdateGate(broker.replication.write_executor, broker.replication.position, _get_named_updates(broker))
+    return update.UpdateGate(
+        broker.replication.write_executor,
+        broker.replication.position,
+        _get_named_updates(broker),
+        broker.engine.scheduler.mistake_checker,
+    )
 
 
 def _get_named_updates(broker: Broker) -> NamedUpdates:

@@ -2,28 +2,35 @@
 
 from __future__ import annotations
 
-from .tree import BinaryOperationChain, Expression, FunctionCall, Term, TreeNode, walk
+from collections.abc import Iterable
+
+from .tree import BinaryOperationChain, Constant, Expression, FunctionCall, Term, TermKind, TreeNode, walk
 
 
-def find_language_warnings(root: TreeNode) -> list[str]:
-    """Return a warning for each tag with capitals that a query or a pattern compares with the result of LANG."""
-    tags: list[str] = []
+def list_compared_tags(root: TreeNode) -> list[Constant]:
+    """Return the strings that a query or a pattern compares with the result of LANG."""
+    strings: list[Constant] = []
     for node in walk(root, services=False):
         match node:
             case BinaryOperationChain(["=" | "!="], [left, right]) | FunctionCall("SAMETERM", [left, right]):
-                tags += _find_capitalized_tags(left, [right]) + _find_capitalized_tags(right, [left])
+                strings += _list_tags(left, [right]) + _list_tags(right, [left])
             case FunctionCall("IN" | "NOT IN", [left, *others]):
-                tags += _find_capitalized_tags(left, others)
+                strings += _list_tags(left, others)
+    return strings
+
+
+def _list_tags(operand: Expression, others: list[Expression]) -> list[Constant]:
+    if not (isinstance(operand, FunctionCall) and operand.name == "LANG"):
+        return []
+    return [other.constant for other in others if isinstance(other, Term) and other.constant.kind is TermKind.STRING]
+
+
+def describe_capitalized_tags(strings: Iterable[str]) -> list[str]:
+    """Return a warning for each tag with capitals among some strings, which are given with their quotes."""
+    tags = dict.fromkeys(string.split(string[0])[1] for string in strings)
     return [
         f'LANG is never "{tag}", because language tags are stored in lowercase; '
         f'write "{tag.lower()}", or use LANGMATCHES'
-        for tag in dict.fromkeys(tags)
+        for tag in tags
+        if tag != tag.lower() and tag.replace("-", "").isalnum()
     ]
-
-
-def _find_capitalized_tags(operand: Expression, others: list[Expression]) -> list[str]:
-    if not (isinstance(operand, FunctionCall) and operand.name == "LANG"):
-        return []
-    texts = [other.constant.text for other in others if isinstance(other, Term)]
-    tags = [text.split(text[0])[1] for text in texts if text[:1] in {'"', "'"}]
-    return [tag for tag in tags if tag != tag.lower() and tag.replace("-", "").isalnum()]

@@ -13,7 +13,7 @@ from functools import cache, partial
 from typing import NamedTuple
 
 from . import placeholders
-from .lexer import CONSTANT_TERM_REGEX, tokens
+from .lexer import CONSTANT_TERM_REGEX, replace_text_spans, tokens
 from .long_texts import CHUNK_CHARS, contains_any
 from .prologue import end_of_declarations
 
@@ -84,6 +84,11 @@ def extract_large_values_block(sparql: str) -> tuple[str, LargeValuesBlock] | No
         placeholder = f"( {' '.join([_ROWS_PLACEHOLDER] * width)} )"  # in normal spelling
     text = f"{sparql[:start]}{placeholder}{sparql[end:]}"
     return (text, LargeValuesBlock(sparql[start:end], placeholder)) if _can_evaluate_in_batches(text) else None
+
+
+def remove_values_rows(sparql: str) -> str:
+    """Return a query or an update in which the VALUES blocks of plain constants have no rows."""
+    return replace_text_spans(sparql, [(start, end, "") for start, end in _find_row_spans(sparql)])
 
 
 def _find_row_spans(sparql: str) -> Iterator[tuple[int, int]]:

@@ -91,14 +91,13 @@ def parse_group_pattern(text: str) -> ParsedSparql[GroupGraphPattern]:
 
 
 def parse_query_or_where_clauses(
-    text: str, defaults: Prologue | None = None, *, update: bool
+    text: str, defaults: Prologue | None = None, slots: Mapping[int, int] | None = None, *, update: bool
 ) -> list[Select | GroupGraphPattern]:
-    """Parse a text, and return the query or the WHERE clauses of the update. The errors are those of `parse_query`."""
+    """Parse a text, and return the query or the WHERE clauses of the update. See `parse_query` for the rest."""
     if not update:
-        return [parse_query(text, defaults).syntax_tree]
-    return [
-        operation.where for operation in parse_update(text, defaults).syntax_tree if isinstance(operation, ModifyUpdate)
-    ]
+        return [parse_query(text, defaults, slots).syntax_tree]
+    operations = parse_update(text, defaults, slots).syntax_tree
+    return [operation.where for operation in operations if isinstance(operation, ModifyUpdate)]
 
 
 def _parse(

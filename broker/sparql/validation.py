@@ -19,6 +19,7 @@ from triplewire.broker.errors import SparqlSyntaxError, UnsupportedPattern
 from . import placeholders
 from .diagnosis import syntax_error
 from .lexer import Token, tokens
+from .misplaced_aggregates import find_misplaced_aggregates
 from .parser import SparqlTextRewriter, parse_query_or_where_clauses, parse_update
 from .prologue import Prologue
 from .translation import translate_pattern_for_oxigraph, translate_query_for_oxigraph
@@ -27,7 +28,6 @@ from .tree import (
     Bind,
     Column,
     Expression,
-    Filter,
     FunctionCall,
     GroupGraphPattern,
     ModifyUpdate,
@@ -95,9 +95,10 @@ def explain_oxigraph_syntax_error(
         roots = parse_query_or_where_clauses(sparql, defaults, update=update)
     except SparqlSyntaxError as error:
         return error
+    aggregates = (mistake for root in roots for mistake in find_misplaced_aggregates(root))
     mistakes = (mistake for root in roots for node in walk(root) for mistake in _find_misused_variables(node))
     reused = (mistake for root in roots for mistake in _find_reused_blank_nodes(root))
-    if mistake := next(chain(mistakes, _find_invalid_terms(sparql, defaults or Prologue()), reused), None):
+    if mistake := next(chain(aggregates, mistakes, _find_invalid_terms(sparql, defaults or Prologue()), reused), None):
         return syntax_error(sparql, *mistake)
     if message.startswith("error at"):
         reason = (
@@ -170,13 +171,6 @@ def _find_misused_variables(node: TreeNode) -> Iterator[tuple[int, str]]:
     match node:
         case Select():
             yield from _find_invalid_select_columns(node)
-        case Filter() | Bind():
-            for part in node.expression.subexpressions():
-                if isinstance(part, FunctionCall) and part.name in AGGREGATES:
-                    yield (
-                        part.start_offset,
-                        f"{part.name} can only stand in SELECT, HAVING or ORDER BY; to filter groups, use HAVING",
-                    )
         case GroupGraphPattern(elements):
             bound: set[str] = set()
             for element in elements:

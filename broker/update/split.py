@@ -172,10 +172,7 @@ def split_update(text: str, defaults: Prologue) -> list[SplitOperation]:
     Raises:
         ValueError: The text is invalid, or only the parser can read it.
     """
-    prologue = read_leading_declarations(text)
-    if len(prologue) > _MAX_PROLOGUE_CHARS:
-        raise ValueError("the declarations are too long")
-    skeleton, term_texts = _cut_out_terms(text, len(prologue))
+    prologue, skeleton, term_texts = _cut_out_terms_cached(text) if len(text) <= CHUNK_CHARS else _cut_out_terms(text)
     layouts = _find_layouts_cached(skeleton) if len(skeleton) <= MAX_CACHEABLE_TEXT_CHARS else _find_layouts(skeleton)
     all_terms = [*map(_get_term_cache(prologue, defaults).__getitem__, term_texts)]
     operations = []
@@ -189,8 +186,21 @@ def split_update(text: str, defaults: Prologue) -> list[SplitOperation]:
     return operations
 
 
-def _cut_out_terms(text: str, start: int) -> tuple[str, Sequence[str]]:
-    """Return the text from `start` on, with a NUL for each term, and the texts of the terms."""
+def find_skeleton(text: str) -> str | None:
+    """Return an update of at most `CHUNK_CHARS` without its declarations and terms, or None if that is still long."""
+    try:
+        _, skeleton, _ = _cut_out_terms_cached(text)
+    except ValueError:
+        return None
+    return skeleton if len(skeleton) <= MAX_CACHEABLE_TEXT_CHARS else None
+
+
+def _cut_out_terms(text: str) -> tuple[str, str, Sequence[str]]:
+    """Return the leading declarations, the rest of the text with a NUL for each term, and the texts of the terms."""
+    prologue = read_leading_declarations(text)
+    start = len(prologue)
+    if start > _MAX_PROLOGUE_CHARS:
+        raise ValueError("the declarations are too long")
     if len(text) <= CHUNK_CHARS:
         pairs = _TEXT_AND_TERM_PATTERN.findall(text, start)
     else:  # one call would hold the GIL for too long
@@ -199,7 +209,10 @@ def _cut_out_terms(text: str, start: int) -> tuple[str, Sequence[str]]:
     if not pairs or pairs[-1][1] or "\0" in text:
         raise ValueError("the update was not split to its end, or has a NUL")
     fragments, term_texts = zip(*pairs)  # noqa: B905 - these are pairs, and the keyword doubles the time
-    return "\0".join(fragments), term_texts[:-1]
+    return prologue, "\0".join(fragments), term_texts[:-1]
+
+
+_cut_out_terms_cached = lru_cache(maxsize=16)(_cut_out_terms)  # `find_skeleton` comes first, for the same text
 
 
 def _find_layouts(skeleton: str) -> list[_OperationLayout]:

@@ -8,7 +8,8 @@
              {"renew":{"authorization":..,"alias"?}}
              {"cancel":{"alias":..}}
              {"sync":{"id":..,"after"?}}
-    broker   {"notification":{"spuid","alias"?,"sequence","addedResults","removedResults","addedKeys"?,"removedKeys"?}}
+    broker   {"notification":{"spuid","alias"?,"sequence","warning"?,"addedResults","removedResults","addedKeys"?,
+                              "removedKeys"?}}
              {"step":{"synced"?,"behind"?,"lagging"?}}
              {"unsubscribed":{"spuid"}}
              {"renewed":{"expires_in","alias"?}}
@@ -22,6 +23,8 @@ engine.
 `resume` is a Triplewire extension. `{}` announces that the client can resume after a lost connection.
 `{"spuid":..,"sequence":n}` resumes after notification n. The broker responds with notification n + 1, which
 contains all missed changes, or with initial results if it cannot resume.
+
+`warning` has one line for each mistake in the query, and comes only with the initial results.
 
 `renew` is also an extension. It replaces the token of all of the client's subscriptions on this connection.
 `expires_in` is in whole seconds, as in RFC 6749, 5.1.
@@ -285,6 +288,8 @@ def encode_broker_message_bytes(message: BrokerMessage) -> bytes:
     if isinstance(message, Notification):
         alias = "" if message.alias is None else f',"alias":{quoted(message.alias)}'
         subscriber_prefix = f'{{"notification":{{"spuid":{quoted(message.spuid)}{alias},"sequence":{message.sequence},'
+        if message.warning:
+            subscriber_prefix += f'"warning":{quoted(message.warning)},'
         rows = encode_added_and_removed_rows(message.delta)
         return b"".join((json_to_utf8(subscriber_prefix), rows, NOTIFICATION_SUFFIX))
     if isinstance(message, StepMessage):
@@ -413,6 +418,7 @@ def _decode_notification(body: dict[str, Any]) -> Notification:
         _find_subscription_alias(body),
         int(body["sequence"]),
         decode_added_and_removed_rows(body),
+        str(body.get("warning") or ""),
     )
 
 

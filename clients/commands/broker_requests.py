@@ -7,7 +7,6 @@ case with an unknown outcome, the error gets a note that the write may have been
 
 from __future__ import annotations
 
-import sys
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -16,7 +15,6 @@ from dataclasses import replace
 import httpx
 
 from triplewire.broker.errors import BrokerRefused, ClientError, format_reason
-from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.protocol.authorization import Authorization, obtain_token
 from triplewire.clients.protocol.closing import Closing
 from triplewire.clients.protocol.failures import FOREIGN_ERROR_CODE, classify_failure
@@ -58,10 +56,6 @@ class CommandFlows(SparqlRequestFlows):
             if reply.status >= 500 and _leaves_doubt(error := parse_error_response(reply)):
                 raise error
         return reply
-
-    def report_warning(self, warning: str) -> None:
-        """Print the broker's advice to standard error."""
-        print(escape_control_characters(f"warning: {warning}"), file=sys.stderr)
 
     def write(self, call: HttpRequestAction) -> HttpFlow[HttpReply]:
         """Send an update or a document so that it is applied at most once, and return the successful response."""

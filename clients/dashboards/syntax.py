@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from triplewire.broker.config import Config
 from triplewire.broker.errors import ProfileError, RequestError, SparqlSyntaxError
 from triplewire.broker.sparql.guard import check_query_limits
+from triplewire.broker.sparql.misplaced_aggregates import raise_if_aggregate_is_misplaced
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import check_syntax
 from triplewire.jsap.forced_bindings import bind
@@ -52,7 +53,9 @@ def _find_error(text: str, prefixes: Mapping[str, str] | None, *, update: bool) 
         prefixes = dict.fromkeys(used_prefixes(text), _EXAMPLE_IRI) | _DEFAULT_CONFIG.sparql.prefixes
     try:
         check_query_limits(text, _DEFAULT_CONFIG.limits)
-        check_syntax(text, Prologue(_DEFAULT_CONFIG.sparql.base_iri, prefixes), update=update)
+        defaults = Prologue(_DEFAULT_CONFIG.sparql.base_iri, prefixes)
+        check_syntax(text, defaults, update=update)
+        raise_if_aggregate_is_misplaced(text, defaults, update=update)
     except SparqlSyntaxError as error:  # without the column, which a bound value may have shifted
         return f"line {error.line}: {error.reason}" if error.line and error.reason else error.description
     except RequestError as error:

@@ -13,7 +13,6 @@ with `next(flow)` and `flow.send(HttpReply(...))`.
 from __future__ import annotations
 
 import json
-import logging
 from collections.abc import Callable, Generator, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
@@ -34,9 +33,8 @@ from triplewire.broker.wire.subscribe import decode_failure, failure_to_exceptio
 from triplewire.clients.settings import ClientSettings
 
 from .authorization import Authorization, BearerToken, FetchTokenAction, as_token_source, obtain_token
+from .broker_warnings import WarningLog
 from .failures import FOREIGN_ERROR_CODE, classify_failure
-
-logger = logging.getLogger("triplewire.clients")
 
 T = TypeVar("T")
 QueryResults: TypeAlias = Bindings | list[Triple]
@@ -134,8 +132,6 @@ class HttpRequestFlows:
     It holds no connection. With `fails_over`, the caller itself repeats a read whose broker is unreachable.
     """
 
-    _last_warning = ""
-
     def __init__(
         self,
         settings: ClientSettings | None = None,
@@ -146,6 +142,7 @@ class HttpRequestFlows:
         self._fails_over = fails_over
         self._settings = settings or ClientSettings()
         self._token_source = as_token_source(authorization)
+        self._warning_log = WarningLog()
 
     def request_or_raise(self, call: HttpRequestAction, accept: str) -> HttpFlow[HttpReply]:
         """Send a request as `request` does, and return its successful response.
@@ -156,15 +153,7 @@ class HttpRequestFlows:
         reply = yield from self.request(call, accept)
         if not 200 <= reply.status < 300:
             raise parse_error_response(reply)
-        warning = reply.headers.get("triplewire-warning", "")
-        if warning and warning != self._last_warning:  # each page of a read can have it
-            self._last_warning = warning
-            self.report_warning(unquote(warning))
         return reply
-
-    def report_warning(self, warning: str) -> None:
-        """Log the broker's advice about a successful response."""
-        logger.warning("%s", warning)
 
     def request(self, call: HttpRequestAction, accept: str) -> HttpFlow[HttpReply]:
         """Send a request with a token, and return the last response, whatever its status.
@@ -193,6 +182,7 @@ class HttpRequestFlows:
                 break
             yield SleepAction(retry_delay_s(reply, backoff.next_delay_s(), self._settings))
             retries += 1
+        self._warning_log.report(unquote(reply.headers.get("triplewire-warning", "")))
         return reply
 
     def _may_retry(self, call: HttpRequestAction, reply: HttpReply) -> bool:

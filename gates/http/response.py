@@ -236,5 +236,5 @@ async def respond_to_options(request: HttpRequest, allowed_methods: tuple[str, .
 
 
 def build_warning_headers(warning: str) -> list[tuple[str, str]]:
-    """Return the header that carries a warning, or none for an empty one. The warning may quote any text."""
-    return [(WARNING_HEADER, quote(warning, safe=" \"',.:;=[]()/"))] if warning else []
+    """Return the header that carries a warning, or none for an empty one. Each line is a warning of its own."""
+    return [(WARNING_HEADER, quote(warning, safe=" \"',.:;=[]()/?"))] if warning else []

@@ -14,13 +14,14 @@ from triplewire.broker.errors import Forbidden, InvalidSetting, MalformedRequest
 from triplewire.broker.model import Update
 from triplewire.broker.rights import ALL_RIGHTS, Access, GraphSet, Rights, unite_names
 from triplewire.broker.security.callers import CallerIris, get_caller_name
+from triplewire.broker.sparql.mistakes import Findings
 from triplewire.gates.connectors.conversion.binder import UpdateBinder
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 from triplewire.jsap.terms import format_term
 
 from .loading import load_update
 from .refusals import RefusalTemplate
-from .text_checks import check_text
+from .text_checks import check_text, restore_variables
 from .value_uses import find_compared_values, find_matched_values
 from .values import Cardinality, ValueType, parse_values, split_type_name
 
@@ -84,6 +85,8 @@ class NamedUpdate:
         self.warnings += self._describe_matched_times(path)
         for refusal in self._refusals:
             self.warnings += refusal.describe_mistakes(usage, config)
+        for mistake in Findings(where for each in usages for where in each.where_clauses).list_mistakes():
+            self.warnings.append(f"{path}: {restore_variables(mistake.message)}")
 
     def _describe_matched_times(self, path: str) -> list[str]:
         """Return a warning for each time that a refusal looks up with a triple pattern."""

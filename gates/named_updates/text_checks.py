@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
@@ -48,6 +49,11 @@ class TextUsage(NamedTuple):
     graphs_with_deletions: GraphSet
     where_clauses: list[tree.GroupGraphPattern]
     replaces_default_graph: bool
+
+
+def restore_variables(message: str) -> str:
+    """Replace the marker IRIs in a message by the variables for which they stand."""
+    return re.sub(f"<{re.escape(MARKER_PREFIX)}([^>]*)>", r"?\1", message)
 
 
 def check_text(configured: ConfiguredUpdate, config: SparqlConfig, optional_names: Collection[str]) -> TextUsage:

@@ -25,6 +25,7 @@ from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.model.dataset_facts import DatasetFacts
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.runtime.text_files import BOM
+from triplewire.broker.sparql.mistakes import join_warnings
 from triplewire.broker.wire.media import (
     JSON_RESULTS_FORMAT,
     N_QUADS,
@@ -110,6 +111,7 @@ class QueryGate:
         if parse_query is None:
             return None
         look_up = self._scheduler.try_query_inline
+        check = self._scheduler.mistake_checker.try_check_inline
         content_type = JSON_RESULTS_FORMAT.content_type
 
         def execute(body: bytes, access: Access, _may_queue: bool) -> UnencodedHttpReply | None:
@@ -117,12 +119,11 @@ class QueryGate:
                 return None
             started_at = time.perf_counter()
             results = look_up(query)
-            if results is None:
+            if results is None or (warning := check(query.sparql, update=False)) is None:
                 return None
             log_request(_SUCCESS_LOG_FORMAT, (time.perf_counter() - started_at) * 1e3)
-            return UnencodedHttpReply(
-                200, content_type, encode_rows(results.vars, results.rows).encode(), _VARY_ACCEPT_HEADERS
-            )
+            headers = (*_VARY_ACCEPT_HEADERS, *build_warning_headers(warning)) if warning else _VARY_ACCEPT_HEADERS
+            return UnencodedHttpReply(200, content_type, encode_rows(results.vars, results.rows).encode(), headers)
 
         return FastPathOperation(Scope.QUERY, execute)
 
@@ -179,6 +180,7 @@ class QueryGate:
         build_headers: Callable[[], Iterable[tuple[str, str]]],
     ) -> None:
         started_at = time.perf_counter()
+        warning = await self._scheduler.mistake_checker.check(query.sparql, update=False)
         compress = convert_tsv is None and accepts_gzip(request)
         try:
             results = await await_unless_disconnected(
@@ -195,7 +197,8 @@ class QueryGate:
             body: QueryResponseBody = results
             if convert_tsv is not None and results.response_format is TSV_RESULTS_FORMAT:
                 body = convert_tsv(results)
-            headers = [*build_headers(), *_VARY_ACCEPT_HEADERS, *build_warning_headers(results.warning)]
+            warning = join_warnings([results.warning, warning])
+            headers = [*build_headers(), *_VARY_ACCEPT_HEADERS, *build_warning_headers(warning)]
             await self._send_results(request, response, body, headers)
         finally:
             results.close()

@@ -12,7 +12,8 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple, Protocol, TypeAlias
 
-from triplewire.broker.config import Config
+from triplewire.broker.config import Config, LimitsConfig
+from triplewire.broker.engine.mistake_checker import MistakeChecker
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
     BrokerError,
@@ -25,6 +26,7 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import CoreRequest, NamedCall, QuadDelta, Update, UpdateResult
 from triplewire.broker.rights import Access, GraphSet, Scope
 from triplewire.broker.runtime.text_files import BOM
+from triplewire.broker.sparql.mistakes import join_warnings
 from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE, MAX_BUNDLE_BYTES, decode_bundle, encode_outcomes
 from triplewire.broker.wire.named_updates import MAX_VALUES_BYTES
 from triplewire.broker.wire.results import encode_changed_quad_counts, encode_quad_delta
@@ -33,7 +35,13 @@ from triplewire.gates.http.error_replies import log_and_build_error_reply
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.prepared import FastPathOperation, PendingHttpResponse
 from triplewire.gates.http.request import FORM_MEDIA_TYPE, HttpRequest
-from triplewire.gates.http.response import EXPIRED_TIMES_HEADER, JSON_CONTENT_TYPE, HttpResponse, UnencodedHttpReply
+from triplewire.gates.http.response import (
+    EXPIRED_TIMES_HEADER,
+    JSON_CONTENT_TYPE,
+    HttpResponse,
+    UnencodedHttpReply,
+    build_warning_headers,
+)
 from triplewire.gates.named_updates.errors import raise_redacted_if_sensitive
 from triplewire.gates.named_updates.registry import NamedUpdates
 
@@ -84,11 +92,19 @@ FastPathApplier: TypeAlias = Callable[
 
 
 class UpdateGate:
-    """The HTTP handler for SPARQL updates. `position` identifies this broker in receipts (`websocket/sync.py`)."""
+    """The HTTP handler for SPARQL updates. `position` identifies this broker in receipts (`websocket/sync.py`).
+
+    A gate that only receives updates from other brokers needs no `mistake_checker`.
+    """
 
     def __init__(
-        self, write_executor: WriteExecutor, position: str = "", named_updates: NamedUpdates | None = None
+        self,
+        write_executor: WriteExecutor,
+        position: str = "",
+        named_updates: NamedUpdates | None = None,
+        mistake_checker: MistakeChecker | None = None,
     ) -> None:
+        self._mistake_checker = mistake_checker or MistakeChecker(LimitsConfig(), None)
         self._write_executor = write_executor
         self._position = position
         self._named_updates = named_updates or NamedUpdates(Config())
@@ -113,7 +129,8 @@ class UpdateGate:
 
     async def serve_update(self, write: Update | NamedCall, request: HttpRequest, response: HttpResponse) -> None:
         """Apply an update or a call that has already been read, and respond like `serve`."""
-        await response.send(*await self._apply_update(write, read_idempotency_key(request), request))
+        reply, _ = await self._apply_update(write, read_idempotency_key(request), request)
+        await response.send(*reply)
 
     def create_fast_path_operation(self, request: HttpRequest) -> FastPathOperation | None:
         """Return an operation that applies updates without ASGI, or None if the request needs `serve`."""
@@ -147,11 +164,15 @@ class UpdateGate:
             return None
         key = read_idempotency_key(request)
         options = self._read_response_options(request)
+        check = self._mistake_checker.try_check_inline
 
         def apply(
             write: Update | NamedCall, access: Access, may_queue: bool
         ) -> UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None:
             update = self._authorize(write, access)
+            warning = check(write.sparql, update=True) if isinstance(write, Update) else ""
+            if warning is None:
+                return None
             if key is not None:
                 update = key.attach_to_write_request(update, access, _fingerprint(write))
             started_at = time.perf_counter()
@@ -161,7 +182,7 @@ class UpdateGate:
                 raise_redacted_if_sensitive(error, update)
                 raise
             if updated is not None:
-                return _build_response(updated, access.rights.readable_graphs, options, started_at)
+                return _build_response(updated, access.rights.readable_graphs, options, started_at, warning)
             if not may_queue:
                 return None
             outcome = scheduler.enqueue_update(update)
@@ -169,7 +190,7 @@ class UpdateGate:
             def get_response() -> UnencodedHttpReply:
                 if isinstance(error := outcome.exception(), BrokerError):
                     raise_redacted_if_sensitive(error, update)
-                return _build_response(outcome.result(), access.rights.readable_graphs, options, started_at)
+                return _build_response(outcome.result(), access.rights.readable_graphs, options, started_at, warning)
 
             return PendingHttpResponse(outcome, get_response)
 
@@ -179,11 +200,14 @@ class UpdateGate:
         writes = await _read_bundle(request)
         deadline = time.monotonic() + _MAX_BUNDLE_S
         outcomes: list[bytes] = []
+        warnings: list[str] = []
         for write, key in writes:
             try:
                 if outcomes and request.quotas is not None:  # the router has counted the first update
                     request.quotas.count_request(request.client_access.client_id, request.client_address)
-                outcomes.append((await self._apply_update(write, key, request)).body)
+                reply, warning = await self._apply_update(write, key, request)
+                outcomes.append(reply.body)
+                warnings += warning.splitlines()
             except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
                 sender = request.client_access.client_id or request.client_address
                 outcomes.append(log_and_build_error_reply(error, request, sender).body)
@@ -191,14 +215,19 @@ class UpdateGate:
             await asyncio.sleep(0)  # inline updates must not hold up other clients
             if time.monotonic() >= deadline:
                 break
-        await response.send(200, JSON_CONTENT_TYPE, encode_outcomes(outcomes))
+        await response.send(
+            200, JSON_CONTENT_TYPE, encode_outcomes(outcomes), build_warning_headers(join_warnings(warnings))
+        )
 
     async def _apply_update(
         self, write: Update | NamedCall, key: RequestIdempotencyKey | None, request: HttpRequest
-    ) -> UnencodedHttpReply:
+    ) -> tuple[UnencodedHttpReply, str]:
+        """Apply an update, and return the response and the warning that is among its headers."""
         update = attach_author(self._authorize(write, request.client_access), request)
+        warning = ""  # the mistakes of a named update are not the caller's
         if isinstance(write, Update):
             await refuse_anonymous_remote_access(write.sparql, request.client_access)
+            warning = await self._mistake_checker.check(write.sparql, update=True)
         options = self._read_response_options(request)
         if key is not None:
             if len(update.sparql) > _MAX_EVENT_LOOP_HASH_CHARS:
@@ -214,7 +243,8 @@ class UpdateGate:
         except BrokerError as error:
             raise_redacted_if_sensitive(error, update)
             raise
-        return _build_response(updated, request.client_access.rights.readable_graphs, options, started_at)
+        readable_graphs = request.client_access.rights.readable_graphs
+        return _build_response(updated, readable_graphs, options, started_at, warning), warning
 
     def _authorize(self, write: Update | NamedCall, access: Access) -> Update:
         """Return the update to apply, with the rights that it has. Raise `RequestError` if the client may send none."""
@@ -245,6 +275,7 @@ def _build_response(
     readable_graphs: GraphSet,
     options: _ResponseOptions,
     started_at: float,
+    warning: str,
 ) -> UnencodedHttpReply:
     """Log an update and build its response, omitting graphs that the client may not read."""
     assert updated is not None, "an update has a reply"
@@ -265,6 +296,8 @@ def _build_response(
     if updated.was_already_applied:
         body = _REPEATED_REQUEST_RESPONSE_BODY
     headers = build_write_response_headers(updated)
+    if warning:
+        headers += build_warning_headers(warning)
     if options.encode_quads is not None and delta is not None:
         if readable_graphs is None and not updated.was_already_applied:
             body = b'%b, "notifications": %d}' % (body[:-1], notification_count)

@@ -93,6 +93,7 @@ class ServerSentEventsGate:
 
     async def _run_subscription(self, query: Query, request: HttpRequest, response: HttpResponse) -> None:
         access = request.client_access
+        warning = await self._scheduler.mistake_checker.check(query.sparql, update=False)
         authority = choose_authority(request.scope, self._authority)
         # The client cannot send a new token on this connection, so the stream ends as soon as a renewal is due.
         send_queue, leases = create_send_queue(authority, self._limits, math.inf)
@@ -109,6 +110,7 @@ class ServerSentEventsGate:
                 resume_point=resume,
                 client_id=access.client_id,
                 on_start=None if leases is None else partial(leases.track_subscription, access, alias, query),
+                warning=warning,
             )
             if not await self._await_initial_results(subscribe, request):
                 return

@@ -219,6 +219,7 @@ class WebSocketSession:
     async def _subscribe(self, request: SubscribeMessage, access: Access) -> None:
         query = request.query
         await refuse_anonymous_remote_access(query.sparql, access, self._scheduler.sparql_config)
+        warning = await self._scheduler.mistake_checker.check(query.sparql, update=False)
         if access.rights.readable_graphs is not None:
             query = replace(query, readable_graphs=access.rights.readable_graphs)
         if request.wants_order:
@@ -237,6 +238,7 @@ class WebSocketSession:
             resume_point=request.resume_point,
             client_id=access.client_id,
             on_start=on_start,
+            warning=warning,
         )
         self._quota_usage.acquire_subscription(access.client_id)
         if self.send_queue.has_steps:

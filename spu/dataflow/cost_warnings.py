@@ -19,6 +19,7 @@ from typing import NamedTuple
 
 from pyoxigraph import NamedNode
 
+from triplewire.broker.sparql.mistakes import MistakeKind
 from triplewire.broker.sparql.tree import COMPARISONS
 from triplewire.spu.instances import ParameterValue
 from triplewire.spu.watch_list import WatchList
@@ -81,8 +82,6 @@ class WarningKind(StrEnum):
     GROUP_COMPARISON = auto()
     OPEN_PATH = auto()
     UNRESTRICTED_AGGREGATE = auto()  # a cost that grows with the number of similar queries
-    LANGUAGE_CASE = auto()  # not a cost, but a comparison that cannot match
-    UNBOUND_COLUMN = auto()  # not a cost, but a name that has no value
     INFERRED_GRAPHS = auto()  # not a cost, but a pattern that matches inferred triples twice
     BACKGROUND = auto()  # not from the plan, but from a running subscription
 
@@ -137,7 +136,7 @@ _MESSAGES = {
 class CostWarning:
     """A reason for which an update's cost can grow with the data. `message` also says which spelling avoids that."""
 
-    kind: WarningKind
+    kind: WarningKind | MistakeKind
     message: str
 
 

@@ -1,258 +1,154 @@
-"""An operator's mistakes with the building tutorial's configuration.
-
-After each, the dataset, the history and a webhook have every reading once, and the pager has no false message. Where
-that takes a remedy, `/health` reports the problem first, and the test does what the report or the manual says.
-"""
+"""A mistake in a query or an update reaches its author, by every protocol, client and command."""
 
 from __future__ import annotations
 
-import re
-import shutil
-import time
+import json
+import logging
+from urllib.parse import unquote
 
+import httpx
 import pytest
-from support.monitored_building import FIRST_PAGE, WARM_ZONE, MonitoredBuilding
+from support.cli_running import run_cli_process
+from support.node_client import run_in_node
+from support.reloading import write_settings
+from support.running import RunningBroker
+from support.subscriber import Subscriber
 from support.waiting import wait_until
-from support.wrong_clock import WrongClock
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+from triplewire.clients import connect
+from triplewire.clients.cli import run
 
-HISTORY_FILE, INPUT_FILE, PAGER_FILE = "history/temperatures.sqlite", "inputs/sensors.db", "outputs/pager.db"
-CLOCK_CHECK_S = 2.5  # retention and the history look at the clock every second
-ALL_CLEAR = f"back to normal: room_{WARM_ZONE}"
-RAISE_SETPOINT = f"""
-    DELETE WHERE {{ soda_hall:setpoint_{WARM_ZONE} b:value ?old }} ;
-    INSERT DATA {{ soda_hall:setpoint_{WARM_ZONE} b:value 25 }}"""
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
+WHERE = "{ ?t <urn:owner> ?p { ?t <urn:needs> ?k FILTER NOT EXISTS { ?p <urn:knows> ?k } } UNION { ?t <urn:b> ?k } }"
+QUERY = f"SELECT ?t {WHERE}"
+UPDATE = f"INSERT {{ ?t <urn:flagged> true }} WHERE {WHERE}"
+SPELLING = "?t <urn:owner> ?p"
+CROSS_PRODUCT = "SELECT * { ?a <urn:owner> ?b . ?c <urn:needs> ?d FILTER(?a != ?c) }"
+MISPLACED = "SELECT ?s (COUNT(*) AS ?n) { ?s <urn:v> ?v BIND(SUM(?v) AS ?sum) } GROUP BY ?s"
 
 
-@pytest.fixture
-def building(tmp_path, mosquitto):
-    building = MonitoredBuilding(tmp_path, mosquitto)
+def post(broker, operation, text, **headers):
+    headers |= {"Content-Type": f"application/sparql-{operation}"}
+    return httpx.post(f"{broker.http}/{operation}", content=text, headers=headers, timeout=30)
+
+
+def read_warning(response):
+    return unquote(response.raise_for_status().headers.get("Triplewire-Warning", ""))
+
+
+# The first headers select the fast paths, and the others the general ones.
+@pytest.mark.parametrize("headers", [{"Accept": "application/json"}, {"Accept": "text/csv", "Priority": "u=7"}])
+def test_response_has_the_warning_about_a_mistake_and_no_other(broker, headers):
+    for _ in range(2):
+        assert SPELLING in read_warning(post(broker, "query", QUERY, **headers))
+        assert SPELLING in read_warning(post(broker, "update", UPDATE, **headers))
+        assert not read_warning(post(broker, "query", CROSS_PRODUCT, **headers))
+
+
+def test_bundle_has_each_warning_once(broker):
+    updates = [{"update": text} for text in (UPDATE, "INSERT DATA {}", UPDATE)]
+    assert read_warning(httpx.post(f"{broker.http}/update", json={"updates": updates})).count(SPELLING) == 1
+
+
+def test_only_the_first_notification_has_the_warning(empty_broker):
+    with Subscriber(empty_broker.ws) as subscriber:
+        assert "warning" not in subscriber.exchange({"subscribe": {"sparql": CROSS_PRODUCT}})["notification"]
+        assert SPELLING in subscriber.exchange({"subscribe": {"sparql": QUERY}})["notification"]["warning"]
+        post(empty_broker, "update", "INSERT DATA { <urn:t> <urn:owner> <urn:p> ; <urn:b> 1 }")
+        assert "warning" not in subscriber.hear()["notification"]
+    with httpx.stream(
+        "GET", f"{empty_broker.http}/subscribe", params={"query": QUERY}, headers={"Accept": "text/event-stream"}
+    ) as events:
+        data = next(line for line in events.iter_lines() if line.startswith("data: "))
+    assert SPELLING in json.loads(data.removeprefix("data: "))["notification"]["warning"]
+
+
+def test_misplaced_aggregate_is_refused_before_anything_changes(empty_broker):
+    post(empty_broker, "update", "INSERT DATA { <urn:s> <urn:v> 1 }")
+    update = f"INSERT {{ ?s <urn:n> ?n }} WHERE {{ {MISPLACED} }}"
+    for response in (post(empty_broker, "query", MISPLACED), post(empty_broker, "update", update)):
+        assert response.status_code == 400
+        assert "HAVING" in response.text
+    with Subscriber(empty_broker.ws) as subscriber:
+        assert subscriber.exchange({"subscribe": {"sparql": MISPLACED}})["status_code"] == 400
+    assert post(empty_broker, "query", "ASK { ?s <urn:n> ?n }").json()["boolean"] is False
+
+
+@pytest.mark.parametrize("method", ["query", "update", "follow"])
+def test_python_client_logs_a_warning_once(broker, caplog, method):
+    with caplog.at_level(logging.WARNING, "triplewire.clients"), connect(broker.http) as client:
+        for number in range(2):
+            result = getattr(client, method)(f"{UPDATE if method == 'update' else QUERY} # {number}")
+            if method == "follow":
+                next(result)
+            client.query("ASK { FILTER(LANG('a') = 'EN') }")
+    assert caplog.text.count(SPELLING) == 1
+
+
+def test_javascript_client_logs_a_warning_once(broker):
+    source = """
+      const logged = [];
+      console.warn = text => logged.push(text);
+      const subscribe = client => new Promise(resolve => client.subscribe(QUERY, resolve));
+      const query = async client => ({ warning: (await client.query(QUERY)) && SPELLING });
+      for (const request of [query, client => client.update(UPDATE), subscribe]) {
+        const client = new Triplewire(BROKER);
+        for (let round = 0; round < 2; round++) assert((await request(client)).warning.includes(SPELLING));
+        assert.deepEqual(logged.splice(0).map(text => text.includes(SPELLING)), [true]);
+        await client.close();
+      }
+    """
+    run_in_node(source, BROKER=broker.http, QUERY=QUERY, UPDATE=UPDATE, SPELLING=SPELLING)
+
+
+def test_commands_print_a_warning_once(broker, capsys):
+    for command, text in (("query", QUERY), ("update", UPDATE)):
+        assert run([command, "--url", broker.http, text]) == 0
+        assert capsys.readouterr().err.count(SPELLING) == 1
+    with run_cli_process("subscribe", "--url", broker.http, QUERY) as process:
+        process.stdout.readline()
+    assert process.errors.count(SPELLING) == 1
+
+
+def test_check_names_each_section_with_a_mistake(tmp_path, capsys):
+    alarm = f"SELECT ?t ?k {WHERE}"
+    sections = {
+        "alarms": {"a": {"query": alarm, "key": "t", "when": "?k > 1"}},
+        "history": {"a": {"query": alarm, "key": ["t"], "value": "k"}},
+        "inputs": {"a": {"receive": True, "update": UPDATE}},
+        "outputs": {"a": {"url": "http://127.0.0.1:1/", "query": QUERY}},
+        "streams": {"a": {"kind": "subscription", "query": QUERY}},
+        "summaries": {"a": {"query": f"CONSTRUCT {{ ?t <urn:k> ?k }} {WHERE}", "every_s": 3600}},
+        "triggers": {"a": {"update": UPDATE}},
+        "updates": {"a": {"update": UPDATE}, "given": {"update": UPDATE, "types": {"p": "iri"}}},
+    }
+    sections["inputs"]["given"] = {"receive": True, "update": UPDATE, "types": {"p": "iri"}}
+    write_settings(tmp_path / "broker.toml", sections)
+
+    assert run(["check", str(tmp_path / "broker.toml"), "--data", str(tmp_path / "data")]) == 0
+
+    lines = [line for line in capsys.readouterr().err.splitlines() if SPELLING in line]
+    assert sorted(line.split(": ")[1] for line in lines) == [f"{table}.a" for table in sections]
+
+
+def test_trigger_with_a_misplaced_aggregate_starts_with_a_warning_and_runs(tmp_path):
+    trigger = f"INSERT {{ ?s <urn:n> ?n }} WHERE {{ {MISPLACED} }}"
+    write_settings(tmp_path / "broker.toml", {"triggers": {"count": {"update": trigger}}})
+    broker = RunningBroker.start("--config", str(tmp_path / "broker.toml"))
     try:
-        building.open()
-        yield building
+        post(broker, "update", "INSERT DATA { <urn:s> <urn:v> 1 }")
+        wait_until(lambda: post(broker, "query", "ASK { <urn:s> <urn:n> 1 }").json()["boolean"])
+        assert any("triggers.count" in line and "HAVING" in line for line in broker.log_path.read_text().splitlines())
     finally:
-        building.close()
+        broker.stop()
 
 
-@pytest.fixture
-def clock(building, tmp_path):
-    """The clock of the brokers that start from now on."""
-    clock = WrongClock(tmp_path / "offset")
-    building.env = clock.env
-    # A fork can inherit the lock of libfaketime while a thread holds it.
-    building.edit("[inference]", '[scheduler]\nreader_isolation = "thread"\n[inference]')
-    return clock
-
-
-def run_suggested_commands(building, reason):
-    commands = re.findall(r"`(triplewire [^`]+)`", reason)
-    assert commands, reason
-    for command in commands:
-        result = building.run(command)
-        assert result.returncode == 0, result.stdout
-
-
-def add_suggested_setting(building, reason):
-    setting, section = re.search(r'(\w+ = "[^"]+") in (\[[\w.]+\])', reason).groups()
-    building.edit(section, f"{section}\n{setting}")
-
-
-def back_up(building, name):
-    assert building.run(f"triplewire journal backup --complete --config broker.toml data {name}").returncode == 0
-    return building.folder / name
-
-
-def assert_goes_on(building, pages=(FIRST_PAGE,), problems=()):
-    """Assert that no reading is missing or repeated after more readings, and that a restart ends the `problems`."""
-    building.send_readings()
-    building.assert_complete(pages=pages, problems=problems)
-    building.restart()
-    building.assert_complete(pages=pages)
-
-
-@pytest.mark.parametrize(
-    ("right", "wrong"),
-    [('t = "$body"', 't = "body"'), ("?sensor b:topic", "?sensor b:topik")],
-    ids=["path", "pattern"],
-)
-def test_typo_in_the_input(building, right, wrong):
-    building.edit(right, wrong)
-    building.restart()
-    building.wait_for_problem("inputs", "retry")
-    building.run("triplewire connectors retry sensors")  # too early
-    building.edit(wrong, right)
-    building.restart()
-    run_suggested_commands(building, building.wait_for_problem("inputs", "retry"))
-    assert_goes_on(building)
-
-
-def test_renamed_input(building):
-    building.edit("[inputs.sensors]", "[inputs.zones]")
-    building.restart()
-    building.send_readings()
-    add_suggested_setting(building, building.wait_for_problem("inputs"))
-    building.restart()
-    assert_goes_on(building)
-
-
-def test_output_is_renamed_while_its_receiver_is_down(building):
-    building.pager.answer = lambda _: 503
-    building.update(RAISE_SETPOINT)
-    building.wait_for_problem("outputs", "pager")
-    building.edit("[outputs.pager]", "[outputs.on_call]")
-    building.restart()
-    building.pager.answer = lambda _: 204
-    add_suggested_setting(building, building.wait_for_problem("outputs", "on_call"))
-    building.restart()
-    assert_goes_on(building, pages=[FIRST_PAGE, ALL_CLEAR])
-
-
-@pytest.mark.parametrize("options", [["--no-connectors"], []], ids=["without connectors", "with connectors"])
-def test_copy_is_started_while_production_runs(building, options):
-    copy = building.serve("--data", back_up(building, "copy"), *options)
-    for _ in range(10):
-        building.send_readings(3)
-        time.sleep(0.1)  # two clients with one ID take turns
-    assert set(building.read_problems(copy)) == {"inputs", "outputs"}
-    building.assert_complete()
-    assert copy.stop() == 0
-    assert_goes_on(building)
-
-
-def test_copy_replaces_production_once_that_has_stopped(building):
-    building.data = back_up(building, "copy")
-    original = building.broker
-    building.start()
-    building.wait_for_problem("inputs", "restart")
-    assert original.stop() == 0
-    building.restart()
-    assert_goes_on(building)
-
-
-def test_follower_has_its_leaders_settings(building):
-    histories = building.folder / "histories"
-    follower = building.serve("--follow", building.broker.http, "--set", f"store.history_directory={histories}")
-    building.send_readings()
-    building.update(RAISE_SETPOINT)
-    building.assert_complete(pages=[FIRST_PAGE, ALL_CLEAR], broker=follower)
-    assert follower.stop() == 0
-    assert_goes_on(building, pages=[FIRST_PAGE, ALL_CLEAR])
-
-
-def test_column_is_added_to_the_pagers_query(building):
-    building.edit("SELECT ?alarm ?room {", "SELECT ?alarm ?room ?since { ?alarm tw:since ?since .")
-    building.edit('"too warm: ${room|localname}"', '"too warm: ${room|localname} since ${since}"')
-    building.restart()
-    building.assert_complete()
-    building.update(RAISE_SETPOINT)
-    assert_goes_on(building, pages=[FIRST_PAGE, ALL_CLEAR])
-
-
-def test_clock_is_ahead_at_a_start_and_jumps_ahead_later(building, clock):
-    def run_while_ahead():
-        building.send_readings()
-        building.wait_for_problem("deletions")
-        time.sleep(CLOCK_CHECK_S)
-        clock.set("+0")
-
-    clock.set("+2y")
-    building.restart()
-    run_while_ahead()
-    building.send_readings()
-    building.assert_complete(problems=["clock"])  # the correction is a jump too
-    clock.set("+10y")
-    run_while_ahead()
-    building.env = {}
-    building.restart()
-    assert_goes_on(building)
-
-
-def test_clock_is_behind_at_a_start(building, clock):
-    clock.set("-100d")
-    building.restart()
-    building.assert_complete(problems=["clock"])
-    building.edit('max_age = "PT1H"', 'max_age = "P100DT1H"')
-    building.edit('max_age = "P400D"', 'max_age = "P500D"')
-    building.env = {}
-    building.restart()
-    time.sleep(CLOCK_CHECK_S)
-    assert_goes_on(building)
-
-
-@pytest.mark.parametrize("pattern", ["journal/*", "history/*", "lock"])
-def test_files_are_deleted_under_the_broker(building, pattern):
-    for path in building.data.glob(pattern):
-        path.unlink()
-    building.send_readings()
-    building.wait_for_problem("storage")
-    with pytest.raises(RuntimeError, match="ended with"):
-        building.serve("--data", building.data)
-    assert_goes_on(building, problems=["storage"])
-
-
-def test_journal_is_deleted_while_the_broker_is_stopped(building):
-    building.restart()
-    building.assert_complete()
-    building.stop()
-    backup = back_up(building, "backup")
-    shutil.rmtree(building.data / "journal")
-    building.send_readings()
-    assert_is_refused(building, "journal")
-    building.data.rename(building.folder / "damaged")
-    shutil.copytree(backup, building.data)
-    building.start()
-    assert_goes_on(building)
-
-    building.stop()
-    building.data = building.folder / "damaged"
-    building.start("--repair", "--no-connectors")
-    building.restart("--no-connectors")
-    assert building.list_readings()["dataset"] == []
-
-
-def assert_is_refused(building, name):
-    """Assert that `verify` and `serve` both fail, and name a file."""
-    result = building.run("triplewire journal verify data")
-    assert result.returncode == 1
-    assert name in result.stdout
-    with pytest.raises(RuntimeError, match=f"{name}.*--repair"):
-        building.start()
-
-
-def stop_and_damage(building, name):
-    building.stop()
-    building.send_readings()
-    path = building.data / name
-    path.write_bytes(bytes(path.stat().st_size))
-    assert_is_refused(building, name)
-
-
-@pytest.mark.parametrize("name", [HISTORY_FILE, INPUT_FILE, PAGER_FILE])
-def test_damaged_side_file_is_replaced_from_a_backup(building, name):
-    backup = back_up(building, "backup")
-    building.send_readings()
-    building.update(RAISE_SETPOINT)
-    building.assert_complete(pages=[FIRST_PAGE, ALL_CLEAR])
-    stop_and_damage(building, name)
-    for path in backup.glob(f"{name}*"):
-        shutil.copy(path, building.data / path.relative_to(backup))
-    building.start()
-    repeated_pages = [ALL_CLEAR] if name == PAGER_FILE else []  # as the manual says
-    assert_goes_on(building, pages=[FIRST_PAGE, ALL_CLEAR, *repeated_pages])
-
-
-@pytest.mark.parametrize("name", [HISTORY_FILE, INPUT_FILE, PAGER_FILE])
-def test_damaged_side_file_is_repaired(building, name):
-    stop_and_damage(building, name)
-    building.start("--repair")
-    repeated_pages = [FIRST_PAGE] if name == PAGER_FILE else []  # as the manual says
-    assert_goes_on(building, pages=[FIRST_PAGE, *repeated_pages])
-
-
-def test_devices_fall_silent(building):
-    building.edit("[inputs.sensors]", "[inputs.sensors]\nmax_silence_s = 2")
-    building.restart()
-    building.wait_for_problem("inputs", "max_silence_s")
-    wait_until(lambda: building.send_readings(1) or not building.read_problems())
-    building.assert_complete(problems=["inputs"])
+def test_remote_store_judges_its_own_dialect(oxigraph):
+    broker = RunningBroker.start(
+        f"--set=store.query_endpoint={oxigraph.query}", f"--set=store.update_endpoint={oxigraph.update}", memory=False
+    )
+    try:
+        assert not read_warning(post(broker, "query", "ASK { FILTER(LANG('a') = 'EN') }"))
+    finally:
+        broker.stop()

@@ -113,6 +113,14 @@ def test_subscription_starts_with_sequence_zero(sepa: DriverProcess) -> None:
         assert first[side] == {"head": {"vars": ["said"]}, "results": {"bindings": []}}
 
 
+def test_notification_with_a_warning_is_accepted(sepa: DriverProcess) -> None:
+    sepa.do("update", sparql="INSERT DATA { <js> <says> 'hello' }")
+    sepa.do("subscribe", name="warned", sparql="SELECT ?said { <js> <says> ?said { FILTER(!BOUND(?said)) } }")
+    first = sepa.event("warned", "notification")
+    assert first["warning"]
+    assert values(first["addedResults"], "said") == ["hello"]
+
+
 def test_only_updates_that_change_results_are_notified(sepa: DriverProcess) -> None:
     sepa.do("subscribe", name="hello", sparql=HELLO)
     assert sepa.event("hello", "notification")["sequence"] == 0

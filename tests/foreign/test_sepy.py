@@ -166,6 +166,12 @@ def test_subscription_gets_initial_results_then_each_change(
     assert sepy.seen("s1", "results") == 0
 
 
+def test_notification_with_a_warning_is_accepted(sepy: DriverProcess) -> None:
+    sepy.do("sparql_update", sparql=f"INSERT DATA {{ <{PREFIX}lamp> <{PREFIX}is> 'on' }}")
+    sepy.do("sparql_subscribe", name="warned", sparql="SELECT ?o WHERE { ?s ?p ?o { FILTER(!BOUND(?o)) } }", alias=None)
+    assert next_delta(sepy, "warned") == ([{"o": literal("on")}], [])
+
+
 def test_each_subscription_handler_gets_only_the_rows_of_its_own_query(
     sepy: DriverProcess, health: Callable[[str, int], None]
 ) -> None:

@@ -29,6 +29,7 @@ from triplewire.gates.stream.store_modes import check_store_mode, describe_unset
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
 from .login_checks import check_logins, check_permissions
+from .query_mistakes import describe_query_mistakes
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +80,7 @@ def check_settings(config: Config) -> CheckedSettings:
         problems.warnings += describe_spreading_data(config, sections, permissions)
     warnings = (
         *problems.warnings,
+        *describe_query_mistakes(config, sections),
         *describe_undeclared_prefixes(config),
         *describe_ignored_settings(config),
         *describe_equal_histories(config),

@@ -44,6 +44,18 @@ class ConfiguredUpdate(NamedTuple):
         variables = {name: astuple(variable) for name, variable in entry.forced_bindings.items()}
         return [entry.sparql, variables, dict(profile.namespaces), entry.graphs.update_dataset(profile.graphs)]
 
+    def build_example(self) -> Update | None:
+        """Return the update with examples for its values, or None if the profile refuses those examples."""
+        entry = self.profile.updates[self.id]
+        values = make_sample_binding_values(entry, self.profile.namespaces)
+        for use in scan_variables(entry.sparql).variable_uses:
+            if use.role is VariableRole.LIMIT_OR_OFFSET and use.name in values:
+                values[use.name] = "1"
+        try:
+            return self.profile.update(self.id, values)
+        except ProfileError:
+            return None
+
 
 def load_configured_update(
     path: str,
@@ -112,17 +124,8 @@ def _check_jsap_update_syntax(path: str, config: InputConfig, profile: Profile, 
 
 def check_example_syntax(configured: ConfiguredUpdate, broker_config: Config) -> None:
     """Raise `RequestError` if an update is invalid or too complex with examples for its values."""
-    profile, update_id = configured
-    entry = profile.updates[update_id]
-    values = make_sample_binding_values(entry, profile.namespaces)
-    for use in scan_variables(entry.sparql).variable_uses:
-        if use.role is VariableRole.LIMIT_OR_OFFSET and use.name in values:
-            values[use.name] = "1"
-    try:
-        example = profile.update(update_id, values)
-    except ProfileError:  # the example may be at fault
-        return
-    check_update_syntax(example, broker_config)
+    if example := configured.build_example():
+        check_update_syntax(example, broker_config)
 
 
 def check_update_syntax(update: Update, broker_config: Config) -> None:

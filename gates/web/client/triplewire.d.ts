@@ -66,6 +66,8 @@ export interface Receipt {
   added: number | null;
   removed: number | null;
   notifications: number | null;
+  /** The broker's warnings about mistakes in the updates of the same request, one on each line. */
+  warning?: string;
 }
 
 /** The user as whom the broker knows a client. */
@@ -101,6 +103,8 @@ export interface Change<R = Row> {
   variables: string[];
   /** Whether `rows` follows an ORDER BY. Otherwise new rows come last. */
   ordered: boolean;
+  /** The broker's warnings about mistakes in the query, one on each line. */
+  warning?: string;
 }
 
 /** A store like `LiveQuery`, of the rows alone. */

@@ -2,7 +2,7 @@
 
 import { InterruptibleDelay, computeRetryDelay } from "./backoff.js";
 import { Connection } from "./connection.js";
-import { BrokerError, TokenError, callApplication } from "./errors.js";
+import { BrokerError, TokenError, callApplication, createWarningLog } from "./errors.js";
 import { fetchHistories, fetchPoints } from "./histories.js";
 import { Http } from "./http.js";
 import { LiveQuery, SharedQueries } from "./live_query.js";
@@ -29,6 +29,7 @@ export class Triplewire {
   #outbox;
   #connection;
   #sharedQueries;
+  #logWarnings = createWarningLog();
 
   constructor(url = globalThis.location?.origin ?? "http://localhost:8000", options = {}) {
     const { token, rows = "values", heartbeatMs = 10_000, retryMs = 30_000, timeoutMs = 120_000 } = options;
@@ -37,7 +38,7 @@ export class Triplewire {
     }
     this.#toRow = ROW_FORMATS.get(rows);
     if (!this.#toRow) throw new TypeError(`rows must be one of ${[...ROW_FORMATS.keys()].join(", ")}`);
-    this.#http = new Http(url, options.paths, options.fetch);
+    this.#http = new Http(url, options.paths, options.fetch, this.#logWarnings);
     this.#login = this.#createLogin(token);
     this.#timeoutMs = timeoutMs;
     this.#retryMs = retryMs;
@@ -52,6 +53,7 @@ export class Triplewire {
     };
     this.#connection = new Connection(createSocket, heartbeatMs, this.#login, {
       fetchLoginRefusal: () => this.#http.fetchLoginRefusal(),
+      onWarning: this.#logWarnings,
       onRestored: () => this.#outbox.retryNow(),
       onSilent: () => {
         this.#http.replaceConnections();
@@ -85,7 +87,11 @@ export class Triplewire {
   }
 
   async #apply(operation, options) {
-    const { receipt, quads, replayed, notifications } = await this.#outbox.send(operation, this.#login, options);
+    const { receipt, quads, replayed, notifications, warning } = await this.#outbox.send(
+      operation,
+      this.#login,
+      options,
+    );
     if (receipt) await this.#connection.waitForUpdate(receipt.position);
     // An older broker sends no receipt, and counts nothing in its response to a retry.
     const counts = receipt ?? (replayed ? undefined : quads);
@@ -93,6 +99,7 @@ export class Triplewire {
       added: counts?.added ?? null,
       removed: counts?.removed ?? null,
       notifications: replayed ? null : (notifications ?? null),
+      ...(warning && { warning }),
     };
   }
 
@@ -127,6 +134,7 @@ export class Triplewire {
           first,
           variables: results.variables,
           ordered: results.isOrdered,
+          ...(subscription.warning && { warning: subscription.warning }),
           get rows() {
             return toRows(results.list());
           },

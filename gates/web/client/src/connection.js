@@ -53,7 +53,10 @@ export class Connection {
     this.#sendRequests();
   });
 
-  /** `network` has the functions `fetchLoginRefusal()`, `onSilent()`, and `onRestored()` for the end of an outage. */
+  /**
+   * `network` has the functions `fetchLoginRefusal()`, `onSilent()`, `onWarning(text)`, and `onRestored()` for the end
+   * of an outage.
+   */
   constructor(createSocket, heartbeatMs, login, network) {
     this.#login = login;
     this.#network = network;
@@ -222,6 +225,7 @@ export class Connection {
     const isReply = subscription.phase === "requested";
     if (isReply && subscription.error) this.#requestTimer.reset();
     subscription.receive(notification);
+    if (notification.warning) this.#network.onWarning(notification.warning);
     if (isReply && !this.#hasRequests) this.#socket.resetPongTimeout();
     this.#steps.handleNotification(subscription);
   }

@@ -78,3 +78,18 @@ export function callApplication(callback, ...values) {
     });
   }
 }
+
+const MAX_REMEMBERED_WARNINGS = 256;
+
+/** Return a function that logs the broker's warnings, of which each is one line, unless it has logged them before. */
+export function createWarningLog() {
+  const logged = new Set();
+  return warnings => {
+    for (const warning of warnings.split("\n")) {
+      if (!warning || logged.has(warning)) continue;
+      if (logged.size === MAX_REMEMBERED_WARNINGS) logged.clear();
+      logged.add(warning);
+      console.warn(`Triplewire: ${warning}`);
+    }
+  };
+}

@@ -10,11 +10,14 @@ const DEFAULT_PATHS = { query: "/query", update: "/update", subscribe: "/subscri
 /** The addresses of one broker, and the function that sends requests there. */
 export class Http {
   #fetch;
+  #onWarning;
   #reads = new Set(); // the controllers of the waiting reads
   #hasSucceeded = false; // a successful request proves that the broker's CORS rules admit this page
   #draining; // a promise that the pool has no more silent connections
 
-  constructor(url, paths, fetch) {
+  /** `onWarning(text)` gets the broker's warnings about each successful request, one on each line. */
+  constructor(url, paths, fetch, onWarning) {
+    this.#onWarning = onWarning;
     this.baseUrl = String(url).replace(/\/$/, "");
     this.paths = { ...DEFAULT_PATHS, ...paths };
     this.#fetch = (...request) => (fetch ?? globalThis.fetch)(...request);
@@ -36,6 +39,7 @@ export class Http {
       headers: { ...headers, ...(token && { Authorization: `Bearer ${token}` }) },
     });
     this.#hasSucceeded ||= response.ok;
+    this.#onWarning(readWarning(response));
     if (response.ok) return response;
     const body = await response.text();
     const isText = body !== "" && !body.trimStart().startsWith("<");
@@ -47,11 +51,12 @@ export class Http {
     throw new BrokerError(error);
   }
 
-  /** Post a body, and return the JSON of the response. Throw ConnectionLost if no JSON arrives in time. */
+  /** Post a body, and return the response's JSON with its `warning`. Throw ConnectionLost if no JSON arrives in time. */
   post(path, token, headers, body, timeoutMs, controller = new AbortController()) {
     return limitExchange(timeoutMs, controller, async signal => {
       const options = { method: "POST", body, signal };
-      return (await this.request(path, token, { ...headers, Accept: "application/json" }, options)).json();
+      const response = await this.request(path, token, { ...headers, Accept: "application/json" }, options);
+      return { ...(await response.json()), warning: readWarning(response) };
     });
   }
 
@@ -127,6 +132,8 @@ export class Http {
     );
   }
 }
+
+const readWarning = response => decodeURIComponent(response.headers.get("Triplewire-Warning") ?? "");
 
 /** Call `exchange(signal)`, and abort it if it is late. Throw ConnectionLost for any failure but a BrokerError. */
 async function limitExchange(timeoutMs, controller, exchange) {

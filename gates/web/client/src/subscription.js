@@ -25,6 +25,7 @@ export class Subscription {
   resultsVersion = 0;
   status = "loading";
   error;
+  warning; // about mistakes in the query
   #notifications = []; // received, but not yet part of the results
   #observer;
   #reports = [];
@@ -51,6 +52,7 @@ export class Subscription {
   receive(notification) {
     this.phase = "active";
     this.position = { spuid: notification.spuid, sequence: notification.sequence };
+    if (notification.sequence === 0) this.warning = notification.warning;
     this.#notifications.push(notification);
   }
 

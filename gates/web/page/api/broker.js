@@ -56,17 +56,19 @@ export async function fetchUpdateVariables(name) {
 }
 
 async function describeUpdate(receipt) {
-  const { added, removed, notifications } = await receipt.catch(error => {
+  const { added, removed, notifications, warning } = await receipt.catch(error => {
     const { description = error.message, status, results, mayBeApplied } = error;
     throw Object.assign(new (status === 0 ? ConnectionError : Error)(description), { status, results, mayBeApplied });
   });
-  if (added === null) return { message: "Update done", hasChanged: true };
+  const advice = warning ? `. Warning: ${warning}` : "";
+  if (added === null) return { message: `Update done${advice}`, hasChanged: true };
   const hasChanged = added + removed > 0;
   const summary = hasChanged
     ? `Done: ${formatNumber(added)} added, ${formatNumber(removed)} removed${COUNT_REMARK}`
     : "Nothing changed: the triples to insert already exist, and those to delete do not";
   return {
-    message: summary + (hasChanged && notifications !== null ? `, ${formatNumber(notifications)} notified` : ""),
+    message:
+      summary + (hasChanged && notifications !== null ? `, ${formatNumber(notifications)} notified` : "") + advice,
     hasChanged,
     added,
     removed,

@@ -44,7 +44,7 @@ export class QueryResults extends EventTarget {
     this.error = ""; // why the last run failed
     this.errorStatus = null; // the HTTP status of `error`, if it came with one
     this.warning = ""; // why the rows may be stale or incomplete
-    this.brokerWarning = ""; // the header Triplewire-Warning of the present results
+    this.brokerWarning = ""; // the broker's warnings about the present results, one on each line
     this.isBehind = false; // whether the live rows have been lacking updates for a while
     this.durationMs = null; // of a query that was run once
     this.batcher = new FrameBatcher(changes => this.applyChanges(changes));
@@ -146,7 +146,7 @@ export class QueryResults extends EventTarget {
     const handleChange = change => {
       if (subscription === this.pendingSubscription) this.activate(subscription, change);
       else this.batcher.push({ change, receivedAt: Date.now(), isCatchUp: this.warning !== "" });
-      this.setBrokerWarning(change.warning ?? ""); // only a repeated query has one
+      this.setBrokerWarning(change.warning ?? "");
     };
     const onStatus = (status, error) => this.handleStatus(subscription, status, error);
     const failed = error => this.handleEnd(subscription, error.description, error.status);

@@ -64,7 +64,9 @@ export function createEvaluationBadge(results) {
     const explanation = await explainQuery(sparql).catch(() => null); // the subscription reports errors itself
     if (!explanation || results.sparql !== sparql || !results.isLive) return;
     const isIncremental = !explanation.followed.startsWith(FULL_EVALUATION_PREFIX);
-    const warnings = explanation.warnings.map(({ message }) => el("p", {}, message));
+    const warnings = explanation.warnings
+      .filter(({ message }) => !results.brokerWarning.includes(message)) // the notice shows those
+      .map(({ message }) => el("p", {}, message));
     const incrementalLabel = warnings.length ? "Incremental, with a warning" : "Incremental";
     badge.textContent = isIncremental ? incrementalLabel : "Re-evaluated";
     badge.hidden = false;

@@ -1,0 +1,75 @@
+"""The mistakes for which Oxigraph reports no error, although the results are hardly what the author wants.
+
+The search needs only the syntax tree. If that is the tree of a shape, its `Findings` serve all texts of the shape.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from enum import StrEnum, auto
+from typing import NamedTuple
+
+from . import placeholders
+from .language_tags import describe_capitalized_tags, list_compared_tags
+from .misplaced_aggregates import find_misplaced_aggregates
+from .outer_variables import find_outer_variable_warnings
+from .tree import Constant, GroupGraphPattern, Select
+from .unbound_columns import find_unbound_column_warnings
+
+# Percent-encoding can triple this, and a proxy may allow only 4 KiB for all headers of a response.
+_MAX_WARNING_BYTES = 1000
+
+
+class MistakeKind(StrEnum):
+    """A kind of mistake, as `/explain` names it."""
+
+    MISPLACED_AGGREGATE = auto()  # an error in a client's request, and a warning in the settings
+    OUTER_VARIABLE = auto()
+    UNBOUND_COLUMN = auto()
+    LANGUAGE_CASE = auto()
+
+
+class Mistake(NamedTuple):
+    """A mistake in a query or an update. `message` is one line, and also says what to write instead."""
+
+    kind: MistakeKind
+    message: str
+
+
+class Findings:
+    """The mistakes in a query or in the WHERE clauses of an update, as far as they are known without the constants."""
+
+    def __init__(self, roots: Iterable[Select | GroupGraphPattern]) -> None:
+        messages: list[tuple[MistakeKind, str]] = []
+        self._compared_tags: list[Constant] = []
+        for root in roots:
+            messages += [(MistakeKind.MISPLACED_AGGREGATE, text) for _, text in find_misplaced_aggregates(root)]
+            messages += [(MistakeKind.OUTER_VARIABLE, text) for text in find_outer_variable_warnings(root)]
+            messages += [(MistakeKind.UNBOUND_COLUMN, text) for text in find_unbound_column_warnings(root)]
+            self._compared_tags += list_compared_tags(root)
+        self._templates = [(kind, placeholders.split_at_constants(text)) for kind, text in dict.fromkeys(messages)]
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether the texts have no mistake, whatever their constants are."""
+        return not self._templates and not self._compared_tags
+
+    def list_mistakes(self, constants: Sequence[str] = ()) -> list[Mistake]:
+        """List the mistakes. If the trees are those of a shape, `constants` are the constants of one of its texts."""
+        mistakes = []
+        for kind, parts in self._templates:
+            message = placeholders.fill_in_constants(parts, constants)
+            mistakes.append(Mistake(kind, " ".join(message.split())))  # a quoted string can have several lines
+        if self._compared_tags:
+            strings = [tag.fill_in(constants) for tag in self._compared_tags]
+            mistakes += [Mistake(MistakeKind.LANGUAGE_CASE, text) for text in describe_capitalized_tags(strings)]
+        return mistakes
+
+
+def join_warnings(warnings: Iterable[str]) -> str:
+    """Join warnings for a client, one on each line. Leave out repetitions, and what does not fit into a header."""
+    data = "\n".join(dict.fromkeys(filter(None, warnings))).encode(errors="replace")
+    if len(data) <= _MAX_WARNING_BYTES:
+        return data.decode()
+    text = data[:_MAX_WARNING_BYTES].decode(errors="ignore")
+    return text.rpartition("\n")[0] or f"{text}..."
