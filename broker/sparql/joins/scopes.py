@@ -111,10 +111,10 @@ def find_barriers(group: GroupGraphPattern) -> Iterator[tuple[GroupGraphPattern,
         later_counts = Counter(chain.from_iterable(scopes) if is_run else ())
         if is_run and (any(map(_needs_own_evaluation, earlier)) or _reads_outer_variables(earlier, set(later_counts))):
             yield group, positions[0]
-            earlier = []
+        is_joined = bool(earlier) or len(elements) > 1
         for element, scope in zip(elements, scopes, strict=True):
             later_counts -= Counter(scope)
-            for inner in list_inner_groups(element):
+            for inner in list_inner_groups(element) if is_joined else ():
                 outer = earlier_variables.union(later_counts)
                 if _needs_own_evaluation(inner) or _group_reads_outer_variables(inner, element, outer):
                     yield inner, len(inner.elements)

@@ -93,6 +93,7 @@ def test_bind_to_a_variable_of_the_tested_row_has_one_result_in_all_plans():
         "?t :id 1 OPTIONAL { ?t :needs ?k OPTIONAL { ?p :knows ?k } } ?t :owner ?o",
         f"?t :id 1 {{ ?t :owner ?p . {UNKNOWN} }} UNION {{ ?t :blocked true }}",
         "?t :id 1 OPTIONAL { ?t :needs ?k OPTIONAL { ?k :name ?x } } OPTIONAL { ?t :name ?x }",
+        "GRAPH :g { ?t :id 1 BIND(UUID() AS ?x) }",
     ],
 )
 def test_oxigraph_may_look_up_groups_that_ignore_the_outer_row(where):
