@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -11,17 +12,19 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import Protocol
 
+from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.file_copies import copy_file
 from triplewire.broker.runtime.files import atomic_writer, fsync_folder, fsync_folder_recursively, write_and_fsync
 from triplewire.broker.runtime.privacy import find_umask_like
 
 from .inspection import verify_data_directory, verify_segment
+from .journal import compute_snapshot_interval
 from .point_in_time import PointInTime, find_clock_anomaly
 from .receipts import RECEIPT_CHECKPOINT_FILE_NAME, read_checkpoint_sequence_number
 from .recovery import INCOMPLETE_BACKUP_FILE_NAME, check_is_not_incomplete_backup, choose_base_snapshot, rebuild_dataset
 from .segment import SEGMENTS_FOLDER, list_segment_start_sequences, segment_path
-from .snapshot import MANIFEST_NAME, SNAPSHOTS_FOLDER, list_snapshot_sequence_numbers, snapshot_path
+from .snapshot import MANIFEST_NAME, SNAPSHOTS_FOLDER, Snapshot, list_snapshot_sequence_numbers, snapshot_path
 
 _MAX_COPY_ATTEMPTS = 5
 
@@ -55,7 +58,7 @@ class _SourceChanged(Exception):
 
 
 def back_up(directory: Path, out: Path, side_files: SideFileCopier | None = None) -> BackupResult:
-    """Copy the newest intact snapshot, the later records and the idempotency keys to the new data directory `out`.
+    """Copy the newest intact snapshot, the recent records and the idempotency keys to the new data directory `out`.
 
     The broker can keep running, because snapshots never change and segments only grow. If the broker deletes a file
     during the copy, the copy starts again. The copy is verified before this function returns.
@@ -85,15 +88,30 @@ def copy_data_directory(
         raise StoreError(f"{directory} changes faster than it can be copied")
     if side_files is not None:
         side_files.verify_copies()
+    # A quiet broker takes a snapshot every day, and its backup would otherwise reach back no further.
+    copy_earlier_segments(directory, out, _measure_snapshot_interval(out))
     return verify_backup(out)
 
 
-def copy_earlier_segments(directory: Path, out: Path) -> None:
-    """Extend the journal of the copy `out` backwards, as far as `directory` has intact records and there is room."""
+def _measure_snapshot_interval(directory: Path) -> float:
+    """Return the bytes of records after which a broker with the default settings takes its next snapshot."""
+    snapshots = [Snapshot.open(directory, sequence) for sequence in list_snapshot_sequence_numbers(directory)]
+    return compute_snapshot_interval(JournalConfig(), max((each.manifest.quads for each in snapshots), default=0))
+
+
+def copy_earlier_segments(directory: Path, out: Path, enough_bytes: float = math.inf) -> None:
+    """Extend the journal of the copy `out` backwards, until it has `enough_bytes`.
+
+    It ends earlier if `directory` has no further intact records, or if there is no room.
+    """
+    size = sum(_measure_segments(out, 0).values())
     next_first = min(list_segment_start_sequences(out), default=0)
     for first in reversed([start for start in list_segment_start_sequences(directory) if start < next_first]):
+        if size >= enough_bytes:
+            return
         try:
             copy_file(segment_path(directory, first), segment_path(out, first))
+            size += segment_path(out, first).stat().st_size
             report = verify_segment(out, first, None, is_last=False)
             is_usable = not report.problem and report.last_sequence_number + 1 == next_first
         except OSError:

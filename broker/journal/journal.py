@@ -293,8 +293,8 @@ class Journal:
         """Return whether the records since the last snapshot are large or old enough to require a new snapshot."""
         if self._needs_snapshot:
             return True
-        scale = max(1, self._snapshot_quad_count / _QUADS_PER_SNAPSHOT_INTERVAL)
-        return self._appended_bytes - self._bytes_at_last_snapshot >= self._config.snapshot_bytes * scale
+        interval = compute_snapshot_interval(self._config, self._snapshot_quad_count)
+        return self._appended_bytes - self._bytes_at_last_snapshot >= interval
 
     @property
     def appended_bytes(self) -> int:
@@ -442,3 +442,8 @@ class _RecordTimestampClock:
 def milliseconds_since_boot() -> int:
     """Return the milliseconds since boot, which changes of the system clock do not affect."""
     return int(seconds_since_boot() * 1000)
+
+
+def compute_snapshot_interval(config: JournalConfig, quad_count: int) -> float:
+    """Return the bytes of records after which the next snapshot is due, if the last one has `quad_count` quads."""
+    return config.snapshot_bytes * max(1, quad_count / _QUADS_PER_SNAPSHOT_INTERVAL)

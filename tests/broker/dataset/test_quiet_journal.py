@@ -10,6 +10,8 @@ from pyoxigraph import Literal, NamedNode, Quad
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.journal import backup
+from triplewire.broker.journal.segment import list_segment_start_sequences
 from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers, snapshot_path
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.deletion_clock import DeletionClock, save_clock_state
@@ -131,3 +133,18 @@ def test_raised_number_of_snapshots_is_kept_with_its_journal_whatever_its_age(si
         site.wait(4)
     assert list_snapshot_sequence_numbers(site.folder) == [2, 3, 4]
     assert site.journal.first_sequence_number == 3
+
+
+@pytest.mark.parametrize(("snapshot_bytes", "reaches_back"), [(100_000, True), (1, False)])
+def test_backup_reaches_back_past_the_daily_snapshots(
+    site, tmp_path_factory, monkeypatch, snapshot_bytes, reaches_back
+):
+    site.restart()
+    for _ in range(5):
+        site.write()
+        site.wait(1.25)
+    monkeypatch.setattr(backup, "JournalConfig", lambda: JournalConfig(snapshot_bytes=snapshot_bytes))
+    copy = tmp_path_factory.mktemp("backup")
+    assert backup.back_up(site.folder, copy).last_sequence_number == 5
+    assert list_snapshot_sequence_numbers(copy) > [2]
+    assert (list_segment_start_sequences(copy)[0] == 1) == reaches_back

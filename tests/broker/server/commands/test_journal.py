@@ -99,7 +99,7 @@ def test_backup_of_running_broker_is_a_usable_data_directory(data, tmp_path, cap
     out = tmp_path / "backup"
     assert cli.run(["journal", "backup", str(data), str(out)]) == 0
     assert "up to record 21" in capsys.readouterr().err
-    assert list_segment_start_sequences(out)[0] > 1
+    assert list_segment_start_sequences(out) == list_segment_start_sequences(data)
     dataset = opened(out)
     assert frozenset(dataset.store) == replacement(20).inserted
     dataset.write_delta(replacement(21))
