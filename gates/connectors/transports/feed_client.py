@@ -29,6 +29,8 @@ from .http_client import (
     redact_secrets,
 )
 
+log = logging.getLogger("triplewire.gates.connectors")
+
 _MAX_REDIRECTS = 5
 _DEFAULT_HEADERS = {"accept": "application/json, */*;q=0.5", "accept-encoding": "gzip", "user-agent": "Triplewire"}
 _SECRET_PATTERN = re.compile(r"[!-~]([ -~]*[!-~])?")
@@ -69,7 +71,7 @@ class FeedClient:
 
     Attributes:
         host: The name of the feed's server.
-        secrets: All parts of the requests that may be secret.
+        secrets: All parts of the requests so far that may be secret. The list grows when the file `secret` changes.
     """
 
     def __init__(self, path: str, config: InputConfig) -> None:
@@ -83,14 +85,23 @@ class FeedClient:
             raise ConfigError(f"{path}.url is not a valid URL")
         self._config = config
         self._url = url.copy_with(username=None, password=None)
-        secret = read_password(path, config)
-        self._private_headers = httpx.Headers(config.headers)
-        self._private_headers.update(_build_login_headers(path, url, secret, config.secret_header))
-        # A user name without a password is usually a key.
-        credentials = filter(None, (secret, url.password) if secret or url.password else (url.username,))
-        self._credentials = [*credentials, *list_request_secrets(url, list(self._private_headers.values()))]
-        self.secrets = [*self._credentials, *list_path_secrets(url)]
+        self._path = path
+        self._url_with_login = url
+        self._credentials: list[str] = []
+        self.secrets = list_path_secrets(url)
+        self._read_login()
         self._http_client = create_connector_client(path, config, _DEFAULT_HEADERS)
+
+    def _read_login(self) -> None:
+        """Read the file `secret`, and build the headers that only the feed's origin gets. Raises ConfigError."""
+        url, secret = self._url_with_login, read_password(self._path, self._config)
+        headers = httpx.Headers(self._config.headers)
+        headers.update(_build_login_headers(self._path, url, secret, self._config.secret_header))
+        self._private_headers = headers
+        # A user name without a password is usually a key.
+        logins = filter(None, (secret, url.password) if secret or url.password else (url.username,))
+        self._credentials = [*logins, *list_request_secrets(url, list(headers.values()))]
+        self.secrets += [text for text in self._credentials if text not in self.secrets]
 
     async def fetch(self, precondition: Precondition | None) -> FeedDocument | None:
         """Return the feed's document with all its pages, or None if the server has no new one.
@@ -98,6 +109,11 @@ class FeedClient:
         Raises:
             PollFailed: A request failed, or the pages together exceeded a limit.
         """
+        if self._config.secret:
+            try:
+                await asyncio.to_thread(self._read_login)
+            except ConfigError as error:
+                log.warning("keeping the previous password: %s", error)
         pages = PageSequence(self._config)
         token = _IS_POLLING.set(True)
         try:

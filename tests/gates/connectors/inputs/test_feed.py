@@ -11,6 +11,7 @@ import logging
 import random
 import ssl
 import time
+from pathlib import Path
 
 import pytest
 from support.certificates import LocalAuthority
@@ -220,6 +221,29 @@ async def test_secrets_that_the_feed_repeats_are_not_recorded(poll, feed, secret
     config = build_section(Config, {"inputs": {"a": build_feed_settings(url, **settings)}})
     text = "".join([*records, caplog.text, as_toml(config, Config())])
     assert not [secret for secret in (KEY, "of+the-feed", "password-in-url", "token-in-header") if secret in text]
+
+
+async def test_renewed_secret_is_sent_and_not_recorded(poll, feed, secret_file, caplog, tmp_path):
+    caplog.set_level(logging.INFO)
+    renewed = "the-renewed-token"
+    tokens = []
+
+    def respond(request):
+        tokens.append(token := request.headers["authorization"].removeprefix("Bearer "))
+        return 200, {}, encode_readings(token, echo=token)
+
+    feed.respond = respond
+    async with poll(feed.url, secret=secret_file) as connectors:
+        await until(lambda: SECRET in tokens)
+        await asyncio.to_thread(Path(secret_file).write_text, f"{renewed}\n")
+        await until(lambda: renewed in tokens)
+        for damage in (lambda path: path.write_text(""), Path.unlink):
+            damage(Path(secret_file))
+            await until(feed.has_more_requests())
+            assert tokens[-1] == renewed
+        assert read_health(connectors)["set_aside"] == 2
+    files = [path.read_bytes().decode("latin-1") for path in (tmp_path / "data").rglob("*.*")]
+    assert renewed not in "".join([*files, caplog.text])
 
 
 async def test_reason_has_no_part_of_a_long_key(poll, feed):
