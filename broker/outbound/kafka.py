@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 import logging
 import random
+import socket
+import sys
 import time
 from collections.abc import Awaitable, Collection
 from typing import Any, NamedTuple
@@ -42,6 +44,8 @@ _CLOSE_TIMEOUT_S = 2.0
 _MAX_SENDER_TASK_CANCEL_ATTEMPTS = 10
 _MAX_COORDINATOR_WAIT_S = 10.0
 _COORDINATOR_RETRY_DELAY_S = 0.1
+_MIN_UPLOAD_PROGRESS_BYTES = 16 * 1024  # the system of a silent Kafka acknowledges a small request too
+_ACKNOWLEDGED_BYTES_FIELD = slice(120, 128)  # `tcpi_bytes_acked` in Linux's `struct tcp_info`
 
 
 def _contains_abort_marker(_: object, control_batch: Any) -> bool:
@@ -55,7 +59,7 @@ PartitionRecords._contains_abort_marker = _contains_abort_marker  # noqa: SLF001
 
 
 def _send(connection: Any, request: Any, expect_response: bool = True) -> Any:
-    """Send a request, and return an awaitable for its response that does not time out while bytes are arriving."""
+    """Send a request, and return an awaitable for its response that does not time out while bytes are moving."""
     waiting = _send_with_total_timeout(connection, request, expect_response)
     # An application that embeds the broker may have Kafka clients of its own.
     if not expect_response or connection._client_id != _CLIENT_ID:  # noqa: SLF001
@@ -68,9 +72,11 @@ def _send(connection: Any, request: Any, expect_response: bool = True) -> Any:
 async def _wait_for_response(connection: Any, response: asyncio.Future[Any], received: bytearray) -> Any:
     try:
         while not response.done():
-            previous_size = len(received)
+            previous_size, previous_upload = len(received), _count_uploaded_bytes(connection)
             await asyncio.wait({response}, timeout=connection._request_timeout)  # noqa: SLF001
-            if not response.done() and len(received) == previous_size:
+            if response.done() or len(received) != previous_size:
+                continue
+            if _count_uploaded_bytes(connection) < previous_upload + _MIN_UPLOAD_PROGRESS_BYTES:
                 raise TimeoutError
         return response.result()
     except asyncio.CancelledError:
@@ -83,7 +89,17 @@ async def _wait_for_response(connection: Any, response: asyncio.Future[Any], rec
         response.cancel()
 
 
-# aiokafka's own timeout covers the whole response, so on a slow link it would request a large record again forever.
+def _count_uploaded_bytes(connection: Any) -> int:
+    """Return the bytes that the peer has acknowledged on a connection, or 0 if the system does not tell."""
+    writer = connection._writer  # noqa: SLF001
+    if sys.platform == "linux" and writer is not None and (sock := writer.get_extra_info("socket")) is not None:
+        with contextlib.suppress(OSError):
+            info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _ACKNOWLEDGED_BYTES_FIELD.stop)
+            return int.from_bytes(info[_ACKNOWLEDGED_BYTES_FIELD], sys.byteorder)
+    return 0
+
+
+# aiokafka's own timeout covers the whole exchange, so on a slow link it would transfer a large record again forever.
 _send_with_total_timeout = AIOKafkaConnection.send
 AIOKafkaConnection.send = _send
 

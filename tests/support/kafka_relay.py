@@ -6,6 +6,7 @@ import contextlib
 import socket
 import struct
 import threading
+import time
 from socketserver import BaseRequestHandler, ThreadingTCPServer
 
 from aiokafka.errors import CoordinatorLoadInProgressError
@@ -23,6 +24,7 @@ class KafkaRelay:
 
     Attributes:
         max_produce_bytes: Larger requests with records are lost, and never get a response. None loses no request.
+        upload_bytes_per_s: The rate at which a new connection's requests are read, or None for any.
         loading_count: The number of further requests for a group's offsets that find the coordinator still loading.
         is_down: Whether each request ends its connection, and gets no response.
         largest_response_bytes: The size of the largest response so far.
@@ -30,6 +32,7 @@ class KafkaRelay:
 
     def __init__(self, folder, overrides=""):
         self.max_produce_bytes = None
+        self.upload_bytes_per_s = None
         self.loading_count = 0
         self.is_down = False
         self.largest_response_bytes = 0
@@ -59,13 +62,15 @@ class KafkaRelay:
         self._server.server_close()
 
     def _serve(self, client):
+        if self.upload_bytes_per_s:  # the system must not acknowledge much more than the relay has read
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 * 1024)
         with (
             contextlib.suppress(OSError),
             socket.create_connection(("127.0.0.1", self._kafka_port)) as server,
             client.makefile("rb") as requests,
             server.makefile("rb") as responses,
         ):
-            while (request := _read_frame(requests)) and not self.is_down:
+            while (request := _read_frame(requests, self.upload_bytes_per_s)) and not self.is_down:
                 api_key, version, correlation_id = struct.unpack_from(">hhi", request)
                 if api_key == _PRODUCE and self.max_produce_bytes is not None and len(request) > self.max_produce_bytes:
                     requests.read()  # until the client gives up
@@ -83,8 +88,15 @@ class KafkaRelay:
                 _write_frame(client, response)
 
 
-def _read_frame(stream):
-    return stream.read(int.from_bytes(stream.read(4)))
+def _read_frame(stream, bytes_per_s=None):
+    size = int.from_bytes(stream.read(4))
+    if bytes_per_s is None:
+        return stream.read(size)
+    frame = b""
+    while len(frame) < size and (chunk := stream.read(min(size - len(frame), 8192))):
+        frame += chunk
+        time.sleep(len(chunk) / bytes_per_s)
+    return frame
 
 
 def _write_frame(connection, frame):

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import time
+from bisect import bisect_right
 from collections.abc import Sequence
+from itertools import accumulate
 from typing import Any
 
 from aiokafka import AIOKafkaProducer, TopicPartition
@@ -28,6 +31,9 @@ from .kafka_source import KafkaSource
 
 _MESSAGE_TOO_LARGE_ERRORS = (MessageSizeTooLargeError, RecordListTooLargeError)
 _MIN_PRODUCER_REQUEST_LIMIT_BYTES = 1024 * 1024
+_MIN_TRANSACTION_BYTES = 32 * 1024
+_RECORD_OVERHEAD_BYTES = 200  # the key and the headers
+_MAX_QUICK_TRANSACTION_S = 10.0  # Kafka aborts a transaction after a minute
 
 
 class KafkaSink:
@@ -36,6 +42,9 @@ class KafkaSink:
     Each transaction also commits the ID of its last event, as the offset metadata of a consumer group. After
     a reconnect or a restart, the sink reads that ID and skips the events up to it. A new producer with the same
     transactional ID aborts the open transaction and fences the previous producer.
+
+    A transaction must end within the output's timeout. So that a backlog also passes a slow link, the sink limits the
+    bytes of a transaction. It doubles that limit while transactions are quick, and reduces it if one is slow or fails.
     """
 
     max_batch_size = 500
@@ -57,18 +66,19 @@ class KafkaSink:
         self._offset_commit_partition = TopicPartition(address.topic, 0)
         # Committing an offset needs Read.
         self._acls = RequiredAcls(f"Write and Read on the topic {address.topic}", transactional_id, transactional_id)
+        self._max_transaction_bytes = _MIN_TRANSACTION_BYTES
         self._producer: AIOKafkaProducer | None = None
         self._last_committed_event_id = ""  # read from Kafka on connecting
 
     async def send(self, events: Sequence[OutputEvent]) -> None:
-        """Write events to the topic in a transaction, skipping those that were committed before a reconnect."""
+        """Write events to the topic in transactions, skipping those that were committed before a reconnect."""
         try:
-            async with asyncio.timeout(self._timeout_s):
-                if self._producer is None:
+            if self._producer is None:
+                async with asyncio.timeout(self._timeout_s):
                     await self._connect()
-                events = self._skip_committed_events(events)
-                if events:
-                    await self._send_transaction(self._producer, events)
+            events = self._skip_committed_events(events)
+            while events:
+                events = events[await self._send_first_events(events) :]
         except _MESSAGE_TOO_LARGE_ERRORS as error:
             await self.close()
             if len(events) == 1:
@@ -78,7 +88,21 @@ class KafkaSink:
             await self.send(events[len(events) // 2 :])
         except (KafkaError, TimeoutError, OSError) as error:
             await self.close()
+            self._max_transaction_bytes = _MIN_TRANSACTION_BYTES
             raise EventDeliveryError(f"{self._address.display_url}: {describe_error(error, self._acls)}") from error
+
+    async def _send_first_events(self, events: Sequence[OutputEvent]) -> int:
+        """Send as many events as one transaction may have, but at least one, and return their number."""
+        sizes = list(accumulate(len(event.body) + _RECORD_OVERHEAD_BYTES for event in events))
+        count = max(bisect_right(sizes, self._max_transaction_bytes), 1)
+        started_at = time.monotonic()
+        async with asyncio.timeout(self._timeout_s):
+            await self._send_transaction(self._producer, events[:count])
+        if time.monotonic() - started_at > min(self._timeout_s / 6, _MAX_QUICK_TRANSACTION_S):
+            self._max_transaction_bytes = max(self._max_transaction_bytes // 2, _MIN_TRANSACTION_BYTES)
+        elif count < len(events):
+            self._max_transaction_bytes *= 2
+        return count
 
     async def close(self) -> None:
         """Stop the Kafka producer."""

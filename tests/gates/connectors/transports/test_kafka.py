@@ -35,9 +35,9 @@ def sink_to(kafka, topic, timeout_s=30.0):
     return KafkaSink("outputs.a", "/outputs/a", config, TopicAddress.parse(url), f"triplewire-{topic}")
 
 
-async def send_with_retries(sink, sent):
+async def send_with_retries(sink, sent, attempts=60):
     """Send events until they are delivered, as an output does. A newly started Kafka has no coordinators yet."""
-    for _ in range(60):
+    for _ in range(attempts):
         try:
             return await sink.send(sent)
         except EventDeliveryError:
@@ -63,6 +63,21 @@ async def committed(kafka, topic, is_complete):
         return found + [each for batch in rest.values() for each in batch]
     finally:
         await consumer.stop()
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(("count", "size"), [(150, 10_000), (2, 500_000)], ids=["backlog", "large messages"])
+async def test_sink_delivers_over_a_slow_uplink_what_takes_longer_than_its_timeout(kafka_relay, count, size):
+    topic = f"slow-{count}"
+    await send_with_retries(direct := sink_to(kafka_relay.kafka, topic), events(0))
+    await direct.close()
+    sent = [event._replace(body=random.Random(event.id).randbytes(size)) for event in events(*range(1, count + 1))]
+    kafka_relay.upload_bytes_per_s = 200_000
+    sink = sink_to(kafka_relay, topic, timeout_s=4.5)
+    await send_with_retries(sink, sent, attempts=4)
+    await sink.close()
+    records = await committed(kafka_relay.kafka, topic, lambda found: len(found) > count)
+    assert sorted(record.value for record in records) == sorted([b"0", *(event.body for event in sent)])
 
 
 async def test_restarted_sink_does_not_resend_committed_events(kafka):
