@@ -29,7 +29,7 @@ from triplewire.broker.wire.dumps import build_marker
 
 from .delta_writer import write_delta
 from .epochs import forget_epochs
-from .opening import open_dataset
+from .opening import has_disk_store, open_dataset
 from .own_files import check_store_folder, remove_store
 
 JOURNAL_CLIENT_NAME = "load"
@@ -48,7 +48,7 @@ class OfflineRdfLoader:
             JournalDamaged: The stored data can't be trusted.
         """
         self._directory = directory
-        engine = engine or ("disk" if (directory / "store").is_dir() else "memory")
+        engine = engine or ("disk" if has_disk_store(directory) else "memory")
         self._dataset = open_dataset(StoreConfig(data=str(directory), engine=engine), JournalConfig())
         assert self._dataset.persistent_storage is not None
         journal = self._dataset.persistent_storage.journal

@@ -78,6 +78,13 @@ def open_dataset(
         remove_temporary_files(directory)
         _resume_clock(clock, directory, journal)
         is_on_disk = config.engine == "disk"
+        if not is_on_disk and has_disk_store(directory):
+            log.warning(
+                '%s has the files of the disk engine, but is read into memory; set store.engine = "disk" to use those '
+                "files, or delete %s once the broker has started",
+                directory,
+                directory / "store",
+            )
         is_state_certain = not is_on_disk or _is_disk_store_within_journal(directory, journal)
         if is_on_disk and allows_full_disk:
             store, is_read_only = _restore_or_read_disk_store(directory, journal, journal_config, clock.read_s())
@@ -116,6 +123,11 @@ def open_dataset(
     return dataset
 
 
+def has_disk_store(directory: Path) -> bool:
+    """Check whether the disk engine has written a data directory."""
+    return (directory / "store").is_dir()
+
+
 def describe_missing_journal(directory: Path) -> str:
     """Describe a journal that is gone although other files show that it had records, or return an empty string."""
     sequence = max(read_sequence_at_last_opening(directory), read_checkpoint_sequence_number(directory) or 0)
@@ -123,7 +135,7 @@ def describe_missing_journal(directory: Path) -> str:
         not sequence
         or list_segment_start_sequences(directory)
         or sequence <= max(list_snapshot_sequence_numbers(directory), default=0)
-        or (directory / "store").is_dir()
+        or has_disk_store(directory)
     ):
         return ""
     return f"{directory / SEGMENTS_FOLDER} is missing or empty, but had records up to number {sequence} at least"
