@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from os import PathLike
 from pathlib import Path
@@ -22,6 +22,7 @@ from triplewire.jsap.join_updates import join_update_texts
 from triplewire.jsap.profile import Profile
 
 from .client_credentials import ClientCredentials, create_broker_credentials
+from .prefixed_values import warn_about_prefixed_values
 from .settings import ClientSettings
 
 VariableValues: TypeAlias = Mapping[str, object]
@@ -61,15 +62,15 @@ class JsapRequestBuilder:
         """Return the query `name` with `values` in place of its variables, and its endpoint. Raises `ProfileError`."""
         profile = self._profile_including_query(name, values)
         endpoint = profile.query_endpoint(name)
-        values = self._convert_strings(profile.queries[name], values)
-        return OperationWithEndpoint(profile.query(name, values), endpoint.url, Method(endpoint.method))
+        query = self._bind_values(profile.query, profile.queries[name], name, values)
+        return OperationWithEndpoint(query, endpoint.url, Method(endpoint.method))
 
     def build_update(self, name: str, values: VariableValues) -> OperationWithEndpoint[Update]:
         """Return the update `name` with `values` in place of its variables, and its endpoint. Raises `ProfileError`."""
         profile = self._profile_including_update(name, values)
         endpoint = profile.update_endpoint(name)
-        values = self._convert_strings(profile.updates[name], values)
-        return OperationWithEndpoint(profile.update(name, values), endpoint.url, Method(endpoint.method))
+        update = self._bind_values(profile.update, profile.updates[name], name, values)
+        return OperationWithEndpoint(update, endpoint.url, Method(endpoint.method))
 
     def build_call(self, name: str, values: VariableValues) -> OperationWithEndpoint[Update]:
         """Return the request to run the broker's update `name` with `values`. Raises `ProfileError`."""
@@ -94,8 +95,7 @@ class JsapRequestBuilder:
         """
         profile = self._profile_including_query(name, values)
         url = profile.subscribe_url(name)
-        values = self._convert_strings(profile.queries[name], values)
-        return OperationWithEndpoint(profile.query(name, values), url)
+        return OperationWithEndpoint(self._bind_values(profile.query, profile.queries[name], name, values), url)
 
     def resolve_client_options(
         self, settings: ClientSettings | None, authorization: Authorization | None, identity: str | None
@@ -169,8 +169,13 @@ class JsapRequestBuilder:
             return None
         return credentials
 
-    def _convert_strings(self, entry: Entry, values: VariableValues) -> VariableValues:
-        return convert_strings_to_iris(entry.sparql, entry.forced_bindings, values, self.profile.namespaces)
+    def _bind_values(
+        self, build: Callable[[str, VariableValues], QueryOrUpdateT], entry: Entry, name: str, values: VariableValues
+    ) -> QueryOrUpdateT:
+        namespaces = self.profile.namespaces
+        operation = build(name, convert_strings_to_iris(entry.sparql, entry.forced_bindings, values, namespaces))
+        warn_about_prefixed_values(entry.sparql, operation.sparql, namespaces)
+        return operation
 
     def _profile_including_query(self, name: str, values: VariableValues) -> Profile:
         if name in self.profile.queries or not _is_sparql_text(name):
@@ -202,4 +207,4 @@ def _is_sparql_text(name: str) -> bool:
 
 def _create_jsap_entry_for_sparql(sparql: str, values: VariableValues) -> Entry:
     check_variable_names(sparql, values)
-    return read_query_or_update("text", {"sparql": sparql, "forcedBindings": {name: {} for name in values}}, "text")
+    return read_query_or_update("text", {"sparql": sparql, "forcedBindings": {name: {} for name in values}}, "")

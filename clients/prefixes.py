@@ -31,11 +31,11 @@ class TermFormatter:
         self._namespaces_longest_first = sorted(prefix_by_namespace.items(), key=lambda pair: -len(pair[0]))
 
     @classmethod
-    def from_query(cls, sparql: str) -> TermFormatter:
-        """Create a formatter with the prefixes that a query declares, in addition to the well-known ones."""
+    def from_query(cls, sparql: str, broker_prefixes: Mapping[str, str] | None = None) -> TermFormatter:
+        """Create a formatter with the prefixes that a query declares, besides the broker's and the well-known ones."""
         prologue = Prologue()
         prologue.apply_declarations(sparql)
-        return cls(prologue.prefixes)
+        return cls({**(broker_prefixes or {}), **prologue.prefixes})
 
     def format(self, term: Term) -> str:
         """Return a term in SPARQL syntax, with prefixed names and escaped control characters."""

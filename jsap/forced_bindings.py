@@ -70,6 +70,8 @@ def check_variable_names(sparql: str, values: Mapping[str, object]) -> None:
     """Raise ProfileError if a key of `values` is not a variable of the SPARQL text, instead of ignoring the value."""
     variable_names = scan_variables(sparql).variable_names()
     for name in values:
+        if name.startswith(("?", "$")):
+            raise ProfileError(name, f"write the name of the variable without {name[0]}, as {name[1:]!r}")
         if name not in variable_names:
             raise ProfileError(
                 name,
@@ -105,6 +107,17 @@ def compute_binding_edits(
             single_terms[name] = format_term(value, binding, namespaces, binding_path)
     scan = scan_variables(sparql)
     _reject_relative_iris(scan, single_terms, values, path)
+    return _compute_term_edits(scan, single_terms, term_lists, path)
+
+
+def substitute_terms(sparql: str, single_terms: Mapping[str, str], term_lists: Mapping[str, list[str]]) -> str:
+    """Like `bind`, but replace variables by terms that the caller has already written in SPARQL's syntax."""
+    return replace_text_spans(sparql, _compute_term_edits(scan_variables(sparql), single_terms, term_lists, ""))
+
+
+def _compute_term_edits(
+    scan: VariableScanResult, single_terms: Mapping[str, str], term_lists: Mapping[str, list[str]], path: str
+) -> list[TextEdit]:
     edits = [
         *_SingleValueVariableBinder(scan, single_terms, path).iter_sparql_text_edits(),
         *_MultiValueVariableBinder(scan, term_lists, path).iter_sparql_text_edits(),

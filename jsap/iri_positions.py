@@ -28,7 +28,7 @@ _KEYWORDS_BEFORE_IRI = (
 _ROLES_OF_VALUES = frozenset(
     {VariableRole.ORDINARY_TERM, VariableRole.IN_VALUES_DATA, VariableRole.IN_LIST, VariableRole.NOT_IN_LIST}
 )
-_SCHEMES_LIKE_PREFIXES = frozenset({"did", "mailto", "tag", "tel"})
+SCHEMES_LIKE_PREFIXES = frozenset({"did", "mailto", "tag", "tel"})
 _BRACKETS_OF_TRIPLES = frozenset({"{", "[", "<<", "<<(", "{|"})
 _CLOSING_BRACKETS = frozenset({"}", "]", ">>", ")>>", "|}", ")"})
 _TERM_KINDS = frozenset({"variable", "iri", "pname", "bnode", "string", "number"})
@@ -103,8 +103,8 @@ def _parse_iri(text: str, namespaces: Mapping[str, str]) -> Iri:
     """Convert an absolute IRI, or a name with a prefix from `namespaces`. Raise ValueError for any other text."""
     prefix = find_prefix(text)
     # `ex:hall` is also a valid IRI, but the caller most likely means a prefix that only the broker knows.
-    if prefix is not None and prefix not in namespaces and prefix not in _SCHEMES_LIKE_PREFIXES:
-        raise ValueError(f"{text!r:.200} has a prefix that no profile declares; pass the full IRI, or an `Iri`")
+    if prefix is not None and prefix not in namespaces and prefix not in SCHEMES_LIKE_PREFIXES:
+        raise ValueError(f"{text!r:.200} has a prefix that no profile declares; pass the full IRI")
     iri = expand_iri(text, namespaces)
     if not is_absolute_iri(iri):
         raise ValueError(f"{text!r:.200} is not an absolute IRI")

@@ -198,7 +198,7 @@ class Profile:
             entry.forced_bindings,
             values,
             self.namespaces,
-            path=join_dotted_path(entry.path, "forcedBindings"),
+            path=entry.path and join_dotted_path(entry.path, "forcedBindings"),  # a plain text has no path
         )
         return prologue.build_missing_prefix_declarations(entry.sparql, self.namespaces) + bound_sparql
 

@@ -14,6 +14,7 @@ from triplewire.broker.model import Query, Update
 from triplewire.clients.application import CommonClientOptions, JsapRequestBuilder, OperationWithEndpoint, build_call
 from triplewire.clients.protocol.addresses import EndpointUrls
 
+from .bound_terms import bind_terms
 from .common import CredentialAndTlsOptions, apply_click_options, read_sparql, sparql_arguments
 from .graph_options import GraphResolver
 
@@ -135,8 +136,9 @@ def operation_options(kind: str) -> Callable[[C], C]:
             metavar="VAR=VALUE",
             multiple=True,
             callback=_parse_bindings,
-            help=f"With --jsap{' or --run' * is_update}: the value of a variable. Repeat it for several. "
-            "VAR[]=VALUE adds a value to a list.",
+            help="The value of a variable. Repeat it for several. VAR[]=VALUE adds a value to a list. "
+            f"Without --jsap{' or --run' * is_update}, VALUE is an IRI, a prefixed name, a number, true, false, or "
+            "any text between double quotes, which needs no escapes and may be followed by @language or ^^datatype.",
         ),
     )
 
@@ -157,9 +159,10 @@ def operation_options(kind: str) -> Callable[[C], C]:
                     raise click.UsageError("with --run, give values with --bind, and neither SPARQL nor --jsap")
                 return command(source=BrokerUpdate(run, values), **other_options)
             if profile is None:
-                if name is not None or values:
-                    raise click.UsageError("--id and --bind need --jsap")
-                return command(source=SparqlText(read_sparql(sparql, file)), **other_options)
+                if name is not None:
+                    raise click.UsageError("--id needs --jsap")
+                text = read_sparql(sparql, file)
+                return command(source=SparqlText(bind_terms(text, values) if values else text), **other_options)
             if name is None or sparql is not None or file is not None:
                 raise click.UsageError(f"with --jsap, name the {kind} with --id, and give no SPARQL")
             is_url_given = click.get_current_context().get_parameter_source("url") is not ParameterSource.DEFAULT

@@ -84,10 +84,11 @@ def query(  # noqa: PLR0917 - one for each option
     """
     request = source.build_query(url)
     with CommandClient(request.url, access.timeout_s, **source.resolve_client_options(url, access)) as client:
-        operation = override_query_dataset(request.operation, default_graphs, named_graphs, GraphResolver(client))
+        resolver = GraphResolver(client)
+        operation = override_query_dataset(request.operation, default_graphs, named_graphs, resolver)
         if format_ is None and is_terminal():
             results = client.query(operation, request.http_method, endpoint=request.url)
-            _print_results(results, TermFormatter.from_query(operation.sparql))
+            _print_results(results, TermFormatter.from_query(operation.sparql, resolver.prefixes))
             return
         accept = RESULT_FORMATS[format_].media_type if format_ is not None else PIPED_OUTPUT_ACCEPT_HEADER
         last_chunk = b""

@@ -26,7 +26,7 @@ from triplewire.clients.protocol.addresses import BrokerFailover, EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
 from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.protocol.failures import classify_failure
-from triplewire.clients.protocol.flows import HttpFlow, SparqlRequestFlows
+from triplewire.clients.protocol.flows import HttpFlow, QueryResults, SparqlRequestFlows
 from triplewire.clients.protocol.histories import History, PointOptions, list_histories, locate_history, read_points
 from triplewire.clients.protocol.history_edits import HistoryEditFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
@@ -35,6 +35,7 @@ from triplewire.clients.protocol.in_process import InProcessTransport
 from triplewire.clients.protocol.websocket import MessageSocket
 from triplewire.clients.rows import Row, results_to_rows
 from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
+from triplewire.clients.sparql import expect_boolean
 from triplewire.jsap.profile import Profile
 
 from .live_queries import AsyncLiveBlock, LiveQueries
@@ -188,12 +189,18 @@ class AsyncConnection(AsyncClosing):
 
     async def query(self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> list[Row]:
         """Run a query, and return its rows with Python values. See `Connection.query`."""
+        return results_to_rows(await self._fetch_results(query, {**(values or {}), **bindings}))
+
+    async def ask(self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> bool:
+        """Run an ASK query, and return its answer. See `Connection.ask`."""
+        return expect_boolean(await self._fetch_results(query, {**(values or {}), **bindings}))
+
+    async def _fetch_results(self, query: str, values: Mapping[str, object]) -> QueryResults:
         self.check_process()
-        request = self._request_builder.build_query(query, {**(values or {}), **bindings})
-        results = await self._read_with_retries(
+        request = self._request_builder.build_query(query, values)
+        return await self._read_with_retries(
             request.url, lambda url: self._flows.query(url, request.operation, request.http_method)
         )
-        return results_to_rows(results)
 
     async def whoami(self) -> Identity:
         """Return the client's own name and IRI. See `Connection.whoami`."""
@@ -238,6 +245,8 @@ class AsyncConnection(AsyncClosing):
     ) -> AsyncGenerator[Change]:
         """Subscribe to a query, and yield each change of its results. See `Connection.follow`."""
         self.check_process()
+        if not isinstance(key, Iterable):
+            raise TypeError(f"key names the variables that identify a row; to bind ?key, pass {{'key': {key!r}}}")
         request = self._request_builder.build_subscription(query, {**(values or {}), **bindings})
         return self._iter_subscription_changes(request, (key,) if isinstance(key, str) else tuple(key))
 

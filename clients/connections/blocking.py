@@ -75,6 +75,10 @@ class Connection(Closing):
         """
         return SHARED_EVENT_LOOP_THREAD.run(self._async_connection.query(query, values, **bindings))
 
+    def ask(self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> bool:
+        """Run an ASK query, and return its answer. The arguments and exceptions are those of `query`."""
+        return SHARED_EVENT_LOOP_THREAD.run(self._async_connection.ask(query, values, **bindings))
+
     def whoami(self) -> Identity:
         """Return the name and the IRI under which the broker knows this client. Raises like `query`."""
         return SHARED_EVENT_LOOP_THREAD.run(self._async_connection.whoami())

@@ -5,7 +5,7 @@ import { useEffect, useMemo, useRef, useSyncExternalStore } from "react";
 const LOADING = Object.freeze({ rows: Object.freeze([]), status: "loading", error: undefined });
 const NO_QUERY = { subscribe: () => () => {}, getSnapshot: () => LOADING };
 
-export function useLiveQuery(broker, query, { keepPreviousRows = false, parameters } = {}) {
+export function useLiveQuery(broker, query, { keepPreviousRows = false, parameters, ...others } = {}) {
   const shown = useRef(null);
   // A fragment and the parameters are new objects in each render, so their texts are compared.
   const text = query && String(query);
@@ -13,7 +13,8 @@ export function useLiveQuery(broker, query, { keepPreviousRows = false, paramete
   // Creating a store has no effect, so React may discard a render. A server never subscribes to the store.
   const live = useMemo(() => {
     const previous = keepPreviousRows ? shown.current : null;
-    return text ? broker.live(text, { previous, parameters: JSON.parse(parametersJson) }) : null;
+    // `live` reports the unknown options.
+    return text ? broker.live(text, { ...others, previous, parameters: JSON.parse(parametersJson) }) : null;
   }, [broker, text, parametersJson, keepPreviousRows]);
   useEffect(() => {
     shown.current = live;

@@ -52,6 +52,12 @@ export interface SubscribeOptions {
   parameters?: ProtocolParameters;
 }
 
+export interface QueryOptions {
+  /** Cancels the query. The call then rejects with the signal's reason. */
+  signal?: AbortSignal;
+  parameters?: ProtocolParameters;
+}
+
 export interface UpdateOptions {
   /** An idempotency key of your own, with which you can repeat an update whose outcome is unknown. */
   key?: string;
@@ -289,7 +295,9 @@ export class Triplewire<Format extends keyof RowFormats = "values"> {
   /** A store of the number of updates that are neither applied nor rejected. */
   readonly unsaved: { subscribe(reader: (count: number) => void): () => void; getSnapshot(): number };
   /** Return the rows of a query. The rows of CONSTRUCT and DESCRIBE have `subject`, `predicate` and `object`. */
-  query<R = RowFormats[Format]>(text: string): Promise<R[]>;
+  query<R = RowFormats[Format]>(text: string, options?: QueryOptions): Promise<R[]>;
+  /** Return the answer of an ASK query. */
+  ask(text: string, options?: QueryOptions): Promise<boolean>;
   /** Apply an update once, after this client's earlier ones. Resolve when this client's live rows include it. */
   // biome-ignore lint/suspicious/noConfusingVoidType: the result stays assignable to Promise<void>, as in version 0.4
   update(text: string, options?: UpdateOptions): Promise<Receipt & void>;

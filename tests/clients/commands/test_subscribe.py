@@ -138,7 +138,7 @@ def test_default_graph_option_is_sent_with_the_subscription(fake, capsys):
     [
         [],
         ["--id", "VALUES"],
-        ["--bind", "a=b", SELECT],
+        ["--bind", "n=b", SELECT],
         ["--jsap", "PROFILE", SELECT],
         ["--jsap", "PROFILE", "--id", "VALUES", SELECT],
         ["--jsap", "PROFILE", "--id", "VALUES", "--bind", "sensor"],

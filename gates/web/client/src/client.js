@@ -8,12 +8,15 @@ import { Http } from "./http.js";
 import { LiveQuery, SharedQueries } from "./live_query.js";
 import { Login, requestToken } from "./login.js";
 import { parseTriples } from "./n_triples.js";
+import { checkOptions } from "./options.js";
 import { Outbox } from "./outbox.js";
 import { ROW_FORMATS } from "./rows.js";
 import { XSD, encodeValues } from "./terms.js";
-import { UpdateRequests } from "./update_requests.js";
+import { UpdateRequests, listParameters } from "./update_requests.js";
 
 const RESULT_FORMATS = "application/sparql-results+json, application/n-triples;q=0.9";
+const CLIENT_OPTIONS = ["token", "rows", "heartbeatMs", "retryMs", "timeoutMs", "paths", "fetch", "WebSocket"];
+const UPDATE_OPTIONS = ["key", "parameters", "signal"];
 
 const logError = error => console.error(error);
 /** Return whether the callback `failed` of `subscribe` and `store` is told of an error. */
@@ -32,6 +35,7 @@ export class Triplewire {
   #logWarnings = createWarningLog();
 
   constructor(url = globalThis.location?.origin ?? "http://localhost:8000", options = {}) {
+    checkOptions("Triplewire", options, CLIENT_OPTIONS);
     const { token, rows = "values", heartbeatMs = 10_000, retryMs = 30_000, timeoutMs = 120_000 } = options;
     for (const [name, value] of Object.entries({ heartbeatMs, retryMs, timeoutMs })) {
       if (!(value >= 0 && value < 2 ** 31)) throw new RangeError(`${name} must be from 0 to 2 ** 31 - 1`);
@@ -67,9 +71,8 @@ export class Triplewire {
     return this.#outbox.unsaved;
   }
 
-  async query(text) {
-    const headers = { "Content-Type": "application/sparql-query", Accept: RESULT_FORMATS };
-    const response = await this.#request(this.#http.paths.query, headers, { method: "POST", body: text });
+  async query(text, options) {
+    const response = await this.#requestResults("query", text, options);
     if (/n-triples/i.test(response.headers.get("Content-Type"))) {
       return parseTriples(await response.text()).map(this.#toRow);
     }
@@ -78,11 +81,29 @@ export class Triplewire {
     return [this.#toRow({ boolean: { type: "literal", value: String(results.boolean), datatype: `${XSD}boolean` } })];
   }
 
+  async ask(text, options) {
+    const response = await this.#requestResults("ask", text, options);
+    const results = /json/i.test(response.headers.get("Content-Type")) ? await response.json() : {};
+    if (!("boolean" in results)) throw new TypeError("ask takes an ASK query: call query to get rows");
+    return results.boolean;
+  }
+
+  #requestResults(call, text, options) {
+    checkOptions(call, options, ["parameters", "signal"], text);
+    const { parameters, signal } = options ?? {};
+    const search = String(new URLSearchParams(listParameters({ parameters: parameters ?? {} })));
+    const headers = { "Content-Type": "application/sparql-query", Accept: RESULT_FORMATS };
+    const path = this.#http.paths.query + (search && `?${search}`);
+    return this.#request(path, headers, { method: "POST", body: text, signal });
+  }
+
   async update(text, options = {}) {
+    checkOptions("update", options, UPDATE_OPTIONS, text);
     return this.#apply({ text: String(text) }, options);
   }
 
   async run(name, values = {}, options = {}) {
+    checkOptions("run", options, UPDATE_OPTIONS);
     return this.#apply({ name: String(name), text: encodeValues(values) }, options);
   }
 
@@ -118,11 +139,10 @@ export class Triplewire {
   }
 
   subscribe(query, listener, options) {
-    const {
-      failed = logError,
-      onStatus,
-      parameters,
-    } = typeof options === "function" ? { failed: options } : (options ?? {});
+    if (typeof options === "function") options = { failed: options };
+    if (typeof listener !== "function") checkOptions("subscribe", listener, [], query);
+    checkOptions("subscribe", options, ["failed", "onStatus", "parameters"], query);
+    const { failed = logError, onStatus, parameters } = options ?? {};
     const toRows = bindings => bindings.map(this.#toRow);
     const unsubscribe = () => this.#connection.unsubscribe(subscription);
     const subscription = this.#connection.subscribe(query, parameters, {
@@ -150,10 +170,12 @@ export class Triplewire {
   }
 
   live(query, options = {}) {
+    checkOptions("live", options, ["parameters", "previous"], query);
     return new LiveQuery(this.#sharedQueries, query, options);
   }
 
   store(query, failed = logError) {
+    if (typeof failed !== "function") checkOptions("store", failed, [], query);
     const live = this.live(query);
     let lastError;
     const subscribe = reader => {
@@ -214,6 +236,7 @@ export class Triplewire {
       try {
         return await this.#readAs(login, path, headers, options);
       } catch (error) {
+        options?.signal?.throwIfAborted();
         deadline ??= performance.now() + this.#retryMs;
         if (performance.now() >= deadline || !(await this.#http.isOutage(error))) throw error;
       }

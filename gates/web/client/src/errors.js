@@ -93,3 +93,6 @@ export function createWarningLog() {
     }
   };
 }
+
+/** Log a warning about the application's use of the client, once. */
+export const logMistake = createWarningLog();

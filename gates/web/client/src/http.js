@@ -67,14 +67,19 @@ export class Http {
       return new Response(await response.blob(), { headers: response.headers });
     };
     const firstAttempt = new AbortController();
+    const secondAttempt = new AbortController();
+    const abort = () => [firstAttempt, secondAttempt].forEach(attempt => attempt.abort());
+    options?.signal?.throwIfAborted();
+    options?.signal?.addEventListener("abort", abort);
     this.#reads.add(firstAttempt);
     try {
       return await limitExchange(timeoutMs, firstAttempt, exchange);
     } catch (error) {
       if (!(error instanceof ConnectionSilent)) throw error;
       await this.#draining;
-      return await limitExchange(timeoutMs, new AbortController(), exchange);
+      return await limitExchange(timeoutMs, secondAttempt, exchange);
     } finally {
+      options?.signal?.removeEventListener("abort", abort);
       this.#reads.delete(firstAttempt);
     }
   }
@@ -133,7 +138,7 @@ export class Http {
   }
 }
 
-const readWarning = response => decodeURIComponent(response.headers.get("Triplewire-Warning") ?? "");
+const readWarning = response => decodeURIComponent(response.headers?.get("Triplewire-Warning") ?? "");
 
 /** Call `exchange(signal)`, and abort it if it is late. Throw ConnectionLost for any failure but a BrokerError. */
 async function limitExchange(timeoutMs, controller, exchange) {

@@ -4,12 +4,15 @@
 // a user's text, so a part that is meant for another template has its own class, Fragment. Fragments are joined before
 // any value is written, because the form of a value depends on its position in the whole text.
 
+import { logMistake } from "./errors.js";
 import { EMPTY_LIST, INVALID_IRI_CHARACTER, Iri, serializeTerm } from "./terms.js";
 
 const MAX_RECENT_TEXTS = 100;
 const MAX_RECENT_TEXT_CHARS = 2000;
 // The last results of `sparql`. As a condition in another template, such a string would silently be true for all rows.
 const recentTexts = new Set();
+const STANDARD_PREFIXES = ["rdf", "rdfs", "owl", "xsd"];
+const SCHEMES_LIKE_PREFIXES = ["did", "geo", "mailto", "tag", "tel", "urn"];
 
 /** A part of a query or update: texts with a value between each two. Nested fragments are flattened. */
 class Fragment {
@@ -40,13 +43,35 @@ class Fragment {
 
   toString() {
     const positions = classifyPositions(this.texts);
+    const schemes = new Set();
+    const serialize = value => {
+      const term = serializeTerm(value);
+      // Only an IRI or a datatype ends with this bracket.
+      if (term.endsWith(">")) schemes.add(term.slice(term.lastIndexOf("<")).match(/^<([\w.-]+):(?!\/\/)/)?.[1]);
+      return term;
+    };
     let result = this.texts[0];
     this.values.forEach((value, index) => {
-      result = appendText(appendText(result, serializeValue(value, positions[index])), this.texts[index + 1]);
+      const text = serializeValue(value, positions[index], serialize);
+      result = appendText(appendText(result, text), this.texts[index + 1]);
     });
+    for (const scheme of schemes) warnIfPrefix(scheme, this.texts);
     return result;
   }
 }
+
+/** Log a warning if the scheme of a value's IRI is a standard prefix, or one that the template uses or declares. */
+function warnIfPrefix(scheme, texts) {
+  if (scheme === undefined || SCHEMES_LIKE_PREFIXES.includes(scheme)) return;
+  const usesPrefix = token => token.startsWith(`${scheme}:`);
+  if (STANDARD_PREFIXES.includes(scheme) || texts.join(" ").match(TOKEN)?.some(usesPrefix)) {
+    logMistake(`a value is sent as the IRI <${scheme}:...>, without expanding the prefix ${scheme}; pass the full IRI`);
+  }
+}
+
+/** Return the names of the variables in a query or update. */
+export const listVariables = text =>
+  (text.match(TOKEN) ?? []).filter(token => /^[?$]./.test(token)).map(token => token.slice(1));
 
 /** Join two texts. An empty string and the next quote must not become the start of a long string. */
 const appendText = (text, next) => (next.startsWith('"') && text.endsWith('""') ? `${text} ${next}` : text + next);
@@ -133,7 +158,7 @@ function classifyPosition(tokens, index, bracket) {
   return startsTriple || BEFORE_IRI.test(before) ? "iri" : "term";
 }
 
-function serializeValue(value, position) {
+function serializeValue(value, position, serialize) {
   if (position === "comment") return "";
   if (position === "quoted") {
     throw new TypeError("a value cannot stand inside quotes or <...>: pass the whole string, or a new Iri(...)");
@@ -146,8 +171,8 @@ function serializeValue(value, position) {
     throw new TypeError(`${JSON.stringify(value)} would become a string: build it with sparql.fragment to nest it`);
   }
   if (Array.isArray(value) || value instanceof Set) {
-    if (position === "list") return [...value].map(serializeTerm).join(", ") || EMPTY_LIST;
-    if (position === "data") return [...value].map(serializeTerm).join(" ");
+    if (position === "list") return [...value].map(serialize).join(", ") || EMPTY_LIST;
+    if (position === "data") return [...value].map(serialize).join(" ");
     throw new TypeError(
       "a list is only allowed as the whole content of IN (...), in VALUES { ... }, or in sparql.join",
     );
@@ -158,5 +183,5 @@ function serializeValue(value, position) {
     typeof value === "string" &&
     /^[a-z][a-z\d+.-]*:/i.test(value) &&
     !INVALID_IRI_CHARACTER.test(value);
-  return serializeTerm(isIri ? new Iri(value) : value);
+  return serialize(isIri ? new Iri(value) : value);
 }

@@ -129,7 +129,7 @@ export class UpdateRequests {
   }
 }
 
-const listParameters = ({ parameters }) =>
+export const listParameters = ({ parameters }) =>
   Object.entries(parameters).flatMap(([name, values]) => [values].flat().map(value => [name, String(value)]));
 
 const encodeOperation = ({ name, text }) => (name === undefined ? { update: text } : { run: name, values: text });
