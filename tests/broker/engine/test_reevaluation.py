@@ -104,6 +104,15 @@ def test_row_that_ties_after_the_write_does_not_displace_the_subscribers_row():
     assert not core.update(f"INSERT DATA {{ {' . '.join(f':t{number} :v 1' for number in range(200))} }}")
 
 
+def test_sum_of_doubles_keeps_its_digits():
+    """An evaluation would add the same numbers in another order."""
+    core = CountingCore(ROOMS)
+    core.subscribe("SELECT (SUM(?v) AS ?sum) { ?s :in ?room ; :v ?v }")
+    for number, value in enumerate(["1e0", "1e0", "1e16", "0.1e0", "-1e16", "0.7e0"]):
+        core.update(f"INSERT DATA {{ :s{number} :v {value} }}")
+    assert not core.update(f"INSERT DATA {{ {' . '.join(f':x{number} :v 1' for number in range(200))} }}")
+
+
 def insert_values(count):
     return f"INSERT DATA {{ {' . '.join(f':s{number} :v {number % 5}' for number in range(count))} }}"
 
