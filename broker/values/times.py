@@ -26,11 +26,14 @@ _ISO_PATTERN = re.compile(
 _COMMON_PATTERN = re.compile(
     r"(?P<year>[0-9]{4})(?P<separator>[-/])?(?P<month>(?(separator)[0-9]{1,2}|[0-9]{2}))"
     r"(?(separator)(?P=separator))(?P<day>(?(separator)[0-9]{1,2}|[0-9]{2}))"
-    r"(?:(?:(?:[Tt]| +)(?P<hour>[0-9]{1,2}):(?P<minute>[0-9]{2})(?::(?P<second>[0-9]{2}))?"
+    r"(?:(?:(?:[Tt]|,? +)(?P<hour>[0-9]{1,2}):(?P<minute>[0-9]{2})(?::(?P<second>[0-9]{2}))?"
     r"|[Tt](?P<basic_hour>[0-9]{2})(?P<basic_minute>[0-9]{2})(?P<basic_second>[0-9]{2}))"
     r"(?:(?(second)|(?(basic_second)|(?!)))[.,](?P<fraction>[0-9]{1,9}))?"  # only seconds have a fraction
     rf"(?: *(?P<offset>{OFFSET_REGEX}|z|UTC|GMT)(?:\[[A-Za-z/_+-]+\])?)?)?"  # Java appends the zone's name
 )
+UNICODE_SPACES = "\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u202f\u205f\u3000"
+"""The spaces outside ASCII (category Zs). JavaScript writes U+202F before AM and PM."""
+_PLAIN_SPACES = str.maketrans(dict.fromkeys(UNICODE_SPACES, " "))
 _SECOND_NS = 10**9
 _DAY = timedelta(days=1)
 
@@ -52,6 +55,11 @@ class ParsedTime(NamedTuple):
         if not self.nanoseconds:
             return self.moment
         return self.moment + timedelta(0, 0, self.nanoseconds // 1000)
+
+
+def normalize_spaces(text: str) -> str:
+    """Replace each Unicode space in a time or its pattern with a plain one."""
+    return text if text.isascii() else text.translate(_PLAIN_SPACES)
 
 
 def build_time(
@@ -83,7 +91,7 @@ def parse_common_datetime(
     text: str, max_offset: timedelta = MAX_OFFSET, *, needs_time_of_day: bool = False
 ) -> ParsedTime | None:
     """Parse a time such as `2026-05-04T10:00Z`, `2026/5/4 9:00:00 UTC` or `20260504`. Return None for other text."""
-    match = _COMMON_PATTERN.fullmatch(text)
+    match = _COMMON_PATTERN.fullmatch(normalize_spaces(text))
     if match is None:
         return None
     year, _, month, day, hour, minute, second, *basic_clock, fraction, offset = match.groups()

@@ -9,7 +9,7 @@ from functools import lru_cache
 from typing import Final
 
 from triplewire.broker.values.time_patterns import IMPORT_RULES, DatePattern, split_pattern
-from triplewire.broker.values.times import parse_common_datetime
+from triplewire.broker.values.times import normalize_spaces, parse_common_datetime
 from triplewire.broker.values.zones import MAX_XSD_OFFSET
 
 from .errors import SparkRequired
@@ -23,7 +23,7 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 def read_clock(text: str, time_format: TimeFormat) -> datetime | None:
     """Parse a text with the first format that fits, or return None. Without an offset, the result is naive."""
-    text = text.strip(" \t\r\n")
+    text = normalize_spaces(text).strip(" \t\r\n")
     for format_ in time_format.formats or ("",):
         if (time := _parse_with_format(text, format_, time_format.first_year)) is not None:
             return time
@@ -33,9 +33,9 @@ def read_clock(text: str, time_format: TimeFormat) -> datetime | None:
 def make_leading_zeros_optional(pattern: str) -> str:
     """Rewrite a Spark datetime pattern to accept days, months and hours with or without a leading zero.
 
-    The hour field `k` (1 to 24) becomes `H`.
+    The hour field `k` (1 to 24) becomes `H`, and each Unicode space a plain one.
     """
-    tokens = split_pattern(pattern)
+    tokens = split_pattern(normalize_spaces(pattern))
     relaxed_tokens = []
     for index, token in enumerate(tokens):
         is_delimited = not any(

@@ -57,7 +57,7 @@ def assert_meanings(entrance, expected):
 
 def write_import(folder, rows, settings="", time_settings=""):
     folder.mkdir()
-    lines = [f"row{number}x,{time},{zone},1\n" for number, (time, zone) in enumerate(rows)]
+    lines = [f'row{number}x,"{time}",{zone},1\n' for number, (time, zone) in enumerate(rows)]
     (folder / "rows.csv").write_text(f"id,time,zone,value\n{''.join(lines)}")
     (folder / "mapping.toml").write_text(
         f"""base = "{EX}"

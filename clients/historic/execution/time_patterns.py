@@ -7,6 +7,7 @@ from functools import cache
 from typing import Final
 
 from triplewire.broker.values.time_patterns import split_pattern, unquote_token
+from triplewire.broker.values.times import normalize_spaces
 
 _REGEX_BY_PATTERN_LETTER: Final = dict.fromkeys("yudM", "[0-9]{%s}") | dict.fromkeys("ms", "0{%s}")
 UNIT_EXPONENT_BY_EPOCH_FORMAT: Final = {"epoch_s": 0, "epoch_ms": 1, "epoch_us": 2, "epoch_ns": 3}
@@ -23,9 +24,9 @@ ISO_HOUR_24_PATTERN: Final = rf"^({_ISO_DATE}T)24(:00:00(?:\.0+)?{UTC_OFFSET_PAT
 """Matches a time whose hour is 24. The two groups hold the text before and after the hour."""
 ISO_VARIANT_REPLACEMENTS: Final = (
     (r"^([0-9]{4})/([0-9]{1,2})/", "$1-$2-"),
-    (r"^([0-9]{4})([0-9]{2})([0-9]{2})(?=[Tt]| +[0-9]{1,2}:|$)", "$1-$2-$3"),
+    (r"^([0-9]{4})([0-9]{2})([0-9]{2})(?=[Tt]|,? +[0-9]{1,2}:|$)", "$1-$2-$3"),
     (r"^([0-9-]+)[Tt]([0-9]{2})([0-9]{2})([0-9]{2})(?![0-9])", "$1T$2:$3:$4"),
-    (r"^([0-9-]+)(?:[Tt]| +)(?=[0-9]{1,2}:)", "$1T"),
+    (r"^([0-9-]+)(?:[Tt]|,? +)(?=[0-9]{1,2}:)", "$1T"),
     (r"^([^:]*:[0-9]{2})(?![0-9:.,])", "$1:00"),
     (r"(:[0-9]{2}),(?=[0-9])", "$1."),
     (r"(:[0-9.]+) *(?:UTC|GMT|[Zz])(?:\[[A-Za-z/_+-]+\])?$", "$1Z"),
@@ -40,7 +41,7 @@ def build_hour_24_regex(pattern: str) -> str | None:
 
     The two groups hold the text before and after the hour.
     """
-    tokens = split_pattern(pattern)
+    tokens = split_pattern(normalize_spaces(pattern))
     hour_tokens = [token for token in tokens if token[0] in "Hk"]
     if len(hour_tokens) != 1 or any(token[0] in "ha" for token in tokens):
         return None

@@ -16,6 +16,7 @@ from typing import Final, TypeAlias
 from pyspark.sql import Column
 from pyspark.sql import functions as F
 
+from triplewire.broker.values.times import UNICODE_SPACES
 from triplewire.clients.historic.clocks import make_leading_zeros_optional
 from triplewire.clients.historic.plan import TimeFormat
 
@@ -66,9 +67,10 @@ class ParsedTime:
 def normalize_time_text(text: Column, time_format: TimeFormat) -> Column:
     """Trim a time text and, if ISO 8601 is expected, convert its variants to the one spelling that is parsed."""
     text = F.btrim(text, F.lit(XML_WHITESPACE))
+    with_plain_spaces = F.btrim(F.translate(text, UNICODE_SPACES, " " * len(UNICODE_SPACES)), F.lit(XML_WHITESPACE))
     if time_format.formats:
-        return text
-    respelled = text
+        return F.when(F.octet_length(text) == F.length(text), text).otherwise(with_plain_spaces)
+    respelled = with_plain_spaces
     for pattern, replacement in ISO_VARIANT_REPLACEMENTS:
         respelled = F.regexp_replace(respelled, pattern, replacement)
     with_separator = F.replace(text, F.lit(" "), F.lit("T"))
