@@ -363,6 +363,9 @@ class MappingSource:
     sheets: tuple[str, ...] = field(default=(), repr=False)  # Names or `*`. The default is the first visible sheet.
     notes: tuple[str, ...] = field(default=(), repr=False, compare=False)  # What unpacking has left out.
     each: str = field(default="", repr=False)
+    # These two only check the files, so they are no part of the mapping's identity.
+    expected_header: tuple[str, ...] = field(default=(), repr=False)  # The labels of the first columns.
+    declared_path: str = field(default="", repr=False, compare=False)  # The mapping's own path, if it is overridden.
 
     def __repr__(self) -> str:
         return _format_with_set_fields(self, "sheets", "each")
@@ -435,7 +438,10 @@ def override_source_paths(mapping: MappingPlan, paths: Mapping[str, str]) -> Map
     names = [source.name for source in mapping.sources]
     if unknown := [name for name in paths if name not in names]:
         raise SourceError(f"the mapping has no source {unknown[0]!r}; its sources are {', '.join(names)}")
-    sources = tuple(replace(source, path=paths.get(source.name, source.path)) for source in mapping.sources)
+    sources = tuple(
+        replace(source, path=paths.get(source.name, source.path), declared_path=source.declared_path or source.path)
+        for source in mapping.sources
+    )
     return replace(mapping, sources=sources)
 
 

@@ -69,6 +69,8 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
         "settings": _describe_settings(draft, values) | {"sensor_per_column": corrections.sensor_per_column},
         "guesses": list(dict.fromkeys(_list_guesses(draft.text))),
     }
+    if draft.key.times is None and not corrections.kind:
+        return response | {"problem": f"{draft.failure}, or draft the file as a register of things"}
     if draft.key.times is None or not draft.value_columns:
         return response | {"problem": draft.failure}
     try:

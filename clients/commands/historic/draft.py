@@ -263,7 +263,7 @@ def _describe_failure(drafted: Draft) -> str:
     if not isinstance(drafted, MappingDraft):
         return ""
     if drafted.key.times is None:
-        return f"{drafted.failure}, with --time-column and --time-format, or with --as register"
+        return f"{drafted.failure} with --time-column and --time-format"
     return drafted.failure
 
 

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import json
 import re
+import tomllib
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from triplewire.clients.historic.errors import MappingError
+from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping, may_select_by_position
+from triplewire.clients.historic.sources.header_check import read_decisive_labels
 from triplewire.clients.historic.sources.spreadsheets import list_filled_sheets
 
 from .id_columns import has_iris
-from .mapping_file import find_format_by_suffix
+from .mapping_file import find_format_by_suffix, parse_toml_mapping
 from .record_sample import RecordSample
 from .sheet import GROUPING_CHARACTERS, NUMBER_REGEX, CsvSample
 
@@ -79,6 +83,22 @@ def draft_source_section(sheet: CsvSample, path: Path, chosen_sheets: Sequence[s
         if sheet.lines_above_data:
             lines.append(mark_guess(f"skip = {len(sheet.lines_above_data)}", "these lines precede the data"))
     return lines
+
+
+def add_header_check(text: str, sheet: CsvSample, path: Path) -> str:
+    """Return a draft with the setting `expected_header`, if it selects columns by their positions in a header."""
+    if not (sheet.has_rebuilt_header or (sheet.has_header and may_select_by_position(sheet.column_names))):
+        return text
+    try:
+        mapping = parse_toml_mapping(tomllib.loads(text), path)
+    except (MappingError, tomllib.TOMLDecodeError):  # The user must complete this draft.
+        return text
+    source = mapping.sources[0]
+    labels = read_decisive_labels(source, find_columns_used_by_mapping(mapping, source.name))
+    if not labels:
+        return text
+    line = f"expected_header = [{', '.join(map(to_toml_string, labels))}]  # columns are selected by position"
+    return re.sub(r"(?m)^\[source\]\n.*\n", lambda start: f"{start[0]}{line}\n", text, count=1)
 
 
 def _draft_record_source_section(sheet: RecordSample, path: Path) -> list[str]:

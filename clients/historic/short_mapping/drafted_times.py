@@ -10,6 +10,7 @@ from itertools import groupby, pairwise
 from typing import Final
 from zoneinfo import available_timezones
 
+from triplewire.broker.values.times import normalize_spaces
 from triplewire.clients.historic.execution.time_patterns import (
     ISO_TIME_PATTERN,
     ISO_VARIANT_REPLACEMENTS,
@@ -37,9 +38,11 @@ _TIME_OF_DAY_PATTERN: Final = (
     r"(?P<fraction>[.,][0-9]+)?(?P<half> *[AaPp][Mm])?"
 )
 _DATE_TIME_REGEX: Final = re.compile(
-    rf"{_DATE_PATTERN}(?:(?P<gap>[T ]+){_TIME_OF_DAY_PATTERN}(?P<offset> ?{UTC_OFFSET_PATTERN})?)?"
+    rf"{_DATE_PATTERN}(?:(?P<gap>[T ]+|, +){_TIME_OF_DAY_PATTERN}(?P<offset> ?{UTC_OFFSET_PATTERN})?)?"
 )
 _TIME_OF_DAY_REGEX: Final = re.compile(_TIME_OF_DAY_PATTERN)
+# Also a time with words in any language, or a range of times, but not a MAC address.
+_LOOSE_TIME_OF_DAY_REGEX: Final = re.compile(r"[^0-9:]*[0-2]?[0-9]:[0-5][0-9](?::[0-5][0-9])?(?:[^0-9:].*)?")
 _HHMM_REGEX: Final = re.compile(r"(?:[01][0-9]|2[0-3])[0-5][0-9]|2400")
 _DIGITS_ONLY_FORMAT_BY_LENGTH: Final = {
     8: "yyyyMMdd",
@@ -93,7 +96,7 @@ _OWN_DATE_REGEX: Final = re.compile(
 _ISO_FORMAT: Final = "iso"
 _INFLUXDB_TIME_HEADER: Final = "_time"  # `_start` and `_stop` are the range of the query.
 _DIGIT_REGEX: Final = re.compile(r"[0-9]")
-_MIDNIGHT_REGEX: Final = re.compile(r"[ T](?:0?0:00(?::00(?:\.0+)?)?|12:00(?::00)? AM)$")
+_MIDNIGHT_REGEX: Final = re.compile(r",?[ T](?:0?0:00(?::00(?:\.0+)?)?|12:00(?::00)? AM)$")
 _HEADER_REGEX_BY_DATE_PART: Final = {
     "yyyy": re.compile(r"(?i)year|yyyy|yr|jahr|jaar|ann[\u00e9e]e"),
     "M": re.compile(r"(?i)month|mo|monat|maand|mois"),
@@ -135,8 +138,8 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
 
     The order of day and month and the zone are left to `complete_time_columns`.
     """
-    names = sheet.column_names
-    columns = [sheet.column_cells(index) for index in range(len(names))]
+    names = (*sheet.short_names, *sheet.column_names[len(sheet.short_names) :])
+    columns = [_read_cells(sheet, index) for index in range(len(names))]
     timestamps = {
         index: times
         for index, cells in enumerate(columns)
@@ -173,19 +176,33 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
     return candidates
 
 
+def _read_cells(sheet: CsvSample, index: int) -> list[str]:
+    return list(map(normalize_spaces, sheet.column_cells(index)))
+
+
+def is_date(text: str) -> bool:
+    """Return whether a text is a date in a known format, with or without a time. A Unix time is just a number."""
+    return not (_detect_cell_time_format(normalize_spaces(text)) or "epoch").startswith("epoch")
+
+
+def is_time_of_day(text: str) -> bool:
+    """Return whether a text is a time of day, even if its format is unknown."""
+    return bool(_LOOSE_TIME_OF_DAY_REGEX.fullmatch(text))
+
+
 def _is_secondary_time(header: str) -> bool:
     return bool(_SECONDARY_TIME_REGEX.search(split_header(header)))
 
 
 def detect_format_of_columns(sheet: CsvSample, indexes: tuple[int, ...]) -> DetectedTimeColumns:
     """Detect the format of the time columns that the user has chosen: a time, or a date and a time of day."""
-    cells = list(filter(None, sheet.column_cells(indexes[0])))
+    cells = list(filter(None, _read_cells(sheet, indexes[0])))
     unknown = DetectedTimeColumns(indexes, "", has_unknown_format=True)
     times = _detect_column_time_format(indexes[0], cells, "time") or unknown
     if len(indexes) == 1:
         return times
     date_format = _detect_date_format(times, cells)
-    clock_cells = sheet.column_cells(indexes[1])
+    clock_cells = _read_cells(sheet, indexes[1])
     clock_format = _detect_time_of_day_format("time", clock_cells) or _detect_time_of_day_format("hour", clock_cells)
     if times.has_unknown_format or len(indexes) > 2 or not date_format or not clock_format:
         return unknown

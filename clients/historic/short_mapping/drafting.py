@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from triplewire.clients.historic.errors import HistoryError
+from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.terms import encode_template_value
@@ -30,6 +30,7 @@ from .column_units import (
 from .corrections import DraftCorrections
 from .date_order import choose_first_year
 from .draft_text import (
+    add_header_check,
     draft_number_separators,
     draft_source_section,
     format_name_from_columns,
@@ -38,11 +39,12 @@ from .draft_text import (
     to_toml_string,
 )
 from .drafted_tables import find_sensor_name_above_table, open_table_sample
-from .drafted_times import DetectedTimeColumns
+from .drafted_times import DetectedTimeColumns, list_time_candidates
 from .id_columns import has_id_for_each_row
 from .live_series import LiveSeries
 from .mapping_file import parse_toml_mapping
 from .record_sample import RecordSample, open_record_sample
+from .register_table import read_table_below_header
 from .roles import (
     ColumnRoles,
     find_extreme_codes,
@@ -50,17 +52,17 @@ from .roles import (
     find_states,
     find_unit_suffix,
     guess_missing_value_code,
+    has_times_of_day,
     is_missing_value_marker,
 )
 from .row_keys import RowKey, search_row_key
 from .sheet import NUMBER_REGEX, CsvSample
+from .transposed_tables import describe_times_in_header
 from .units import UNIT_IRI_BY_SYMBOL
 
 # In a header these more often mean minimum, horizontal or daily.
 _DURATION_SYMBOLS: Final = ("min", "h", "d")
-_NO_TIME_FAILURE: Final = (
-    "no column has times in a known format: name the column and its format, or draft the file as a register of things"
-)
+_NO_TIME_FAILURE: Final = "no column has times in a known format: name the column and its format"
 _MAX_SERIES_WITH_UNITS: Final = 100
 _MAX_FLAG_VALUES: Final = 10
 _MIN_ROWS_PER_FLAG_VALUE: Final = 10
@@ -109,7 +111,8 @@ def draft_mapping(
     The entities in an export of Home Assistant continue those of `live_series` that have similar names.
 
     Raises:
-        SourceError: The file cannot be read, has no table, or lacks a column that `corrections` names.
+        SourceError: The file cannot be read, has no table with a row for each time, or lacks a column that
+            `corrections` names.
     """
     corrections = corrections or DraftCorrections()
     if home_assistant.is_home_assistant_export(path, corrections):
@@ -125,7 +128,7 @@ def draft_mapping(
         if name not in corrections.ignored_columns
         and (corrections.value_columns is None or name in corrections.value_columns)
     )
-    text = _format_draft(sheet, key, path, corrections, value_columns)
+    text = add_header_check(_format_draft(sheet, key, path, corrections, value_columns), sheet, path)
     failure = _find_failure(sheet, key, text, path) if value_columns else _explain_missing_values(sheet, key.roles)
     if failure:
         text = (
@@ -195,17 +198,23 @@ def _explain_missing_values(sheet: CsvSample, roles: ColumnRoles) -> str:
 
 @contextmanager
 def _open_csv_sample(path: Path, corrections: DraftCorrections) -> Iterator[CsvSample]:
-    with (
-        open_unpacked_files(path, "csv", corrections.sheets) as (_, files),
-        open_table_sample(files, corrections.named_columns) as sheet,
-    ):
-        yield sheet
+    with open_unpacked_files(path, "csv", corrections.sheets) as (_, files):
+        # A sample would take a line of times for a row of data.
+        table = read_table_below_header(files, ())
+        if table and (obstacle := describe_times_in_header(table, counts_years=not list_time_candidates(table))):
+            raise SourceError(f"{path}: {obstacle}")
+        with open_table_sample(files, corrections.named_columns) as sheet:
+            yield sheet
 
 
 def _find_failure(sheet: CsvSample, key: RowKey, text: str, path: Path) -> str:
     """Return why a draft cannot be used as it is, or an empty string."""
     if key.times is None:
         return _NO_TIME_FAILURE
+    for index in key.roles.unused_columns if key.surplus_values else ():
+        if has_times_of_day(sheet, index) and len(key.times.indexes) == 1 and "h" not in key.times.format.lower():
+            name = sheet.column_names[index]
+            return f"{name!r} has times of day in an unknown format: name both columns of the time, and its format"
     is_unnamed = not key.roles.sensor_columns and not key.roles.property_columns
     if isinstance(sheet, RecordSample) and sheet.records.lost_names and (is_unnamed or key.surplus_values):
         return (
@@ -376,7 +385,8 @@ def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path, corr
     lines = [_ONE_LOGGER_REMARK, mark_guess(f"sensor = {to_toml_string('sensor/' + name)}", reason)]
     for index in roles.unused_columns:
         cells = list(filter(None, sheet.column_cells(index)))
-        if 1 < len(set(cells)) < len(cells):  # The names of several sensors both differ and repeat.
+        # The names of several sensors both differ and repeat.
+        if 1 < len(set(cells)) < len(cells) and not has_times_of_day(sheet, index):
             column = to_toml_string(sheet.column_names[index])
             return [*lines, f"# sensor = {{ column = {column} }}, if that column names the sensor"]
     return lines
@@ -537,8 +547,6 @@ def _draft_constant_unit(name: str, unit: ColumnUnit, roles: ColumnRoles) -> lis
 
 def _doubt_readings(sheet: CsvSample, index: int, *, is_chosen: bool) -> str:
     """Return why a numeric column may have flags or identifiers instead of readings, or an empty string."""
-    if re.match(r"[0-9]{1,2}:[0-9]{2}", sheet.column_names[index]):
-        return "the column's name is a property, although it looks like a time: such a file needs one row for each time"
     if is_chosen:
         return ""
     if not sheet.has_header and not sheet.has_rebuilt_header:

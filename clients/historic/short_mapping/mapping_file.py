@@ -209,7 +209,10 @@ def parse_source_section(table: ConfigTable, directory: Path) -> MappingSource:
         options=_parse_spark_options(table.get_table("options")),
         sheets=table.get_scalars_as_strings("sheet"),
         each=_parse_each(table, format_),
+        expected_header=table.get_strings("expected_header"),
     )
+    if source.expected_header and (format_ != "csv" or source.uses_spark_reader):
+        table.add_validation_problem("expected_header", "needs a CSV or XLSX file without `options`")
     keep, drop = (_parse_row_conditions(table.get_table(key), source) for key in ("keep", "drop"))
     table.reject_unknown_keys()
     return replace(source, keep=keep, drop=drop)

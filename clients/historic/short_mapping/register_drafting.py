@@ -19,6 +19,7 @@ from triplewire.clients.historic.plan import PercentEncoding
 from .corrections import DraftCorrections
 from .date_order import choose_first_year
 from .draft_text import (
+    add_header_check,
     draft_number_separators,
     draft_source_section,
     format_name_from_columns,
@@ -41,6 +42,7 @@ from .register_columns import (
 from .register_table import open_register_table
 from .roles import find_unit_suffix
 from .sheet import CsvSample
+from .transposed_tables import describe_times_in_header
 
 _SENSOR_PREFIX: Final = "sensor"
 
@@ -82,7 +84,9 @@ def draft_register(path: Path, corrections: DraftCorrections | None = None) -> R
         return None
     try:
         with open_register_table(path, corrections) as table:
-            return _build_draft(table, path, corrections) if corrections.kind or is_register(table) else None
+            if corrections.kind or (is_register(table) and not describe_times_in_header(table)):
+                return _build_draft(table, path, corrections)
+            return None
     except SourceError:
         if corrections.kind:
             raise
@@ -122,7 +126,7 @@ def _build_draft(table: CsvSample, path: Path, corrections: DraftCorrections) ->
         *_describe_omissions(table, columns),
     ]
     return RegisterDraft(
-        "\n".join(lines) + "\n",
+        add_header_check("\n".join(lines) + "\n", table, path),
         tuple(columns),
         tuple(table.column_names[index] for index in id_indexes),
         register_name,

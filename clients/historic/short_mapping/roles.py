@@ -16,6 +16,7 @@ from triplewire.broker.values.missing import (
 )
 from triplewire.clients.historic.plan import TITLE_FIELD
 
+from .drafted_times import is_time_of_day
 from .id_columns import (
     find_sensor_column,
     has_constant_device_id,
@@ -145,7 +146,11 @@ def detect_column_roles(
     guessed_value_columns = {index for index in candidates if _is_measurement_column(sheet, index)}
     values = tuple(sorted(guessed_value_columns.union(chosen_value_columns)))
     texts = [
-        index for index in candidates if index not in values and not sheet.column_names[index].startswith("column ")
+        index
+        for index in candidates
+        if index not in values
+        and not sheet.column_names[index].startswith("column ")
+        and not has_times_of_day(sheet, index)
     ]
     property_column = _find_property_column(sheet, texts)
     if len(chosen_value_columns) > 1 and not has_sensor_per_column:
@@ -203,6 +208,12 @@ def detect_column_roles(
             if index not in guessed_value_columns and _has_mostly_text(sheet, index)
         ),
     )
+
+
+def has_times_of_day(sheet: CsvSample, index: int) -> bool:
+    """Return whether most cells of a column are times of day, which name neither a sensor nor a property."""
+    cells = list(filter(None, sheet.column_cells(index)))
+    return 2 * sum(map(is_time_of_day, cells)) > len(cells)
 
 
 def _find_property_column(sheet: CsvSample, text_columns: Sequence[int]) -> int | None:

@@ -24,7 +24,7 @@ from .corrections import DraftCorrections
 from .drafted_times import DetectedTimeColumns, complete_time_columns, detect_format_of_columns, list_time_candidates
 from .id_columns import is_sensor_or_place_header
 from .record_sample import RecordSample
-from .roles import ColumnRoles, detect_column_roles, is_missing_value_marker
+from .roles import ColumnRoles, detect_column_roles, has_times_of_day, is_missing_value_marker
 from .sheet import CsvSample
 
 _MAX_TIME_CANDIDATES: Final = 5
@@ -141,7 +141,7 @@ def _search_sensor_columns(
 def _may_name_sensors(sheet: CsvSample, index: int, cells: list[str], roles: ColumnRoles, largest_group: int) -> bool:
     """Return whether a column may have the names or numbers of sensors, which recur and are never empty."""
     names = set(cells)
-    if "" in names or _REMARK_HEADER_REGEX.fullmatch(sheet.column_names[index]):
+    if "" in names or _REMARK_HEADER_REGEX.fullmatch(sheet.column_names[index]) or has_times_of_day(sheet, index):
         return False
     if index in roles.unused_columns:
         return len(names) <= max(largest_group, 0.75 * len(cells))

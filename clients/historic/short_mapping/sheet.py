@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import filterfalse, islice, pairwise
+from itertools import filterfalse, islice, pairwise, takewhile
 from pathlib import Path
 from typing import Final
 
@@ -23,9 +23,11 @@ from triplewire.clients.historic.sources.csv_layout import (
     count_header_matches,
     count_required_cells,
     create_csv_reader,
+    is_line_of_groups,
     make_unique_column_names,
 )
 from triplewire.clients.historic.sources.csv_text import read_csv_lines
+from triplewire.clients.historic.sources.header_lines import MAX_HEADER_LINES, list_column_parts
 from triplewire.clients.historic.sources.spreadsheets import UNCALCULATED_FORMULA
 from triplewire.clients.historic.sources.stacked_tables import find_labeled_sensor_name
 from triplewire.clients.historic.sources.unpacked import open_source_file
@@ -48,7 +50,7 @@ _MAX_ROWS_FOR_LAYOUT_DETECTION: Final = 1000
 _MAX_LINE_CHARS: Final = 100_000  # The csv module refuses longer cells.
 _STARTS_WITH_TIMESTAMP_REGEX: Final = re.compile(
     r"\s*(?:[0-9]{1,4}[-./][0-9]{1,2}[-./][0-9]{1,4}|[0-9]{8}:[0-9]{4}|[0-9]{8,19}\s*$"
-    r"|[12][0-9]{3}-[01][0-9]\s*$|[12][0-9]{9}\.[0-9]+\s*$|[0-9]{1,2}[ /-][A-Za-z]{3}[ /-][0-9]{2})"
+    r"|[12][0-9]{3}-[01][0-9]\s*$|[12][0-9]{9}\.[0-9]+\s*$|[0-9]{1,2}[\s/-][A-Za-z]{3}[\s/-][0-9]{2})"
 )
 _INFLUXDB_HEADER_REGEX: Final = re.compile(r"^,result,table,[^\r\n]*", re.MULTILINE)
 _INFLUXDB_ANNOTATION_REGEX: Final = re.compile(r"^#datatype,", re.MULTILINE)
@@ -74,6 +76,8 @@ class CsvSample:
     lines_above_data: tuple[str, ...] = ()
     has_rebuilt_header: bool = False
     """Whether no line of the file has the column names as they are, so that the mapping must list them."""
+    short_names: tuple[str, ...] = ()
+    """The cells of the header's main line, if `column_names` are from several lines."""
     files: tuple[Path, ...] = ()
     has_annotations_between_rows: bool = False
     """Whether the file is an export of InfluxDB that repeats its annotations for each type of value."""
@@ -160,6 +164,10 @@ class CsvSample:
 
     def read_column_names(self, path: Path) -> tuple[str, ...]:
         """Return the column names of one of `files`, spelled as in `column_names` if they are among those."""
+        if self.short_names:
+            with suppress(SourceError):  # The file has no rows, or no table at all.
+                names = read_csv_sample(path, max_lines=MAX_PREAMBLE_LINES).column_names
+                return self.column_names if path == self.files[0] else names
         records = self.split_lines(self.read_lines_above_data(path))
         index = self.find_header_index(records)
         return (
@@ -389,14 +397,57 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str, named_column
     preamble = set(same_width[:first_row])  # Joined files repeat their headers.
     rows = tuple(row for row in rows if row not in preamble and row[0] != "#datatype")
     unit_rows = tuple(header_candidates[header_candidates.index(header) + 1 :])
+    above = [line for line in records[: records.index(header)][-1:] if is_line_of_groups(line, header)]
+    names = _name_columns(above, header, unit_rows, rows[0] if rows else header)
     return CsvSample(
         delimiter,
         encoding,
-        make_unique_column_names(header),
+        make_unique_column_names(names),
         unit_rows,
         rows,
+        short_names=() if names == header else make_unique_column_names(header),
         metadata_above_header=_parse_metadata_above_header(records[: records.index(header)]),
     )
+
+
+def _name_columns(
+    above: Sequence[Sequence[str]], header: tuple[str, ...], below: Sequence[Sequence[str]], row: Sequence[str]
+) -> tuple[str, ...]:
+    """Return the header's cells, with the full name of each column that one line does not identify.
+
+    Those are all columns of values if further names follow the header, or if the line above tells equal names apart.
+    Otherwise they are those with a repeated name, because lines below the units only say how a value was computed.
+    """
+    time_indexes = _find_time_cells(row)
+    indexes = [
+        index
+        for index, cell in enumerate(row)
+        if index not in time_indexes and (not cell.strip() or _count_numeric_cells([cell]))
+    ]
+    counts = Counter(header[index] for index in indexes)
+    repeated_indexes = [index for index in indexes if header[index].strip() and counts[header[index]] > 1]
+    groups = above if repeated_indexes else []
+    name_lines = list(takewhile(_is_line_of_names, below))
+    lines = [*groups, header, *name_lines, *below[len(name_lines) :][:1]]
+    if not groups and not name_lines:
+        indexes, lines = repeated_indexes, [header, *below]
+    lines = lines[:MAX_HEADER_LINES]
+    has_units = lines[-1] is not header and _measure_unit_fraction(lines[-1]) > 0.25
+    columns = list_column_parts(lines)
+    names = list(header)
+    for index in indexes:
+        parts = list(columns[index])
+        if len(parts) > 1 and columns.count(parts) == 1:
+            if has_units and lines[-1][index].strip() and not parts[-1].endswith((")", "]")):
+                parts[-1] = f"({parts[-1]})"
+            names[index] = " ".join(parts)
+    return tuple(names)
+
+
+def _is_line_of_names(record: Sequence[str]) -> bool:
+    """Return whether the filled cells after the first are words, and not units, widths such as `20d`, or rules."""
+    labels = [cell.strip() for cell in record[1:] if cell.strip()]
+    return bool(labels) and all(label[0].isalpha() for label in labels) and _measure_unit_fraction(record) <= 0.25
 
 
 def _pad_rows_below_header(records: list[tuple[str, ...]], delimiter: str) -> list[tuple[str, ...]]:

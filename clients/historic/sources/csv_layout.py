@@ -2,17 +2,21 @@
 
 The mapping names the columns, so the header is the line that contains the most of those names, with the
 delimiter that gives the most matches. The lines above the header, the header, and the unit rows directly
-below it form the *preamble*.
+below it form the *preamble*. A mapping can also name a column by several lines (`header_lines.py`).
+
+A repeated or missing name leaves only the position, as in `t (2)` and `column 5`. That position has its meaning only
+while the columns before it keep their *labels*, which are their cells in all lines of the header.
 """
 
 from __future__ import annotations
 
 import csv
+import json
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass
-from itertools import islice
+from dataclasses import dataclass, replace
+from itertools import islice, zip_longest
 from typing import TYPE_CHECKING, Any, Final
 
 from triplewire.clients.historic.errors import SourceError
@@ -29,6 +33,8 @@ from triplewire.clients.historic.plan import (
     list_field_references,
     list_optional_fields,
 )
+
+from .header_lines import find_header_lines, list_column_parts, normalize_full_name
 
 if TYPE_CHECKING:
     from _csv import Reader
@@ -53,8 +59,9 @@ _MAX_UNIT_ROWS_BELOW_HEADER: Final = 5
 _MAX_KINDS_OF_CONTROL_CHARACTERS: Final = 3
 _DIGIT_REGEX: Final = re.compile(r"[0-9]")
 # Labels with digits below the name of a time column: a width and a type such as `20d` in files of the US Geological
-# Survey, or an offset.
-_TIME_COLUMN_LABEL_REGEX: Final = re.compile(r"[0-9]+[a-z]|\W*(?:UTC|GMT) ?[+-][0-9:.]+\W*")
+# Survey, or a zone with its offset.
+_TIME_COLUMN_LABEL_REGEX: Final = re.compile(r"[0-9]+[a-z]|\W*(?:UTC|GMT|[A-Z]\w+/[A-Za-z_/-]+) ?\(?[+-][0-9:.]+\W*")
+_POSITIONAL_NAME_REGEX: Final = re.compile(r".* \([0-9]+\)|column [0-9]+")
 _NUMERIC_CELL_REGEX: Final = re.compile(r"\s*[+-]?[0-9][0-9., ]*(?:[eE][+-]?[0-9]+)?\s*")
 
 
@@ -91,12 +98,27 @@ class CsvLayout:
     """The last of `preamble_cells`, which are below the header."""
     first_rows: tuple[tuple[str, ...], ...] = ()
     """The first data rows, split into cells."""
+    labels: tuple[str, ...] = ()
+    decisive_label_count: int = 0
+    """The number of first columns on which the positions of the mapped columns depend."""
 
 
 @dataclass(frozen=True, slots=True)
 class _CsvRecord:
     cells: tuple[str, ...]
     last_line_number: int
+
+
+@dataclass(frozen=True, slots=True)
+class _Header:
+    """The `records` from `start` to before `end`, which give the columns the names in `cells`."""
+
+    delimiter: str
+    records: Sequence[_CsvRecord]
+    start: int
+    end: int
+    cells: tuple[str, ...]
+    match_count: int
 
 
 def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = ExpectedColumns()) -> CsvLayout:
@@ -109,23 +131,29 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
         skipped = lines[: source.skip_lines]
         cells = tuple(record.cells for record in _parse_records(skipped, source.delimiter, source.quote))
         rows = (record.cells for record in _parse_records(lines[source.skip_lines :], source.delimiter, source.quote))
-        return CsvLayout(source.columns, source.delimiter, tuple(skipped), cells, first_rows=tuple(rows))
-    candidates = []
-    for delimiter in dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS)):
-        records = list(_parse_records(lines, delimiter, source.quote))
-        best = max(records, key=lambda record: count_header_matches(record.cells, expected.names), default=None)
-        if best is not None:
-            candidates.append((delimiter, records, best))
-    if not candidates:
+        labels = next((line for line in reversed(cells) if any(map(str.isalnum, "".join(line)))), ())
+        return CsvLayout(
+            source.columns,
+            source.delimiter,
+            tuple(skipped),
+            cells,
+            first_rows=tuple(rows),
+            labels=tuple(map(_normalize_whitespace, labels)),
+            decisive_label_count=len(labels),
+        )
+    headers = [
+        header
+        for delimiter in dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS))
+        if (header := _find_header(lines, replace(source, delimiter=delimiter), expected.names)) is not None
+    ]
+    if not headers:
         return CsvLayout((), source.delimiter)
-    delimiter, records, header = max(candidates, key=lambda entry: count_header_matches(entry[2].cells, expected.names))
-    if not count_header_matches(header.cells, expected.names):
-        delimiter, records, _ = candidates[0]
-        header = next((record for record in records if any(map(str.strip, record.cells))), records[0])
+    header = max(headers, key=lambda header: header.match_count)
+    records, delimiter = header.records, header.delimiter
     columns = make_unique_column_names(header.cells, expected.names)
-    below = [record for record in records if record.last_line_number > header.last_line_number]
-    last_preamble_record = header
-    for record in below[:_MAX_UNIT_ROWS_BELOW_HEADER]:
+    below = records[header.start + 1 :]
+    last_preamble_record = records[header.end - 1]
+    for record in records[header.end :][:_MAX_UNIT_ROWS_BELOW_HEADER]:
         if not _is_unit_row_below_header(record.cells, columns, expected):
             break
         last_preamble_record = record
@@ -138,14 +166,76 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
         tuple(entry.cells for entry in records if entry.last_line_number <= end),
         unit_rows=tuple(entry.cells for entry in below if entry.last_line_number <= end),
         first_rows=tuple(entry.cells for entry in below if entry.last_line_number > end),
+        labels=_list_labels(header, end, columns, expected),
+        decisive_label_count=_count_decisive_labels(header.cells, columns, expected.names),
     )
+
+
+def _find_header(lines: Sequence[str], source: MappingSource, names: Collection[str]) -> _Header | None:
+    """Return the line or the lines with the most of `names`, or else the first line that is not blank."""
+    records = list(_parse_records(lines, source.delimiter, source.quote))
+    if not records:
+        return None
+    ranks = [(count_header_matches(record.cells, names), any(map(str.strip, record.cells))) for record in records]
+    index = ranks.index(max(ranks))
+    header = _Header(source.delimiter, records, index, index + 1, records[index].cells, ranks[index][0])
+    if header.match_count < len(names) and (found := find_header_lines([each.cells for each in records], names)):
+        count = count_header_matches(found.names, names)
+        if count > header.match_count:
+            return _Header(source.delimiter, records, *found, count)
+    return header
+
+
+def _list_labels(header: _Header, end: int, columns: Sequence[str], expected: ExpectedColumns) -> tuple[str, ...]:
+    """Return each column's cells down to the line `end`. A time has only its name, because its offset can change."""
+    lines = [record.cells for record in header.records[header.start :] if record.last_line_number <= end]
+    above = [record.cells for record in header.records[: header.start][-1:] if is_line_of_groups(record.cells, columns)]
+    labels = map(" ".join, list_column_parts([*above, *lines]))
+    return tuple(
+        _normalize_whitespace(cell) if name in expected.time_column_names else label
+        for name, cell, label in zip(columns, header.cells, labels, strict=False)
+    )
+
+
+def is_line_of_groups(cells: Sequence[str], columns: Sequence[str]) -> bool:
+    """Return whether the line above a header labels its columns. A title or a setting would start in the first cell."""
+    return len(cells) == len(columns) and not _normalize_whitespace(cells[0]) and any(map(str.strip, cells[1:]))
+
+
+def may_select_by_position(names: Iterable[str]) -> bool:
+    """Return whether any of a mapping's names of columns has the form that stands for a position."""
+    return any(map(_POSITIONAL_NAME_REGEX.fullmatch, names))
+
+
+def _count_decisive_labels(cells: Sequence[str], columns: Sequence[str], names: Collection[str]) -> int:
+    """Count the columns up to the last one that is selected by its position, or has the same name as such a column."""
+    texts = list(map(_normalize_whitespace, cells))
+    indexes = [
+        index
+        for index, (text, name) in enumerate(zip(texts, columns, strict=True))
+        # Nothing can shift the first column.
+        if name in names and (index if text in ("", f"column {index + 1}") else texts.count(text) > 1)
+    ]
+    repeated = {texts[index] for index in indexes} - {""}
+    return max((index + 1 for index, text in enumerate(texts) if index in indexes or text in repeated), default=0)
+
+
+def _describe_other_header(layout: CsvLayout, expected_labels: Sequence[str]) -> str:
+    """Return the first difference between a file's labels and the expected ones, or an empty string."""
+    labels = layout.labels[: max(len(expected_labels), layout.decisive_label_count)]
+    for number, pair in enumerate(zip_longest(labels, expected_labels), start=1):
+        if None in pair or normalize_full_name(pair[0]) != normalize_full_name(pair[1]):
+            label, expected_label = ("no column" if each is None else f"{each!r:.100}" for each in pair)
+            return f"at position {number} it has {label}, where the mapping expects {expected_label}"
+    return ""
 
 
 def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedColumns, file_name: str) -> CsvLayout:
     """Detect a file's layout as `detect_layout` does, and check that it has a header that the mapping can use.
 
     Raises:
-        SourceError: The file is not text, or its header has another encoding or none of the expected columns.
+        SourceError: The file is not text, or its header has another encoding, none of the expected columns, or
+            other labels than the source's `expected_header`.
     """
     layout = detect_layout(text, source, expected)
     has_wrong_encoding = any("\N{REPLACEMENT CHARACTER}" in name for name in layout.columns)
@@ -166,6 +256,18 @@ def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedCo
         raise SourceError(
             f"{file_name}: no line has the columns {', '.join(sorted(expected.names))[:300]}; "
             f"the first has {', '.join(layout.columns)[:300]}"
+        )
+    selects_by_position = layout.decisive_label_count or not source.header
+    if (
+        source.expected_header
+        and selects_by_position
+        and (difference := _describe_other_header(layout, source.expected_header))
+    ):
+        raise SourceError(
+            f"{file_name}: the mapping selects columns by their positions, and this file has another header: "
+            f"{difference}. Draft a mapping for this file. If the columns still mean the same, write "
+            f"expected_header = {json.dumps(layout.labels[: layout.decisive_label_count], ensure_ascii=False):.1000} "
+            "under [source]"
         )
     return layout
 

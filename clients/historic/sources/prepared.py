@@ -19,6 +19,7 @@ from triplewire.clients.historic.part_files import is_local_path
 from triplewire.clients.historic.plan import TITLE_FIELD, MappingPlan, MappingSource
 
 from .csv_layout import ExpectedColumns, find_columns_used_by_mapping
+from .header_check import add_expected_header
 from .local_files import list_local_files
 from .parquet_files import ParquetSchema, is_parquet_file
 from .stacked_tables import join_tables
@@ -43,6 +44,7 @@ def prepare_local_sources(mapping: MappingPlan, *, for_spark: bool = False) -> I
                 raise SourceError(f"{source.name}: {TITLE_FIELD} needs a source without `options`")
             if not is_local_path(source.path):
                 return source
+            source = add_expected_header(source, expected)
             source = stack.enter_context(unpack_source(source, for_spark=for_spark))
             if has_titles:
                 source = _join_source_tables(source, expected, stack)
@@ -65,7 +67,7 @@ def _join_source_tables(source: MappingSource, expected: ExpectedColumns, stack:
     folder = _create_folder(stack)
     joined_files = join_tables(files, source, expected, folder)
     originals = dict(zip(joined_files, map(source.origins.find_original, files), strict=True))
-    return replace(redirect_source(source, folder, originals), encoding="UTF-8")
+    return replace(redirect_source(source, folder, originals), encoding="UTF-8", expected_header=())
 
 
 def _convert_parquet_types(source: MappingSource, stack: ExitStack) -> MappingSource:

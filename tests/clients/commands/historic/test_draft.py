@@ -2,11 +2,13 @@
 
 import os
 import pty
+import re
 import subprocess
 import sys
 import tomllib
 from pathlib import Path
 
+import pandas as pd
 import pytest
 from support import preloaded
 from support.spreadsheets import write_sheets
@@ -290,3 +292,33 @@ def test_column_of_flags_is_a_guess_unless_it_was_chosen(tmp_path, capsys, colum
     assert cli.run(["import", "draft", str(tmp_path / "a.csv"), *(f"--column={name}" for name in columns)]) == 0
     (line,) = [line for line in capsys.readouterr().out.splitlines() if line.startswith('value = "door"')]
     assert ("# guess" in line) == (not columns)
+
+
+@pytest.mark.parametrize("options", [[], ["--as", "readings"]])
+@pytest.mark.parametrize(
+    "text",
+    [
+        "entity_id,unit,2026-05-14T00:00:00.000Z,2026-05-14T01:00:00.000Z\nsensor.a,kWh,0.4,0.3\nsensor.b,kWh,0,0.1\n",
+        "Meter;14.05.2026;15.05.2026\nNorth;1,5;2,5\nSouth;;3,5\n",
+        "date,00:00,00:30\n2026-05-14,0.4,0.3\n2026-05-15,0.2,0.1\n",
+    ],
+)
+def test_table_with_a_column_for_each_time_gets_a_recipe_that_works(capsys, text, options):
+    Path("wide.csv").write_text(text)
+    assert cli.run(["import", "draft", "wide.csv", *options]) == 1
+    output = capsys.readouterr().err
+    assert "--as" not in output
+    table = pd.read_csv("wide.csv", sep=";" if ";" in text else ",")
+    eval(re.search(r"table\.melt.*\)", output)[0], {"table": table}).to_csv("long.csv", index=False)
+    assert cli.run(["import", "draft", "long.csv", *options]) == 0
+    output = capsys.readouterr()
+    assert "[[observation]]" in output.out
+    assert "failed" not in output.err
+
+
+def test_failed_draft_of_readings_does_not_point_back_to_a_register(capsys):
+    Path("things.csv").write_text("id,name,docks\n7,Harbour,30\n8,Park,18\n")
+    cli.run(["import", "draft", "things.csv"])
+    assert "--as readings" in capsys.readouterr().err
+    cli.run(["import", "draft", "things.csv", "--as", "readings"])
+    assert "--as register" not in capsys.readouterr().err

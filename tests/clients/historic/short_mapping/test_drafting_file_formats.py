@@ -10,6 +10,7 @@ from support.drafts import list_readings, preview_draft
 from support.plain_mapping import draft_mapping_from_csv
 
 from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.short_mapping.drafting import draft_mapping
 
 NEW_YEAR = "2024-01-01T00:00:00Z"
 
@@ -190,8 +191,8 @@ FILES_BY_PRODUCER = {
         ";SN: 2110001;SN: 2110001\r\n;SB 5000;SB 5000\r\n;2110001;2110001\r\n;Total yield;Power\r\n;Counter;Analog\r\n"
         "dd.MM.yyyy HH:mm:ss;kWh;kW\r\n13.05.2024 12:00:00;1234,567;3,210\r\n",
         [
-            ("data", "Power", "2024-05-13T12:00:00Z", 3.21, "KiloW"),
-            ("data", "Total%20yield", "2024-05-13T12:00:00Z", 1234.567, "KiloW-HR"),
+            ("data", "Power%20Analog", "2024-05-13T12:00:00Z", 3.21, "KiloW"),
+            ("data", "Total%20yield%20Counter", "2024-05-13T12:00:00Z", 1234.567, "KiloW-HR"),
         ],
     ),
     "Fronius Solar.web": (
@@ -437,3 +438,31 @@ def test_noaa_values_with_quality_codes_are_not_read_as_numbers(tmp_path):
     )
     with pytest.raises(SourceError, match="no column has numbers"):
         draft_mapping_from_csv(tmp_path / "data.csv")
+
+
+@pytest.mark.parametrize("space", [" ", "\u202f", "\u00a0", "\u2009"], ids=ascii)
+@pytest.mark.parametrize(
+    ("header", "form"),
+    [
+        ("date,time", "5/14/2026,{0}:00:00_PM"),
+        ("time", '"5/14/2026, {0}:00:00_PM"'),
+        ("time", '"14/05/2026,_{1}:00:00"'),
+        ("time", '"14.5.2026,_{1}:00:00"'),
+        ("time", '"2026-05-14,_{1}:00:00"'),
+        ("time", "14_May_2026_{1}:00"),
+    ],
+)
+def test_draft_reads_times_as_javascript_prints_them(tmp_path, header, form, space):
+    rows = "".join(f"{form.format(hour, hour + 12).replace('_', space)},{hour}.5\n" for hour in (1, 2, 3))
+    (tmp_path / "data.csv").write_text(f"{header},v\n{rows}", encoding="utf-8")
+    expected = [("data", "v", f"2026-05-14T{hour + 12}:00:00Z", hour + 0.5, "") for hour in (1, 2, 3)]
+    assert map_with_draft(tmp_path / "data.csv") == (expected, [])
+
+
+@pytest.mark.parametrize("form", ["{}:00:00 a.m.", "\u5348\u524d{}:00", "{0}:00-{0}:59"], ids=ascii)
+def test_time_of_day_in_an_unknown_format_is_not_taken_for_a_sensor(tmp_path, form):
+    rows = "".join(f"5/{day}/2026,{form.format(hour)},{hour}.5\n" for day in (14, 15) for hour in (1, 2, 3))
+    (tmp_path / "data.csv").write_text(f"date,slot,v\n{rows}", encoding="utf-8")
+    draft = draft_mapping(tmp_path / "data.csv")
+    assert (draft.key.roles.sensor_columns, draft.key.roles.property_columns) == ((), ())
+    assert "slot" in draft.failure

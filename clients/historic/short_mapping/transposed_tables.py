@@ -1,0 +1,33 @@
+"""Recognizes a table that has a column for each time, which no mapping can read."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from .drafted_times import is_date, is_time_of_day
+from .roles import is_missing_value_marker
+from .sheet import NUMBER_REGEX, CsvSample
+
+_YEAR_REGEX: Final = re.compile(r"(?:19|20)[0-9]{2}")
+
+
+def describe_times_in_header(table: CsvSample, *, counts_years: bool = False) -> str:
+    """Return the obstacle and its remedy if several columns of numbers are named by times, or else an empty string.
+
+    A register can have a number for each year, so years count only with `counts_years`.
+    """
+    names = [
+        name
+        for index, name in enumerate(table.column_names)
+        if (is_date(name) or is_time_of_day(name) or (counts_years and _YEAR_REGEX.fullmatch(name)))
+        and all(NUMBER_REGEX.fullmatch(cell) or is_missing_value_marker(cell) for cell in table.column_cells(index)[:1])
+    ]
+    if len(names) < 2:
+        return ""
+    others = [name for name in table.column_names if name not in names]
+    return (
+        f"the times are the names of columns, from {names[0]!r} to {names[-1]!r}, and an import needs a row for each "
+        "time. Reshape the table so that it has a column of times and one of values: with Unpivot Columns in Excel's "
+        f"Power Query, or in pandas with table.melt({others!r:.200}, var_name='time')"
+    )
