@@ -43,7 +43,9 @@ class Element:
         """Decide that the element is not applied."""
         name = self.context.element_key_or_index
         self.outcome = outcome
-        reason = reason if name is None else f"element {name!r:.50}: {reason}"
+        if name is not None:
+            parent = "".join(f" of {each!r:.50}" for each in self.context.element_location[-2:-1])
+            reason = f"element {name!r:.50}{parent}: {reason}"
         self.reason = reason[:300].encode(errors="backslashreplace").decode()  # JSON can contain lone surrogates
 
     def compute_id(self) -> str:

@@ -22,6 +22,7 @@ from .exact_jsonpath import ExactJsonPathEnvironment
 
 _JSONPATH_ENVIRONMENT = ExactJsonPathEnvironment(strict=True)  # RFC 9535
 _TOPIC_LEVEL_PATH_PATTERN = re.compile(r"\$topic\.([1-9][0-9]{0,2})(\.\.)?")
+_NAME_LEVEL_PATH_PATTERN = re.compile(r"\$name\.([1-9][0-9]{0,2})")
 _ARRAY_INDEX_PATTERN = re.compile(r"0|[1-9][0-9]{0,8}")
 # Wildcards, subscripts, quotes and escapes of other path languages. A unit, as in `temp[C]`, is part of a name.
 _INVALID_DOTTED_PATH_PATTERN = re.compile(r"""(^|\.)(\*?(\.|$)|["'])|\[(-?[0-9]*\]|[*?"'])|\\\.""")
@@ -35,13 +36,15 @@ class MissingListError(ValueError):
 class MessagePathContext:
     """A received message and its current JSON element, from which the values of an update's variables are read.
 
-    Without the setting `each`, the element is the whole JSON document.
+    Without the setting `each`, the element is the whole JSON document. If `each` has wildcards or filters,
+    `element_location` has the names and indexes that lead from the document to the element.
     """
 
     message: InputMessage
     json_document: Any
     current_json_element: Any
     element_key_or_index: str | int | None = None
+    element_location: tuple[str | int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +87,8 @@ def compile_variable_value_path(path: str, config: InputConfig, *, has_elements:
     if level := _TOPIC_LEVEL_PATH_PATTERN.fullmatch(path):
         address = None if kind is None else TopicAddress.parse(config.url)
         return _compile_topic_level_getter(int(level[1]), address, includes_rest=bool(level[2]))
+    if level := _NAME_LEVEL_PATH_PATTERN.fullmatch(path):
+        return _compile_name_level_getter(int(level[1]), config.each)
     if path.startswith(("$message.", "$message/", "$message[")):
         subpath = path.removeprefix("$message")
         is_jsonpath = subpath.startswith("[") or (
@@ -97,10 +102,10 @@ def compile_variable_value_path(path: str, config: InputConfig, *, has_elements:
 
 def compile_json_elements_path(
     path: str, *, needs_container: bool = False
-) -> Callable[[Any], Iterable[tuple[str | int, Any]]]:
+) -> Callable[[Any], Iterable[tuple[tuple[str | int, ...], Any]]]:
     """Compile the path in the setting `each` into a function that lists the JSON elements found at that path.
 
-    Each element is returned with its member name or array index.
+    Each element is returned with its location, which ends with its member name or array index.
 
     The function raises ValueError if the path leads to neither an array nor an object. A JSONPath with a wildcard or a
     filter just has no matches then, unless `needs_container` requires the part before these to lead to one.
@@ -112,24 +117,32 @@ def compile_json_elements_path(
         start = takewhile(lambda segment: JSONPath(env=query.env, segments=[segment]).singular_query(), query.segments)
         check_container = compile_json_elements_path("$" + "".join(map(str, start))) if needs_container else None
 
-        def matches(document: Any) -> Iterable[tuple[str | int, Any]]:
+        def matches(document: Any) -> Iterable[tuple[tuple[str | int, ...], Any]]:
             if check_container is not None:
                 check_container(document)
-            return ((match.parts[-1], match.obj) for match in _find_jsonpath_matches(query, document))
+            return ((match.parts, match.obj) for match in _find_jsonpath_matches(query, document))
 
         return matches
     find = _compile_json_value_getter("$" if path == "$body" else path)
 
-    def elements(document: Any) -> Iterable[tuple[str | int, Any]]:
+    def elements(document: Any) -> Iterable[tuple[tuple[str | int, ...], Any]]:
         container = find(document)
         if isinstance(container, dict):
-            return container.items()
+            return zip(zip(container), container.values(), strict=True)
         if isinstance(container, list):
-            return enumerate(container)
+            return zip(zip(range(len(container))), container, strict=True)
         error_class = MissingListError if container is None else ValueError
         raise error_class(f"the message has no array or object at {path}")
 
     return elements
+
+
+def _compile_name_level_getter(level: int, each: str) -> MessageValuePath:
+    if not _is_jsonpath(each) or (query := _parse_jsonpath(each)).singular_query():
+        raise ValueError(f"$name.{level} needs the setting `each` with a wildcard, as in $.*[*]")
+    if level > len(query.segments) and ".." not in each:
+        raise ValueError(f"each = {each!r} has no level {level}")
+    return MessageValuePath(lambda context: next(iter(context.element_location[level - 1 :]), None))
 
 
 def _compile_topic_level_getter(level: int, address: TopicAddress | None, *, includes_rest: bool) -> MessageValuePath:
@@ -153,8 +166,8 @@ def _compile_json_value_getter(path: str) -> Callable[[Any], Any]:
         return lambda value: _find_single_jsonpath_match(query, value, path)
     if path.startswith("$"):
         raise ValueError(
-            f"expected one of {', '.join(_MESSAGE_METADATA_GETTERS)}, $topic.1, $topic.2.., $message.NAME, or a "
-            "JSONPath such as $.NAME"
+            f"expected one of {', '.join(_MESSAGE_METADATA_GETTERS)}, $topic.1, $topic.2.., $name.1, "
+            "$message.NAME, or a JSONPath such as $.NAME"
         )
     names = path.split(".")
     if path.startswith("/"):

@@ -93,7 +93,7 @@ class ShortForm:
         }
         paths = [*self._sensor.paths, self._time_path, *self._quantities.paths]
         self.needs_parsed_json_body = any(each.needs_parsed_json_body for each in paths)
-        self._reads_element_name = any(each.text == "$name" for each in paths)
+        self._reads_element_name = any(each.text.startswith("$name") for each in paths)
         self.digest = digest_short_form(config, self._base)
         self.iri_templates = [self._sensor.text]
 
@@ -130,6 +130,7 @@ class ShortForm:
                 budget.spend((report.sensor, report.time, finding.name, finding.value))
             reports.append(report)
         self._has_seen_message = True
+        self._sensor.check_names(contexts)
         if may_skip and self._config.filters:
             for report in reports:
                 if report.findings and isinstance(report.error, _MissingTimeError):
@@ -235,7 +236,9 @@ class ShortForm:
             return context
         key = context.element_key_or_index
         name = quantity_name if key is None else f"{key}.{quantity_name}"
-        return MessagePathContext(context.message, context.json_document, context.current_json_element, name)
+        return MessagePathContext(
+            context.message, context.json_document, context.current_json_element, name, context.element_location
+        )
 
     def _declare(self, report: _Report, finding: Finding) -> DeclaredReading:
         segment = encode_iri_part(finding.name)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 
 from pyoxigraph import NamedNode
@@ -85,6 +85,16 @@ class SensorTemplate:
             if id_ != id_.strip(PADDING):
                 self.warning += "; to remove the padding, as an import of CSV does, write trim_ids = true"
         return self._join([encode_iri_part(id_) for id_ in ids])
+
+    def check_names(self, contexts: Sequence[MessagePathContext]) -> None:
+        """Warn if the sensor is only an index, which the elements of several lists share."""
+        if [path.text for path in self.paths] == ["$name"]:
+            lists = {each.element_location[:-1] for each in contexts if isinstance(each.element_key_or_index, int)}
+            if len(lists) > 1:
+                level = len(min(lists, key=len))
+                self.warning = (
+                    f"{self._setting}: $name is an index in each of several lists; the list's name is $name.{level}"
+                )
 
     def _join(self, ids: list[str]) -> str:
         iri = self._start

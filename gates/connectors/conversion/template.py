@@ -169,13 +169,14 @@ class MessageToUpdateConverter:
         limit = self._config.elements
         contexts: list[MessagePathContext] = []
         for page in pages:
-            elements: Sequence[tuple[str | int, Any]] = list(islice(self._find_json_elements(page), limit + 1))
+            elements = list(islice(self._find_json_elements(page), limit + 1))
             if len(contexts) + len(elements) > limit:
                 raise RequestTooLarge(f"the message has more elements than the {limit} that `elements` allows")
             if self._config.format == "senml":
                 records = (record for _, record in elements)
-                elements = senml.resolve_senml_records(records, message.timestamp, self._config.id_chars)
-            contexts += [MessagePathContext(message, page, element, name) for name, element in elements]
+                resolved = senml.resolve_senml_records(records, message.timestamp, self._config.id_chars)
+                elements = [((name,), record) for name, record in resolved]
+            contexts += [MessagePathContext(message, page, element, place[-1], place) for place, element in elements]
         return contexts
 
 

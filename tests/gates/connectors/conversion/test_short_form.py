@@ -359,3 +359,18 @@ def test_filters_skips_a_message_without_its_list(content, filters, is_skipped):
     else:
         with pytest.raises(MalformedRequest):
             converter.convert(message)
+
+
+@pytest.mark.parametrize("each", ["", "items", "$.items", "$.*"])
+def test_level_of_a_name_needs_a_path_with_wildcards_that_has_it(each):
+    with pytest.raises(ConfigError, match="each"):
+        create_converter(each=each, sensor="$name.2", values=["t"])
+
+
+@pytest.mark.parametrize(
+    ("body", "has_warning"), [({"A": [{"t": 1}], "B": [{"t": 2}]}, True), ({"A": [{"t": 1}]}, False)]
+)
+def test_index_that_several_lists_share_gives_a_warning(body, has_warning):
+    converter = create_converter(each="$.*[*]", sensor="$name", values=["t"])
+    converter.convert(build_message(body))
+    assert ("$name.1" in converter.warning) == has_warning
