@@ -16,7 +16,7 @@ import click
 
 from triplewire.broker.errors import BrokerRefused
 from triplewire.clients.commands.common import format_count
-from triplewire.clients.historic.loading.backfill import PointUploader, find_history, read_chunk
+from triplewire.clients.historic.loading.backfill import PointUploader, Span, find_history, read_chunk
 from triplewire.clients.historic.loading.history_keys import find_differently_padded_keys, find_disjoint_keys
 from triplewire.clients.historic.loading.history_units import (
     describe_mixed_units,
@@ -31,6 +31,7 @@ from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.historic.plain.preview import ImportPreview
 from triplewire.clients.historic.plan import MappingPlan
 from triplewire.clients.historic.point_mapping import TIME_PREDICATE, VALUE_PREDICATE, PointMapping, plan_points
+from triplewire.clients.protocol.history_edits import HistoryEdit
 from triplewire.clients.sparql import SparqlClient
 
 from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
@@ -104,8 +105,8 @@ class HistoryDestination:
             self._warn_of_other_keys(client, files.read_lines, "run `triplewire import undo`, and correct the mapping")
             editor = client.edit_history(self.name)
             recorder.start_backfill(files, self.name, editor, client.dataset_facts().id)
-            has_next_chunk = partial(self._has_next_chunk, client, files, progress_file)
-            if pace.restart_from_beginning or not recorder.has_intact_points(editor, has_next_chunk):
+            find_span = partial(self._find_next_span, client, files, progress_file)
+            if pace.restart_from_beginning or not recorder.check_resumption(editor, find_span):
                 progress_file.save(START_POSITION)
             uploader = PointUploader(
                 editor,
@@ -122,12 +123,22 @@ class HistoryDestination:
                 summary = self._summarize(uploader, time.monotonic() - started_at, recorder.undo_command)
                 print(*summary, sep="\n", file=sys.stderr)
 
-    def _has_next_chunk(self, client: SparqlClient, files: NQuadsPartFiles, progress_file: LoadProgressFile) -> bool:
-        """Return whether the history has the points that follow the saved progress."""
-        lines = islice(files.read_lines(), progress_file.read().count_lines(files), None)
-        chunk = read_chunk(lines)
+    def _find_next_span(
+        self, client: SparqlClient, files: NQuadsPartFiles, progress_file: LoadProgressFile, edit: HistoryEdit
+    ) -> Span | None:
+        """Return the span of the chunk after the saved progress, if `edit` is the backfill that has stored it."""
+        position = progress_file.read()
+        chunk: list[bytes] = []
+        for number, part in enumerate(files.manifest_entries[position.part :]):
+            with files.open(part) as lines:
+                if chunk := read_chunk(islice(lines, 0 if number else position.lines, None)):
+                    break
+        if not chunk or (edit.kind, edit.points) != ("backfill", len(chunk)):
+            return None
         stored_points = compare_points(chunk, client, find_history(client, self.name))
-        return sum(stored.is_equal for stored in stored_points) == len(chunk)
+        if sum(stored.is_equal for stored in stored_points) < len(chunk):
+            return None
+        return Span(min(chunk).decode(), max(chunk).decode(), [edit.edit])
 
     def check_preview(self, preview: ImportPreview) -> None:
         """Warn if a dry run continues none of the history's series, and print how many points it would replace."""

@@ -21,6 +21,7 @@ from triplewire.clients.historic.loading.import_points import has_unreplaced_poi
 from triplewire.clients.historic.loading.stored_readings import ImportedQuads, QuadLookup, has_observations
 from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.history_editor import HistoryEditor
+from triplewire.clients.protocol.history_edits import HistoryEdit
 
 from .terminal import print_warning
 
@@ -98,22 +99,26 @@ class ImportRecorder:
         """Note that the broker has accepted a part of an import into the dataset."""
         self._has_no_writes = False
 
-    def has_intact_points(self, editor: HistoryEditor, has_next_chunk: Callable[[], bool]) -> bool:
+    def check_resumption(self, editor: HistoryEditor, find_span: Callable[[HistoryEdit], Span | None]) -> bool:
         """Return whether no other edit can have changed the points of an earlier run. Without a record, assume so.
 
-        `has_next_chunk` tells whether the broker has stored the request during which that run was interrupted.
+        If that run was interrupted during a request, record the request's backfill, so that an undo includes it.
+        `find_span` returns the span of that request if an edit has stored its points.
         """
         if self._record is None:
             return True
         with suppress(BrokerRefused, OSError):
             last_edit = self._record.read_last_edit()
-            newest = list(islice(editor.iter_edits(), 2)) if last_edit else []
-            ids = [edit.edit for edit in newest]
-            if last_edit not in ids or last_edit == ids[0]:
-                return last_edit in ids
-            if newest[0].kind == "backfill" and self._record.has_unanswered_request():
-                records = ImportLog(os.environ).list_records()
-                return not any(ids[0] in record.read_edits() for record in records) and has_next_chunk()
+            edits = list(islice(editor.iter_edits(), 2)) if last_edit else []
+            if last_edit not in [edit.edit for edit in edits]:
+                return False
+            newest = edits[0]
+            if newest.edit == last_edit:
+                return True
+            is_logged = any(newest.edit in record.read_edits() for record in ImportLog(os.environ).list_records())
+            if not is_logged and self._record.has_unanswered_request() and (span := find_span(newest)):
+                self.add_edits({newest.edit: span})
+                return True
         return False
 
     def add_request(self) -> None:

@@ -174,6 +174,9 @@ def test_resumed_backfill_ends_like_an_uninterrupted_one(site, monkeypatch, is_s
     site.import_file("a", "utc", *TO_HISTORY)
     assert site.read_all() == expected
     assert (uploads.count(uploads[0]) == 1) == (other == "nothing")
+    if other == "nothing":
+        assert site.run("undo", *site.list_ids()) == 0
+        assert site.client.points("readings") == []
 
 
 @pytest.mark.parametrize("has_replay", [True, False], ids=["current", "0.9.0"])
