@@ -235,6 +235,7 @@ class _Remover:
         self._kept = kept
         self._lookup = lookup
         self._subjects_with_other_values: set[object] = set()
+        self._changed_quantities: set[object] = set()
 
     def remove_readings(self, record: ImportRecord) -> int:
         """Remove the results and then the observations of an import, and return the number of removed quads."""
@@ -245,7 +246,7 @@ class _Remover:
             for lines in _read_readings(record)
             if hash(get_subject(lines)) in result_hashes and not has_observations(lines)
         )
-        # The results come first, because an observation keeps its link to a result that stays.
+        # The results come first, because an observation keeps its link to a result that someone has changed.
         observations = filter(has_observations, _read_readings(record))
         return sum(map(self._remove_batch, chain(batch_readings(results), batch_readings(observations))))
 
@@ -253,15 +254,16 @@ class _Remover:
         stored = fetch_subjects(batch, self._lookup)
         if stored is None:
             return 0
-        quads = parse_lines([line for line in lines if hash(line) in self._owned] for lines in batch)
-        quads = {line: quad for line, quad in quads.items() if quad in stored and quad not in self._kept}
+        imported = parse_lines(batch)
+        quads = {line: quad for line, quad in imported.items() if hash(line) in self._owned and quad in stored}
+        quads = {line: quad for line, quad in quads.items() if quad not in self._kept}
         for quad in quads.values():
             stored.remove(quad)
-        for predicate in (SIMPLE_RESULT, NUMERIC_VALUE):
-            self._subjects_with_other_values |= {
-                (quad.subject, quad.graph_name) for quad in stored.quads_for_pattern(None, predicate, None)
-            }
+        self._subjects_with_other_values |= _find_holders(stored, SIMPLE_RESULT) | _find_holders(stored, NUMERIC_VALUE)
         lines = [line for line, quad in quads.items() if not self._is_needed(quad, stored)]
+        for quad in imported.values():
+            stored.remove(quad)
+        self._changed_quantities |= _find_holders(stored, NUMERIC_VALUE)
         for start in range(0, len(lines), _LINES_PER_UPDATE):
             for update in build_insert_updates(lines[start : start + _LINES_PER_UPDATE], operation=b"DELETE"):
                 send_update(update, self._lookup.client, self._lookup.retry_timeout_s)
@@ -270,13 +272,17 @@ class _Remover:
     def _is_needed(self, quad: Quad, remaining: Store) -> bool:
         """Return whether a value that stays would otherwise lack its class, sensor, property, time, unit or link."""
         if quad.predicate == HAS_RESULT:
-            return (quad.object, quad.graph_name) in self._subjects_with_other_values
+            return (quad.object, quad.graph_name) in self._changed_quantities
         if (quad.subject, quad.graph_name) not in self._subjects_with_other_values:
             return False
         if quad.predicate not in _PREDICATES_THAT_VALUES_NEED:
             return False
         is_type = quad.predicate.value == f"{RDF}type"  # Inference can have added other classes.
         return is_type or not list(remaining.quads_for_pattern(quad.subject, quad.predicate, None, quad.graph_name))
+
+
+def _find_holders(store: Store, predicate: NamedNode) -> set[object]:
+    return {(quad.subject, quad.graph_name) for quad in store.quads_for_pattern(None, predicate, None)}
 
 
 def _read_readings(record: ImportRecord) -> Iterator[list[bytes]]:

@@ -177,14 +177,11 @@ def fingerprint_mapping_inputs(mapping: Path, sources: Iterable[str], *extra_tex
     return digest.hexdigest()
 
 
-def total_source_bytes(sources: Iterable[str]) -> float:
+def total_source_bytes(sources: Sequence[str]) -> float:
     """Return the total size of the source files, or infinity if any source is remote."""
-    total = 0.0
-    for source in sources:
-        if not is_local_path(source):
-            return math.inf
-        total += sum(file.stat().st_size for file in _expand_source_path(source))
-    return total
+    if not all(map(is_local_path, sources)):
+        return math.inf
+    return sum(file.stat().st_size for source in sources for file in _expand_source_path(source))
 
 
 def _expand_source_path(source: str) -> Iterator[Path]:

@@ -147,12 +147,7 @@ def has_observations(lines: Iterable[bytes]) -> bool:
 
 def read_readings(quads: ImportedQuads) -> Iterator[list[bytes]]:
     """Yield the lines of each reading of an import, with the graph into which the import puts them."""
-    return read_subjects(quads, _is_reading)
-
-
-def _is_reading(lines: list[bytes]) -> bool:
-    text = b"".join(lines)
-    return _OBSERVATION_MARK in text or _RESULT_MARK in text
+    return read_subjects(quads, lambda lines: _OBSERVATION_MARK in (text := b"".join(lines)) or _RESULT_MARK in text)
 
 
 def read_subjects(quads: ImportedQuads, is_wanted: Callable[[list[bytes]], bool]) -> Iterator[list[bytes]]:

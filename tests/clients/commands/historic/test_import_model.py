@@ -285,6 +285,9 @@ class ImportModel:
             assert len(values) <= 1
             assert values <= {row.value for row in self.rows if row.key == key}
         assert results == expected
+        for graph in () if self.unfinished else GRAPHS.values():
+            orphan = "?o sosa:hasResult|sosa:hasSimpleResult ?r FILTER NOT EXISTS { ?o a sosa:Observation }"
+            assert not store.query(f"{PREFIXES} ASK {{ {graph} {{ {orphan} }} }}")
         assert self.select_copies(store) == self.copies
         for path in self.ids.keys() - self.unfinished:
             source = self.sources[path]

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 from support.examples import slow_after
-from support.import_site import HISTORY, HOURS_BY_FILE, MAPPING, MAPPINGS, SOSA, TARGETS, TO_HISTORY, Site
+from support.import_site import HISTORY, HOURS_BY_FILE, MAPPING, MAPPINGS, RML_MAPPING, SOSA, TARGETS, TO_HISTORY, Site
 from support.running import RunningBroker
 from support.waiting import wait_until
 
@@ -133,6 +133,42 @@ def test_undo_keeps_the_readings_of_a_later_import_whose_own_reading_was_deleted
     assert (second_id in site.capsys.readouterr().err) == ("address" in facts)
     query = "SELECT ?n { ?o sosa:resultTime ?t ; sosa:hasResult/<http://qudt.org/schema/qudt/numericValue> ?n }"
     assert sorted(row["n"] for row in site.client.rows(SOSA + query)) == [1, 2]
+
+
+def test_undo_ignores_a_later_import_into_another_broker(site, other_url):
+    empty = site.read_all()
+    site.import_file("c", "utc")
+    Site(other_url, None, site.capsys).import_file("a", "utc")
+    assert site.run("undo", site.list_ids()[0]) == 0
+    assert site.read_all() == empty
+    assert cli.run(["import", "undo", *site.list_ids(), "--url", other_url]) == 0
+
+
+@pytest.mark.parametrize(("steps", "undone"), [("1 3 delete 5", [1, 2]), ("3 3again 3 5", [1, 0, 2])])
+def test_undos_restore_no_value_that_was_deleted_or_is_undone(site, steps, undone):
+    empty = site.read_all()
+    for step in steps.split():
+        if step == "delete":
+            site.client.update("DELETE WHERE { ?s ?p ?o }")
+        else:
+            Path(f"{step}.csv").write_text(f"room,time,t\nlab,2024-07-01 01:00,{step[0]}\n")
+            site.import_file(step, "bare")
+    ids = site.list_ids()
+    for index in undone:
+        assert site.run("undo", ids[index]) == 0
+    assert site.read_all() == empty
+
+
+def test_undo_keeps_a_quantity_that_an_earlier_observation_shares(site):
+    Path("rml.yml").write_text(RML_MAPPING)
+    states = []
+    for room in "lab", "hall":
+        states.append(site.read_all())
+        Path(f"{room}.csv").write_text(f"room,time,t\n{room},2024-07-01T01:00:00Z,20\n")
+        assert site.run(f"{room}.csv", "--mapping", "rml.yml", "--no-spark") == 0
+    for id_ in reversed(site.list_ids()):
+        assert site.run("undo", id_) == 0
+        assert site.read_all() == states.pop()
 
 
 def test_undo_ignores_a_later_import_that_the_broker_has_refused(site, monkeypatch):
