@@ -159,15 +159,19 @@ class CoreThread:
     def _refuse_overdue_jobs(self) -> None:
         """Fail the senders of the jobs that have waited for `scheduler.timeout_s`, and set a timer for the next one."""
         self._timeout_timer = None
-        overdue_before = time.monotonic() - self._config.timeout_s
+        now = time.monotonic()
         later_times = []
         for job in (*self._normal_priority_jobs.list_jobs(), *self._low_priority_jobs.copy()):
-            if job.enqueued_at > overdue_before:
+            waited_s = now - job.enqueued_at
+            if waited_s <= self._config.timeout_s:
                 later_times.append(job.enqueued_at)
-            elif not isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT) and job.try_claim():
+            elif self._is_overdue(job, waited_s) and job.try_claim():
                 job.fail(self._create_timeout_error())
         if later_times:
             self._set_timeout_timer(min(later_times))
+
+    def _is_overdue(self, job: CoreJob, waited_s: float) -> bool:
+        return waited_s > self._config.timeout_s and not isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT)
 
     def _create_timeout_error(self) -> WaitTimedOut:
         return WaitTimedOut(f"the request waited more than {self._config.timeout_s} s (scheduler.timeout_s)")
@@ -202,7 +206,7 @@ class CoreThread:
     def _run_job(self, job: CoreJob) -> None:
         started_at = self._busy_since = time.monotonic()
         waited_s = started_at - job.enqueued_at
-        outcome = self._execute_job_request(job)
+        outcome = self._execute_job_request(job, waited_s)
         self._busy_since = None
         self.queue_wait_histogram.observe(waited_s)
         self.work_duration_histogram.observe(time.monotonic() - started_at)
@@ -214,13 +218,13 @@ class CoreThread:
             self._jobs_awaiting_disk_sync.append((job, outcome))
             self._disk_sync_thread.submit(self._sync_store_and_finish_jobs)
 
-    def _execute_job_request(self, job: CoreJob) -> CoreRequestOutcome | BrokerError:
+    def _execute_job_request(self, job: CoreJob, waited_s: float) -> CoreRequestOutcome | BrokerError:
         """Pass a job's request to the core, unless it has timed out in the queue."""
         if isinstance(job.request, CoreCall):
             return call_core_catching_errors("a call on the core thread", job.request.run)
         if job.trace is not None:
             job.trace.end_span("wait")
-        if not job.try_claim():
+        if not job.try_claim() or self._is_overdue(job, waited_s):  # the timer can be late
             return self._create_timeout_error()
         if isinstance(job.request, UpdateSeries):
             return execute_series(job.request, self._execute_update)

@@ -17,17 +17,21 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Row
+from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, QuadPattern, Row
+from triplewire.broker.model.quad_sets import count_by_graph
 from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.store.protocol import Store
 from triplewire.spu.dataflow.unit import DataflowSpu
 from triplewire.spu.instances import QueryTemplateInstance
+from triplewire.spu.pattern_index import QuadPatternIndex
 
 from .query_group import QueryGroup, ResultChangesWithSubscriptions
 
 _MIN_CHANGED_QUADS = 20_000  # the rules handle fewer in the time that a new reader process takes
 # Oxigraph evaluates a query over this many quads in the time that the rules take for one changed quad.
 _STORED_QUADS_PER_CHANGED_QUAD = 16
+# Comparing two whole results costs more than the rules, unless a write changes this share of the dataset.
+_MIN_SHARE_FOR_TWO_RESULTS = 1 / 4
 _MAX_S_PER_CHANGED_QUAD = 10e-6
 
 
@@ -47,9 +51,12 @@ class Reevaluation:
         spu = group.spu
         if not isinstance(spu, DataflowSpu) or group.query_clock is not None or spu.is_collecting_writes:
             return None
-        changed_count = delta.count_quads_with({pattern.mask.predicate for pattern in spu.watched_patterns or ()})
-        stored_count = store.quad_count * len(group.subscriptions_by_instance)
-        if changed_count < max(_MIN_CHANGED_QUADS, stored_count / _STORED_QUADS_PER_CHANGED_QUAD):
+        changed_count = _count_watched_quads(delta, spu)
+        stored_count = store.quad_count + max(len(delta.inserted) - len(delta.deleted), 0)
+        read_count = stored_count * len(group.subscriptions_by_instance)
+        if changed_count < max(_MIN_CHANGED_QUADS, read_count / _STORED_QUADS_PER_CHANGED_QUAD):
+            return None
+        if not spu.plan.stages and len(delta.inserted) + len(delta.deleted) < stored_count * _MIN_SHARE_FOR_TWO_RESULTS:
             return None
         if spu.has_made_choice:
             return None
@@ -84,3 +91,16 @@ class Reevaluation:
             subscription = next(iter(self.group.subscriptions_of_instance(instance)))
             results[instance] = store.evaluate(subscription.query)
         return results
+
+
+def _count_watched_quads(delta: QuadDelta, spu: DataflowSpu) -> int:
+    """Count the changed quads whose predicate and graph a pattern of the plan can match."""
+    index = QuadPatternIndex[None]()
+    index.add(None, (pattern.mask for pattern in spu.watched_patterns or ()))
+    count = 0
+    for predicate, group in delta.group_by_predicate().items():
+        for quads in group:
+            for graph, quad_count in count_by_graph(quads).items():
+                if index.find_keys_for_patterns([QuadPattern(None, predicate, None, graph)]):
+                    count += quad_count
+    return count

@@ -220,19 +220,16 @@ class _PredicateGroup(CountedQuads):
         self._lines_by_graph = lines_by_graph
         self._count = sum(map(len, lines_by_graph.values()))
         self._is_cached = is_cached
-        self._quads: list[Quad] = []
+        self._quads_by_block: dict[int, list[Quad]] = {}
 
     def __iter__(self) -> Iterator[Quad]:
         # This is a generator, so an iteration holds a reference to the group. Otherwise `__del__` could empty the lists
         # during the iteration.
-        if self._quads or not self._is_cached:
-            yield from self._quads or _parse_blocks(self._lines_by_graph)
-            return
-        quads: list[Quad] = []
-        for batch in split_into_batches(_parse_blocks(self._lines_by_graph)):  # a reader may stop at the first quad
-            quads += batch
-            yield from batch
-        self._quads = quads
+        for number, block in enumerate(_join_into_blocks(self._lines_by_graph)):  # a reader may stop at the first quad
+            quads = self._quads_by_block.get(number) or list(parse_quads(block))
+            if self._is_cached:
+                self._quads_by_block[number] = quads
+            yield from quads
 
     def count_by_graph(self) -> Mapping[GraphName, int]:
         """Implement `CountedQuads`."""
@@ -246,7 +243,7 @@ class _PredicateGroup(CountedQuads):
 
     def __del__(self) -> None:
         """Free the lines and quads in batches, so that other threads can run meanwhile."""
-        lists: list[list[Any]] = [self._quads, *self._lines_by_graph.values()]
+        lists: list[list[Any]] = [*self._quads_by_block.values(), *self._lines_by_graph.values()]
         for items in lists:
             while items:
                 del items[-_LINES_PER_BATCH:]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -105,12 +105,6 @@ class QuadDelta:
                 for predicate in {**inserted, **deleted}
             }
         return self._groups
-
-    def count_quads_with(self, predicates: Container[Term | None]) -> int:
-        """Count the changed quads that have one of some predicates, among which None stands for any."""
-        groups = self.group_by_predicate().items()
-        matching = (group for predicate, group in groups if predicate in predicates or None in predicates)
-        return sum(sum(count_by_graph(quads).values()) for group in matching for quads in group)
 
     def narrow(self, is_wanted: Callable[[NamedNode], bool]) -> QuadDelta | ChangedQuads:
         """Return the quads whose predicate `is_wanted`, and possibly others. The caller may iterate over them once.

@@ -342,6 +342,11 @@ class ReaderProcessPool:
                 else:
                     self._starting_process_count += 1
                     break
+                # Queued writes are sent only with a query, and would pile up during an import.
+                if any(delta.is_large or process.has_unsent_writes for delta in deltas):
+                    self._idle_processes.append(process)
+                    self._retire_process(process)
+                    continue
             if self._queue_backlog_or_stop_process(process, deltas):
                 return process
         return self._start_process(None)

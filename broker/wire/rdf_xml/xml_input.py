@@ -8,6 +8,7 @@ can only make it too high. Nothing outside the document is ever read.
 from __future__ import annotations
 
 import re
+from codecs import BOM_UTF8
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import Final, NoReturn
@@ -124,6 +125,7 @@ class XmlInput:
 
     def _remove_declaration(self, head: bytes) -> bytes:
         """Replace the XML declaration with white space, so that all positions stay the same."""
+        head = head.removeprefix(BOM_UTF8)
         if _HTML_REGEX.match(head):
             raise SyntaxError(_HTML_REASON, (None, 1, 1, None))
         declaration = _DECLARATION_REGEX.match(head)

@@ -134,6 +134,13 @@ class TestWork:
         assert core.update(insert_values(20))
         assert core.store.evaluations == 0
 
+    def test_write_to_a_graph_that_the_query_does_not_read_needs_no_evaluation(self, text):
+        core = CountingCore(ROOMS)
+        core.subscribe(text)
+        others = " . ".join(f":s{number} :v 2" for number in range(200))
+        assert core.update(f"INSERT DATA {{ :s1 :v 2 GRAPH :other {{ {others} }} }}")
+        assert core.store.evaluations == 0
+
     @pytest.mark.parametrize("successes", [0, 1])
     def test_rules_take_over_from_a_slow_evaluation(self, text, successes):
         core = CountingCore(ROOMS)
@@ -162,3 +169,11 @@ class TestWork:
         assert core.update("INSERT DATA { :s1 :v 2 }")
         core.update(insert_values(100))
         core.assert_results_are_current()
+
+
+def test_first_load_does_not_evaluate_each_of_many_similar_queries():
+    core = CountingCore([])
+    for number in range(50):
+        core.subscribe(f"SELECT ?s {{ ?s :v ?v FILTER(?v = {number}) }}")
+    assert core.update(insert_values(200))
+    assert core.store.evaluations == 0

@@ -120,6 +120,13 @@ def test_json_results_are_converted_to_every_requested_format(stub, stub_store, 
         assert [row["x"] for row in solutions] == [Literal("1")]
 
 
+def test_rdf_xml_results_may_have_a_byte_order_mark(stub, stub_store):
+    namespaces = 'xmlns:rdf="http://www.w3.org/1999/02/22-rdf-syntax-ns#" xmlns:x="http://x/"'
+    document = f'\ufeff<?xml version="1.0"?><rdf:RDF {namespaces}><x:A rdf:about="urn:a"/></rdf:RDF>'
+    stub.answer = (200, "application/rdf+xml", document)
+    assert len(stub_store.evaluate(CONSTRUCT).rows) == 1
+
+
 @pytest.mark.parametrize("format_", [N_TRIPLES, TURTLE, RDF_XML])
 def test_ntriples_results_are_converted_to_every_requested_format(stub, stub_store, format_):
     stub.answer = (200, "application/n-triples", "<urn:a> <http://x/b> _:c .\n" * 2)

@@ -103,3 +103,13 @@ def test_queries_are_answered_after_a_compaction_within_a_write(open_with_engine
     store.dataset.compact()
     with store.store_lock:
         assert client.submit(count_quads, store).result(30) == 0
+
+
+def test_idle_process_does_not_collect_the_writes_of_an_import(monkeypatch):
+    monkeypatch.setattr(embedded, "_LARGE_DELTA_MIN_QUAD_COUNT", 10)
+    with contextlib.closing(open_store(Config())) as store:
+        for subject in range(6):
+            with store.store_lock:
+                store.apply_update(Update(f"INSERT DATA {{ <urn:s{subject}> <urn:p> {', '.join(map(str, NUMBERS))} }}"))
+        assert store.reader_pool.statistics().forks >= 3
+        assert count_quads(store) == 6 * len(NUMBERS)
