@@ -17,6 +17,7 @@ BENCHMARKS = {
     "reconnection": ("test_reconnection.py", "small or whole", {}),
     "five-million": ("test_reconnection.py", "compaction or disk-small", {"BENCH_TRIPLES": "5000000"}),
     "drasi": ("test_similar_queries.py", "", {}),
+    "tpch": ("test_tpch.py", "", {}),
     "joins": ("test_joins.py", "", {}),
     "readings": ("test_readings.py", "", {}),
     "input-on-kafka": ("test_input_on_kafka.py", "", {}),
