@@ -154,6 +154,7 @@ class SubscriptionChangeQueue(Callbacks):
             if name not in delta.vars:
                 raise ValueError(
                     f"key: there is no ?{name} in the results{format_similar_or_all_names_hint(name, delta.vars)}"
+                    "; to give ?key a value, pass it in a mapping"
                 )
         self._last_returned_change = Change(
             delta,

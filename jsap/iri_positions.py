@@ -74,7 +74,7 @@ def convert_strings_to_iris(
         binding = forced_bindings.get(name)
         if binding is None or binding.type not in {"literal", "typed-literal"} or binding.datatype or binding.language:
             continue
-        is_object = _find_iri_variables(sparql).get(name)
+        is_object = find_iri_variables(sparql).get(name)
         if is_object is None:
             continue
         try:
@@ -104,7 +104,9 @@ def _parse_iri(text: str, namespaces: Mapping[str, str]) -> Iri:
     prefix = find_prefix(text)
     # `ex:hall` is also a valid IRI, but the caller most likely means a prefix that only the broker knows.
     if prefix is not None and prefix not in namespaces and prefix not in SCHEMES_LIKE_PREFIXES:
-        raise ValueError(f"{text!r:.200} has a prefix that no profile declares; pass the full IRI")
+        raise ValueError(
+            f"{text!r:.200} has a prefix that no profile declares; pass the full IRI, in <...> if it has no //"
+        )
     iri = expand_iri(text, namespaces)
     if not is_absolute_iri(iri):
         raise ValueError(f"{text!r:.200} is not an absolute IRI")
@@ -112,7 +114,7 @@ def _parse_iri(text: str, namespaces: Mapping[str, str]) -> Iri:
 
 
 @lru_cache(maxsize=256)  # as for `scan_variables`
-def _find_iri_variables(sparql: str) -> Mapping[str, bool]:
+def find_iri_variables(sparql: str) -> Mapping[str, bool]:
     """Return the variables that take an IRI, and for each one whether it is also an object."""
     scan = scan_variables(sparql)
     roles = {use.token_index: use.role for use in scan.variable_uses if use.role in _ROLES_OF_VALUES}

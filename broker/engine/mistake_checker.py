@@ -25,9 +25,10 @@ from triplewire.broker.sparql.parser import parse_query_or_where_clauses
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import MAX_CACHEABLE_TEXT_CHARS, SparqlTextShape, split_into_shape_and_constants
 from triplewire.broker.sparql.tree import AGGREGATES
-from triplewire.broker.update.split import find_skeleton
+from triplewire.broker.update.split import find_skeleton, list_distinct_operations
 
 _AGGREGATE_PATTERN = re.compile(rf"\b(?:{'|'.join(AGGREGATES)})\b")
+_EXPRESSION_KEYWORDS = ("FILTER", "BIND", "SELECT")
 _MAX_CHARS_FOR_WARNINGS = 65_536  # a longer text is parsed only if it may have to be refused
 _MAX_CACHED_SHAPES = 2048
 
@@ -81,8 +82,22 @@ class MistakeChecker:
         short_text = remove_values_rows(sparql)
         if len(short_text) > _MAX_CHARS_FOR_WARNINGS and not _may_have_aggregate(short_text):
             return ""
+        if update and self._has_only_correct_operations(short_text):
+            return ""
         skeleton = find_skeleton(sparql) if update and len(sparql) <= CHUNK_CHARS else None
         return self._check(short_text, sparql, self._get_defaults(), update, skeleton)
+
+    def _has_only_correct_operations(self, sparql: str) -> bool:
+        """Check each kind of operation in a batch once. Return False if only a check of the whole text can tell."""
+        try:
+            for operation in list_distinct_operations(sparql, *_EXPRESSION_KEYWORDS):
+                if self.try_check_inline(operation, update=True) != "":
+                    return False
+                if find_skeleton(operation) not in self._correct_skeletons:
+                    return False
+        except (ValueError, RequestError):
+            return False
+        return True
 
     def _get_defaults(self) -> Prologue:
         assert self._get_config is not None
@@ -132,7 +147,7 @@ class MistakeChecker:
 
 def _may_have_expression(sparql: str, *, update: bool) -> bool:
     if update:
-        return contains_any(sparql, "FILTER", "BIND", "SELECT") and contains_any(sparql, "WHERE")
+        return contains_any(sparql, *_EXPRESSION_KEYWORDS) and contains_any(sparql, "WHERE")
     return "(" in sparql or contains_any(sparql, "EXISTS")
 
 

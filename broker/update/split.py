@@ -20,7 +20,7 @@ from typing import NamedTuple, Self
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.sparql.lexer import STRING_REGEX_BY_QUOTES
-from triplewire.broker.sparql.long_texts import CHUNK_CHARS
+from triplewire.broker.sparql.long_texts import CHUNK_CHARS, contains_any
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import (
     MAX_CACHEABLE_TEXT_CHARS,
@@ -193,6 +193,30 @@ def find_skeleton(text: str) -> str | None:
     except ValueError:
         return None
     return skeleton if len(skeleton) <= MAX_CACHEABLE_TEXT_CHARS else None
+
+
+def list_distinct_operations(text: str, *keywords: str) -> list[str]:
+    """Return one update for each kind of operation that has any of the `keywords` outside of its terms.
+
+    Operations are of one kind if they differ only in their terms. A wrong cut gives an invalid update.
+
+    Raises:
+        ValueError: The text is invalid, or only the parser can read it.
+    """
+    prologue, skeleton, term_texts = _cut_out_terms_cached(text) if len(text) <= CHUNK_CHARS else _cut_out_terms(text)
+    *pieces, rest = _OPERATION_END_PATTERN.split(skeleton)
+    starts: dict[str, int] = {}
+    start = 0
+    for piece in (*(f"{piece}}}" for piece in pieces), rest):
+        starts.setdefault(piece, start)
+        start += piece.count("\0")
+    updates = []
+    for piece, start in starts.items():
+        if contains_any(piece, *keywords):
+            fragments = piece.split("\0")
+            terms = [*term_texts[start : start + len(fragments) - 1], ""]
+            updates.append(prologue + "".join(map(str.__add__, fragments, terms)))
+    return updates
 
 
 def _cut_out_terms(text: str) -> tuple[str, str, Sequence[str]]:

@@ -15,6 +15,7 @@ from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.values.graph_names import find_prefix
 from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap.forced_bindings import check_variable_names, substitute_terms
+from triplewire.jsap.iri_positions import find_iri_variables
 
 _QUOTED_TEXT = re.compile(r'"(?P<text>.*)"(?:@(?P<language>[\w-]+)|\^\^(?P<datatype>[^"]+))?', re.DOTALL)
 _PATTERNS_BY_DATATYPE = {
@@ -42,6 +43,12 @@ def bind_terms(sparql: str, values: Mapping[str, str | list[str]]) -> str:
                 f"put text between double quotes, as in '{name}=\"text\"'",
                 param_hint="--bind",
             ) from error
+        terms = term_lists.get(name, [single_terms.get(name, "")])
+        if find_iri_variables(sparql).get(name) is False and any(term.startswith('"') for term in terms):
+            raise click.BadParameter(
+                f"?{name} stands where only an IRI can match: write a full IRI or a prefixed name, without quotes",
+                param_hint="--bind",
+            )
     return substitute_terms(sparql, single_terms, term_lists)
 
 

@@ -38,11 +38,11 @@ class GraphResolver:
         """Return the IRI that a name stands for, and print a warning if the user may have meant another."""
         if find_prefix(name) is None:
             return expand_graph_name(name, {})
-        iri = expand_graph_name(name, self.prefixes)
-        if has_undeclared_prefix(name, self.prefixes):
+        iri = expand_graph_name(name, self._prefixes)
+        if has_undeclared_prefix(name, self._prefixes):
             reason = "the broker names no such prefix" if self._client else "only a running broker knows its prefixes"
             _warn(f"{name} is taken as the IRI <{name}>, because {reason}; write the IRI in full, or as '<{name}>'")
-        elif find_literal_meaning(name, self.prefixes) and self._has_graph(name):
+        elif find_literal_meaning(name, self._prefixes) and self._has_graph(name):
             _warn(
                 f"{name} is taken as the IRI <{name}>, because the broker has such a graph; write '<{name}>' or {iri}"
             )
@@ -54,8 +54,7 @@ class GraphResolver:
         return tuple(map(self.resolve, names))
 
     @cached_property
-    def prefixes(self) -> dict[str, str]:
-        """The namespace of each prefix that needs no declaration."""
+    def _prefixes(self) -> dict[str, str]:
         if self._client is None:
             return STANDARD_PREFIXES
         try:

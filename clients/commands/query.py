@@ -6,13 +6,14 @@ import json
 import shutil
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import IO
 
 import click
 
-from triplewire.broker.errors import ConnectionLost, RequestError
+from triplewire.broker.errors import ClientError, ConnectionLost, RequestError
 from triplewire.broker.model import Bindings, QuadCounts, Query
 from triplewire.broker.wire import media
 from triplewire.clients.prefixes import TermFormatter, needs_broker_prefixes
@@ -84,11 +85,13 @@ def query(  # noqa: PLR0917 - one for each option
     """
     request = source.build_query(url)
     with CommandClient(request.url, access.timeout_s, **source.resolve_client_options(url, access)) as client:
-        resolver = GraphResolver(client)
-        operation = override_query_dataset(request.operation, default_graphs, named_graphs, resolver)
+        operation = override_query_dataset(request.operation, default_graphs, named_graphs, GraphResolver(client))
         if format_ is None and is_terminal():
             results = client.query(operation, request.http_method, endpoint=request.url)
-            _print_results(results, TermFormatter.from_query(operation.sparql, resolver.prefixes))
+            prefixes = None
+            with suppress(ClientError):  # The results are also right with full IRIs.
+                prefixes = client.prefixes()
+            _print_results(results, TermFormatter.from_query(operation.sparql, prefixes))
             return
         accept = RESULT_FORMATS[format_].media_type if format_ is not None else PIPED_OUTPUT_ACCEPT_HEADER
         last_chunk = b""

@@ -38,6 +38,9 @@ def test_values_in_place_of_options_are_refused_before_anything_is_sent(run):
       for (const call of calls) {
         for (const options of slips) await assert.rejects(async () => call(options), /TypeError.*sparql`/);
       }
+      for (const slip of [book, book.value, [book], { parameters: { book } }]) {
+        await assert.rejects(broker.update(RETURN, slip), /TypeError.*sparql`/);
+      }
       await assert.rejects(broker.update("DELETE WHERE { ?key ?p ?o }", { key: book }), TypeError);
       assert.equal((await broker.query(LOANS)).length, 2);
     """)
@@ -98,4 +101,13 @@ def test_iri_whose_scheme_is_a_known_prefix_gets_one_warning(run):
         sparql`ASK { ?s unit:p ${new Literal("1", { datatype: `unit:${name}` })} }`;
       }
       assert.deepEqual(warnings.map(warning => warning.match(/<(\\w+):/)[1]), ["ex", "owl", "my", "unit"]);
+    """)
+
+
+def test_receipt_of_a_bundled_update_has_its_warning(run):
+    run("""
+      const mistaken = "INSERT { ?s <urn:p> 1 } WHERE { ?s <urn:a> ?a { ?s <urn:b> ?b FILTER(?b = ?a) } }";
+      const texts = ["INSERT DATA {}", "INSERT DATA {}", mistaken, "INSERT DATA {}"];
+      const receipts = await Promise.all(texts.map(text => broker.update(text)));
+      assert.match(receipts[2].warning, /^\\?a /);
     """)

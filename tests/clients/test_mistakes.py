@@ -87,7 +87,9 @@ def test_bind_without_a_profile_takes_a_term(app, broker, value, term):
     assert [row.terms["note"] for row in app.query("SELECT ?note { ex:emma ex:note ?note }")] == [term]
 
 
-@pytest.mark.parametrize("binding", ["book=Emma", "book=", "book=ex:emma ?p ?o . ?book", "book=ex:a#", "bok=ex:emma"])
+@pytest.mark.parametrize(
+    "binding", ["book=Emma", 'book="Emma"', "book=", "book=ex:emma ?p ?o . ?book", "book=ex:a#", "bok=ex:emma"]
+)
 def test_bind_refuses_what_is_not_one_term_of_a_variable(app, broker, binding):
     assert cli.run(["update", "--url", broker.http, "DELETE WHERE { ?book ex:lentTo ?reader }", "--bind", binding]) != 0
 

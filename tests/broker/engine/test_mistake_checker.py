@@ -124,6 +124,33 @@ def test_texts_of_one_shape_are_parsed_once_and_get_their_own_constants(monkeypa
     assert len(texts) == 1
 
 
+def test_long_update_needs_one_parse_for_each_kind_of_operation(monkeypatch):
+    texts = []
+    parse = mistake_checker.parse_query_or_where_clauses
+
+    def record_and_parse(text, *arguments, **options):
+        texts.append(text)
+        return parse(text, *arguments, **options)
+
+    monkeypatch.setattr(mistake_checker, "parse_query_or_where_clauses", record_and_parse)
+    prose = f"INSERT DATA {{ :a :b 'Select the group where you count', {', '.join(map(str, range(2000)))} }}"
+    batch = [f"INSERT {{ :s{number} :t 1 }} WHERE {{ ?s :t ?o FILTER(?o != {number}) }}" for number in range(200)]
+    assert not check(" ; ".join([prose, *batch]))
+    assert [text.count("INSERT") for text in texts] == [1]
+
+
+@pytest.mark.parametrize("before", ["", "?t :a :b {| :c :d |} ; :e :f .", "# } ;\n"])
+def test_mistake_in_one_operation_of_a_long_update_is_found(before):
+    batch = [f"INSERT {{ :s{number} :t 1 }} WHERE {{ ?s :t ?o FILTER(?o != {number}) }}" for number in range(200)]
+    batch[150] = f"INSERT {{ :a :b :c }} WHERE {{ {OWNER} {before} {{ {UNKNOWN} }} }}"
+    assert check(" ; ".join(batch)).startswith("?p ")
+
+    batch[150] = f"INSERT {{ :a :b :c }} WHERE {{ {before} {{ {MISPLACED[0]} }} }}"
+    with pytest.raises(SparqlSyntaxError) as refusal:
+        check(" ; ".join(batch))
+    assert refusal.value.offset == " ; ".join(batch).index("COUNT")
+
+
 def test_correct_update_vouches_only_for_those_with_the_same_mistakes():
     checker = MistakeChecker(LimitsConfig(), lambda: CONFIG)
     update = "INSERT {{ :a :b :c }} WHERE {{ {} :owner ?p {{ ?k :name ?n FILTER({}) }} }}".format

@@ -4,7 +4,7 @@
 // than its author wants. Such a call fails. Any other unknown option only gets a warning, since programs may pass it.
 
 import { logMistake } from "./errors.js";
-import { listVariables } from "./sparql.js";
+import { hasVariable } from "./sparql.js";
 import { Iri, Literal } from "./terms.js";
 
 const CONTAINER_OF_VALUES = /^(?:(?:init|initial|forced)?bindings?|values|variables|vars|params|args)$/i;
@@ -12,22 +12,35 @@ const CONTAINER_OF_VALUES = /^(?:(?:init|initial|forced)?bindings?|values|variab
 /** Check the options of the method `call`. `text` is its SPARQL, if it takes any. Throw a TypeError for values. */
 export function checkOptions(call, options, knownNames, text) {
   if (options === undefined || options === null) return;
-  if (typeof options !== "object") return logMistake(`${call} ignores a ${typeof options} in place of its options`);
-  const isMap = options instanceof Map;
-  for (const [key, value] of isMap ? options : Object.entries(options)) {
-    const name = String(key).replace(/^[?$]/, "");
-    const isKnown = !isMap && knownNames.includes(key);
-    if (isKnown && key === "key" && value !== undefined && /[?$]key\b/.test(text)) {
+  const refuse = (slip, name = "value") => {
+    throw new TypeError(
+      `${call} does not bind variables, so ${slip} would be ignored: ` +
+        `put each value into the text, as in sparql\`... \${${name}} ...\``,
+    );
+  };
+  const isVariable = name => text !== undefined && hasVariable(String(text), name);
+  const isValue = typeof options === "string" || Array.isArray(options) || isTerm(options);
+  if (isValue && call === "update" && isVariable()) refuse("its second argument");
+  if (isValue || typeof options !== "object") {
+    return logMistake(`${call} ignores an argument that is not an object of options`);
+  }
+  for (const [key, value] of listEntries(options)) {
+    const name = removeSigil(key);
+    if (options instanceof Map || !knownNames.includes(key)) {
+      if (isVariable(name)) refuse(key, name);
+      if (text !== undefined && CONTAINER_OF_VALUES.test(name)) refuse(key);
+      logMistake(`${call} ignores the option ${key}; its options are ${knownNames.join(", ") || "none"}`);
+    } else if (key === "parameters") {
+      // The names of the protocol's parameters have hyphens, which no variable has.
+      const variable = listEntries(value ?? {}).find(([each]) => isVariable(removeSigil(each)));
+      if (variable) refuse(`the parameter ${variable[0]}`, removeSigil(variable[0]));
+    } else if (key === "key" && value !== undefined && isVariable(key)) {
+      if (isTerm(value)) refuse(key, key);
       logMistake(`the option key of ${call} is an idempotency key, and does not bind ?key`);
     }
-    if (isKnown && !(value instanceof Iri || value instanceof Literal)) continue;
-    if (text !== undefined && (CONTAINER_OF_VALUES.test(name) || listVariables(String(text)).includes(name))) {
-      const example = CONTAINER_OF_VALUES.test(name) ? "value" : name;
-      throw new TypeError(
-        `${call} does not bind variables, so ${key} would be ignored: ` +
-          `put each value into the text, as in sparql\`... \${${example}} ...\``,
-      );
-    }
-    if (!isKnown) logMistake(`${call} ignores the option ${key}; its options are ${knownNames.join(", ") || "none"}`);
   }
 }
+
+const isTerm = value => value instanceof Iri || value instanceof Literal;
+const listEntries = options => (options instanceof Map ? [...options] : Object.entries(options));
+const removeSigil = key => String(key).replace(/^[?$]/, "");

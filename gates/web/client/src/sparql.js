@@ -69,9 +69,11 @@ function warnIfPrefix(scheme, texts) {
   }
 }
 
-/** Return the names of the variables in a query or update. */
-export const listVariables = text =>
-  (text.match(TOKEN) ?? []).filter(token => /^[?$]./.test(token)).map(token => token.slice(1));
+/** Return whether a query or update has the variable `name`, or without a name, any variable. */
+export function hasVariable(text, name = "") {
+  if (!text.includes(`?${name}`) && !text.includes(`$${name}`)) return false;
+  return text.match(TOKEN).some(token => /^[?$]./.test(token) && (name === "" || token.slice(1) === name));
+}
 
 /** Join two texts. An empty string and the next quote must not become the start of a long string. */
 const appendText = (text, next) => (next.startsWith('"') && text.endsWith('""') ? `${text} ${next}` : text + next);

@@ -75,7 +75,8 @@ export class UpdateRequests {
     const headers = { "Content-Type": "application/json" };
     const response = await this.#post(new URLSearchParams(RESPONSE_PARAMETERS), token, headers, body, detectsSilence);
     if (!response?.outcomes?.[0]) throw new ConnectionLost("the response is not from the broker");
-    return response.outcomes.map(outcome => (outcome.error ? new BrokerError(outcome) : outcome));
+    const { warning } = response;
+    return response.outcomes.map(outcome => (outcome.error ? new BrokerError(outcome) : { ...outcome, warning }));
   }
 
   async #post(query, token, headers, body, detectsSilence) {
