@@ -22,6 +22,6 @@ def describe_undecided(overlap: Overlap, lookup: QuadLookup) -> Iterator[str]:
         example = min(links, key=str)
         yield (
             f"{len(links):,} stored quantities stay beside new ones, such as {example.object} of {example.subject}. "
-            "An import replaces only a quantity with the same unit that the log attributes to the same mapping. "
-            "If the stored ones are wrong, undo their import, or delete their sosa:hasResult"
+            "An import replaces only a quantity that is named after its value, and that the log attributes to the "
+            "same mapping. If the stored ones are wrong, undo their import, or delete their sosa:hasResult"
         )

@@ -65,7 +65,6 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
             if record.id in ids:
                 with lock_target(record.history), show_spinner("removing"):
                     summary = _undo_import(record.id, destination, client)
-                    record.remove()
                 print(f"the import {record.id} is undone: {summary}", file=sys.stderr)
     if changes_dataset:
         print("note: if you keep an archive, read it with --as-of now to leave these readings out", file=sys.stderr)
@@ -86,13 +85,16 @@ def _undo_import(id_: str, destination: LoadDestination, client: SparqlClient) -
             print_warning(
                 f"the undo keeps {format_count(counts.undecided_observations, 'observation')} that later imports have "
                 f"stated too ({' '.join(counts.undecided_ids)}), because the log does not say whether those went into "
-                "this dataset"
+                "this dataset. The import stays in the list: if you undo those, undo it again"
             )
+        else:
+            record.remove()
         summary = f"{counts.removed_quads:,} quads removed"
         if counts.restored_results:
             summary += f", {format_count(counts.restored_results, 'result')} restored"
         return summary
     undo_backfills(record, records, client, url, _RETRY_TIMEOUT_S)
+    record.remove()
     return f"the history {record.history} is as without it"
 
 

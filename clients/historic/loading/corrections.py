@@ -7,7 +7,7 @@ import only adds. All other quads of the observation stay.
 SSN allows several links to quantities, such as an x and a y, or the same value in another unit. So a link never
 contradicts another, and the result includes only the observation's *own* quantity, which its IRI identifies, and those
 to which the import itself links. But RML can name a quantity after its value. So an import also *supersedes* a quantity
-in the same unit as one of its own, if the log says that an earlier import with the same mapping has linked it.
+that differs from a new one only in its value, also in its name, if the log says that the same mapping has linked it.
 
 Corrections are sent before the parts. Each one deletes the old result and inserts the new one in the same update, so
 an observation never has two results or none. They are computed from the dataset, so a resumed import finds those that
@@ -17,14 +17,17 @@ within the update. A test compares the two.
 
 from __future__ import annotations
 
+import re
 import zlib
 from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from io import BytesIO
 from itertools import chain
 from typing import Final, TypeAlias
+from urllib.parse import unquote
 
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Store, Triple
 
@@ -53,6 +56,7 @@ _UNIT: Final = NamedNode(f"{QUDT}unit")
 _QUANTITY_CLASS: Final = (NamedNode(f"{RDF}type"), NamedNode(f"{QUDT}QuantityValue"))
 _SINGLE_VALUED_PREDICATES: Final = (SIMPLE_RESULT, HAS_RESULT, NUMERIC_VALUE, _UNIT)
 _OWN_QUANTITY_RENAMING: Final = ("observation/", "result/")
+_NUMBER_REGEX: Final = re.compile(r"[+-]?[0-9]+(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?")
 _OBSERVATIONS_PER_QUERY: Final = 1000
 _CORRECTIONS_PER_UPDATE: Final = 50
 
@@ -169,9 +173,26 @@ def _has_same_unit(link: Quad, old: Result, new: Result) -> bool:
     return any(find_units(other, new) == find_units(link, old) for other in _select_links(new))
 
 
+def _list_names_without_value(link: Quad, result: Result) -> set[str]:
+    """Return the IRI of the quantity at the end of a link without its value, for each place where it has that value."""
+    values = set()
+    for quad in result:
+        if (quad.subject, quad.predicate) == (link.object, NUMERIC_VALUE) and isinstance(quad.object, Literal):
+            with suppress(ValueError):
+                values.add(abs(float(quad.object.value)))  # A minus sign in an IRI can be a separator.
+    name = unquote(str(link.object))
+    matches = (match for match in _NUMBER_REGEX.finditer(name) if abs(float(match[0])) in values)
+    return {f"{name[: match.start()]} {name[match.end() :]}" for match in matches}
+
+
 def select_replaced(old: Result, new: Result, linked: Container[Quad]) -> Result:
     """Return the quads of `old` that `new` replaces. `linked` has the links that the same mapping has made earlier."""
-    superseded = {link.object for link in _select_links(old - new) if link in linked and _has_same_unit(link, old, new)}
+    new_names = set[str]().union(*(_list_names_without_value(link, new) for link in _select_links(new - old)))
+    superseded = {
+        link.object
+        for link in _select_links(old - new)
+        if link in linked and _has_same_unit(link, old, new) and new_names & _list_names_without_value(link, old)
+    }
     stated = {(quad.subject, quad.predicate) for quad in new if quad.predicate != HAS_RESULT}
     if not superseded and not any((quad.subject, quad.predicate) in stated for quad in old - new):
         return frozenset()

@@ -85,11 +85,12 @@ def record_overlap(
     Raises:
         ClientError: The broker did not answer a query.
     """
-    has_run = record.knows_present_lines and record.has_reached(dataset_id, record.destination)
-    confirmed_results = {}
-    if has_run:
-        later_records, _ = _list_later_imports(record, all_records, dataset_id, record.destination)
-        confirmed_results = _move_above_later_imports(record, overlap, later_records, lookup)
+    has_run = record.knows_present_lines
+    later_records = _list_later_imports(record, all_records, dataset_id, record.destination)[0] if has_run else []
+    # Another dataset can be a copy that has the earlier run, unless its readings can be from other imports.
+    if later_records and not record.has_reached(dataset_id, record.destination):
+        has_run = False
+    confirmed_results = _move_above_later_imports(record, overlap, later_records, lookup) if has_run else {}
     is_first_run = not has_run or not has_stored_line(_read_owned_readings(record), lookup)
     if is_first_run and record.knows_present_lines:  # The dataset has nothing that an earlier run has added.
         record.created_ns = record.last_run_ns
@@ -213,8 +214,8 @@ def _list_later_imports(
         if not own_lines.isdisjoint(_hash_all_lines(other)):
             if has_reached := other.has_reached(dataset_id or own_id, record.destination, url):
                 reached.append(other)
-            # A dataset that was restored or copied from that of `record` can lack the later imports.
-            elif has_reached is None or own_id in ("", other.read_dataset_id()):
+            # A dataset that was restored or copied from that of `record` may or may not have the later imports.
+            elif has_reached is None or (dataset_id and dataset_id != own_id):
                 undecided.append(other)
     return reached, undecided
 

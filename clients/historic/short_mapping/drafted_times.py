@@ -41,8 +41,10 @@ _DATE_TIME_REGEX: Final = re.compile(
     rf"{_DATE_PATTERN}(?:(?P<gap>[T ]+|, +){_TIME_OF_DAY_PATTERN}(?P<offset> ?{UTC_OFFSET_PATTERN})?)?"
 )
 _TIME_OF_DAY_REGEX: Final = re.compile(_TIME_OF_DAY_PATTERN)
-# Also a time with words in any language, or a range of times, but not a MAC address.
-_LOOSE_TIME_OF_DAY_REGEX: Final = re.compile(r"[^0-9:]*[0-2]?[0-9]:[0-5][0-9](?::[0-5][0-9])?(?:[^0-9:].*)?")
+# Also a time with words in any language, or a range of times, but not a MAC address or a name such as B1:10.
+_LOOSE_TIME_OF_DAY_REGEX: Final = re.compile(
+    r"[^0-9:]*(?<![A-Za-z])[0-2]?[0-9]:[0-5][0-9](?::[0-5][0-9])?(?:[^0-9:].*)?"
+)
 _HHMM_REGEX: Final = re.compile(r"(?:[01][0-9]|2[0-3])[0-5][0-9]|2400")
 _DIGITS_ONLY_FORMAT_BY_LENGTH: Final = {
     8: "yyyyMMdd",

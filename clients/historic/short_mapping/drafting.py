@@ -39,7 +39,7 @@ from .draft_text import (
     to_toml_string,
 )
 from .drafted_tables import find_sensor_name_above_table, open_table_sample
-from .drafted_times import DetectedTimeColumns, list_time_candidates
+from .drafted_times import DetectedTimeColumns
 from .id_columns import has_id_for_each_row
 from .live_series import LiveSeries
 from .mapping_file import parse_toml_mapping
@@ -200,8 +200,8 @@ def _explain_missing_values(sheet: CsvSample, roles: ColumnRoles) -> str:
 def _open_csv_sample(path: Path, corrections: DraftCorrections) -> Iterator[CsvSample]:
     with open_unpacked_files(path, "csv", corrections.sheets) as (_, files):
         # A sample would take a line of times for a row of data.
-        table = read_table_below_header(files, ())
-        if table and (obstacle := describe_times_in_header(table, counts_years=not list_time_candidates(table))):
+        table = None if corrections.value_columns else read_table_below_header(files, ())
+        if table and (obstacle := describe_times_in_header(table, counts_years=True)):
             raise SourceError(f"{path}: {obstacle}")
         with open_table_sample(files, corrections.named_columns) as sheet:
             yield sheet

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from .drafted_times import is_date, is_time_of_day
+from .drafted_times import is_date, is_time_of_day, list_time_candidates
 from .roles import is_missing_value_marker
 from .sheet import NUMBER_REGEX, CsvSample
 
@@ -15,12 +15,20 @@ _YEAR_REGEX: Final = re.compile(r"(?:19|20)[0-9]{2}")
 def describe_times_in_header(table: CsvSample, *, counts_years: bool = False) -> str:
     """Return the obstacle and its remedy if several columns of numbers are named by times, or else an empty string.
 
-    A register can have a number for each year, so years count only with `counts_years`.
+    A register can have a number for each year, so years count only with `counts_years`. If the rows have times, then
+    only times of day count, because a name such as the bus address 1/2/10 just looks like a date.
     """
+    counts_dates = not list_time_candidates(table)
+
+    def is_time(name: str) -> bool:
+        if name[:1].isdigit() and is_time_of_day(name):
+            return True
+        return counts_dates and (is_date(name) or (counts_years and bool(_YEAR_REGEX.fullmatch(name))))
+
     names = [
         name
         for index, name in enumerate(table.column_names)
-        if (is_date(name) or is_time_of_day(name) or (counts_years and _YEAR_REGEX.fullmatch(name)))
+        if is_time(name)
         and all(NUMBER_REGEX.fullmatch(cell) or is_missing_value_marker(cell) for cell in table.column_cells(index)[:1])
     ]
     if len(names) < 2:

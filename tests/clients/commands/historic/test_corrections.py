@@ -179,6 +179,17 @@ def test_corrected_rml_import_replaces_the_quantity_that_the_log_attributes_to_i
     assert read_numbers() == [215, 215]
 
 
+@pytest.mark.parametrize("name", ["$(axis)", "$(axis)/$(t)"])
+def test_rml_import_keeps_the_other_axes_of_an_observation(site, name):
+    Path("rml.yml").write_text(RML_MAPPING.replace("celsius/$(t)", f"position/{name}"))
+    for number, axes in enumerate([{"x": 10}, {"y": 20, "z": -30}, {"z": 31.5}]):
+        rows = "".join(f"lab,2024-07-01T08:00:00Z,{axis},{value}\n" for axis, value in axes.items())
+        Path(f"{number}.csv").write_text(f"room,time,axis,t\n{rows}")
+        assert site.run(f"{number}.csv", "--mapping", "rml.yml", "--no-spark") == 0
+    rows = site.client.rows(f"{SOSA} SELECT ?n {{ ?o sosa:hasResult/<{QUDT}numericValue> ?n }}")
+    assert sorted(row["n"] for row in rows) == [10, 20, 31.5]
+
+
 @pytest.mark.parametrize("has_facts", [True, False], ids=["current broker", "older broker"])
 def test_value_is_corrected_although_a_named_graph_repeats_it(site, monkeypatch, has_facts):
     if not has_facts:

@@ -316,6 +316,23 @@ def test_table_with_a_column_for_each_time_gets_a_recipe_that_works(capsys, text
     assert "failed" not in output.err
 
 
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("time,1/2/10,1/2/11\n2026-05-14T08:00:00Z,1.5,2\n2026-05-14T09:00:00Z,2.5,3\n", '"1/2/11"'),
+        ("date,Temp 07:00,Temp 14:00\n2026-05-14,1.5,2\n2026-05-15,2.5,3\n", '"Temp 14:00"'),
+        (
+            "time,room,t\n" + "".join(f"2026-05-14T0{h}:00:00Z,B1:1{r},{h}.{r}\n" for h in "123" for r in "123"),
+            '\nsensor = { column = "room" }',
+        ),
+    ],
+)
+def test_names_that_resemble_times_are_drafted_as_names(capsys, text, expected):
+    Path("data.csv").write_text(text)
+    assert cli.run(["import", "draft", "data.csv"]) == 0
+    assert expected in capsys.readouterr().out
+
+
 def test_failed_draft_of_readings_does_not_point_back_to_a_register(capsys):
     Path("things.csv").write_text("id,name,docks\n7,Harbour,30\n8,Park,18\n")
     cli.run(["import", "draft", "things.csv"])

@@ -12,6 +12,7 @@ from support.import_site import HISTORY, HOURS_BY_FILE, MAPPING, MAPPINGS, RML_M
 from support.running import RunningBroker
 from support.waiting import wait_until
 
+from triplewire.broker.model.dataset_facts import DatasetFacts
 from triplewire.clients import BrokerRefused, ConnectionLost, HistoryEditor, SparqlClient, cli
 from triplewire.clients.commands.historic.turns import lock_parts, lock_target
 
@@ -169,6 +170,31 @@ def test_undo_keeps_a_quantity_that_an_earlier_observation_shares(site):
     for id_ in reversed(site.list_ids()):
         assert site.run("undo", id_) == 0
         assert site.read_all() == states.pop()
+
+
+@pytest.mark.parametrize(
+    ("steps", "values"),
+    [
+        ("+a copy +b copy -a", [2, 4, 33]),
+        ("+a +b copy +b -b", [1, 2, 3]),
+        ("+a +b copy -a -b -a", []),
+    ],
+)
+def test_imports_can_be_undone_in_a_copy_of_the_dataset(site, monkeypatch, steps, values):
+    for name, readings in ("a", {1: 1, 2: 2, 3: 3}), ("b", {2: 2, 3: 33, 4: 4}):
+        rows = "".join(f"lab,2024-07-01 0{hour}:00,{value}\n" for hour, value in readings.items())
+        Path(f"{name}.csv").write_text(f"room,time,t\n{rows}")
+    ids = {}
+    for number, step in enumerate(steps.split()):
+        if step == "copy":
+            monkeypatch.setattr(SparqlClient, "dataset_facts", lambda _, id_=str(number): DatasetFacts(id_, False))
+        elif step[0] == "+":
+            site.import_file(step[1], "utc")
+            ids[step[1]] = site.list_ids()[-1]
+        else:
+            assert site.run("undo", ids[step[1]]) == 0
+    rows = site.client.rows(f"{SOSA} SELECT ?v {{ ?o sosa:hasSimpleResult ?v }}")
+    assert sorted(row["v"] for row in rows) == values
 
 
 def test_undo_ignores_a_later_import_that_the_broker_has_refused(site, monkeypatch):
