@@ -90,6 +90,11 @@ class NQuadsPartFiles:
         except (FileNotFoundError, EOFError, gzip.BadGzipFile) as error:
             raise PartFilesError(f"{self.directory}/{part.name} does not match its manifest: {error}") from error
 
+    def check_line_count(self, part: PartFileManifestEntry, count: int) -> None:
+        """Raise `PartFilesError` unless the manifest gives `part` the number of lines that the caller has read."""
+        if count != part.lines:
+            raise PartFilesError(f"{self.directory}/{part.name} has {count} lines, its manifest says {part.lines}")
+
     def read_blocks(self) -> Iterator[bytes]:
         """Yield the content of all files in large blocks of whole lines. Raises like `open`."""
         for part in self.manifest_entries:

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from triplewire.clients.historic.errors import HistoryError, format_did_you_mean
-from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
+from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.history_editor import HistoryEditor
 from triplewire.clients.protocol.histories import History
 from triplewire.clients.protocol.history_edits import Backfill
@@ -94,10 +94,7 @@ class PointUploader:
                     line_count += chunk_line_count
                     progress_file.save(LoadPosition(number, line_count))
                     on_progress(LoadPosition(number, line_count).count_lines(files))
-            if line_count != part.lines:
-                raise PartFilesError(
-                    f"{files.directory}/{part.name} has {line_count} lines, its manifest says {part.lines}"
-                )
+            files.check_line_count(part, line_count)
         progress_file.path.unlink(missing_ok=True)
 
     def upload_lines(self, lines: Iterator[bytes]) -> Iterator[int]:

@@ -16,6 +16,7 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from http import HTTPStatus
 from itertools import islice
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
@@ -32,7 +33,6 @@ from .retries import LoadInterrupted, send_with_retries
 # Response times are smoothed, because a snapshot or a compaction can delay a single response.
 _RESPONSE_TIME_SMOOTHING_WEIGHT = 0.25
 _MAX_CHUNK_GROWTH_FACTOR, _MIN_CHUNK_SHRINK_FACTOR = 1.5, 0.5
-STATUS_TOO_LARGE = 413
 # Number of recently acknowledged lines that are looked up before a load continues.
 _DATA_LOSS_CHECK_LINE_COUNT = 8
 # A broker that has not responded for this long may have restarted.
@@ -189,13 +189,19 @@ class OnlineLoader:
         return self.summary
 
     def _load_until_nothing_is_lost(self) -> None:
-        for _ in range(_MAX_LOAD_ATTEMPTS):
+        """Send the remaining lines, and go back whenever a restart or retention may have deleted some of them."""
+        loss_count = 0
+        while loss_count < _MAX_LOAD_ATTEMPTS:
             try:
-                self._load_without_break()
+                return self._load_remaining_part_files()
             except _AcknowledgedDataLost:
+                loss_count += 1
                 self._restart_from_beginning()
-            else:
-                return
+            except _RetentionMayHaveRun:
+                assert self._retention.resend_from is not None
+                self.summary.sent_line_count -= self._loaded_line_count
+                self._continue_from(self._retention.resend_from)
+                self.summary.sent_line_count += self._loaded_line_count
         raise LoadInterrupted("the broker keeps losing acknowledged updates: does it run without --data?")
 
     def _restart_from_beginning(self) -> None:
@@ -225,19 +231,6 @@ class OnlineLoader:
             fastest_s = min(fastest_s, time.perf_counter() - started_at)
         return fastest_s
 
-    def _load_without_break(self) -> None:
-        """Send the remaining lines, and go back whenever retention may have deleted some of those that were sent."""
-        while True:
-            try:
-                self._load_remaining_part_files()
-            except _RetentionMayHaveRun:
-                assert self._retention.resend_from is not None
-                self.summary.sent_line_count -= self._loaded_line_count
-                self._continue_from(self._retention.resend_from)
-                self.summary.sent_line_count += self._loaded_line_count
-            else:
-                return
-
     def _load_remaining_part_files(self) -> None:
         parts = self._part_files.manifest_entries
         position = self._acknowledged_position
@@ -266,10 +259,7 @@ class OnlineLoader:
                     raise
                 line_index += len(chunk.nquads_lines)
                 self._record_acknowledged_chunk(LoadPosition(number, line_index), chunk)
-        if line_index != part.lines:
-            raise PartFilesError(
-                f"{self._part_files.directory}/{part.name} has {line_index} lines, its manifest says {part.lines}"
-            )
+        self._part_files.check_line_count(part, line_index)
         self._acknowledged_position = LoadPosition(number + 1)
 
     def _wait_for_prepared_chunk(
@@ -290,9 +280,8 @@ class OnlineLoader:
         return self._build_chunk(lines) if lines else None
 
     def _build_chunk(self, lines: list[bytes]) -> _PreparedChunk:
-        return _PreparedChunk(
-            lines, [text.decode() for text in build_insert_updates(lines, self._settings.target_graph)]
-        )
+        updates = build_insert_updates(lines, self._settings.target_graph)
+        return _PreparedChunk(lines, [text.decode() for text in updates])
 
     def _record_acknowledged_chunk(self, position: LoadPosition, chunk: _PreparedChunk) -> None:
         self._acknowledged_position = position
@@ -310,7 +299,7 @@ class OnlineLoader:
             for update in chunk.insert_data_updates:
                 self._send_with_retries(update)
         except BrokerRefused as error:
-            if error.status != STATUS_TOO_LARGE or len(chunk.nquads_lines) == 1:
+            if error.status != HTTPStatus.REQUEST_ENTITY_TOO_LARGE or len(chunk.nquads_lines) == 1:
                 raise
             middle = find_split_index(chunk.nquads_lines)
             self._chunk_sizer.record_chunk_too_large(len(chunk.nquads_lines))

@@ -24,7 +24,7 @@ from uuid import uuid4
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.part_files import NQuadsPartFiles, is_local_path, to_local_path
-from triplewire.clients.historic.sources.local_files import list_local_files
+from triplewire.clients.historic.sources.local_files import list_local_files, split_alternatives
 
 _MAX_STATE_FILE_BYTES = 64 * 1024
 
@@ -186,17 +186,13 @@ def total_source_bytes(sources: Sequence[str]) -> float:
 
 def _expand_source_path(source: str) -> Iterator[Path]:
     """Yield the files of a path, a folder, a glob, or a list in braces as in Hadoop's globs."""
-    if source.startswith("{") and source.endswith("}"):
-        for alternative in source[1:-1].split(","):
-            yield from _expand_source_path(alternative)
-        return
-    literal_path = to_local_path(source)
-    # An existing name is taken literally, even if it has glob characters.
-    for path in [literal_path] if literal_path.exists() else map(Path, sorted(glob.glob(str(literal_path)))):  # noqa: PTH207
-        # `rglob` includes the hidden log of a table, but does not follow links to folders.
-        for file in sorted({*path.rglob("*"), *list_local_files(str(path))}) if path.is_dir() else [path]:
-            if file.is_file():
-                yield file
+    for pattern in map(to_local_path, split_alternatives(source)):
+        # An existing name is taken literally, even if it has glob characters.
+        for path in [pattern] if pattern.exists() else map(Path, sorted(glob.glob(str(pattern)))):  # noqa: PTH207
+            # `rglob` includes the hidden log of a table, but does not follow links to folders.
+            for file in sorted({*path.rglob("*"), *list_local_files(str(path))}) if path.is_dir() else [path]:
+                if file.is_file():
+                    yield file
 
 
 class InputFingerprintFile:
