@@ -12,13 +12,17 @@ rules take over if an evaluation fails or takes longer than they would, or if it
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Mapping, Sized
 from contextlib import suppress
 from dataclasses import dataclass, field
+from typing import cast
+
+from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, QuadPattern, Row
 from triplewire.broker.model.quad_sets import count_by_graph
+from triplewire.broker.model.terms import GraphName
 from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.store.protocol import Store
 from triplewire.spu.dataflow.unit import DataflowSpu
@@ -51,10 +55,11 @@ class Reevaluation:
         spu = group.spu
         if not isinstance(spu, DataflowSpu) or group.query_clock is not None or spu.is_collecting_writes:
             return None
-        changed_count = _count_watched_quads(delta, spu)
         stored_count = store.quad_count + max(len(delta.inserted) - len(delta.deleted), 0)
         read_count = stored_count * len(group.subscriptions_by_instance)
-        if changed_count < max(_MIN_CHANGED_QUADS, read_count / _STORED_QUADS_PER_CHANGED_QUAD):
+        min_count = max(_MIN_CHANGED_QUADS, read_count / _STORED_QUADS_PER_CHANGED_QUAD)
+        changed_count = _count_watched_quads(delta, spu, min_count)
+        if changed_count < min_count:
             return None
         if not spu.plan.stages and len(delta.inserted) + len(delta.deleted) < stored_count * _MIN_SHARE_FOR_TWO_RESULTS:
             return None
@@ -93,14 +98,23 @@ class Reevaluation:
         return results
 
 
-def _count_watched_quads(delta: QuadDelta, spu: DataflowSpu) -> int:
-    """Count the changed quads whose predicate and graph a pattern of the plan can match."""
+def _count_watched_quads(delta: QuadDelta, spu: DataflowSpu, min_count: float) -> int:
+    """Count the changed quads whose predicate and graph a pattern of the plan can match.
+
+    Return 0 if fewer than `min_count` quads have such a predicate, because reading their graphs would take long.
+    """
     index = QuadPatternIndex[None]()
     index.add(None, (pattern.mask for pattern in spu.watched_patterns or ()))
-    count = 0
-    for predicate, group in delta.group_by_predicate().items():
-        for quads in group:
-            for graph, quad_count in count_by_graph(quads).items():
-                if index.find_keys_for_patterns([QuadPattern(None, predicate, None, graph)]):
-                    count += quad_count
-    return count
+
+    def is_watched(predicate: NamedNode, graph: GraphName | None = None) -> bool:
+        return bool(index.find_keys_for_patterns([QuadPattern(None, predicate, None, graph)]))
+
+    groups = [(key, quads) for key, group in delta.group_by_predicate().items() if is_watched(key) for quads in group]
+    if sum(len(cast("Sized", quads)) for _, quads in groups) < min_count:
+        return 0
+    return sum(
+        quad_count
+        for predicate, quads in groups
+        for graph, quad_count in count_by_graph(quads).items()
+        if is_watched(predicate, graph)
+    )

@@ -141,6 +141,14 @@ class TestWork:
         assert core.update(f"INSERT DATA {{ :s1 :v 2 GRAPH :other {{ {others} }} }}")
         assert core.store.evaluations == 0
 
+    def test_quads_with_other_predicates_are_not_counted(self, text, monkeypatch):
+        counted_groups = []
+        monkeypatch.setattr(reevaluation, "count_by_graph", counted_groups.append)
+        core = CountingCore(ROOMS)
+        core.subscribe(text)
+        assert core.update(f"INSERT DATA {{ :s1 :v 2 . {' . '.join(f':x :p {number}' for number in range(200))} }}")
+        assert counted_groups == []
+
     @pytest.mark.parametrize("successes", [0, 1])
     def test_rules_take_over_from_a_slow_evaluation(self, text, successes):
         core = CountingCore(ROOMS)
