@@ -75,7 +75,7 @@ class ImportRecorder:
             self._has_no_writes = record.created_ns == record.last_run_ns
             if overlap is not None:
                 record_overlap(record, overlap, ImportLog(os.environ).list_records(), lookup, dataset_id)
-            record.save_dataset_id(dataset_id)
+            record.save_dataset_ids(*record.read_dataset_ids(), dataset_id)
             if overlap is None:
                 return
             self._warn(record, lambda earlier: has_unreplaced_readings(earlier, record, overlap, lookup))
@@ -90,7 +90,7 @@ class ImportRecorder:
 
         with _report_failure():
             if (record := self._open(parts, history, None)) is not None:
-                record.save_dataset_id(dataset_id)
+                record.save_dataset_ids(dataset_id)
                 self._warn(
                     record, lambda earlier: has_stored_points(earlier) and has_unreplaced_points(earlier, record)
                 )

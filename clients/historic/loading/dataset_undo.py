@@ -108,6 +108,7 @@ def record_overlap(
     save_previous_results(record, previous_results.values())
     if is_first_run:
         record.save_present_lines(overlap.read_present_lines())
+        record.save_dataset_ids(dataset_id)
 
 
 def _move_above_later_imports(
@@ -131,9 +132,8 @@ def _move_above_later_imports(
     withdrawal.update_later_records()
     subjects = {str(subject).encode() for subject, _ in changed}
     if subjects:
-        owned = _hash_lines(read_with_results(record.open_quads(), subjects)) & _hash_lines(
-            _read_owned_readings(record)
-        )
+        owned = _hash_lines(read_with_results(record.open_quads(), subjects))
+        owned &= _hash_lines(_read_owned_readings(record))
         for later in later_records:
             _transfer_shared_lines(owned, later)
     own = read_results(record.open_quads(), subjects) if changed - corrected else {}
@@ -207,15 +207,15 @@ def _list_later_imports(
         for other in all_records
         if other.last_run_ns > record.created_ns and other.content_key != record.content_key and not other.history
     ]
-    own_id = record.read_dataset_id()
+    own_ids = record.read_dataset_ids()
     own_lines = _hash_lines(_read_readings(record)) if candidates else set()
     reached, undecided = [], []
     for other in candidates:
         if not own_lines.isdisjoint(_hash_all_lines(other)):
-            if has_reached := other.has_reached(dataset_id or own_id, record.destination, url):
+            if has_reached := other.has_reached(dataset_id or own_ids[-1], record.destination, url):
                 reached.append(other)
             # A dataset that was restored or copied from that of `record` may or may not have the later imports.
-            elif has_reached is None or (dataset_id and dataset_id != own_id):
+            elif has_reached is None or (dataset_id and own_ids != [dataset_id]):
                 undecided.append(other)
     return reached, undecided
 

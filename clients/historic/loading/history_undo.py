@@ -71,7 +71,7 @@ def undo_backfills(
     replay.remove()
 
     if record.read_edits() or record.has_unanswered_request():
-        dataset = record.read_dataset_id(), record.destination
+        dataset = record.read_dataset_ids()[-1], record.destination
         others = [other for other in record_by_id.values() if other is not record and other.has_reached(*dataset)]
         _refuse_remaining_points(record, find_stored_points(record, others, client, history))
 

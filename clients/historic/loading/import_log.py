@@ -4,7 +4,7 @@ The broker does not know which file a reading came from. So each import leaves a
 
 - `record.json` has the fields of `ImportRecord`. It is written last.
 - `parts/` has a copy of the import's part files.
-- `dataset.txt` has the ID of the dataset that the import has reached, if the broker has one. It is new after 1.0.0.
+- `dataset.txt` has the IDs of the datasets that the import has reached, one on each line. It is new in 1.1.0.
 - `present.nq.gz` has the quads of those parts that the dataset had before. If that is unknown, the file is missing.
 - `previous.jsonl.gz` has a line for each result that the import has replaced: a JSON list of the run's time in
   nanoseconds, and the result as N-Quads.
@@ -147,18 +147,19 @@ class ImportRecord:
         """Open the quads of an import into the dataset. Raises `PartFilesError`."""
         return ImportedQuads(self.open_parts().read_blocks, self.graph)
 
-    def read_dataset_id(self) -> str:
-        """Return the ID of the dataset that the import has reached, or an empty string if that is unknown."""
-        return "".join(self._read_lines(_DATASET_FILE))
+    def read_dataset_ids(self) -> list[str]:
+        """Return the IDs of the datasets that the import has reached. An ID that is unknown is an empty string."""
+        return self._read_lines(_DATASET_FILE) or [""]
 
-    def save_dataset_id(self, dataset_id: str) -> None:
-        """Record the ID of the dataset that a run loads into."""
-        write_atomically(self.folder / _DATASET_FILE, dataset_id.encode(), private=True)
+    def save_dataset_ids(self, *ids: str) -> None:
+        """Replace the IDs of the datasets that the import has reached."""
+        write_atomically(self.folder / _DATASET_FILE, "\n".join(dict.fromkeys(ids)).encode() + b"\n", private=True)
 
     def has_reached(self, dataset_id: str, *addresses: str) -> bool | None:
         """Return whether the import went into a dataset, or None if an ID is missing and the addresses differ."""
-        if dataset_id and (own_id := self.read_dataset_id()):
-            return own_id == dataset_id
+        own_ids = self.read_dataset_ids()
+        if dataset_id and (dataset_id in own_ids or all(own_ids)):
+            return dataset_id in own_ids
         return self.destination in addresses or None
 
     @property

@@ -177,10 +177,9 @@ def select_shared_readings(quads: ImportedQuads, lookup: QuadLookup) -> Iterator
     subjects: set[bytes] = set()
     readings = _list_readings(quads)
     while batch := list(islice(readings, _SUBJECTS_PER_BATCH)):
+        iris = [iri for iri, _ in batch]
         for in_named_graphs in {is_in_named_graph for _, is_in_named_graph in batch}:
-            subjects.update(
-                map(str.encode, lookup.find_subjects([iri for iri, _ in batch], in_named_graphs=in_named_graphs))
-            )
+            subjects.update(map(str.encode, lookup.find_subjects(iris, in_named_graphs=in_named_graphs)))
     if subjects:
         yield from read_with_results(quads, subjects)
 

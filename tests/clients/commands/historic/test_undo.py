@@ -178,6 +178,7 @@ def test_undo_keeps_a_quantity_that_an_earlier_observation_shares(site):
         ("+a copy +b copy -a", [2, 4, 33]),
         ("+a +b copy +b -b", [1, 2, 3]),
         ("+a +b copy -a -b -a", []),
+        ("+a +b copy +a -a", [2, 3, 4]),
     ],
 )
 def test_imports_can_be_undone_in_a_copy_of_the_dataset(site, monkeypatch, steps, values):
@@ -190,7 +191,7 @@ def test_imports_can_be_undone_in_a_copy_of_the_dataset(site, monkeypatch, steps
             monkeypatch.setattr(SparqlClient, "dataset_facts", lambda _, id_=str(number): DatasetFacts(id_, False))
         elif step[0] == "+":
             site.import_file(step[1], "utc")
-            ids[step[1]] = site.list_ids()[-1]
+            ids.setdefault(step[1], site.list_ids()[-1])
         else:
             assert site.run("undo", ids[step[1]]) == 0
     rows = site.client.rows(f"{SOSA} SELECT ?v {{ ?o sosa:hasSimpleResult ?v }}")
