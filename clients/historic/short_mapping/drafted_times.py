@@ -182,6 +182,11 @@ def _read_cells(sheet: CsvSample, index: int) -> list[str]:
     return list(map(normalize_spaces, sheet.column_cells(index)))
 
 
+def has_only_dates(sheet: CsvSample, times: DetectedTimeColumns) -> bool:
+    """Return whether the times in some columns lack a time of day."""
+    return bool(_detect_date_format(times, list(filter(None, _read_cells(sheet, times.indexes[0])))))
+
+
 def is_date(text: str) -> bool:
     """Return whether a text is a date in a known format, with or without a time. A Unix time is just a number."""
     return not (_detect_cell_time_format(normalize_spaces(text)) or "epoch").startswith("epoch")

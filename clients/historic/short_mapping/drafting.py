@@ -39,7 +39,7 @@ from .draft_text import (
     to_toml_string,
 )
 from .drafted_tables import find_sensor_name_above_table, open_table_sample
-from .drafted_times import DetectedTimeColumns
+from .drafted_times import DetectedTimeColumns, has_only_dates
 from .id_columns import has_id_for_each_row
 from .live_series import LiveSeries
 from .mapping_file import parse_toml_mapping
@@ -200,7 +200,7 @@ def _explain_missing_values(sheet: CsvSample, roles: ColumnRoles) -> str:
 def _open_csv_sample(path: Path, corrections: DraftCorrections) -> Iterator[CsvSample]:
     with open_unpacked_files(path, "csv", corrections.sheets) as (_, files):
         # A sample would take a line of times for a row of data.
-        table = None if corrections.value_columns else read_table_below_header(files, ())
+        table = None if corrections.value_columns or corrections.time_format else read_table_below_header(files, ())
         if table and (obstacle := describe_times_in_header(table, counts_years=True)):
             raise SourceError(f"{path}: {obstacle}")
         with open_table_sample(files, corrections.named_columns) as sheet:
@@ -212,7 +212,7 @@ def _find_failure(sheet: CsvSample, key: RowKey, text: str, path: Path) -> str:
     if key.times is None:
         return _NO_TIME_FAILURE
     for index in key.roles.unused_columns if key.surplus_values else ():
-        if has_times_of_day(sheet, index) and len(key.times.indexes) == 1 and "h" not in key.times.format.lower():
+        if has_times_of_day(sheet, index) and len(key.times.indexes) == 1 and has_only_dates(sheet, key.times):
             name = sheet.column_names[index]
             return f"{name!r} has times of day in an unknown format: name both columns of the time, and its format"
     is_unnamed = not key.roles.sensor_columns and not key.roles.property_columns

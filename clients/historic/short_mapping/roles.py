@@ -211,7 +211,9 @@ def detect_column_roles(
 
 
 def has_times_of_day(sheet: CsvSample, index: int) -> bool:
-    """Return whether most cells of a column are times of day, which name neither a sensor nor a property."""
+    """Return whether most cells of a column are times of day, unless its header says that they name sensors."""
+    if is_sensor_or_place_header(sheet.column_names[index]):
+        return False
     cells = list(filter(None, sheet.column_cells(index)))
     return 2 * sum(map(is_time_of_day, cells)) > len(cells)
 

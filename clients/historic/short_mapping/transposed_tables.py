@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from .drafted_times import is_date, is_time_of_day, list_time_candidates
+from .drafted_times import has_only_dates, is_date, is_time_of_day, list_time_candidates
 from .roles import is_missing_value_marker
 from .sheet import NUMBER_REGEX, CsvSample
 
@@ -15,15 +15,17 @@ _YEAR_REGEX: Final = re.compile(r"(?:19|20)[0-9]{2}")
 def describe_times_in_header(table: CsvSample, *, counts_years: bool = False) -> str:
     """Return the obstacle and its remedy if several columns of numbers are named by times, or else an empty string.
 
-    A register can have a number for each year, so years count only with `counts_years`. If the rows have times, then
-    only times of day count, because a name such as the bus address 1/2/10 just looks like a date.
+    A register can have a number for each year, so years count only with `counts_years`. Only what the rows lack counts,
+    because a bus address such as 1/2/10 or 1:10 just looks like a date or a time of day.
     """
-    counts_dates = not list_time_candidates(table)
+    row_times = list_time_candidates(table)
+    if row_times and not any(has_only_dates(table, times) for times in row_times):
+        return ""
 
     def is_time(name: str) -> bool:
         if name[:1].isdigit() and is_time_of_day(name):
             return True
-        return counts_dates and (is_date(name) or (counts_years and bool(_YEAR_REGEX.fullmatch(name))))
+        return not row_times and (is_date(name) or (counts_years and bool(_YEAR_REGEX.fullmatch(name))))
 
     names = [
         name
@@ -37,5 +39,6 @@ def describe_times_in_header(table: CsvSample, *, counts_years: bool = False) ->
     return (
         f"the times are the names of columns, from {names[0]!r} to {names[-1]!r}, and an import needs a row for each "
         "time. Reshape the table so that it has a column of times and one of values: with Unpivot Columns in Excel's "
-        f"Power Query, or in pandas with table.melt({others!r:.200}, var_name='time')"
+        f"Power Query, or in pandas with table.melt({others!r:.200}, var_name='time'). If those columns are "
+        "separate properties, choose them as the columns of values"
     )
