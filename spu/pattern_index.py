@@ -12,17 +12,18 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Iterator
-from itertools import chain, islice, product
+from itertools import chain
 from typing import Final, Generic, NamedTuple, TypeAlias, TypeVar
 
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.model import QuadDelta, QuadPattern, Term
+from triplewire.broker.model.quad_sets import count_by_graph
 from triplewire.spu.analysis.occurrence import Anchor, GraphSet
 
 KeyT = TypeVar("KeyT", bound="Hashable")
 
-_MAX_MATCHED_QUADS = 50_000
+_UNKNOWN_TERM: Final = BlankNode()  # equals no constant of a mask
 
 
 class GraphKind:
@@ -188,22 +189,29 @@ class QuadPatternIndex(Generic[KeyT]):
         """Return at least those quads of a delta that can match a pattern, without reading all of a large one."""
         if not delta.is_large:
             return chain(delta.inserted, delta.deleted)
-        predicates = {mask.predicate for mask in self._keys_by_pattern}
-        if not predicates:
-            return ()
-        part = delta.narrow(lambda predicate: None in predicates or predicate in predicates)
-        return chain(part.inserted, part.deleted)
+        return _select_quads_for_masks(delta, self._keys_by_pattern)
 
     def find_keys_for_delta(self, delta: QuadDelta, total_keys: int) -> dict[KeyT, None]:
         """Return the keys of the patterns that a changed quad matches, like `find_keys_matching_quads`.
 
-        Of a huge delta, only the predicates and graphs are compared, so the result can have further keys.
+        Most keys follow from a large delta's predicates and graphs. Its quads are parsed only for the remaining ones.
         """
-        if len(delta.inserted) + len(delta.deleted) > _MAX_MATCHED_QUADS and not self.is_empty:
-            pairs = list(islice(product(delta.group_by_predicate(), delta.list_changed_graphs()), _MAX_MATCHED_QUADS))
-            if len(pairs) < _MAX_MATCHED_QUADS:
-                return self.find_keys_for_patterns(QuadPattern(None, each, None, graph) for each, graph in pairs)
-        return self.find_keys_matching_quads(self.select_changed_quads(delta), total_keys)
+        if not delta.is_large or self.is_empty:
+            return self.find_keys_matching_quads(chain(delta.inserted, delta.deleted), total_keys)
+        outlines = (
+            Quad(_UNKNOWN_TERM, predicate, _UNKNOWN_TERM, graph)
+            for predicate, group in delta.group_by_predicate().items()
+            for quads in group
+            for graph in count_by_graph(quads)
+        )
+        found_keys = self.find_keys_matching_quads(outlines, total_keys)
+        remaining_masks = (
+            mask
+            for mask, keys in self._keys_by_pattern.items()
+            if (mask.subject is not None or mask.object is not None) and not keys.keys() <= found_keys.keys()
+        )
+        key_sets = self.iter_key_sets_for_quads(_select_quads_for_masks(delta, remaining_masks))
+        return _merge_key_sets(chain([found_keys], key_sets), total_keys)
 
     def find_keys_matching_quads(self, quads: Iterable[Quad], total_keys: int = -1) -> dict[KeyT, None]:
         """Return the keys that `add` registered for any pattern that one of `quads` matches, in the order found.
@@ -244,6 +252,15 @@ class _PartialPatternIndex(Generic[KeyT]):
     def find_key_sets(self, lookup_key: _QuadLookupKey) -> Iterable[dict[KeyT, None]]:
         """Return the set of registered keys for each indexed pattern that has the terms in `lookup_key`."""
         return self._patterns_by_lookup_key.get(lookup_key, {}).values()
+
+
+def _select_quads_for_masks(delta: QuadDelta, masks: Iterable[WildcardQuadPattern]) -> Iterable[Quad]:
+    """Return the quads of a large delta whose predicates can match one of `masks`."""
+    predicates = {mask.predicate for mask in masks}
+    if not predicates:
+        return ()
+    part = delta.narrow(lambda predicate: None in predicates or predicate in predicates)
+    return chain(part.inserted, part.deleted)
 
 
 def _merge_key_sets(key_sets: Iterator[dict[KeyT, None]], total_keys: int = -1) -> dict[KeyT, None]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from itertools import product
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given, settings
@@ -10,7 +11,7 @@ from hypothesis import strategies as st
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
 from support.examples import examples
 
-from triplewire.broker.model import QuadPattern
+from triplewire.broker.model import QuadDelta, QuadPattern, deltas
 from triplewire.spu.pattern_index import GraphKind, QuadPatternIndex, WildcardQuadPattern
 
 nodes = st.sampled_from([NamedNode(f"urn:{name}") for name in "abc"])
@@ -72,6 +73,9 @@ def test_index_agrees_with_a_linear_search_after_removals(patterns, changed, dat
         if key not in removed_keys and any(matches(mask, quad) for mask in key_masks for quad in changed)
     }
     assert set(index.find_keys_matching_quads(changed)) == expected
+    with patch.object(deltas, "_MAX_SMALL_DELTA_QUADS", 0):
+        large_delta = QuadDelta(frozenset(changed[:2]), frozenset(changed[2:]))
+        assert set(index.find_keys_for_delta(large_delta, len(patterns) - len(removed_keys))) == expected
     for key in set(range(len(patterns))) - removed_keys:
         index.remove(key, patterns[key])
     assert len(index._keys_by_pattern) == 0

@@ -12,7 +12,6 @@ from triplewire.broker.engine import reevaluation
 from triplewire.broker.errors import Conflict, EvaluationTooSlow
 from triplewire.broker.journal import line_sets
 from triplewire.broker.model import deltas
-from triplewire.spu import pattern_index
 from triplewire.spu.dataflow import network
 
 QUERIES = [
@@ -43,7 +42,6 @@ ROOMS = [f":s{number} :in :room{number % 3}" for number in range(12)]
 def _treat_small_writes_as_large(monkeypatch):
     monkeypatch.setattr(deltas, "_MAX_SMALL_DELTA_QUADS", 4)
     monkeypatch.setattr(network, "_MAX_STORED_CHANGES", 12)
-    monkeypatch.setattr(pattern_index, "_MAX_MATCHED_QUADS", 12)
     monkeypatch.setattr(line_sets, "_LINES_PER_BATCH", 3)
     monkeypatch.setattr(reevaluation, "_MIN_CHANGED_QUADS", 5)
 
