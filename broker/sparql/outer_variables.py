@@ -51,7 +51,12 @@ def _check_select(select: tree.Select, outer: _Scope) -> Iterator[str]:
     scope = _Scope(outer.visible & variables_in_scope(select), outer.places)
     yield from _check_group(select.where, scope)
     aliases = {column.variable for column in select.columns_and_named_group_keys if column.expression is not None}
-    scope = scope.add_visible(variables_in_scope(select.where) | aliases)
+    scope = scope.add_visible(variables_in_scope(select.where))
+    for element in select.where.elements:
+        if isinstance(element, tree.Filter):
+            for name in sorted((element.expression.variables & aliases) - scope.visible):
+                yield f"?{name} has no value in a FILTER, because it is computed later; use HAVING, or an earlier BIND"
+    scope = scope.add_visible(aliases)
     for expression in select.expressions_outside_where:
         yield from _check_expression(expression, "sub-SELECT", scope)
 

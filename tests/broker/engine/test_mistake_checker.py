@@ -28,6 +28,7 @@ MISTAKEN = {
     f"{OWNER} MINUS {{ ?t :needs ?k FILTER(?k = ?p) }}": "NOT EXISTS",
     f"BIND(STR(?p) AS ?x) {OWNER}": "BIND",
     "SELECT * { ?t :id ?i FILTER(?i > ?p) } VALUES ?p { 1 }": "?p",
+    "SELECT ?t (COUNT(?k) AS ?p) { ?t :needs ?k FILTER(?p > 10) } GROUP BY ?t": "HAVING",
 }
 CORRECT = [
     f"{OWNER} {UNKNOWN}",
@@ -46,6 +47,7 @@ CORRECT = [
     "?t :needs ?k FILTER(LANG(?k) = 'en' || !BOUND(?p))",
     "SELECT ?t { ?t :id ?i } GROUP BY ?t HAVING EXISTS { ?t :id ?j FILTER(?j = MAX(?i)) } ORDER BY (COUNT(*))",
     "?t :id ?i FILTER EXISTS { SELECT (COUNT(*) AS ?n) { ?t :needs ?k } }",
+    "SELECT ?t (COUNT(?k) AS ?p) { ?t :needs ?k } GROUP BY ?t HAVING(?p > 10)",
     "FILTER(this is no SPARQL",
 ]
 MISPLACED = [
