@@ -32,10 +32,10 @@ from triplewire.spu.pattern_index import QuadPatternIndex
 from .query_group import QueryGroup, ResultChangesWithSubscriptions
 
 _MIN_CHANGED_QUADS = 20_000  # the rules handle fewer in the time that a new reader process takes
-# Oxigraph evaluates a query over this many quads in the time that the rules take for one changed quad.
+# A query may read the whole dataset, so evaluating it can cost more than the rules unless a write changes this share.
+_MIN_CHANGED_SHARE = 1 / 4
+# If a query reads few of those changes, or has many instances, then its rules are still cheaper.
 _STORED_QUADS_PER_CHANGED_QUAD = 16
-# Comparing two whole results costs more than the rules, unless a write changes this share of the dataset.
-_MIN_SHARE_FOR_TWO_RESULTS = 1 / 4
 _MAX_S_PER_CHANGED_QUAD = 10e-6
 
 
@@ -56,12 +56,12 @@ class Reevaluation:
         if not isinstance(spu, DataflowSpu) or group.query_clock is not None or spu.is_collecting_writes:
             return None
         stored_count = store.quad_count + max(len(delta.inserted) - len(delta.deleted), 0)
+        if len(delta.inserted) + len(delta.deleted) < stored_count * _MIN_CHANGED_SHARE:
+            return None
         read_count = stored_count * len(group.subscriptions_by_instance)
         min_count = max(_MIN_CHANGED_QUADS, read_count / _STORED_QUADS_PER_CHANGED_QUAD)
         changed_count = _count_watched_quads(delta, spu, min_count)
         if changed_count < min_count:
-            return None
-        if not spu.plan.stages and len(delta.inserted) + len(delta.deleted) < stored_count * _MIN_SHARE_FOR_TWO_RESULTS:
             return None
         if spu.has_made_choice:
             return None

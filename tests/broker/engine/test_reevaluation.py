@@ -127,7 +127,7 @@ class TestWork:
         core.assert_results_are_current()
 
     def test_write_that_is_small_beside_the_dataset_needs_no_evaluation(self, text):
-        core = CountingCore([*ROOMS, *(f":x :p {number}" for number in range(1000))])
+        core = CountingCore([*ROOMS, *(f":x :p {number}" for number in range(100))])
         core.subscribe(text)
         assert core.update(insert_values(20))
         assert core.store.evaluations == 0
