@@ -6,7 +6,6 @@ import sys
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -106,8 +105,8 @@ class _DatasetLoad:
                     corrections=self._overlap.corrections,
                     restart=pace.restart_from_beginning,
                     has_lines=self._has_first_readings,
-                    on_correction=self._confirm_write,
-                    on_progress=partial(self._report_progress, on_progress),
+                    on_write=self._confirm_write,
+                    on_progress=on_progress,
                 )
         if summary.restarted_after_data_loss:
             _print_status("the broker no longer had the data that it had acknowledged, so everything was sent again")
@@ -146,11 +145,6 @@ class _DatasetLoad:
     def _confirm_write(self) -> None:
         if self._recorder is not None:
             self._recorder.confirm_write()
-
-    def _report_progress(self, on_progress: Callable[[int], None], line_count: int) -> None:
-        if line_count:
-            self._confirm_write()
-        on_progress(line_count)
 
     def _compare_and_record(self, lookup: QuadLookup, dataset_id: str) -> None:
         if self._recorder is None:

@@ -53,7 +53,7 @@ def load_into_broker(
     corrections: Sequence[Correction] = (),
     restart: bool = False,
     has_lines: Callable[[int], bool] = lambda _: True,
-    on_correction: Callable[[], None] = lambda: None,
+    on_write: Callable[[], None] = lambda: None,
     on_progress: Callable[[int], None] = lambda _: None,
 ) -> LoadSummary:
     """Send the N-Quads in `files` to the running broker at `url`, resuming where an earlier load stopped.
@@ -61,7 +61,7 @@ def load_into_broker(
     See `OnlineLoader.run` for the exceptions.
 
     `corrections` are sent first. The saved progress is ignored with `restart`, or if `has_lines` says that the dataset
-    no longer has that number of first lines. `on_correction` is called when the broker has accepted some corrections,
+    no longer has that number of first lines. `on_write` is called when the broker may have changed the dataset,
     and `on_progress` receives the total number of loaded lines.
     """
     settings = settings or OnlineLoadSettings()
@@ -70,8 +70,8 @@ def load_into_broker(
     sent_count = 0 if restart else progress.read().count_lines(files)
     if restart or (sent_count and not has_lines(sent_count)):
         progress.save(START_POSITION)
-    send_corrections(corrections, client, settings.retry_timeout_s, on_correction)
-    summary = OnlineLoader(client, files, progress, settings, on_progress=on_progress).run()
+    send_corrections(corrections, client, settings.retry_timeout_s, on_write)
+    summary = OnlineLoader(client, files, progress, settings, on_progress=on_progress, on_write=on_write).run()
     if summary.restarted_after_data_loss:
         send_corrections(corrections, client, settings.retry_timeout_s)
     return summary

@@ -133,7 +133,7 @@ class _RetentionMayHaveRun(Exception):
 class OnlineLoader:
     """A resumable loader that sends N-Quads files to a running broker as small INSERT DATA updates.
 
-    `on_progress` receives the total number of loaded lines.
+    `on_progress` receives the total number of loaded lines. `on_write` is called when the broker may have stored some.
     """
 
     def __init__(
@@ -144,6 +144,7 @@ class OnlineLoader:
         settings: OnlineLoadSettings,
         *,
         on_progress: Callable[[int], None] = lambda _: None,
+        on_write: Callable[[], None] = lambda: None,
         sleep: Callable[[float], object] = time.sleep,
     ) -> None:
         self._client = client
@@ -151,6 +152,7 @@ class OnlineLoader:
         self._progress_file = progress_file
         self._settings = settings
         self._on_progress = on_progress
+        self._on_write = on_write
         self._sleep = sleep
         self._last_acknowledged_lines: deque[bytes] = deque(maxlen=_DATA_LOSS_CHECK_LINE_COUNT)
         # True if the broker may have restarted since its last response.
@@ -252,11 +254,7 @@ class OnlineLoader:
             line_index = self._acknowledged_position.lines
             while chunk := self._wait_for_prepared_chunk(next_chunk.result, part, line_index):
                 next_chunk = executor.submit(self._prepare_next_chunk, chunks)
-                try:
-                    self._send_chunk(chunk)
-                except BaseException:
-                    next_chunk.cancel()
-                    raise
+                self._send_chunk(chunk)
                 line_index += len(chunk.nquads_lines)
                 self._record_acknowledged_chunk(LoadPosition(number, line_index), chunk)
         self._part_files.check_line_count(part, line_index)
@@ -326,10 +324,12 @@ class OnlineLoader:
             self._verify_acknowledged_data()
         self._retention.record_request()
         self._client.update(update)
+        self._on_write()
 
     def _record_failure(self, error: ConnectionLost | BrokerRefused) -> None:
         self._broker_may_have_restarted = True
         if classify_failure(error) is not FailureKind.THROTTLED:
+            self._on_write()
             self._retention.record_break()
 
     def _watch_retention(self, *, has_expired_times: bool) -> None:

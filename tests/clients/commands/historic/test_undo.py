@@ -211,6 +211,26 @@ def test_undo_ignores_a_later_import_that_the_broker_has_refused(site, monkeypat
     assert site.read_all() == empty
 
 
+def test_import_can_be_undone_if_the_broker_has_refused_only_a_part_of_its_first_chunk(site, monkeypatch):
+    update = SparqlClient.update
+
+    def refuse_hall(client, text):
+        if "/graph/hall" in text:
+            raise BrokerRefused("forbidden", 403, "no right")
+        return update(client, text)
+
+    Path("graphs.toml").write_text('graph = { template = "graph/{room}" }\n' + Path("utc.toml").read_text())
+    rows = "".join(f"{room},2024-07-01 0{hour}:00,{hour}\n" for room in ("attic", "hall") for hour in range(8))
+    Path("rooms.csv").write_text(f"room,time,t\n{rows}")
+    with monkeypatch.context() as patch:
+        patch.setattr(SparqlClient, "update", refuse_hall)
+        assert site.run("rooms.csv", "--mapping", "graphs.toml", "--no-spark") == 1
+    query = f"{SOSA} SELECT ?o {{ GRAPH ?g {{ ?o a sosa:Observation }} }}"
+    assert len(site.client.rows(query)) == 8
+    assert site.run("undo", *site.list_ids()) == 0
+    assert not site.client.rows(query)
+
+
 @pytest.mark.parametrize("is_stored", [False, True], ids=["before a request", "during a request"])
 @pytest.mark.parametrize("other", ["nothing", "import", "upload"])
 def test_resumed_backfill_ends_like_an_uninterrupted_one(site, monkeypatch, is_stored, other):
