@@ -99,6 +99,7 @@ class CsvLayout:
     first_rows: tuple[tuple[str, ...], ...] = ()
     """The first data rows, split into cells."""
     labels: tuple[str, ...] = ()
+    header_cells: tuple[str, ...] = ()
     decisive_label_count: int = 0
     """The number of first columns on which the positions of the mapped columns depend."""
 
@@ -167,6 +168,7 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
         unit_rows=tuple(entry.cells for entry in below if entry.last_line_number <= end),
         first_rows=tuple(entry.cells for entry in below if entry.last_line_number > end),
         labels=_list_labels(header, end, columns, expected),
+        header_cells=header.cells,
         decisive_label_count=_count_decisive_labels(header.cells, columns, expected.names),
     )
 
@@ -192,8 +194,7 @@ def _list_labels(header: _Header, end: int, columns: Sequence[str], expected: Ex
     above = [record.cells for record in header.records[: header.start][-1:] if is_line_of_groups(record.cells, columns)]
     labels = map(" ".join, list_column_parts([*above, *lines]))
     return tuple(
-        _normalize_whitespace(cell) if name in expected.time_column_names else label
-        for name, cell, label in zip(columns, header.cells, labels, strict=False)
+        name if name in expected.time_column_names else label for name, label in zip(columns, labels, strict=False)
     )
 
 
@@ -221,10 +222,14 @@ def _count_decisive_labels(cells: Sequence[str], columns: Sequence[str], names: 
 
 
 def _describe_other_header(layout: CsvLayout, expected_labels: Sequence[str]) -> str:
-    """Return the first difference between a file's labels and the expected ones, or an empty string."""
+    """Return the first difference between a file's labels and the expected ones, or an empty string.
+
+    An expected label that has only the column's name fits whatever the other lines say.
+    """
     labels = layout.labels[: max(len(expected_labels), layout.decisive_label_count)]
     for number, pair in enumerate(zip_longest(labels, expected_labels), start=1):
-        if None in pair or normalize_full_name(pair[0]) != normalize_full_name(pair[1]):
+        fitting_labels = (pair[0], *layout.header_cells[number - 1 : number])
+        if None in pair or normalize_full_name(pair[1]) not in map(normalize_full_name, fitting_labels):
             label, expected_label = ("no column" if each is None else f"{each!r:.100}" for each in pair)
             return f"at position {number} it has {label}, where the mapping expects {expected_label}"
     return ""
@@ -261,13 +266,14 @@ def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedCo
     if (
         source.expected_header
         and selects_by_position
+        and layout.first_rows
         and (difference := _describe_other_header(layout, source.expected_header))
     ):
         raise SourceError(
             f"{file_name}: the mapping selects columns by their positions, and this file has another header: "
             f"{difference}. Draft a mapping for this file. If the columns still mean the same, write "
             f"expected_header = {json.dumps(layout.labels[: layout.decisive_label_count], ensure_ascii=False):.1000} "
-            "under [source]"
+            "under [source], or only the columns' names if the other lines of the header vary"
         )
     return layout
 

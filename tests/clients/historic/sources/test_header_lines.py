@@ -100,6 +100,32 @@ def test_draft_that_selects_by_position_refuses_another_header(tmp_path, first, 
         read_meanings(mapping, write("other.csv", other))
 
 
+@pytest.mark.parametrize(
+    ("first", "second", "setting"),
+    [
+        ("time,t,t", "time,t,t\n,offline,offline", ""),
+        ("time,t,t", "Time,t,t", ""),
+        (",Exported in May,\ntime,t,t", ",Exported in June,\ntime,t,t", 'expected_header = ["time", "t", "t"]'),
+    ],
+)
+def test_columns_that_have_not_moved_are_accepted(tmp_path, first, second, setting):
+    (tmp_path / "in").mkdir()
+    (tmp_path / "in/1.csv").write_text(f"{first}\n2026-01-14T01:00:00Z,1.5,2.5\n")
+    (tmp_path / "in/2.csv").write_text(f"{second}\n2026-01-14T02:00:00Z,3.5,4.5\n")
+    (tmp_path / "in/without_rows.csv").write_text("time,rh,t,t\n")
+    (tmp_path / "m.toml").write_text(f"""
+        base = "http://e/"
+        sensor = "s"
+        time = {{ column = "time" }}
+        observation = [{{ property = "t", value = "t (2)" }}]
+        [source]
+        path = "in"
+        {setting}""")
+    run_mapping_without_spark(read_mapping(tmp_path / "m.toml"), {"in": str(tmp_path / "in")}, str(tmp_path / "out"))
+    lines = b"".join(NQuadsPartFiles(str(tmp_path / "out")).read_lines())
+    assert sorted(re.findall(rb'hasSimpleResult> "([0-9.]+)', lines)) == [b"2.5", b"4.5"]
+
+
 def test_draft_that_lists_the_columns_refuses_another_header(tmp_path):
     rows = '"1",2026-01-14 01:00,1.5,2.5\n"2",2026-01-14 02:00,1.5,2.5\n'
     (tmp_path / "first.csv").write_text(f"time,a,b\n{rows}")
