@@ -28,13 +28,17 @@ def has_deep_context(data: bytes, max_depth: int) -> bool:
         return False
     text = data.decode(errors="replace")
     end = 0
+    measured_texts = set()  # A list of objects may repeat one context for each.
     while key := _CONTEXT_KEY_REGEX.search(text, end):
         try:
             context, end = _DECODER.raw_decode(text, key.end())
         except ValueError:  # Oxigraph stops here too
             return False
-        if text.count(":", key.end(), end) > max_depth and _measure_context(context) > max_depth:
-            return True
+        context_text = text[key.end() : end]
+        if context_text.count(":") > max_depth and context_text not in measured_texts:
+            if _measure_context(context) > max_depth:
+                return True
+            measured_texts.add(context_text)
     return False
 
 
