@@ -39,6 +39,7 @@ from .quad_count import find_quad_count
 from .read_only_store import open_after_lack_of_space, open_instead_of_rebuilding
 from .shared_journal_queue import SharedJournalQueue
 from .store_files import (
+    has_outdated_literals,
     open_store,
     read_journal_position,
     remove_journal_position_file,
@@ -224,6 +225,9 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
     if not position.is_consistent_with_journal:
         # The machine lost power, so the store may have deltas that the journal lost. The store's content prevails.
         take_snapshot(journal, store, config, now)
+    if not position.current_encoding and has_outdated_literals(store):
+        del store  # closes the files
+        return _rebuild_disk_store(directory, path, journal)
     return store
 
 

@@ -27,9 +27,11 @@ from .releases import with_stored
 from .user import CREDENTIALS_FILE, log_in, read_credentials, run, serve, serve_on_configured_ports, stopping
 from .writers import (
     COPIED_TRIPLES,
+    DISK_ARGUMENTS,
     FIRST_READING,
     KEYED_UPDATE,
     LATE_ALARMS,
+    LEAP_DAY_QUADS,
     OPEN_ALARMS,
     PAGED_SENSORS,
     SEPA_ARGUMENTS,
@@ -98,6 +100,15 @@ def test_directory_of_the_disk_engine_opens_with_both_engines(stored):
         check_and_extend_dataset(stored, broker)
     with serve("--config", "broker.toml", "--set", "store.engine=memory") as broker:
         check_extended_dataset(stored, Client(broker.http))
+
+
+@with_stored("leap_day")
+def test_leap_day_on_the_disk_engine_can_be_deleted(stored):
+    with serve(*DISK_ARGUMENTS) as broker:
+        client = Client(broker.http)
+        stored.check("dataset", client.read_dataset())
+        client.update(f"DELETE DATA {{ {LEAP_DAY_QUADS} }}")
+        assert client.read_dataset() == ['<urn:bo> <urn:name> "Bo" .', "# graph <urn:g>"]
 
 
 @with_stored("torn")

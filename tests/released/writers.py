@@ -49,6 +49,9 @@ OPEN_ALARMS = "SELECT ?alarm { ?sensor tw:openAlarm ?alarm }"
 FIRST_READING = '{"meter": "east", "at": "2026-05-01T00:00:00Z", "total": 900, "kwh": 900}'
 UPLOAD_SIZE = 400
 PAGED_SENSORS = ("attic", "cellar", "hall")
+DISK_ARGUMENTS = ("--data", "data", "--set", "store.engine=disk")
+_LEAP_DAY = '"--02-29"^^<http://www.w3.org/2001/XMLSchema#gMonthDay>'
+LEAP_DAY_QUADS = f"<urn:ann> <urn:birthday> {_LEAP_DAY} . GRAPH <urn:g> {{ <urn:bo> <urn:birthday> {_LEAP_DAY} }}"
 COPIED_TRIPLES = "GRAPH <urn:current> { ?room ?p ?t }"
 STORED_EVENTS = "GRAPH <urn:events> { ?sensor <http://example.org/seen> ?node }"
 LATE_ALARMS = "SELECT * { ?alarm tw:late true ; tw:about ?sensor ; tw:clearedAt [] }"
@@ -93,6 +96,12 @@ def write_disk():
     """Write the files of the disk engine."""
     with serve("--config", "broker.toml") as broker:
         _send_updates(Client(broker.http), seed=3, count=1200)
+
+
+def write_leap_day():
+    """Write a literal into the disk engine's files whose encoding depends on the version of pyoxigraph."""
+    with serve(*DISK_ARGUMENTS) as broker:
+        Client(broker.http).update(f"INSERT DATA {{ {LEAP_DAY_QUADS} <urn:bo> <urn:name> 'Bo' }}")
 
 
 def write_torn():
@@ -448,6 +457,7 @@ def write_archive():
 WRITERS = {
     "memory": write_memory,
     "disk": write_disk,
+    "leap_day": write_leap_day,
     "torn": write_torn,
     "secure": write_secure,
     "sepa": write_sepa,
