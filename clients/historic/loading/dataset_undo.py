@@ -176,7 +176,8 @@ def undo_import(
     # Another dataset can be a restored backup, so it is refused only if there is nothing to undo.
     is_known = record.has_reached(lookup.facts.id, url) or record.read_undo_url() == url
     if owned and not is_known and not has_stored_line(_read_owned_readings(record), lookup):
-        raise HistoryError(f"this broker has no readings of the import {record.id}, which went to {record.destination}")
+        problem = f"this broker has no readings of the import {record.id}, which went to {record.destination}"
+        raise HistoryError(f"{problem}. If a restore has removed them, delete its record {record.folder}")
     record.start_undo(url)
 
     later_records, undecided_records = _list_later_imports(record, all_records, lookup.facts.id, url)

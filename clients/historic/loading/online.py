@@ -98,8 +98,7 @@ class OnlineLoadSettings:
 
     chunk_settings: UploadChunkSettings = field(default_factory=UploadChunkSettings)
     retry_timeout_s: float = 300.0  # How long to retry an unavailable broker.
-    # Interval between writes of the progress file. Later lines are resent after a crash.
-    progress_save_interval_s: float = 0.5
+    progress_save_interval_s: float = 0.5  # Lines that were sent since the last save are resent after a crash.
     target_graph: str | None = None  # Target graph of triples without a graph.
 
 

@@ -198,6 +198,22 @@ def test_imports_can_be_undone_in_a_copy_of_the_dataset(site, monkeypatch, steps
     assert sorted(row["v"] for row in rows) == values
 
 
+def test_undo_in_an_older_backup_says_how_to_forget_the_import_that_it_lacks(site, monkeypatch):
+    for name, hour in ("a", 2), ("b", 3):
+        Path(f"{name}.csv").write_text(f"room,time,t\nlab,2024-07-01 01:00,1\nlab,2024-07-01 0{hour}:00,9\n")
+        site.import_file(name, "utc")
+    first_id, second_id = site.list_ids()
+    site.compute_result([("a", "utc")])
+    monkeypatch.setattr(SparqlClient, "dataset_facts", lambda _: DatasetFacts("restored", has_union=False))
+
+    assert site.run("undo", second_id) == 1
+    (folder,) = Path("state").absolute().rglob(second_id)
+    assert str(folder) in site.capsys.readouterr().err
+    shutil.rmtree(folder)
+    assert site.run("undo", first_id) == 0
+    assert not site.client.rows(f"{SOSA} SELECT ?o {{ ?o a sosa:Observation }}")
+
+
 def test_undo_ignores_a_later_import_that_the_broker_has_refused(site, monkeypatch):
     def refuse(*_, **__):
         raise BrokerRefused("forbidden", 403, "no scope")

@@ -120,6 +120,7 @@ def test_columns_that_have_not_moved_are_accepted(tmp_path, first, second, setti
         observation = [{{ property = "t", value = "t (2)" }}]
         [source]
         path = "in"
+        format = "csv"
         {setting}""")
     run_mapping_without_spark(read_mapping(tmp_path / "m.toml"), {"in": str(tmp_path / "in")}, str(tmp_path / "out"))
     lines = b"".join(NQuadsPartFiles(str(tmp_path / "out")).read_lines())
