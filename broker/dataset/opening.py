@@ -38,8 +38,8 @@ from .persistence import PersistentStorage
 from .quad_count import find_quad_count
 from .read_only_store import open_after_lack_of_space, open_instead_of_rebuilding
 from .shared_journal_queue import SharedJournalQueue
+from .store_encoding import open_migrated_store
 from .store_files import (
-    has_outdated_literals,
     open_store,
     read_journal_position,
     remove_journal_position_file,
@@ -207,7 +207,7 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
     position = read_journal_position(directory)
     if not _has_journal_records_or_snapshots(directory, journal) and (position is None or position.sequence == 0):
         remove_journal_position_file(directory)
-        store = open_store(path)
+        store = open_migrated_store(directory)
         if not _is_empty(store):
             take_snapshot(journal, store, config, now)
         write_journal_position(directory, journal.last_sequence_number)
@@ -219,15 +219,12 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
     # The first load writes a snapshot and no record. If the memory engine made it, position 0 does not include it.
     if position.sequence == 0 and list_snapshot_sequence_numbers(directory) and _is_empty(open_store(path)):
         return _rebuild_disk_store(directory, path, journal)
-    store = open_store(path)
+    store = open_migrated_store(directory)
     with JournalReader(directory, position.sequence) as reader:
         replay_journal_records(store, reader)
     if not position.is_consistent_with_journal:
         # The machine lost power, so the store may have deltas that the journal lost. The store's content prevails.
         take_snapshot(journal, store, config, now)
-    if not position.current_encoding and has_outdated_literals(store):
-        del store  # closes the files
-        return _rebuild_disk_store(directory, path, journal)
     return store
 
 
@@ -245,7 +242,7 @@ def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal
         sequence,
         journal.last_sequence_number,
     )
-    store = open_store(directory / "store")
+    store = open_migrated_store(directory)
     draft = write_snapshot_draft(directory, store, sequence)
     draft.publish(sequence, max(int(time.time() * 1000), journal.last_record_time_ms))
     for snapshot_sequence in list_snapshot_sequence_numbers(directory):

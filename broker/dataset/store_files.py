@@ -23,7 +23,6 @@ from triplewire.broker.runtime.files import write_atomically
 from triplewire.broker.runtime.system import (
     read_boot_time,
 )
-from triplewire.broker.values.namespaces import XSD
 
 from .delta_writer import write_delta
 
@@ -73,19 +72,6 @@ def replay_journal_records(store: pyoxigraph.Store, records: Iterable[JournalRec
         write_delta(store, record.to_quad_delta())
 
 
-def has_outdated_literals(store: pyoxigraph.Store) -> bool:
-    """Scan a store for quads that it can list, but neither look up nor delete.
-
-    Up to 0.5.13, pyoxigraph stored the `xsd:gMonthDay` of 29 February as text, and now it looks for a value.
-    """
-    rows = store.query(
-        "SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } "
-        f"FILTER(isTRIPLE(?o) || DATATYPE(?o) = <{XSD}gMonthDay>) }}"
-    )
-    assert isinstance(rows, pyoxigraph.QuerySolutions)
-    return any(pyoxigraph.Quad(row["s"], row["p"], row["o"], row["g"]) not in store for row in rows)
-
-
 def make_store_error(summary: str, error: Exception) -> StoreError:
     """Build a `StoreError` from a summary and RocksDB's message, shortened to one line."""
     return StoreError(f"{summary}: {' '.join(str(error).split())[:300]}")
@@ -95,7 +81,7 @@ def make_store_error(summary: str, error: Exception) -> StoreError:
 class StoreJournalPosition:
     """The content of `store.json`: the store has every record up to `sequence`. The field names are the file's keys.
 
-    `current_encoding` is missing up to 1.0.0, whose stores must be checked once with `has_outdated_literals`.
+    `current_encoding` is missing up to 1.0.0, whose stores `store_encoding.py` must check once.
     """
 
     sequence: int

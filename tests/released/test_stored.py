@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import time
 from collections import Counter
 from datetime import UTC, datetime
@@ -102,8 +103,13 @@ def test_directory_of_the_disk_engine_opens_with_both_engines(stored):
         check_extended_dataset(stored, Client(broker.http))
 
 
+@pytest.mark.parametrize("state", ["stopped", "killed before a flush", "without a journal"])
 @with_stored("leap_day")
-def test_leap_day_on_the_disk_engine_can_be_deleted(stored):
+def test_leap_day_on_the_disk_engine_can_be_deleted(stored, state):
+    if state == "killed before a flush":
+        relocation.replace_in_file(Path("data/store.json"), '"sequence": 1', '"sequence": 0')
+    elif state == "without a journal":
+        shutil.rmtree("data/journal")
     with serve(*DISK_ARGUMENTS) as broker:
         client = Client(broker.http)
         stored.check("dataset", client.read_dataset())
