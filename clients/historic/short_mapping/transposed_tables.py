@@ -19,7 +19,7 @@ def describe_times_in_header(table: CsvSample, *, counts_years: bool = False) ->
     because a bus address such as 1/2/10 or 1:10 just looks like a date or a time of day.
     """
     row_times = list_time_candidates(table)
-    if row_times and not any(has_only_dates(table, times) for times in row_times):
+    if not all(has_only_dates(table, times) for times in row_times):
         return ""
 
     def is_time(name: str) -> bool:

@@ -325,6 +325,7 @@ def test_table_with_a_column_for_each_time_gets_a_recipe_that_works(capsys, text
             "time,sensor,t\n" + "".join(f"2026-05-14T0{h}:00:00Z,1:1{r},{h}.{r}\n" for h in "123" for r in "123"),
             '\nsensor = { column = "sensor" }',
         ),
+        ("date,time,1:10,1:11\n2026-05-14,08:00,1.5,2\n2026-05-14,09:00,2.5,3\n", '"1:11"'),
         ("date,Temp 07:00,Temp 14:00\n2026-05-14,1.5,2\n2026-05-15,2.5,3\n", '"Temp 14:00"'),
         (
             "time,room,t\n" + "".join(f"2026-05-14T0{h}:00:00Z,B1:1{r},{h}.{r}\n" for h in "123" for r in "123"),
