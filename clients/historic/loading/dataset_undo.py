@@ -86,11 +86,14 @@ def record_overlap(
         ClientError: The broker did not answer a query.
     """
     has_run = record.knows_present_lines
-    later_records = _list_later_imports(record, all_records, dataset_id, record.destination)[0] if has_run else []
+    reached, undecided = _list_later_imports(record, all_records if has_run else (), dataset_id, record.destination)
     # Another dataset can be a copy that has the earlier run, unless its readings can be from other imports.
-    if later_records and not record.has_reached(dataset_id, record.destination):
+    if reached and not record.has_reached(dataset_id, record.destination):
         has_run = False
-    confirmed_results = _move_above_later_imports(record, overlap, later_records, lookup) if has_run else {}
+    for other in undecided:  # A copy has a later import if it has lines that only that import has added.
+        if other.knows_present_lines and has_stored_line(_read_owned_readings(other), lookup):
+            reached.append(other)
+    confirmed_results = _move_above_later_imports(record, overlap, reached, lookup) if has_run else {}
     is_first_run = not has_run or not has_stored_line(_read_owned_readings(record), lookup)
     if is_first_run and record.knows_present_lines:  # The dataset has nothing that an earlier run has added.
         record.created_ns = record.last_run_ns

@@ -357,7 +357,7 @@ class OnlineLoader:
                 is_present = True  # The client may not query, or the endpoint accepts only updates.
             if not is_present:
                 resend_from = self._retention.resend_from
-                if resend_from is None or not resend_from.is_before(self._acknowledged_position):
+                if resend_from is None or resend_from.count_lines(self._part_files) >= self._loaded_line_count:
                     raise _AcknowledgedDataLost
                 self._retention.record_break()  # Retention may have deleted the lines.
         self._broker_may_have_restarted = False

@@ -45,10 +45,6 @@ class LoadPosition:
         """Return the number of lines that are loaded at this position."""
         return sum(part.lines for part in files.manifest_entries[: self.part]) + self.lines
 
-    def is_before(self, other: LoadPosition) -> bool:
-        """Return whether fewer lines are loaded at this position than at `other`."""
-        return (self.part, self.lines) < (other.part, other.lines)
-
 
 START_POSITION = LoadPosition()
 

@@ -179,6 +179,8 @@ def test_undo_keeps_a_quantity_that_an_earlier_observation_shares(site):
         ("+a +b copy +b -b", [1, 2, 3]),
         ("+a +b copy -a -b -a", []),
         ("+a +b copy +a -a", [2, 3, 4]),
+        ("+a +b copy +a -b -a", []),
+        ("+a +b copy +a -a -b -a", []),
     ],
 )
 def test_imports_can_be_undone_in_a_copy_of_the_dataset(site, monkeypatch, steps, values):
