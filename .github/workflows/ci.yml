@@ -74,7 +74,7 @@ jobs:
       - name: Fetch the last release, for the rolling upgrade
         uses: actions/checkout@v7
         with:
-          ref: 82dfd97ebbb5de2f01d64d17ee92ebdfa9554efe # 1.0.0
+          ref: a771281ea6e488c94c67daceddf5f4dc626694c1 # 1.1.0
           path: release
       - name: Install the last release
         working-directory: release
