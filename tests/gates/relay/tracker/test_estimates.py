@@ -148,7 +148,7 @@ async def test_too_many_waiting_requests_raise_overloaded():
     await asyncio.sleep(0)
     assert (await found.get_statistics("S")).pairs == 380
     answers = await asyncio.gather(*asked, return_exceptions=True)
-    counts = Counter(type(one) for one in answers)
+    counts = Counter(type(answer) for answer in answers)
     assert counts.keys() == {dict, Overloaded}
     assert counts[dict] >= 64  # a computation can end before the last request arrives
     assert await found.get_shortest_routes("S", "n3") is not None
