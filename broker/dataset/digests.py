@@ -13,6 +13,8 @@ They do not disturb it, because the tracker already sums them up.
 
 A query runs on a snapshot of its own. A digest describes the query's results only if no write has touched the graph in
 between, which `DigestReading.is_current` tells.
+
+A reader does not wait for the scan of a large graph. It gets a *version* instead (versions.py).
 """
 
 from __future__ import annotations
@@ -26,13 +28,15 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from itertools import islice
 
-from pyoxigraph import DefaultGraph, NamedNode, Quad
+from pyoxigraph import DefaultGraph, NamedNode, Quad, QueryBoolean
 
 from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.rights import DEFAULT_GRAPH, GraphSet
 
 from .current_store import OxigraphStoreHolder
+from .versions import GraphVersion, GraphVersions
 
+MAX_SMALL_GRAPH_QUADS = 100_000
 TRACKER_IDLE_TIMEOUT_S = 600.0
 MAX_TRACKERS = 100_000
 _SCAN_BATCH_QUADS = 500
@@ -79,6 +83,33 @@ class GraphDigests:
         # From the least to the most recently used. The key None stands for all graphs.
         self._trackers: OrderedDict[GraphName | None, _Tracker] = OrderedDict()
         self._trackers_lock = threading.Lock()
+        self._versions = GraphVersions()
+
+    def find_version(self, graphs: GraphSet) -> GraphVersion | None:
+        """Return the current version of `graphs`, if they have one. This does not block."""
+        return self._versions.find(graphs)
+
+    def read_quickly(self, graphs: GraphSet) -> DigestReading | GraphVersion:
+        """Return the digest of `graphs` if they are small, and otherwise their version.
+
+        Raises:
+            StoreError: The store is closed, or is being closed.
+        """
+        with self._store_holder.store_lock:
+            if self._is_large(graphs):
+                return self._versions.start(graphs)
+        return self.read(graphs)
+
+    def _is_large(self, graphs: GraphSet) -> bool:
+        """Count the quads up to the limit, which is quick because Oxigraph does not read their terms."""
+        store = self._store_holder.require_store()
+        query = f"ASK {{ SELECT * {{ ?s ?p ?o }} OFFSET {MAX_SMALL_GRAPH_QUADS} }}"
+        if graphs is None:
+            answer = store.query(query, use_default_graph_as_union=True)
+        else:
+            answer = store.query(query, default_graph=list(map(_parse_graph_name, graphs)))
+        assert isinstance(answer, QueryBoolean)
+        return bool(answer)
 
     def read_if_known(self, graphs: GraphSet) -> DigestReading | None:
         """Return the digest of the quads in `graphs`, or None if that needs a scan. This does not block."""
@@ -105,12 +136,13 @@ class GraphDigests:
 
     def track_write(self, delta: QuadDelta) -> AbstractContextManager[None]:
         """Return the context in which to write a delta and notify its listeners. The caller holds the store's lock."""
-        return self._track_write(delta) if self._trackers else _NO_OP
+        return self._track_write(delta) if self._trackers or self._versions else _NO_OP
 
     @contextmanager
     def _track_write(self, delta: QuadDelta) -> Iterator[None]:
         self._end_unused_trackers()
         changed_graphs = delta.list_changed_graphs()
+        self._versions.end(changed_graphs)
         keys: list[GraphName | None] = [*changed_graphs, None] if changed_graphs else []
         touched = {graph: tracker for graph in keys if (tracker := self._trackers.get(graph)) is not None}
         for tracker in touched.values():
@@ -128,9 +160,12 @@ class GraphDigests:
     def _find_tracker(self, graph: GraphName | None) -> _Tracker | None:
         with self._trackers_lock:
             tracker = self._trackers.get(graph)
-            if tracker is not None:
-                tracker.used_at = time.monotonic()
-                self._trackers.move_to_end(graph)
+            now = time.monotonic()
+            # An idle tracker ends only with the next write. Using it would reveal whether any graph has been written.
+            if tracker is None or tracker.used_at < now - TRACKER_IDLE_TIMEOUT_S:
+                return None
+            tracker.used_at = now
+            self._trackers.move_to_end(graph)
             return tracker
 
     def _end_unused_trackers(self) -> None:
@@ -158,6 +193,7 @@ class GraphDigests:
             total += sum(map(_hash_quad, batch))
             while len(batch) == _SCAN_BATCH_QUADS:
                 self._store_holder.raise_if_closing()
+                self._find_tracker(graph)  # so that it does not become idle during a long scan
                 with store_lock:
                     batch = list(islice(quads, _SCAN_BATCH_QUADS))
                 total += sum(map(_hash_quad, batch))
@@ -170,7 +206,11 @@ class GraphDigests:
 def _list_tracker_keys(graphs: GraphSet) -> Iterable[GraphName | None]:
     if graphs is None:
         return [None]
-    return [DefaultGraph() if name == DEFAULT_GRAPH else NamedNode(name) for name in graphs]
+    return list(map(_parse_graph_name, graphs))
+
+
+def _parse_graph_name(name: str) -> DefaultGraph | NamedNode:
+    return DefaultGraph() if name == DEFAULT_GRAPH else NamedNode(name)
 
 
 def _add_delta(trackers: dict[GraphName | None, _Tracker], delta: QuadDelta) -> None:

@@ -4,12 +4,16 @@ Queries do not change the dataset, so they need no place in the order of updates
 `scheduler.readers` threads until its results are sent, and at most `scheduler.reader_queue_size` more queries wait for
 a thread. The thread asks the store, which usually forwards the query to a reader process. The serialized results return
 to the event loop through a `QueryResultStream`, which also enforces the limits on time and size.
+
+A download ends with its graphs, so it may take as long as it makes progress. But downloads beyond the time limit never
+occupy the last thread, unless there is only one.
 """
 
 from __future__ import annotations
 
 import asyncio
 import math
+import threading
 import time
 from collections.abc import Callable
 
@@ -47,6 +51,7 @@ class QueryThreadPool:
         self._limits = limits
         self._statistics = statistics
         self._reader_threads = WorkerThreads(config.readers, "reader")
+        self._overtime_slots = threading.Semaphore(max(config.readers - 1, 1))
         self._pending_result_streams: set[QueryResultStream] = set()
         self.drained_event = asyncio.Event()
         self.drained_event.set()
@@ -61,15 +66,24 @@ class QueryThreadPool:
         stream = QueryResultStream(
             math.inf if query.is_unlimited else self._limits.query_s,
             queue_timeout_s=self._config.timeout_s,
-            max_bytes=0 if query.is_unlimited else self._limits.result_bytes,
+            max_bytes=self._choose_max_bytes(query),
             compress=compress,
         )
+        if query.is_download:
+            stream.sink.overtime_slots = self._overtime_slots
         if query.tables is not None:
             stream.sink.started_at = query.tables.started_at
         self._submit(stream, lambda: self._store.write_query_results(query, choose_format, stream.sink))
         self._statistics.query_count += 1
         await stream.wait_for_first_bytes()
         return stream
+
+    def _choose_max_bytes(self, query: Query) -> int:
+        max_bytes = self._limits.result_bytes
+        # The default guards against runaway queries. An operator who has chosen a limit may mean downloads too.
+        if query.is_unlimited or (query.is_download and max_bytes == LimitsConfig().result_bytes):
+            return 0
+        return max_bytes
 
     def try_query_on_event_loop(self, query: Query) -> Bindings | None:
         """Evaluate a small query without a thread. Return None for other queries, or if the store is busy."""

@@ -146,6 +146,7 @@ class QueryResultStream:
             log.exception("a query failed unexpectedly")
             error = EngineError(f"internal error: {type(failure).__name__}")
             traceback.clear_frames(failure.__traceback__)
+        self.sink.end_overtime()
         call_on_loop(self._loop, self._on_finished, error, self.sink.drain_buffer(is_last=True))
 
     def push_chunk(self, chunk: bytes) -> None:
@@ -199,6 +200,10 @@ class QueryResultSink:
         self._run_deadline = math.inf
         # Set if work on the query began before it was queued. The time limit then counts from this monotonic time.
         self.started_at = math.inf
+        # Set if the query may exceed its time limit while it makes progress, for which it needs one of these slots.
+        self.overtime_slots: threading.Semaphore | None = None
+        self._is_in_overtime = False
+        self._progress_at = -math.inf
         self._backpressure_semaphore: threading.Semaphore | None = None
         self._is_canceled = False
         self._buffer: list[bytes] = []
@@ -248,7 +253,9 @@ class QueryResultSink:
         if self._backpressure_semaphore is None:
             self._backpressure_semaphore = threading.Semaphore(MAX_BUFFERED_CHUNKS)
         while not self._backpressure_semaphore.acquire(timeout=0.5):
+            self._progress_at = time.monotonic()  # the gate decides how long to wait for the client
             self.raise_if_canceled()
+        self._progress_at = time.monotonic()
         self.raise_if_canceled()
         if self._should_compress and self.compressor is None:
             self.compressor = zlib.compressobj(_GZIP_LEVEL, wbits=_GZIP_WBITS)
@@ -258,8 +265,25 @@ class QueryResultSink:
         """Raise QueryCanceled if the stream was closed, or DeadlineExceeded if the query has timed out."""
         if self._is_canceled:
             raise QueryCanceled
-        if time.monotonic() > self._run_deadline:
+        if time.monotonic() > self._run_deadline and not self._extend_deadline():
             raise DeadlineExceeded(f"the query ran longer than {self._run_timeout_s} s (limits.query_s)")
+
+    def _extend_deadline(self) -> bool:
+        """Count the time limit from the last progress, if the query may do so. Return whether it can continue."""
+        deadline = self._progress_at + self._run_timeout_s
+        if self.overtime_slots is None or time.monotonic() > deadline:
+            return False
+        if not self._is_in_overtime and not self.overtime_slots.acquire(blocking=False):
+            return False
+        self._is_in_overtime = True
+        self._run_deadline = deadline
+        return True
+
+    def end_overtime(self) -> None:
+        """Release the slot that the query has taken to exceed its time limit, if any."""
+        if self.overtime_slots is not None and self._is_in_overtime:
+            self._is_in_overtime = False
+            self.overtime_slots.release()
 
     def acknowledge_chunk_read(self) -> None:
         """Let the reader thread write another chunk. The event loop calls this for each chunk that it reads."""

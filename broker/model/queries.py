@@ -77,6 +77,9 @@ class Query:
     Exports use three further fields. With `ignores_union`, the embedded store reads its own default graph despite
     `sparql.union_default_graph`. A query that `is_unlimited` may exceed `limits.query_s` and `limits.result_bytes`.
     If the query selects the quads of `dump`, the store may return those instead, as the results of a CONSTRUCT.
+
+    A query that `is_download` reads graphs for the Graph Store. It may exceed `limits.query_s` while it makes
+    progress, and the default of `limits.result_bytes`.
     """
 
     sparql: str
@@ -88,6 +91,7 @@ class Query:
     sees_inferred_graphs: bool = field(default=False, repr=False)
     ignores_union: bool = field(default=False, repr=False)
     is_unlimited: bool = field(default=False, repr=False)
+    is_download: bool = field(default=False, repr=False, kw_only=True)
     dump: QuadDump | None = field(default=None, repr=False)
     tables: QueryTables | None = field(default=None, compare=False, repr=False)
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import secrets
 from collections.abc import Callable, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
@@ -137,6 +139,17 @@ class GraphStoreOperation(Enum):
 
 
 ANY_DIGEST = "*"  # matches a graph that exists
+_CONTENT_DIGEST = re.compile("[0-9a-f]{32}")
+
+
+def is_content_digest(text: str) -> bool:
+    """Return whether the start of an entity tag can be a hash of quads, which only a scan can confirm."""
+    return _CONTENT_DIGEST.fullmatch(text) is not None
+
+
+def create_version_name() -> str:
+    """Return a new start for an entity tag, which matches no other content and is never taken for a hash."""
+    return f"v{secrets.token_hex(16)}"
 
 
 class GraphPrecondition(NamedTuple):
@@ -153,9 +166,23 @@ class GraphPrecondition(NamedTuple):
     excluded_digests: Sequence[str]
 
     @property
+    def digests(self) -> set[str]:
+        """The digests that the condition names. That of a large graph can be the name of a version."""
+        return set(chain(self.required_digests or (), self.excluded_digests))
+
+    @property
     def compares_digests(self) -> bool:
-        """Whether the condition depends on the content, and not only on whether the graph exists."""
-        return any(digest != ANY_DIGEST for digest in chain(self.required_digests or (), self.excluded_digests))
+        """Whether the condition needs a hash of the content, and not only its version or the graph's existence."""
+        return any(map(is_content_digest, self.digests))
+
+    def replace_digest(self, old: str, new: str) -> GraphPrecondition:
+        """Return the same condition with another name for some content."""
+
+        def rename(digests: Sequence[str]) -> list[str]:
+            return [new if digest == old else digest for digest in digests]
+
+        required = None if self.required_digests is None else rename(self.required_digests)
+        return GraphPrecondition(self.graph, required, rename(self.excluded_digests))
 
 
 @dataclass(frozen=True, slots=True)

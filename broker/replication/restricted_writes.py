@@ -121,7 +121,7 @@ class RestrictedWriteGate:
         if (key := read_idempotency_key(request)) is not None:
             write = key.attach_to_write_request(write, request.client_access, "")
         if isinstance(write, GraphStoreWrite):
-            await self._digests.prepare_write(write)
+            write = await self._digests.prepare_write(write)
         result = await self._write_executor.submit(write, bulk=request.is_low_priority)
         assert result is not None
         headers = build_write_response_headers(result)

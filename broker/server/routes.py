@@ -117,7 +117,13 @@ def create_router(broker: Broker, warning: str = "") -> Router:
     query_gate = query.QueryGate(broker.engine.scheduler, config.limits, config.dataset, broker.dataset_facts)
     update_gate = _create_update_gate(broker)
     store = broker.engine.embedded_store
-    digests = None if store is None else DigestReader(store.dataset.graph_digests, hides_derived=store.hides_derived)
+    digests = None
+    if store is not None:
+        digests = DigestReader(
+            store.dataset.graph_digests,
+            hides_derived=store.hides_derived,
+            forwards_writes=broker.replication.forwarder is not None,
+        )
     union_default_graph = config.sparql.union_default_graph
     create_graph_gate = partial(
         graph_store.GraphStoreGate,

@@ -27,8 +27,10 @@ def check_precondition(
     # The default graph and the dataset always exist.
     exists = not precondition.graph or dataset.store.contains_named_graph(NamedNode(precondition.graph))
     current = {ANY_DIGEST} if exists else set()
+    graphs = select_tagged_graphs(precondition.graph, write.rights, hides_derived=hides_derived)
+    if exists and (version := dataset.graph_digests.find_version(graphs)) is not None:
+        current.add(version.digest)
     if exists and precondition.compares_digests:
-        graphs = select_tagged_graphs(precondition.graph, write.rights, hides_derived=hides_derived)
         current.add(dataset.graph_digests.read(graphs, has_store_lock=True).digest)
     if precondition.required_digests is not None and current.isdisjoint(precondition.required_digests):
         reason = "does not name the current ETag; read the data again" if exists else "needs a graph that exists"

@@ -4,7 +4,7 @@ A request names its graph by `?graph=`, by `?default`, or by its own URL. If it 
 stands for the whole dataset, as in Apache Jena. Of a dump with inferred triples, only the asserted quads are written.
 
 `triplewire export` adds `?export`, or `?export=IRI` or `?export=default` for one graph with its graph of inferred
-triples. Such a dump has the default graph as it is stored, and no entity tag, which would take another scan.
+triples. Such a dump has the default graph as it is stored, and no entity tag.
 
 A GET of one graph has its inferred triples too, unless `inference.hide_derived` is set. A PUT of that document would
 assert them, so its response has a warning.
@@ -174,6 +174,7 @@ class GraphStoreGate:
             build_all_quads_query(union_default_graph=self._has_union_default_graph),
             readable_graphs=request.client_access.rights.readable_graphs,
             sees_inferred_graphs=True,
+            is_download=True,
             dump=QuadDump() if format_ is N_QUADS and not self._has_union_default_graph else None,
         )
         convert = partial(DatasetDumpResponseBody, response_format=format_)
@@ -214,7 +215,8 @@ class GraphStoreGate:
             _, markers = _list_exported_graphs(graph)
             pattern += f" FILTER NOT EXISTS {{ GRAPH {markers} {{ ?s ?p ?o }} }}"
             readable_graphs = unite_names(readable_graphs, frozenset({markers.value}))
-        query = Query(f"CONSTRUCT {{ ?s ?p ?o }} WHERE {{ {pattern} }}", readable_graphs=readable_graphs)
+        sparql = f"CONSTRUCT {{ ?s ?p ?o }} WHERE {{ {pattern} }}"
+        query = Query(sparql, readable_graphs=readable_graphs, is_download=True)
         format_ = negotiate_response_format(request.header("accept"), GRAPH_FORMATS)
         await self._send_if_modified(request, response, query, format_, graph=self._choose_tagged_graph(graph))
 
@@ -233,11 +235,11 @@ class GraphStoreGate:
         convert_tsv: Callable[[QueryResultStream], QueryResponseBody] | None = None,
     ) -> None:
         """Send the results of `query` with the entity tag of `graph`, or 304. None stands for all readable graphs."""
-        reading = None
+        readings = []
         if self._digests is not None:
             with request.reserve_client_quota("queries"):
-                reading = await self._digests.read(graph, request.client_access.rights)
-        read = ConditionalRead(request, response_format, reading)
+                readings = await self._digests.read(graph, request)
+        read = ConditionalRead(request, response_format, readings)
         if (headers := read.find_not_modified_headers()) is not None:
             await response.send(304, None, b"", headers)
         else:
@@ -375,7 +377,7 @@ class GraphStoreGate:
         if key is not None:
             write = key.attach_to_write_request(write, request.client_access, fingerprint)
         if self._digests is not None:
-            await self._digests.prepare_write(write)
+            write = await self._digests.prepare_write(write)
         started_at = time.perf_counter()
         updated = await self._write_executor.submit(write, bulk=request.is_low_priority)
         assert updated is not None

@@ -217,6 +217,9 @@ class QueryGate:
         if results.is_compressed:
             headers.append(("Content-Encoding", "gzip"))
         await response.start_streaming(200, content_type, headers)
+        if request.method == "HEAD":
+            await response.end_streaming()
+            return
         send_task = asyncio.create_task(self._stream_results(response, results))
         disconnect_task = asyncio.create_task(request.wait_for_disconnect())
         try:

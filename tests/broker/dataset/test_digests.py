@@ -16,6 +16,7 @@ from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.rights import graph_name_for_rights
 
 G1, G2 = frozenset({f"{EX}g1"}), frozenset({f"{EX}g2"})
 
@@ -97,3 +98,37 @@ def test_writes_during_scans_are_counted_once(engine, tmp_path):
     for graphs in (G1, None):
         assert dataset.graph_digests.read_if_known(graphs).digest == scan_copy(dataset, graphs)
     dataset.close()
+
+
+@pytest.mark.parametrize("graphs", [None, G1 | G2])
+def test_graphs_are_large_by_their_total(graphs, monkeypatch):
+    monkeypatch.setattr(digests, "MAX_SMALL_GRAPH_QUADS", 4)
+    dataset = make_dataset(make_quads(range(2)) | make_quads(range(2), "g2"))
+    assert dataset.graph_digests.read_quickly(graphs).digest == scan_copy(dataset, graphs)
+    insert(dataset, [2])
+    assert dataset.graph_digests.read_quickly(graphs) is dataset.graph_digests.find_version(graphs)
+    assert dataset.graph_digests.read_quickly(G1).digest == scan_copy(dataset, G1)
+
+
+@examples(60)
+@given(histories(max_size=8))
+def test_version_changes_exactly_when_its_graphs_are_written(history):
+    dataset = make_dataset()
+    names = set()
+    versions = {}
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(digests, "MAX_SMALL_GRAPH_QUADS", 0)
+        patch.setattr(digests, "TRACKER_IDLE_TIMEOUT_S", -1)
+        for delta in history.deltas:
+            dataset.write_delta(delta)
+            for graphs in (None, G1, G2 | {""}):
+                quads = {
+                    quad for quad in dataset.store if graphs is None or graph_name_for_rights(quad.graph_name) in graphs
+                }
+                earlier, earlier_quads = versions.pop(graphs, (None, None))
+                assert earlier is None or earlier.is_current() == (quads == earlier_quads)
+                if quads:
+                    version = dataset.graph_digests.read_quickly(graphs)
+                    assert (version.digest in names) == (quads == earlier_quads)
+                    names.add(version.digest)
+                    versions[graphs] = version, quads
