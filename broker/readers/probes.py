@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from pyoxigraph import QuerySolutions, Store, Variable
 
 from triplewire.broker.model import GraphName
+from triplewire.broker.sparql.graph_scans import GraphScan
 from triplewire.broker.sparql.joins.figures import Figures
 
 # The number of quads at which a probe stops counting. Much smaller limits give plans that are worse than guesses.
@@ -39,12 +40,13 @@ class GraphSet(NamedTuple):
 
 
 class Probe(NamedTuple):
-    """A pattern to measure, with its terms in SPARQL syntax. None stands for a variable."""
+    """A pattern to measure, with its terms in SPARQL syntax, and the store's engine. None stands for a variable."""
 
     graphs: GraphSet
     subject: str | None
     predicate: str | None
     object: str | None
+    is_on_disk: bool = False
 
 
 class Measurement(NamedTuple):
@@ -84,7 +86,7 @@ def extrapolate_count(count: float, size: float) -> float:
 
 def _measure_predicate(store: Store, probe: Probe) -> Measurement:
     """Measure a pattern whose subject and object are variables."""
-    query = f"SELECT ?s ?o ?g {{ {_format_pattern(probe)} }} LIMIT {MAX_TERM_COUNT}"
+    query = f"SELECT ?s ?o ?g {{ {_format_pattern(store, probe, {})} }} LIMIT {MAX_TERM_COUNT}"
     first_quads = _select(store, probe, query, {})
     if not first_quads:
         return Measurement(Figures(0))
@@ -133,14 +135,19 @@ def _count_matches(store: Store, probe: Probe, substitutions: dict[Variable, Any
     # that are columns of each SELECT.
     columns = " ".join(map(str, substitutions))
     group_by = f"GROUP BY {columns}" if columns else ""
-    matches = f"SELECT {columns or '*'} {{ {_format_pattern(probe)} }} LIMIT {limit}"
+    matches = f"SELECT {columns or '*'} {{ {_format_pattern(store, probe, substitutions)} }} LIMIT {limit}"
     rows = _select(store, probe, f"SELECT (COUNT(*) AS ?n) {columns} {{ {matches} }} {group_by}", substitutions)
     return int(rows[0][0].value) if rows else 0
 
 
-def _format_pattern(probe: Probe) -> str:
+def _format_pattern(store: Store, probe: Probe, substitutions: dict[Variable, Any]) -> str:
     pattern = f"{probe.subject or '?s'} {probe.predicate or '?p'} {probe.object or '?o'}"
-    return f"GRAPH ?g {{ {pattern} }}" if probe.graphs.is_named else pattern
+    if not probe.graphs.is_named:
+        return pattern
+    if probe.graphs.names is None and probe.subject is None and not substitutions:
+        has_constant = bool(probe.predicate or probe.object)
+        pattern = GraphScan(pattern, "g", repeats_work=has_constant and not probe.is_on_disk).choose_text(store)
+    return f"GRAPH ?g {{ {pattern} }}"
 
 
 def _select(store: Store, probe: Probe, query: str, substitutions: dict[Variable, Any]) -> list[tuple[Any, ...]]:

@@ -9,9 +9,10 @@ from typing import Any, Protocol, TypeAlias
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.model import QuadDump, QueryForm, VariableValues
+from triplewire.broker.sparql.graph_scans import MarkedText
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.sparql.translation import TranslatedQuery
-from triplewire.broker.sparql.workarounds.evaluation import EXPECTED_KEYS_OPTION
+from triplewire.broker.sparql.workarounds.evaluation import EXPECTED_KEYS_OPTION, MARKED_TEXT_OPTION
 from triplewire.broker.wire.media import CSV_RESULTS_FORMAT, ResponseFormat
 
 from .probes import Probe
@@ -59,6 +60,7 @@ class ValidatedQuery:
     incomplete_patterns: Sequence[Probe] = ()  # the patterns of its plan, if some lack figures or have stale ones
     now_ns: int = 0  # the value of NOW(), in nanoseconds since 1970; 0 means the system clock
     expected_keys: Mapping[str, set[str]] | None = None  # see `EXPECTED_KEYS_OPTION`
+    marked_text: MarkedText | None = None  # `text` with its marks, if it has any
 
     def with_substitutions(self, given: VariableValues) -> ValidatedQuery:
         """Return a copy of the query in which the given terms replace their variables."""
@@ -78,7 +80,11 @@ class ValidatedQuery:
         """Return the query with `now_ns` in place of NOW(), and a VALUES block at the start of its WHERE clause."""
         if self.oxigraph_translation is None or not (self.now_ns or values_clause):
             return self
-        return replace(self, text=self.oxigraph_translation.build_text(self.now_ns, values_clause))
+        return replace(
+            self,
+            text=self.oxigraph_translation.build_text(self.now_ns, values_clause),
+            marked_text=self.oxigraph_translation.build_marked_text(self.now_ns, values_clause),
+        )
 
     def build_oxigraph_options(self) -> dict[str, Any]:
         """Return the keyword arguments for Oxigraph's `Store.query`, as `run_translated_query` takes them."""
@@ -94,6 +100,8 @@ class ValidatedQuery:
             options["substitutions"] = dict(self.variable_substitutions)
         if self.expected_keys:
             options[EXPECTED_KEYS_OPTION] = self.expected_keys
+        if self.marked_text is not None and "named_graphs" not in options:  # which Oxigraph goes through anyway
+            options[MARKED_TEXT_OPTION] = self.marked_text
         return options
 
     def guess_query_form(self) -> QueryForm:

@@ -17,7 +17,8 @@ from typing import NamedTuple
 from triplewire.broker.errors import SparqlSyntaxError
 
 from . import placeholders
-from .joins.figures import Figures, FigureSource, NeededFigures, PatternKey
+from .graph_scans import MarkedText, has_marks, remove_marks
+from .joins.figures import Figures, FigureSource, NeededFigures, PatternKey, Storage
 from .joins.query import QueryJoins
 from .joins.writer import PlanWriter
 from .now import format_now_literal
@@ -69,6 +70,13 @@ class TranslatedQuery:
             now: The value of NOW(), in nanoseconds since 1970. With 0, Oxigraph reads the clock.
             values: A VALUES block to put at the start of the WHERE clause.
         """
+        return remove_marks(self._fill_in(now, values))
+
+    def build_marked_text(self, now: int = 0, values: str = "") -> MarkedText | None:
+        """Build the same text as `build_text` with the marks of `graph_scans`, or return None if it has none."""
+        return MarkedText.parse(self._fill_in(now, values)) if has_marks(self.text_with_placeholders) else None
+
+    def _fill_in(self, now: int, values: str) -> str:
         text = self.text_with_placeholders
         if _NOW_PLACEHOLDER in text:
             text = text.replace(_NOW_PLACEHOLDER, format_now_literal(now) if now else "NOW()")
@@ -81,6 +89,7 @@ class _Options(NamedTuple):
     defaults: Prologue
     merges_graphs: bool
     given: frozenset[str]
+    storage: Storage | None
 
 
 class _ShapeTranslation(NamedTuple):
@@ -99,6 +108,7 @@ def translate_query_for_oxigraph(
     merges_graphs: bool = False,
     given: frozenset[str] = frozenset(),
     find_figures: FigureSource | None = None,
+    storage: Storage | None = None,
 ) -> TranslatedQuery:
     """Rewrite a query into a normalized, equivalent text that avoids Oxigraph's known bugs.
 
@@ -108,13 +118,14 @@ def translate_query_for_oxigraph(
         merges_graphs: Whether the query's default graph is the merge of several graphs.
         given: The variables whose values the caller will supply. The joins start from them.
         find_figures: The source of figures about the data. Without figures, Oxigraph orders the joins.
+        storage: The store, if the plan may depend on its engine.
 
     Raises:
         SparqlSyntaxError: The text is not a query.
         QueryTooComplex: See `parse_query`.
         UnsupportedPattern: See `rewrite_regex`.
     """
-    options = _Options(defaults, merges_graphs, given)
+    options = _Options(defaults, merges_graphs, given, storage)
     shaped = split_into_shape_and_constants(sparql, defaults)
     if shaped is not None and (functions := set(filter(_may_name_rewritten_function, shaped[1]))):
         shaped = shaped[0].keep_constants(shaped[1], functions)
@@ -213,7 +224,12 @@ def _rewrite(
     blank_nodes = BlankNodeRewriter(parsed, rewriter)
     contexts = joins.contexts
     patterns = BasicGraphPatternRewriter(parsed, rewriter, contexts)
-    plans = PlanWriter(parsed, joins.plan(figures), rewriter, patterns)
+    # With FROM or FROM NAMED, Oxigraph goes through the listed graphs anyway.
+    marks_scans = any(isinstance(name, str) for name in parsed.graph_names) and not parsed.syntax_tree.dataset_clauses
+    scanned_storage = options.storage if marks_scans else None
+    plans = PlanWriter(
+        parsed, joins.plan(figures, marks_scans=scanned_storage is not None), rewriter, patterns, scanned_storage
+    )
     if options.merges_graphs:
         patterns.plan_merged_default_graph()
     for node in nodes:

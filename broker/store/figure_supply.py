@@ -110,6 +110,11 @@ class FigureSupply:
         return CachedFigures(cached.figures, self.statistics.get_figures(patterns).due_probes)
 
     @property
+    def is_on_disk(self) -> bool:
+        """Whether the dataset uses the disk engine."""
+        return self._dataset.is_on_disk
+
+    @property
     def has_background_thread(self) -> bool:
         """Whether a background thread runs the probes for callers that have no `Prober`."""
         return self._reader_pool is not None
@@ -193,7 +198,7 @@ class FigureReader:
 
         `options` are the keyword arguments of Oxigraph's `Store.query`, which can select the graphs of the query.
         """
-        patterns = _list_probes(options, request)
+        patterns = _list_probes(options, request, is_on_disk=self._supply.is_on_disk)
         figures, due_probes = self._supply.read_figures(patterns, self._prober)
         self._patterns_by_call.append(patterns)
         self.figures.append(figures)
@@ -218,7 +223,7 @@ class FigureReader:
         return self._has_found_better_figures
 
 
-def _list_probes(options: Mapping[str, Any], request: FigureRequest) -> list[Probe]:
+def _list_probes(options: Mapping[str, Any], request: FigureRequest, *, is_on_disk: bool) -> list[Probe]:
     """Convert the patterns of a request to probes, each restricted to the graphs that the query reads for it."""
     default_graphs, named_graphs = _resolve_graph_sets(options, request)
     probes = []
@@ -232,7 +237,7 @@ def _list_probes(options: Mapping[str, Any], request: FigureRequest) -> list[Pro
             if named_graphs.names is not None:
                 names &= named_graphs.names  # a graph outside the query's dataset must count as empty
             graphs = GraphSet(names)
-        probes.append(Probe(graphs, subject, predicate, object_))
+        probes.append(Probe(graphs, subject, predicate, object_, is_on_disk))
     return probes
 
 

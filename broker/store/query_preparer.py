@@ -16,6 +16,7 @@ from triplewire.broker.rights import DEFAULT_GRAPH, resolve_readable_dataset
 from triplewire.broker.sparql.budget import query_fingerprint
 from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
 from triplewire.broker.sparql.inferred_graphs import hide_inferred_graphs
+from triplewire.broker.sparql.joins.figures import Storage
 from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.tables import fill_in_tables
@@ -48,6 +49,7 @@ class QueryPreparer:
         self._config = config
         self._limits = limits
         self._supply = supply
+        self._storage = Storage(supply.is_on_disk, limits.query_bytes)
         self._default_prologue = Prologue.get_cached(config.base_iri, config.prefixes)
         # `lru_cache` cannot replace a value, so it holds slots whose content changes with the statistics.
         self._get_slot = lru_cache(maxsize=1024)(lambda _query, _given: _CacheSlot())
@@ -94,6 +96,7 @@ class QueryPreparer:
             validated,
             text=fill_in_tables(validated.text, tables.rows),
             oxigraph_translation=None,
+            marked_text=None,
             original_text=query.original_sparql,
             expected_keys=expected_keys,
         )
@@ -139,6 +142,7 @@ class QueryPreparer:
             merges_graphs=bool(requested[0]) and len(default_graphs or ()) > 1,
             given=given,
             find_figures=find_figures,
+            storage=self._storage,
         )
         rewritten = hide_inferred_graphs(query) if self._hides_derived else query
         try:
@@ -154,6 +158,7 @@ class QueryPreparer:
             text=text,
             query_fingerprint=query_fingerprint(text),
             oxigraph_translation=translated,
+            marked_text=translated.build_marked_text(),
             incomplete_patterns=() if figure_reader is None else figure_reader.incomplete_patterns,
         )
 

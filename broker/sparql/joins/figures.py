@@ -33,6 +33,18 @@ class Figures(NamedTuple):
     per_graph: float = 1
 
 
+class Storage(NamedTuple):
+    """The store for which a query is planned.
+
+    Attributes:
+        is_on_disk: Whether the store uses the disk engine, where a lookup costs far more than reading the next quad.
+        query_bytes: The memory that one query may use, or 0 for any.
+    """
+
+    is_on_disk: bool
+    query_bytes: int = 0
+
+
 class UnnamedGraph(Enum):
     """The graphs that a pattern reads if no `GRAPH <iri>` selects its graph."""
 

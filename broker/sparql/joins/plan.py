@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -30,6 +31,7 @@ class Step(NamedTuple):
         inner_plans: The plans of the groups inside the operand.
         early_conditions: The conditions to apply after this step, which Oxigraph itself would apply last.
         rows: The estimated number of rows that pass the early conditions.
+        known_variables: For a triple pattern, the variables that have values when it is evaluated.
     """
 
     operand: Operand | list[Step]
@@ -37,6 +39,7 @@ class Step(NamedTuple):
     inner_plans: tuple[GroupPlan, ...] = ()
     early_conditions: Conditions = frozenset()
     rows: float = 0
+    known_variables: Collection[str] = ()
 
 
 class GroupPlan(NamedTuple):

@@ -245,19 +245,20 @@ class JoinPlanner:
             return plan._replace(rows=plan.rows * estimate_matches_per_row(plan.bindings, seed))
         if not plan.steps:
             first = self._plan_operand(operand, plan.given, plan)
-            return plan.add_step(Step(operand, JoinMethod.AS_WRITTEN, first.inner_plans), variables, first.estimate)
+            step = Step(operand, JoinMethod.AS_WRITTEN, first.inner_plans, known_variables=plan.given)
+            return plan.add_step(step, variables, first.estimate)
         if not self._can_look_up(operand, plan):
             standalone = self._plan_operand(operand, plan.given, plan)
-            step = Step(operand, JoinMethod.HASH_JOIN, standalone.inner_plans)
+            step = Step(operand, JoinMethod.HASH_JOIN, standalone.inner_plans, known_variables=plan.given)
             return plan.add_step(step, variables, plan.estimate_hash_join(standalone.estimate))
         lookup = self._plan_operand(operand, plan.bindings, plan)
         work = plan.estimate_work_of_lookups(lookup.estimate)
-        step = Step(operand, JoinMethod.LOOKUPS, lookup.inner_plans)
+        step = Step(operand, JoinMethod.LOOKUPS, lookup.inner_plans, known_variables=plan.bindings)
         # Each lookup of a plain pattern reads only the quads that it returns, so a hash join cannot save much.
         if not (isinstance(operand, Pattern) and tree.is_plain_triple_pattern(operand.triple)):
             standalone = self._plan_operand(operand, plan.given, plan)
             if plan.prefers_hash_join(standalone.estimate, work):
-                step = Step(operand, JoinMethod.HASH_JOIN, standalone.inner_plans)
+                step = Step(operand, JoinMethod.HASH_JOIN, standalone.inner_plans, known_variables=plan.given)
                 work = plan.estimate_hash_join(standalone.estimate).work
         return plan.add_step(step, variables, lookup.estimate._replace(work=work))
 

@@ -70,17 +70,19 @@ class QueryJoins:
                     operand_count += 1
         return operand_count > 1
 
-    def plan(self, figures: Mapping[PatternKey, Figures] | None) -> list[GroupPlan]:
+    def plan(self, figures: Mapping[PatternKey, Figures] | None, *, marks_scans: bool = False) -> list[GroupPlan]:
         """Plan the query, and return the plans of the outermost groups that are to be rewritten.
 
         `figures` has those that `list_needed_figures` asks for. With None, only a query with given variables is planned
-        as a whole. In any other query, only the patterns of EXISTS are planned.
+        as a whole. In any other query, only the patterns of EXISTS are planned. If the writer `marks_scans`, a query
+        without a join gets its only possible plan.
         """
         if not self._can_rewrite:
             return []
         planner = JoinPlanner(self._parsed, self.contexts, figures, merges_graphs=self._merges_graphs)
         try:
-            if figures is not None or (self._given and _can_plan(self._query, is_in_exists=False)):
+            needs_plan = self._given or (marks_scans and not self._has_join())
+            if figures is not None or (needs_plan and _can_plan(self._query, is_in_exists=False)):
                 return planner.plan_query(self._given)
             if not any(isinstance(node, tree.Exists) for node in self._nodes):
                 return []

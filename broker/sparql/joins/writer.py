@@ -8,16 +8,18 @@ again for each row of the other. It never does that with a side that has a MINUS
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from itertools import pairwise
 
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.graph_scans import GraphScan
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
 from triplewire.broker.sparql.placeholders import ABSENT_IRI
 from triplewire.broker.sparql.tree import GroupGraphPattern, Select
 from triplewire.broker.sparql.workarounds.datasets import BasicGraphPatternRewriter
 
 from .conditions import Conditions, list_selective_tests
+from .figures import Storage
 from .operands import Element, Operand, Pattern
 from .plan import GroupPlan, JoinMethod, Step
 from .scopes import find_barriers
@@ -34,6 +36,7 @@ class PlanWriter:
         plans: The plans of the outermost groups that are planned.
         rewriter: The editor of the query's text.
         pattern_rewriter: The formatter of triple patterns, which applies the workarounds for Oxigraph's bugs.
+        scanned_storage: The store, if patterns in `GRAPH ?g` are to be marked for `graph_scans`.
     """
 
     def __init__(
@@ -42,7 +45,9 @@ class PlanWriter:
         plans: Iterable[GroupPlan],
         rewriter: SparqlTextRewriter,
         pattern_rewriter: BasicGraphPatternRewriter,
+        scanned_storage: Storage | None = None,
     ) -> None:
+        self._scanned_storage = scanned_storage
         self._rewriter = rewriter
         self._pattern_rewriter = pattern_rewriter
         self._plan_by_offset: dict[int, GroupPlan] = {}
@@ -129,14 +134,14 @@ class PlanWriter:
         if isinstance(step.operand, list):
             text = " ".join(map(self._format_step, step.operand))
         else:
-            text = self._format_operand(step.operand)
+            text = self._format_operand(step.operand, step.known_variables)
         if step.method is JoinMethod.HASH_JOIN:
             return f"{_BARRIER} {{ {text} {_BARRIER} }}"  # the first barrier ends the left side
         if step.method is JoinMethod.LOOKUPS:
             return f"LATERAL {{ {text} }}"
         return text
 
-    def _format_operand(self, operand: Operand) -> str:
+    def _format_operand(self, operand: Operand, known_variables: Collection[str]) -> str:
         if isinstance(operand, FilterSeed):
             return operand.format_values()
         if not isinstance(operand, Pattern):
@@ -144,11 +149,24 @@ class PlanWriter:
         text = self._pattern_rewriter.format_single_pattern(
             operand.triple, operand.group, self._variable_by_blank_node.__getitem__
         )
+        text = self._mark_graph_scan(operand, text, known_variables)
         if not operand.needs_graph_keyword:
             return text
         name = operand.graph_name
         graph = name.text if isinstance(name, tree.Constant) else f"?{name}"
         return f"GRAPH {graph} {{ {text} }}"
+
+    def _mark_graph_scan(self, pattern: Pattern, text: str, known_variables: Collection[str]) -> str:
+        """Mark the text of a pattern for which Oxigraph may read much of the default graph in vain."""
+        subject, path, object_ = pattern.triple
+        name = pattern.graph_name
+        if self._scanned_storage is None or not isinstance(name, str) or not isinstance(path, tree.PredicatePath):
+            return text
+        if name in known_variables or not isinstance(subject, str) or subject in known_variables:
+            return text
+        has_constant = not (isinstance(path.predicate, str) and isinstance(object_, str))
+        repeats_work = bool(known_variables) or (has_constant and not self._scanned_storage.is_on_disk)
+        return GraphScan(text, name, repeats_work).format_marked()
 
     def _get_text(self, element: Element) -> str:
         return self._rewriter.text_between(*element.span)

@@ -40,6 +40,8 @@ WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
 }
 # An option that maps translated keys queries to the results that they may have (see `QueryTables.keys`).
 EXPECTED_KEYS_OPTION = "expected_keys"
+# An option whose `MarkedText` takes the place of the query's text.
+MARKED_TEXT_OPTION = "marked_text"
 # This error is recognized by its message, because a reader process passes on only the message of an exception.
 KEYS_CHANGED_MESSAGE = "the query needs keys that its tables lack"
 _COMMON_IRI_PREFIX = "<urn:x-triplewire:"
@@ -63,6 +65,9 @@ def run_translated_query(
 
     With `EXPECTED_KEYS_OPTION`, also raise `ValueError` if a keys query has an unexpected result.
     """
+    if options is not None and MARKED_TEXT_OPTION in options:
+        options = dict(options)
+        text = options.pop(MARKED_TEXT_OPTION).choose_text(store)
     if options is not None and EXPECTED_KEYS_OPTION in options:
         options = dict(options)
         for keys_query, keys in options.pop(EXPECTED_KEYS_OPTION).items():

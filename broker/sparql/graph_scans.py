@@ -1,0 +1,100 @@
+"""A rewrite that keeps `GRAPH ?g` from reading the default graph.
+
+Theory of operation. If `?g` has no value yet, Oxigraph reads a pattern's matches in all graphs, and drops those of the
+default graph. It reads only the named graphs if it has to list them first:
+
+    GRAPH ?g { ?s ?p ?o }        becomes        GRAPH ?g { GRAPH ?g { } LATERAL { ?s ?p ?o } }
+
+That takes a lookup for each graph, which is slower if there are many graphs and few matches in the default graph. So
+the translation only *marks* the patterns in question, and the choice is made when the query starts. The graphs and the
+matches are then counted in turn, up to growing limits, so that counting costs about as little as the cheaper choice.
+
+Where a lookup for each graph would repeat work, the graphs are listed only if there is at most one. That is the case
+for a pattern that is evaluated for each row of a join, and in memory for a pattern with a constant, because the store
+in memory then goes through that constant's quads in all graphs.
+"""
+
+from __future__ import annotations
+
+import re
+from itertools import islice
+from typing import NamedTuple
+
+from pyoxigraph import Store
+
+from .placeholders import IRI_NAMESPACE
+
+_MARK = f"<{IRI_NAMESPACE}graph-scan>"
+_MARKED_PATTERN = re.compile(rf"{_MARK} (\S+) ([01]) (.*?) {_MARK}", re.DOTALL)
+_MIN_SKIPPED_QUADS = 256  # reading fewer costs no more than the choice
+_QUADS_PER_GRAPH_LOOKUP = 8  # a lookup in a graph takes about as long as skipping this many quads
+_LIMIT_GROWTH = 8
+
+
+class GraphScan(NamedTuple):
+    """A triple pattern inside a GRAPH whose variable has no value yet.
+
+    Attributes:
+        pattern: The text of the pattern.
+        graph_variable: The name of the variable.
+        repeats_work: Whether a lookup in each graph would read the same quads, or list the graphs, many times.
+    """
+
+    pattern: str
+    graph_variable: str
+    repeats_work: bool
+
+    def format_marked(self) -> str:
+        """Write the pattern with its mark. The result is not SPARQL until the mark is removed."""
+        return f"{_MARK} {self.graph_variable} {self.repeats_work:d} {self.pattern} {_MARK}"
+
+    def choose_text(self, store: Store) -> str:
+        """Return the spelling of the pattern that is cheaper in this store. Raise the errors of `Store.query`."""
+        if self._should_list_graphs(store):
+            return f"GRAPH ?{self.graph_variable} {{ }} LATERAL {{ {self.pattern} }}"
+        return self.pattern
+
+    def _should_list_graphs(self, store: Store) -> bool:
+        if self.repeats_work:
+            return len(list(islice(store.named_graphs(), 2))) < 2
+        quad_count = _MIN_SKIPPED_QUADS
+        while _has_solutions(store, self.pattern, quad_count):
+            if not _has_solutions(store, "GRAPH ?g { }", quad_count // _QUADS_PER_GRAPH_LOOKUP):
+                return True
+            quad_count *= _LIMIT_GROWTH
+        return False
+
+
+class MarkedText(NamedTuple):
+    """A translated query as pieces of text, and between them the marked patterns."""
+
+    parts: tuple[str | GraphScan, ...]
+
+    @classmethod
+    def parse(cls, text: str) -> MarkedText:
+        """Split a text at its marks. Only the process that has written the marks can do that."""
+        parts: list[str | GraphScan] = []
+        position = 0
+        for match in _MARKED_PATTERN.finditer(text):
+            parts += (text[position : match.start()], GraphScan(match[3], match[1], repeats_work=match[2] == "1"))
+            position = match.end()
+        return cls((*parts, text[position:]))
+
+    def choose_text(self, store: Store) -> str:
+        """Return the query with the cheaper spelling of each marked pattern. Raise the errors of `Store.query`."""
+        return "".join([part if isinstance(part, str) else part.choose_text(store) for part in self.parts])
+
+
+def has_marks(text: str) -> bool:
+    """Check whether a text has a marked pattern."""
+    return _MARK in text
+
+
+def remove_marks(text: str) -> str:
+    """Return a text with each marked pattern as it was written."""
+    return _MARKED_PATTERN.sub(r"\3", text) if _MARK in text else text
+
+
+def _has_solutions(store: Store, pattern: str, count: int) -> bool:
+    """Check whether a pattern has at least `count` solutions, without reading any further ones."""
+    return bool(store.query(f"ASK {{ SELECT * {{ {pattern} }} OFFSET {count - 1} LIMIT 1 }}"))
