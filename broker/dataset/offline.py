@@ -1,8 +1,9 @@
 """Loading files into the data directory of a broker that is not running.
 
-An empty dataset is filled by Oxigraph's bulk loader, and one snapshot is written at the end. For any other
-dataset, a file is first loaded into a staging store. Its new quads are then written as ordinary deltas, so
-that the journal has the complete history. Either way, a file that can't be parsed leaves nothing behind.
+An empty dataset is filled by Oxigraph's bulk loader, and gets one snapshot. On disk, that is written from the same
+quads (first_snapshot.py). For any other dataset, a file is first loaded into a staging store. Its new quads are then
+written as ordinary deltas, so that the journal has the complete history. Either way, a file that can't be parsed leaves
+nothing behind.
 
 The loader does not know the rules of inference. It keeps the inferred triples of a dump with their markers
 (`broker/wire/dumps.py`), and the broker's next start corrects them. They then do not count toward its limit on newly
@@ -29,6 +30,7 @@ from triplewire.broker.wire.dumps import build_marker
 
 from .delta_writer import write_delta
 from .epochs import forget_epochs
+from .first_snapshot import FirstSnapshot
 from .opening import has_disk_store, open_dataset
 from .own_files import check_store_folder, remove_store
 
@@ -59,6 +61,7 @@ class OfflineRdfLoader:
             and not list_snapshot_sequence_numbers(directory)
         )
         self._needs_snapshot = False
+        self._first_snapshot: FirstSnapshot | None = None  # exists only while it has every quad of the store
 
     @property
     def store(self) -> pyoxigraph.Store:
@@ -96,7 +99,9 @@ class OfflineRdfLoader:
             forget_epochs(self._directory)
             is_first_file = not self._needs_snapshot
             if (is_first_file and to_graph is None) or not (may_have_markers or _has_markers(store)):
-                store.bulk_load(source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False)
+                if is_first_file and self.is_on_disk:
+                    self._first_snapshot = FirstSnapshot(self._directory)
+                self._bulk_load(source, format_, base_iri, to_graph)
                 self._needs_snapshot = True
                 return
         with self._open_temporary_store() as staging:
@@ -104,6 +109,25 @@ class OfflineRdfLoader:
             staged_graph = None if may_have_markers and format_.supports_datasets else to_graph
             staging.bulk_load(source, format_, base_iri=base_iri, to_graph=staged_graph, lenient=False)
             self._write_new_quads(staging, to_graph)
+
+    def _bulk_load(self, source: IO[bytes], format_: RdfFormat, base_iri: str, to_graph: NamedNode | None) -> None:
+        store = self._dataset.store
+        if self._first_snapshot is None:
+            store.bulk_load(source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False)
+            return
+        try:
+            quads: Iterator[Quad] = pyoxigraph.parse(source, format_, base_iri=base_iri, rename_blank_nodes=True)
+            if to_graph is not None:
+                quads = _move_default_graph(quads, to_graph)
+            store.bulk_extend(self._first_snapshot.record(quads))
+        except BaseException:
+            self._discard_first_snapshot()
+            raise
+
+    def _discard_first_snapshot(self) -> None:
+        if self._first_snapshot is not None:
+            self._first_snapshot.discard()
+            self._first_snapshot = None
 
     def replace_quads(self, changes: Iterable[tuple[Collection[Quad], Collection[Quad]]]) -> None:
         """Apply pairs of quads to delete and quads to insert. No pair is split between two journal records.
@@ -142,6 +166,7 @@ class OfflineRdfLoader:
     def _write(self, delta: QuadDelta) -> None:
         if self._is_initial_load:
             self._needs_snapshot = True
+            self._discard_first_snapshot()
             write_delta(self._dataset.store, delta)
         elif delta:
             self._dataset.write_delta(delta, JOURNAL_CLIENT_NAME)
@@ -164,14 +189,25 @@ class OfflineRdfLoader:
 
     def __exit__(self, *_: object) -> None:
         try:
+            if self._first_snapshot is not None:
+                self._dataset.flush()
+                time_ms = int(self._dataset.deletion_clock.read_s() * 1000)
+                self._first_snapshot.publish(self.store, self.quad_count, time_ms)
             if self._needs_snapshot:
-                self._dataset.write_snapshot()
+                self._dataset.write_snapshot()  # this reads the store only if there is no intact snapshot yet
         finally:
+            self._discard_first_snapshot()
             self._dataset.close()
 
 
 def _has_markers(store: pyoxigraph.Store) -> bool:
     return bool(DerivedKind.INFERRED.list_graphs(store))
+
+
+def _move_default_graph(quads: Iterable[Quad], to_graph: NamedNode) -> Iterator[Quad]:
+    for quad in quads:
+        is_default = isinstance(quad.graph_name, DefaultGraph)
+        yield Quad(quad.subject, quad.predicate, quad.object, to_graph) if is_default else quad
 
 
 def _move_asserted_triples(staging: pyoxigraph.Store, to_graph: NamedNode) -> Iterator[Quad]:

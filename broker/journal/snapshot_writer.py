@@ -7,12 +7,13 @@ import shutil
 import time
 import zlib
 from bisect import bisect_right
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pyoxigraph
-from pyoxigraph import RdfFormat
+from pyoxigraph import BlankNode, NamedNode, RdfFormat
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
@@ -37,6 +38,7 @@ from .snapshot import (
 _UNCOMPRESSED_BYTES_PER_PART_FILE = 16 * 1024 * 1024
 # Oxigraph writes 8 KiB at a time. Processing each such write in Python would hold up the other threads.
 _COMPRESSION_BUFFER_BYTES = 1024 * 1024
+_GZIP_LEVEL = 1
 _RECORD_COMMIT_TIMEOUT_S = 60.0
 
 
@@ -50,6 +52,31 @@ class SnapshotDraft:
     graph_names: tuple[str, ...]
     part_files: tuple[SnapshotPartFile, ...]
 
+    @property
+    def quad_count(self) -> int:
+        """The number of lines in all data files."""
+        return sum(part.quads for part in self.part_files)
+
+    def read_lines(self, part: SnapshotPartFile) -> list[bytes]:
+        """Return the lines of a data file, with their line ends. Raise `StoreError` if it cannot be read."""
+        with _translate_errors(self.path):
+            return zlib.decompress((self.path / part.name).read_bytes(), GZIP_WBITS).splitlines(keepends=True)
+
+    def filter_lines(self, is_kept: Callable[[bytes], bool]) -> SnapshotDraft:
+        """Remove lines from the data files, and return the draft that replaces this one. Raises `StoreError`."""
+        parts = []
+        for part in self.part_files:
+            lines = list(filter(is_kept, self.read_lines(part)))
+            if len(lines) == part.quads:
+                parts.append(part)
+                continue
+            with _translate_errors(self.path):
+                (self.path / part.name).unlink()
+            if lines:
+                data = zlib.compress(b"".join(lines), _GZIP_LEVEL, GZIP_WBITS)
+                parts.append(_write_part_file(self.path / part.name, data, len(lines)))
+        return replace(self, part_files=tuple(parts))
+
     def publish(self, until: int, time_ms: int) -> Snapshot:
         """Write the manifest and move the draft to its final name, replacing a snapshot with the same number.
 
@@ -60,19 +87,17 @@ class SnapshotDraft:
             sequence=self.sequence_number,
             until=until,
             time_ms=time_ms,
-            quads=sum(part.quads for part in self.part_files),
+            quads=self.quad_count,
             graphs=self.graph_names,
             parts=self.part_files,
         )
         path = snapshot_path(self.data_directory, self.sequence_number)
-        try:
+        with _translate_errors(path):
             write_and_fsync(self.path / MANIFEST_NAME, manifest.encode())
             fsync_folder(self.path)
             remove_snapshot(self.data_directory, self.sequence_number)
             self.path.rename(path)
             fsync_folder(path.parent)
-        except OSError as error:
-            raise _make_write_error(path, error) from error
         return Snapshot(path, manifest)
 
     def discard(self) -> None:
@@ -86,35 +111,40 @@ def write_snapshot_draft(directory: Path, store: pyoxigraph.Store, sequence: int
     Raises:
         StoreError: The draft cannot be written. No files are left behind.
     """
-    folder = directory / SNAPSHOTS_FOLDER
-    path = folder / f"{sequence:020}.draft"
+    writer = SnapshotDraftWriter(directory, sequence)
     try:
-        folder.mkdir(parents=True, exist_ok=True)
-        for stale_draft in folder.glob(SNAPSHOT_DRAFT_GLOB):
-            shutil.rmtree(stale_draft)
-        path.mkdir()
-        graphs = tuple(sorted(format_graph_name(graph) for graph in store.named_graphs()))
-        part_writer = _SnapshotPartFileWriter(path)
-        store.dump(part_writer, format=RdfFormat.N_QUADS)  # type: ignore[arg-type]  # Oxigraph needs only write() and flush()
-        part_writer.close()
-    except OSError as error:
-        shutil.rmtree(path, ignore_errors=True)
-        raise _make_write_error(path, error) from error
-    return SnapshotDraft(directory, path, sequence, graphs, tuple(part_writer.written_parts))
+        with _translate_errors(writer.path):
+            graphs = list(store.named_graphs())
+            store.dump(writer, format=RdfFormat.N_QUADS)  # type: ignore[arg-type]  # Oxigraph needs only write() and flush()
+        return writer.finish(graphs)
+    except StoreError:
+        writer.discard()
+        raise
 
 
-class _SnapshotPartFileWriter:
-    """A file-like object that splits Oxigraph's N-Quads dump at line ends into the gzipped files of a snapshot."""
+class SnapshotDraftWriter:
+    """A file-like object that splits N-Quads at line ends into the gzipped files of a new draft.
 
-    def __init__(self, folder: Path) -> None:
-        self.written_parts: list[SnapshotPartFile] = []
-        self._folder = folder
+    It replaces any other draft. Its methods raise `StoreError` if a file cannot be written.
+    """
+
+    def __init__(self, directory: Path, sequence: int) -> None:
+        folder = directory / SNAPSHOTS_FOLDER
+        self.path = folder / f"{sequence:020}.draft"
+        self._directory = directory
+        self._sequence = sequence
+        self._written_parts: list[SnapshotPartFile] = []
         self._uncompressed_chunks: list[bytes] = []
         self._buffered_byte_count = 0
         self._compressed_chunks: list[bytes] = []
         self._uncompressed_part_bytes = 0
         self._quad_count = 0
-        self._compressor = zlib.compressobj(1, zlib.DEFLATED, GZIP_WBITS)
+        self._compressor = zlib.compressobj(_GZIP_LEVEL, zlib.DEFLATED, GZIP_WBITS)
+        with _translate_errors(self.path):
+            folder.mkdir(parents=True, exist_ok=True)
+            for stale_draft in folder.glob(SNAPSHOT_DRAFT_GLOB):
+                shutil.rmtree(stale_draft)
+            self.path.mkdir()
 
     def write(self, data: bytes) -> int:
         """Buffer `data`, and compress the buffer once it holds a full block."""
@@ -127,11 +157,17 @@ class _SnapshotPartFileWriter:
     def flush(self) -> None:
         """Do nothing, because each snapshot file is written only when it is complete."""
 
-    def close(self) -> None:
-        """Write the remaining buffered quads as the snapshot's last data file."""
+    def finish(self, named_graphs: Iterable[NamedNode | BlankNode]) -> SnapshotDraft:
+        """Write the remaining buffered quads as the last data file, and return the draft."""
         self._compress_buffer()
         if self._uncompressed_part_bytes:
             self._write_part()
+        graphs = tuple(sorted(map(format_graph_name, named_graphs)))
+        return SnapshotDraft(self._directory, self.path, self._sequence, graphs, tuple(self._written_parts))
+
+    def discard(self) -> None:
+        """Delete the files of the draft, unless it is published."""
+        shutil.rmtree(self.path, ignore_errors=True)
 
     def _compress_buffer(self) -> None:
         text = b"".join(self._uncompressed_chunks)
@@ -149,16 +185,25 @@ class _SnapshotPartFileWriter:
     def _write_part(self) -> None:
         self._compressed_chunks.append(self._compressor.flush())
         data = b"".join(self._compressed_chunks)
-        name = f"part-{len(self.written_parts):05}.nq.gz"
-        write_and_fsync(self._folder / name, data)
-        self.written_parts.append(SnapshotPartFile(name, len(data), hashlib.sha256(data).hexdigest(), self._quad_count))
+        path = self.path / f"part-{len(self._written_parts):05}.nq.gz"
+        self._written_parts.append(_write_part_file(path, data, self._quad_count))
         self._compressed_chunks.clear()
         self._uncompressed_part_bytes = self._quad_count = 0
-        self._compressor = zlib.compressobj(1, zlib.DEFLATED, GZIP_WBITS)
+        self._compressor = zlib.compressobj(_GZIP_LEVEL, zlib.DEFLATED, GZIP_WBITS)
 
 
-def _make_write_error(path: Path, error: OSError) -> StoreError:
-    return StoreError(f"a snapshot can't be written: {error} ({path})")
+def _write_part_file(path: Path, data: bytes, quad_count: int) -> SnapshotPartFile:
+    with _translate_errors(path.parent):
+        write_and_fsync(path, data)
+    return SnapshotPartFile(path.name, len(data), hashlib.sha256(data).hexdigest(), quad_count)
+
+
+@contextmanager
+def _translate_errors(path: Path) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise StoreError(f"a snapshot can't be written: {error} ({path})") from error
 
 
 def take_snapshot(
