@@ -25,7 +25,7 @@ from triplewire.broker.journal.quad_lines import normalize_nquads
 from triplewire.broker.journal.snapshot_writer import SnapshotDraft, SnapshotDraftWriter
 from triplewire.broker.values.namespaces import XSD
 
-_QUADS_PER_BLOCK = 10_000
+_QUADS_PER_BLOCK = 1000
 _MAX_CACHED_LITERALS = 200_000
 MAX_REPEATED_LINES = 2_000_000  # each takes about 100 bytes of memory
 _FILTER_BITS_PER_LINE = 32

@@ -61,6 +61,7 @@ class OfflineRdfLoader:
             and not list_snapshot_sequence_numbers(directory)
         )
         self._needs_snapshot = False
+        self._quad_count: int | None = None
         self._first_snapshot: FirstSnapshot | None = None  # exists only while it has every quad of the store
 
     @property
@@ -76,7 +77,9 @@ class OfflineRdfLoader:
     @property
     def quad_count(self) -> int:
         """The number of quads in the dataset."""
-        return len(self._dataset.store)
+        if self._quad_count is None:
+            self._quad_count = len(self._dataset.store)  # this reads all keys
+        return self._quad_count
 
     def load(
         self, source: IO[bytes], format_: RdfFormat, base_iri: str, graph: str | None, *, may_have_markers: bool = True
@@ -111,6 +114,7 @@ class OfflineRdfLoader:
             self._write_new_quads(staging, to_graph)
 
     def _bulk_load(self, source: IO[bytes], format_: RdfFormat, base_iri: str, to_graph: NamedNode | None) -> None:
+        self._quad_count = None
         store = self._dataset.store
         if self._first_snapshot is None:
             store.bulk_load(source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False)
@@ -164,6 +168,7 @@ class OfflineRdfLoader:
         self._write(QuadDelta(frozenset(), frozenset(), graphs))
 
     def _write(self, delta: QuadDelta) -> None:
+        self._quad_count = None
         if self._is_initial_load:
             self._needs_snapshot = True
             self._discard_first_snapshot()

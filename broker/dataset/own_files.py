@@ -21,7 +21,7 @@ _STORE_FILE_REGEX: Final = re.compile(
 )
 _TEMPORARY_GLOBS: Final = (
     *(f"{name}.draft" for name in (*_STATE_FILES, "clients.db", "dataset-id")),
-    f"{SEGMENTS_FOLDER}/inference.json.draft",
+    *(f"{SEGMENTS_FOLDER}/{feature}.json.draft" for feature in ("inference", "validation")),
     f"{SNAPSHOTS_FOLDER}/{SNAPSHOT_DRAFT_GLOB}",
     "history/*.sqlite.draft",
     "streams/*.items*.draft",

@@ -14,6 +14,7 @@ import math
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import chain, filterfalse
 from typing import Any, cast
 
@@ -24,12 +25,14 @@ from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.dataset.stamp import DerivationStamp
 from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
 from triplewire.broker.journal.line_sets import amend_quad_set
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.rights import ALL_RIGHTS, NO_RIGHTS, Rights
-from triplewire.broker.store.computation import Computation, ComputationRunner
+from triplewire.broker.runtime.progress import Progress, log_progress
+from triplewire.broker.store.computation import STEPS_PER_CHECKPOINT, Computation, ComputationRunner
 from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 
@@ -38,7 +41,6 @@ from .correction import CorrectionBuilder, DeltaCorrection
 from .graphs import DEFAULT_GRAPH, StoredGraph, encode_generalized, to_fact
 from .joins import RuleIndex
 from .rules import Rule
-from .stamp import InferenceStamp
 
 _QUADS_PER_PAUSE = 1024
 
@@ -85,7 +87,8 @@ class RuleReasoner:
         self._unwritten_generalized: tuple[set[Quad], set[Quad]] | None = None
         storage = dataset.persistent_storage
         graphs = expand_selection(config.inference.graphs, config.sparql.prefixes)
-        self._stamp = InferenceStamp(storage, rules, graphs) if storage is not None and rules else None
+        settings = [*sorted(repr((rule.head, rule.body)) for rule in rules), *sorted(set(graphs))]
+        self._stamp = DerivationStamp(storage, "inference", settings) if storage is not None and rules else None
         dataset.add_change_listener(self._record_write)
 
     def list_rule_predicates(self) -> list[tuple[set[object], set[object]]]:
@@ -159,14 +162,20 @@ class RuleReasoner:
             return compute_removal_delta(store, DerivedKind.INFERRED, self._pause)
         for name in self._graphs.generalized.keys() - self._named_graphs - {DEFAULT_GRAPH}:
             del self._graphs.generalized[name]
-        correction = self._run(
-            lambda check: self._create_builder(check, ALL_RIGHTS).recompute(self._named_graphs), math.inf
-        )
+        with log_progress("inferring triples from the dataset", "steps") as progress:
+            correction = self._run(partial(self._recompute_closure, progress), math.inf)
         removal = compute_removal_delta(store, DerivedKind.INFERRED, self._pause, {DEFAULT_GRAPH, *self._named_graphs})
         self._triple_count = self._count_inferred_triples()
         delta = self._apply_correction(removal, correction)
         self._update_generalized_triples()  # they can change although the delta is empty, and so is never written
         return delta
+
+    def _recompute_closure(self, progress: Progress, checkpoint: Callable[[str], None]) -> DeltaCorrection:
+        def count_steps(location: str) -> None:
+            progress.count += STEPS_PER_CHECKPOINT
+            checkpoint(location)
+
+        return self._create_builder(count_steps, ALL_RIGHTS).recompute(self._named_graphs)
 
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""

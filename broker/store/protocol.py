@@ -49,6 +49,12 @@ class GraphDeriver(Protocol):
     def recompute(self) -> QuadDelta:
         """Return the delta that makes the derived graphs agree with their sources, whatever they contain now."""
 
+    def write_stamp(self) -> None:
+        """Let the next start skip the recomputation, because the derived graphs now agree with the settings."""
+
+    def remove_stamp(self) -> None:
+        """Make the next start recompute, because other settings are about to apply."""
+
     def detach(self) -> None:
         """Stop following the dataset, because this deriver is not used any more."""
 
@@ -71,12 +77,6 @@ class Reasoner(GraphDeriver, Protocol):
     def resume_from_stamp(self) -> bool:
         """Return whether the inferred triples of a newly opened dataset are known to agree with the rules."""
 
-    def write_stamp(self) -> None:
-        """Let the next start skip the recomputation, because the inferred triples now agree with the rules."""
-
-    def remove_stamp(self) -> None:
-        """Make the next start recompute, because other rules are about to write."""
-
     def close(self) -> None:
         """Store what saves the next start work. No write may follow."""
 
@@ -91,6 +91,9 @@ class Validator(GraphDeriver, Protocol):
 
     def revalidate(self, delta: QuadDelta, *, may_omit: bool = False) -> QuadDelta:
         """Return a change of inferred triples together with what makes the reports agree with the data after it."""
+
+    def resume_from_stamp(self) -> QuadDelta | None:
+        """Return the start's change of the reports if a newly opened dataset needs no validation, and else None."""
 
     def check_violations(self, delta: QuadDelta, rights: Rights) -> None:
         """Raise `ValidationFailed` if a delta from `add_results` must be refused to a sender with these rights."""

@@ -64,11 +64,15 @@ _Value = TypeVar("_Value")
 
 
 class LoadedShapes(NamedTuple):
-    """All shapes, a description of each part of the files that is left out, and the parts that need SPARQL."""
+    """All shapes, a description of each part of the files that is left out, and the parts that need SPARQL.
+
+    `digest` identifies the content of the files.
+    """
 
     shapes: list[Shape]
     unsupported: list[str]
     queries: list[ShapeQuery]
+    digest: str
 
 
 def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
@@ -97,7 +101,7 @@ def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
         _warn_of_queries(config, len(reader.queries))
     elif not any(shape.has_targets for shape in shapes):
         log.warning("no shape in %s has a target, so nothing is validated", ", ".join(config.shapes))
-    return LoadedShapes(shapes, omissions.list_descriptions(), reader.queries)
+    return LoadedShapes(shapes, omissions.list_descriptions(), reader.queries, graph.documents_digest)
 
 
 def _warn_of_queries(config: ValidationConfig, query_count: int) -> None:

@@ -18,6 +18,7 @@ from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import RequestTooLarge
 from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.model.derived_graphs import OMITTED_CHECKS, DerivedKind, GraphSelection, SourceGraph
+from triplewire.broker.runtime.progress import Progress
 
 from . import named_graphs
 from .allowance import ResultAllowance
@@ -113,18 +114,19 @@ class ReportRevision:
         self._change = ReportChange(set(), set())
         self._added_count = self._removed_count = 0
 
-    def validate_everything(self, delta: QuadDelta, *, may_omit: bool) -> ReportChange:
+    def validate_everything(self, delta: QuadDelta, progress: Progress, *, may_omit: bool) -> ReportChange:
         """Return the change that corrects the reports of all selected graphs, whatever they contain now.
 
         The graphs are seen after the unwritten `delta`, which must not create or drop any of them. With `may_omit`,
-        results beyond the limit are left out, and cause no error.
+        results beyond the limit are left out, and cause no error. `progress` counts the checks.
         """
+        progress.count = 0  # an earlier attempt may have been abandoned
         changes = self._index_changes(delta)
         default = self._view_default_graph(changes)
         allowance = ResultAllowance(self._max_results)
         sources = self._setup.list_sources()
         for source in sources:
-            self._correct_report(source, self._view_graphs(source, changes, default), allowance)
+            self._correct_report(source, self._view_graphs(source, changes, default), allowance, progress)
         for quads in allowance.accept_offers():
             self._reader.count_steps(1)
             self._retain_or_insert(quads)
@@ -135,12 +137,15 @@ class ReportRevision:
             self._retain_or_insert(header)
         return self._change
 
-    def _correct_report(self, source: SourceGraph, graphs: _Graphs, allowance: ResultAllowance) -> None:
+    def _correct_report(
+        self, source: SourceGraph, graphs: _Graphs, allowance: ResultAllowance, progress: Progress
+    ) -> None:
         """Delete all of a report but the results that still hold, and offer the new results to `allowance`."""
         report = self._open_report(source)
         stored = report.read_all()
         self._change.deleted.update(stored)
         for check, results in self._run_checks_that_fit(graphs, graphs.list_all_checks(self._setup.dependencies)):
+            progress.count += 1
             if results is None:
                 allowance.omitted_counts[source] += 1
             elif results:

@@ -44,6 +44,7 @@ class ShapesGraph:
         self._references: dict[Term, list[tuple[Term, NamedNode]]] = {}
         self._files: dict[Term, str] = {}
         self._digests: dict[Term, str] = {}
+        self._documents_hash = blake2b()
         self._prefixes = {iri: name for name, iri in {**STANDARD_PREFIXES, "sh": SHACL}.items()}
         triples = {quad.triple: file for file in dict.fromkeys(files) for quad in self._parse_file(file, max_depth)}
         for (subject, predicate, object_), file in triples.items():
@@ -65,6 +66,7 @@ class ShapesGraph:
         format_ = detect_format(file) or RdfFormat.TURTLE
         with (contexts.inline(file) if format_ in JSON_LD_FORMATS else file).open() as source:
             data = source.read()
+        self._documents_hash.update(repr((format_.name, file.base_iri, len(data))).encode() + data)
         try:
             # The base is that of `triplewire load`, in case the file is also loaded as data.
             with open_parser(data, format_, file.base_iri, max_depth) as parser:
@@ -76,6 +78,11 @@ class ShapesGraph:
             raise InvalidSetting(SHAPES_SETTING, f"{file.name} has no RDF, because no @context maps its names to IRIs")
         self._prefixes = {iri: name for name, iri in parser.prefixes.items()} | self._prefixes
         return quads
+
+    @property
+    def documents_digest(self) -> str:
+        """A digest of the documents as they were parsed, including any JSON-LD contexts that they link to."""
+        return self._documents_hash.hexdigest()
 
     @property
     def subjects(self) -> Iterable[Term]:

@@ -7,6 +7,8 @@ is rolled back therefore leaves nothing behind.
 
 The results of SPARQL constraints and targets are not part of that delta. They follow in a write of their own
 (query_results.py), and the validator leaves them as they are.
+
+A start validates everything, unless a stamp shows that the reports are still right (`broker/dataset/stamp.py`).
 """
 
 from __future__ import annotations
@@ -23,7 +25,9 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
+from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.dataset.stamp import DerivationStamp
 from triplewire.broker.errors import BrokerError, DeadlineExceeded, RequestTooLarge
 from triplewire.broker.journal.line_sets import amend_quad_set
 from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Query
@@ -36,6 +40,7 @@ from triplewire.broker.model.derived_graphs import (
     SourceGraph,
 )
 from triplewire.broker.rights import Rights
+from triplewire.broker.runtime.progress import log_progress
 from triplewire.broker.store.computation import ComputationRunner
 from triplewire.broker.update.derived import add_graph_drops
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
@@ -61,7 +66,7 @@ class ShapeValidator:
     def __init__(
         self, dataset: Dataset, config: Config, evaluator: WhereClauseEvaluator | None, loaded_shapes: LoadedShapes
     ) -> None:
-        shapes, self._unsupported, self._queries = loaded_shapes
+        shapes, self._unsupported, self._queries, digest = loaded_shapes
         self.has_queries = bool(self._queries)
         self._query_tags = {query.tag for query in self._queries}
         self._query_results: QueryResults | None = None
@@ -80,6 +85,34 @@ class ShapeValidator:
         self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
         self._refused_count = self._over_limit_count = 0
         self._busy_s = 0.0
+        graphs = sorted(set(expand_selection(self._config.graphs, config.sparql.prefixes)))
+        # The limits can decide which parts of the shapes are supported.
+        settings = [digest, str(self._config.max_results), *graphs, *self._unsupported]
+        storage = dataset.persistent_storage
+        self._stamp = None if storage is None else DerivationStamp(storage, "validation", settings)
+
+    def resume_from_stamp(self) -> QuadDelta | None:
+        """Return the start's change of the reports if a newly opened dataset needs no validation, and else None."""
+        if self._stamp is None or self._stamp.read() is None:
+            return None
+        self._counts.recount()
+        # Corrections of the data can have made room for omitted results. The total includes the results of queries.
+        may_have_room = self.has_queries or self._counts.total < self._config.max_results
+        if self._counts.omitted_by_source and may_have_room:
+            return None
+        change = ReportChange(set(), set())
+        self._spare_query_results(change, self._setup.list_sources())
+        return self._amend_delta(QuadDelta(frozenset(), frozenset()), change, ())
+
+    def write_stamp(self) -> None:
+        """Let the next start skip the validation, because the reports now agree with the shapes."""
+        if self._stamp is not None:
+            self._stamp.write()
+
+    def remove_stamp(self) -> None:
+        """Make the next start validate, because other shapes are about to apply. Raise `StoreError` if that fails."""
+        if self._stamp is not None:
+            self._stamp.remove()
 
     def count_stored_results(self) -> None:
         """Count the results again, because the dataset was filled without a write."""
@@ -107,9 +140,12 @@ class ShapeValidator:
         return self._validate_everything(delta, may_omit=may_omit or bool(self._counts.omitted_by_source))
 
     def _validate_everything(self, delta: QuadDelta, *, may_omit: bool) -> QuadDelta:
-        change = self._run(
-            lambda revision: revision.validate_everything(delta, may_omit=may_omit), self._config.max_results, math.inf
-        )
+        with log_progress("validating the dataset", "checks") as progress:
+            change = self._run(
+                lambda revision: revision.validate_everything(delta, progress, may_omit=may_omit),
+                self._config.max_results,
+                math.inf,
+            )
         outdated_sources = DerivedKind.REPORT.list_graphs(self._dataset.store).keys() - self._setup.list_sources()
         is_followed = self._query_results is not None and self._query_results.is_open
         self._spare_query_results(change, () if is_followed else self._setup.list_sources())

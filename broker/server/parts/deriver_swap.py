@@ -13,7 +13,7 @@ from triplewire.broker.errors import InvalidSetting, RequestTooLarge
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import DerivedKind
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.broker.store.protocol import BeforeWriteCallback, Validator, ignore_before_write
+from triplewire.broker.store.protocol import BeforeWriteCallback, GraphDeriver, Validator, ignore_before_write
 from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta
 
 if TYPE_CHECKING:
@@ -87,8 +87,8 @@ class DeriverSwap:
     def compute(self, *, is_start: bool = False) -> None:
         """Compute the change of the inferred triples and of the reports. Raise `InvalidSetting` at a limit.
 
-        A start trusts the stamp of the inference, and omits the results beyond their limit, so that no data can
-        prevent it. On Kafka it still applies the rules, so that the broker fails now, and not at a takeover.
+        A start trusts the stamps, and omits the results beyond their limit, so that no data can prevent it.
+        On Kafka it still applies the rules, so that the broker fails now, and not at a takeover.
         """
         store = self._store
         with store.store_lock:
@@ -103,7 +103,13 @@ class DeriverSwap:
                 self._delta = add_graph_drops(store.dataset.store, self._delta, reports, self._pause)
             else:
                 with _explain_limit(DerivedKind.REPORT):
-                    self._delta = self._validator.revalidate(self._delta, may_omit=is_start)
+                    self._delta = self._add_reports(self._validator, is_start=is_start)
+
+    def _add_reports(self, validator: Validator, *, is_start: bool) -> QuadDelta:
+        is_data_unchanged = is_start and not self._delta
+        if is_data_unchanged and (delta := validator.resume_from_stamp()) is not None:
+            return delta
+        return validator.revalidate(self._delta, may_omit=is_start)
 
     def _compute_inferred_triples(self, *, is_start: bool) -> QuadDelta:
         if self._reasoner is None:
@@ -114,30 +120,33 @@ class DeriverSwap:
 
     def write(self, before_write: BeforeWriteCallback, *, is_start: bool = False) -> None:
         """Write the computed change as one update. After a `BrokerError`, the dataset is as it was."""
-        if self._store.derivers.reasoner is not None and self._store.derivers.reasoner is not self._reasoner:
-            self._store.derivers.reasoner.remove_stamp()
+        for old, _ in self._list_replacements():
+            if old is not None:
+                old.remove_stamp()
         if self._delta or not is_start:  # after a start on a full disk, the store may refuse even an empty change
             self._store.write_derived_graphs(self._delta, before_write)
         self._is_written = True
 
     def install(self) -> None:
         """Apply the new rules and shapes to all further updates."""
-        store = self._store
-        if self._is_written and self._reasoner is not None and self._reasoner is not store.derivers.reasoner:
-            self._reasoner.write_stamp()
-        for old, new in ((store.derivers.reasoner, self._reasoner), (store.derivers.validator, self._validator)):
-            if old is not None and old is not new:
+        for old, new in self._list_replacements():
+            if new is not None and self._is_written:
+                new.write_stamp()
+            if old is not None:
                 old.detach()
-        store.derivers.install(self._reasoner, self._validator)
+        self._store.derivers.install(self._reasoner, self._validator)
 
     def discard(self) -> None:
         """Give up the new rules and shapes."""
-        for old, new in (
-            (self._store.derivers.reasoner, self._reasoner),
-            (self._store.derivers.validator, self._validator),
-        ):
-            if new is not None and new is not old:
+        for _, new in self._list_replacements():
+            if new is not None:
                 new.detach()
+
+    def _list_replacements(self) -> list[tuple[GraphDeriver | None, GraphDeriver | None]]:
+        """Return the installed and the new deriver of each feature that changes."""
+        derivers = self._store.derivers
+        pairs = (derivers.reasoner, self._reasoner), (derivers.validator, self._validator)
+        return [(old, new) for old, new in pairs if old is not new]
 
 
 def _create_reasoner(store: EmbeddedStore, config: Config, sections: DeriverSections) -> RuleReasoner | None:

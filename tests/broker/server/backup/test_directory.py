@@ -196,6 +196,7 @@ NOT_NEEDED = (
     "epochs.json",
     "count.json",
     "journal/inference.json",
+    "journal/validation.json",
 )
 STORE_FOLDERS = ("store", "store.json", "readers")
 
