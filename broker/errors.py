@@ -28,6 +28,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
         PreconditionFailed            412  If-Match or If-None-Match; nothing has changed
         RequestTooLarge               413
           TermTooLong
+          NotEnoughMemory                  the process may not use the memory that the request needs
         UnsupportedMediaType          415
         IdempotencyKeyReused          422  the idempotency key belongs to a different request
         ValidationFailed              422  the update would add violations of the shapes; nothing has changed
@@ -276,6 +277,17 @@ class TermTooLong(RequestTooLarge):
 
     def __init__(self) -> None:
         super().__init__(f"cannot store a term of {self.MAX_BYTES} bytes or more")
+
+
+class NotEnoughMemory(RequestTooLarge):
+    """The request needs more memory than the broker may still use."""
+
+
+def explain_memory_error(error: MemoryError) -> RequestTooLarge:
+    """Return the cause of a `MemoryError`, which Oxigraph's parsers also raise for a term that exceeds their buffer."""
+    if "buffer maximal size" in str(error):
+        return TermTooLong()
+    return NotEnoughMemory("there is not enough memory: divide the data, or let the process use more memory")
 
 
 class UnsupportedMediaType(RequestError):

@@ -22,13 +22,17 @@ from pathlib import Path
 
 import pyoxigraph
 
+from triplewire.broker.errors import NotEnoughMemory, StoreError
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.quad_sets import BYTES_PER_QUAD
 from triplewire.broker.runtime.gc import release_free_memory
+from triplewire.broker.runtime.memory import Purpose, require_memory
 
+from .batch_writer import BatchWriter
 from .churn import DeletedQuadTracker
 from .current_store import OxigraphStoreHolder
-from .delta_writer import write_delta
+from .delta_writer import BYTES_TO_GROW_TABLES_PER_QUAD
+from .write_costs import MIN_STORED_BYTES_PER_QUAD
 
 _MAX_DELTAS_DURING_STORE_SWAP = 16
 # The old store is freed after a pause in the updates of this length, or after the maximum wait.
@@ -64,7 +68,7 @@ class MemoryStoreCompactor:
         """Replace the store with a compact copy, and return for how many seconds that blocked the core thread.
 
         Raises:
-            StoreError: The copy failed. The store is unchanged.
+            StoreError: The copy failed, or does not fit into memory. The store is unchanged.
         """
         current, tracker = self._store_holder, self._tracker
         held_locks = ExitStack()
@@ -80,12 +84,14 @@ class MemoryStoreCompactor:
         def check_progress(copied_bytes: int = 0) -> None:
             nonlocal copied_weight
             current.raise_if_closing()
+            _require_memory_for_copy(tracker.current_quad_count * BYTES_TO_GROW_TABLES_PER_QUAD)
             copied_weight = max(copied_weight, copied_bytes // BYTES_PER_QUAD)
             tracker.copied_weight = max(tracker.copied_weight, copied_weight)
             if self._missed_weight > tracker.tolerated_weight:
                 block_core()
 
         self._free_old_store()
+        _require_memory_for_copy(tracker.current_quad_count * MIN_STORED_BYTES_PER_QUAD)
         with current.write_lock:
             missed_deltas = self._missed_deltas = deque()
             self._missed_weight = 0
@@ -93,11 +99,11 @@ class MemoryStoreCompactor:
             copy = current.make_compacted_copy(self._scratch_directory, check_progress)
             while len(missed_deltas) > _MAX_DELTAS_DURING_STORE_SWAP:
                 check_progress()
-                write_delta(copy, missed_deltas.popleft())
+                BatchWriter(copy).write_delta(missed_deltas.popleft())
             block_core()
             with current.write_lock:
                 for delta in missed_deltas:
-                    write_delta(copy, delta)
+                    BatchWriter(copy).write_delta(delta)
                 self.old_store = current.store
                 self._store_swapped_at = time.monotonic()
                 current.replace_store(copy)
@@ -120,3 +126,10 @@ class MemoryStoreCompactor:
         if self.old_store is not None:
             self.old_store = None
             release_free_memory()  # each thread has its own heap, so the next store may not reuse this memory
+
+
+def _require_memory_for_copy(needed_bytes: int) -> None:
+    try:
+        require_memory(needed_bytes, Purpose.COMPACTION)
+    except NotEnoughMemory as error:
+        raise StoreError(error.description) from error

@@ -21,11 +21,15 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.snapshot_writer import SnapshotDraft, write_snapshot_draft
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers.forking import INHERITED_FILE_FD, run_job_in_forked_process
+from triplewire.broker.readers.store_copies import StoreCopier
+from triplewire.broker.runtime.memory import require_memory
 from triplewire.broker.runtime.threads import FairLock
 
+from . import write_costs
+from .batch_writer import BatchWriter
 from .churn import DeletedQuadTracker
 from .copying import copy_store, load_nquads_dump
-from .delta_writer import write_delta, write_delta_without_isolation
+from .delta_writer import translate_write_errors, write_delta, write_delta_without_isolation
 from .lookup_cache import LookupCache
 
 _DUMP_BUFFER_BYTES = 1024 * 1024
@@ -40,6 +44,7 @@ class OxigraphStoreHolder:
         write_lock: Held while a delta is written. A thread that needs both locks takes `store_lock` first.
         has_forked_reader_processes: Whether forks of this process read the store. A fork copies locks as they are, so
             no background thread may then enter the store: whatever reads the whole store does so in a fork.
+        store_copier: The source of the reader processes' files, if the store is on disk and only they run queries.
         is_closing: Whether the broker is shutting down, which aborts long copies.
         store_replaced_callbacks: Callbacks for the moment at which `store` is replaced.
     """
@@ -49,6 +54,7 @@ class OxigraphStoreHolder:
         self.store_lock = FairLock()
         self.write_lock = threading.Lock()
         self.has_forked_reader_processes = False
+        self.store_copier: StoreCopier | None = None
         self.is_closing = False
         self.store_replaced_callbacks: list[Callable[[], None]] = []
         self.lookup_cache: LookupCache | None = None
@@ -78,9 +84,30 @@ class OxigraphStoreHolder:
             raise StoreError("the store is not open")
         return store
 
+    def needs_batches(self, delta: QuadDelta) -> bool:
+        """Return whether `apply_delta` writes a delta in many transactions, so that a failure can leave a part."""
+        return self.store_copier is not None and delta.weigh() > write_costs.MAX_WEIGHT_IN_ONE_TRANSACTION
+
+    def check_memory(self, delta: QuadDelta) -> None:
+        """Raise `NotEnoughMemory` if `apply_delta` cannot write a delta with the memory that is left."""
+        if self.has_forked_reader_processes:
+            if len(delta.inserted) + len(delta.deleted) > write_costs.MAX_UNCHECKED_WEIGHT:
+                require_memory(write_costs.estimate_memory_in_place(delta, self._deleted_quad_tracker))
+        elif self.needs_batches(delta):
+            require_memory(write_costs.estimate_memory_in_batches(delta))
+        elif delta.weigh() > write_costs.MAX_UNCHECKED_WEIGHT:
+            require_memory(write_costs.estimate_memory_in_one_transaction(delta))
+
     def apply_delta(self, delta: QuadDelta) -> None:
-        """Write a delta to the store atomically. The caller holds `write_lock`."""
-        write = write_delta_without_isolation if self.has_forked_reader_processes else write_delta
+        """Write a delta so that queries see all of it or none. The caller holds `write_lock`.
+
+        If the delta `needs_batches`, the caller must also be within `StoreCopier.hide_write`.
+        """
+        write = write_delta
+        if self.has_forked_reader_processes:
+            write = write_delta_without_isolation
+        elif self.needs_batches(delta):
+            write = _write_in_batches
         cache = self.lookup_cache
         try:
             write(self.require_store(), delta)
@@ -105,12 +132,21 @@ class OxigraphStoreHolder:
     def write_snapshot_draft(self, directory: Path, store: pyoxigraph.Store, sequence: int) -> SnapshotDraft:
         """Write the data files of a snapshot of `store`, without the manifest. Do not call this on the core thread."""
         if not self.has_forked_reader_processes:
-            return write_snapshot_draft(directory, store, sequence)
+            return self._check_draft(write_snapshot_draft(directory, store, sequence), store)
         job = partial(_write_and_pickle_snapshot_draft, directory, store, sequence)
         # A compaction may be waiting for the same thread, so a busy machine must not starve this fork.
         pickled_draft = run_job_in_forked_process(self.store_lock, job, self.raise_if_closing, has_low_priority=False)
         draft = pickle.loads(pickled_draft)  # noqa: S301 - from our own fork
         assert isinstance(draft, SnapshotDraft)
+        return draft
+
+    def _check_draft(self, draft: SnapshotDraft, store: pyoxigraph.Store) -> SnapshotDraft:
+        """Return a draft once a write of which it may have a part has ended. Raise `StoreError` if that has failed."""
+        if self.store_copier is not None:
+            with self.write_lock:
+                if self._store is not store:  # a store with a part of a failed write is closed
+                    draft.discard()
+                    raise StoreError("a write has failed while the snapshot was written")
         return draft
 
     def make_compacted_copy(
@@ -145,6 +181,12 @@ class OxigraphStoreHolder:
         except (OSError, StoreError) as error:
             location = scratch_directory or os.environ.get("TMPDIR", "the directory for temporary files")
             raise StoreError(f"a copy of the store can't be written to {location}: {error}") from error
+
+
+def _write_in_batches(store: pyoxigraph.Store, delta: QuadDelta) -> None:
+    BatchWriter(store).write_delta(delta)
+    with translate_write_errors():
+        store.flush()  # otherwise the next query would wait for that, to get its copy of the store
 
 
 def _write_and_pickle_snapshot_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> bytes:

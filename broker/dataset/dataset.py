@@ -28,9 +28,10 @@ from triplewire.broker.journal.snapshot_writer import SnapshotDraft
 from triplewire.broker.model import JournalReplayRequest, QuadDelta, QuadMatcher
 from triplewire.broker.readers.forking import acquire_lock_cancelably, run_job_in_forked_process
 from triplewire.broker.readers.query import CancelCheck
+from triplewire.broker.readers.store_copies import StoreCopier
 from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.runtime.file_guard import guard_file
-from triplewire.broker.runtime.system import measure_available_bytes
+from triplewire.broker.runtime.memory import measure_available_bytes
 
 from .churn import DeletedQuadTracker
 from .compaction import MemoryStoreCompactor
@@ -41,6 +42,7 @@ from .disk_engine import DiskStoreManager
 from .maintenance import DatasetMaintenance
 from .persistence import DurableWriter, PersistentStorage
 from .shared_journal_queue import SharedJournalQueue, UncommittedWrite
+from .write_costs import check_disk_space
 
 
 class RecordListener(Protocol):
@@ -128,7 +130,7 @@ class Dataset:
         return None if self._durable_writer is None else self._durable_writer.disk_store_manager
 
     def require_store_with_files(self) -> pyoxigraph.Store:
-        """Return `store` for a caller that also needs its files at their paths, and that holds `store_lock`.
+        """Return `store` for a caller that also needs its files at their paths, and that holds the write lock.
 
         Raises:
             StoreError: The store is not open, or its files were deleted or replaced.
@@ -171,6 +173,17 @@ class Dataset:
     def has_forked_reader_processes(self, value: bool) -> None:
         self._store_holder.has_forked_reader_processes = value
 
+    def open_store_copier(self, store_path: Path) -> StoreCopier:
+        """Return the source of an on-disk store's files for reader processes, which must then run all queries."""
+        holder = self._store_holder
+        if holder.store_copier is None:
+            holder.store_copier = StoreCopier(store_path, holder.write_lock, self.require_store_with_files)
+        return holder.store_copier
+
+    def add_store_replaced_listener(self, on_store_replaced: Callable[[], None]) -> None:
+        """Call a function, with both locks held, whenever another store with the same content takes over."""
+        self._store_holder.store_replaced_callbacks.append(on_store_replaced)
+
     def add_change_listener(
         self, on_write: Callable[[QuadDelta], None], on_store_replaced: Callable[[], None] | None = None
     ) -> None:
@@ -182,7 +195,7 @@ class Dataset:
         """
         self._write_listeners.append(on_write)
         if on_store_replaced is not None:
-            self._store_holder.store_replaced_callbacks.append(on_store_replaced)
+            self.add_store_replaced_listener(on_store_replaced)
 
     def remove_change_listener(self, on_write: Callable[[QuadDelta], None]) -> None:
         """Stop calling a function from `add_change_listener`. Call this on the core thread, between writes."""
@@ -209,6 +222,7 @@ class Dataset:
 
         Raises:
             MalformedRequest: A term can't be written as N-Quads. Nothing has changed.
+            NotEnoughMemory: The write does not fit into memory. Nothing has changed.
             NotTheJournalWriter: Another broker is the writer. Nothing has changed.
             Overloaded: The record listener has no room. Nothing has changed.
             StoreError: The delta can't be written. Nothing has changed.
@@ -239,14 +253,30 @@ class Dataset:
 
     def _write_and_notify(self, delta: QuadDelta, write: Callable[[], None]) -> None:
         """Call `write` to apply a delta, and pass the delta to the digests, a running compaction and the listeners."""
+        holder = self._store_holder
+        holder.check_memory(delta)
         for listener in self.pre_write_listeners.copy():
             listener(delta)
         with self.graph_digests.track_write(delta):
-            with self._store_holder.write_lock:
-                write()
+            with holder.write_lock:
+                if holder.store_copier is None:
+                    write()
+                else:
+                    self._write_beside_copies(holder.store_copier, delta, write)
                 self._compactor.record_write(delta)
             for listener in self._write_listeners:
                 listener(delta)
+
+    def _write_beside_copies(self, copier: StoreCopier, delta: QuadDelta, write: Callable[[], None]) -> None:
+        """Call `write` so that the reader processes of an on-disk store see all of a delta or none of it."""
+        if self._store_holder.needs_batches(delta):
+            # A write that fills the disk halfway cannot be undone, and the store cannot be read until it is.
+            check_disk_space(copier.store_path, delta)
+            with copier.hide_write():
+                write()
+        else:
+            write()
+        copier.report_write(delta)
 
     def _write_to_store_and_journal(self, delta: QuadDelta, client: str) -> None:
         if self.shared_journal_queue is not None:

@@ -7,19 +7,22 @@ functions, which return the terms from Python.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
+from contextlib import contextmanager
 from dataclasses import replace
+from itertools import chain
 from typing import Any, TypeAlias
 
 import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
-from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.line_sets import exclude_graphs, split_into_batches
+from triplewire.broker.errors import NotEnoughMemory, StoreError, explain_memory_error
+from triplewire.broker.journal.line_sets import QuadLines, exclude_graphs, split_into_batches
 from triplewire.broker.journal.quad_lines import load_nquads, named_graphs_of, parse_quads
-from triplewire.broker.model import QuadDelta
+from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.model.quad_sets import LargeQuadSet
+from triplewire.broker.runtime.memory import require_memory
 
 CustomSparqlFunctions: TypeAlias = dict[NamedNode, Callable[..., Any]]
 
@@ -30,6 +33,9 @@ _GET_QUAD_TERM_FUNCTION_IRIS = tuple(NamedNode(f"urn:x-triplewire:{position}") f
 _MAX_VARIABLES_PER_OPERATION = 16
 _QUADS_PER_INSERT_BATCH = 1000
 _MAX_QUADS_DELETED_ONE_BY_ONE = 100
+# Oxigraph's hash tables grow in jumps. Afterward, the delta's readers need about as much to group it.
+BYTES_TO_GROW_TABLES_PER_QUAD = 24
+_WRITE_ERRORS = (OSError, RuntimeError, SyntaxError, ValueError, MemoryError)
 
 
 def add_implicitly_created_graphs(store: pyoxigraph.Store, delta: QuadDelta) -> QuadDelta:
@@ -39,6 +45,20 @@ def add_implicitly_created_graphs(store: pyoxigraph.Store, delta: QuadDelta) -> 
         graph for graph in named_graphs_of(delta.inserted) if isinstance(graph, NamedNode) and not has_graph(graph)
     ]
     return replace(delta, implicitly_created_graphs=frozenset(new_graphs)) if new_graphs else delta
+
+
+@contextmanager
+def translate_write_errors() -> Iterator[None]:
+    """Raise the errors of a write to Oxigraph as `StoreError`."""
+    try:
+        yield
+    except _WRITE_ERRORS as error:
+        raise _make_write_error(error) from error
+
+
+def _make_write_error(error: Exception) -> StoreError:
+    reason = explain_memory_error(error).description if isinstance(error, MemoryError) else f"{error!s:.300}"
+    return StoreError(f"the store could not be written: {reason}")
 
 
 def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
@@ -51,23 +71,26 @@ def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         if delta.deleted or delta.created_graphs or delta.dropped_graphs:
             _write_as_sparql_update(store, delta)
         elif delta.inserted:
-            store.extend(quad for batch in _iter_batches(delta.inserted) for quad in batch)
-    except (OSError, RuntimeError, SyntaxError, ValueError) as error:
-        raise StoreError(f"the store could not be written: {error!s:.300}") from error
+            # The batches let other threads run in between.
+            store.extend(quad for batch in iter_quad_batches(delta.inserted) for quad in batch)
+    except _WRITE_ERRORS as error:
+        raise _make_write_error(error) from error
 
 
 def write_delta_without_isolation(store: pyoxigraph.Store, delta: QuadDelta) -> None:
-    """Apply a delta to a store that has no concurrent readers. This avoids SPARQL text and one large transaction.
+    """Apply a delta to an in-memory store that has no concurrent readers, without SPARQL text or a large transaction.
 
     Raises:
-        StoreError: Oxigraph failed. Nothing has changed.
+        NotEnoughMemory, StoreError: The quads do not fit, or Oxigraph failed. Nothing has changed.
     """
     try:
-        deleted = delta.deleted
-        if len(deleted) > _MAX_QUADS_DELETED_ONE_BY_ONE and (cleared := delta.emptied_graphs | delta.dropped_graphs):
+        deleted: Iterable[Quad] = delta.deleted
+        if len(delta.deleted) > _MAX_QUADS_DELETED_ONE_BY_ONE and (
+            cleared := delta.emptied_graphs | delta.dropped_graphs
+        ):
             for graph in cleared:
                 store.clear_graph(graph)
-            deleted = exclude_graphs(deleted, cleared)
+            deleted = chain.from_iterable(iter_quad_batches(delta.deleted, cleared))
         for quad in deleted:
             store.remove(quad)
         for graph in delta.dropped_graphs:
@@ -76,9 +99,12 @@ def write_delta_without_isolation(store: pyoxigraph.Store, delta: QuadDelta) -> 
             store.add_graph(graph)
         if delta.inserted:
             _insert_in_batches(store, delta.inserted)
-    except (OSError, RuntimeError, SyntaxError, ValueError, MemoryError) as error:
+    except NotEnoughMemory:
         _revert_partial_write(store, delta)
-        raise StoreError(f"the store could not be written: {error!s:.300}") from error
+        raise
+    except _WRITE_ERRORS as error:
+        _revert_partial_write(store, delta)
+        raise _make_write_error(error) from error
 
 
 def _insert_in_batches(store: pyoxigraph.Store, quads: AbstractSet[Quad]) -> None:
@@ -86,16 +112,20 @@ def _insert_in_batches(store: pyoxigraph.Store, quads: AbstractSet[Quad]) -> Non
         store.extend(quads)
     elif isinstance(quads, LargeQuadSet):
         for block in quads.iter_nquads():
+            require_memory(len(quads) * BYTES_TO_GROW_TABLES_PER_QUAD)
             load_nquads(store, block)
     else:
         for batch in split_into_batches(quads):
+            require_memory()
             store.extend(batch)
 
 
-def _iter_batches(quads: AbstractSet[Quad]) -> Iterator[list[Quad]]:
-    """Yield quads in batches, so that other threads can run in between. A document's quads keep their order."""
-    if isinstance(quads, LargeQuadSet):
-        return (list(parse_quads(block)) for block in quads.iter_nquads())
+def iter_quad_batches(quads: AbstractSet[Quad], excluded_graphs: Container[GraphName] = ()) -> Iterator[list[Quad]]:
+    """Yield the quads outside `excluded_graphs` in small lists. A document's quads keep their order."""
+    if isinstance(quads, QuadLines):
+        return (list(parse_quads(block)) for block in quads.iter_nquads(excluded_graphs))
+    if excluded_graphs:
+        return split_into_batches(quad for quad in quads if quad.graph_name not in excluded_graphs)
     return split_into_batches(quads)
 
 

@@ -1,7 +1,8 @@
 """The on-disk store while the broker runs: writes, flushes, and recovery from failures.
 
 After a failure such as a full disk, RocksDB accepts no write until its files are reopened. A write that RocksDB
-rejected may still be in its log, and become visible on reopening at the latest. Recovery therefore has three steps:
+rejected may still be in its log, and become visible on reopening at the latest. A large write can also fail after
+some of its batches. Recovery therefore has three steps:
 
 1. Delete the position file, so that a restart rebuilds the store instead of trusting it. If the rejected delta is
    already visible, stop serving reads.
@@ -29,8 +30,8 @@ from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.file_guard import describe_file_loss
 
 from . import store_files
+from .batch_writer import BatchWriter
 from .current_store import OxigraphStoreHolder
-from .delta_writer import write_delta
 from .own_files import remove_store
 from .quad_count import QuadCount, write_quad_count
 
@@ -91,13 +92,16 @@ class DiskStoreManager:
             self._store_holder.apply_delta(delta)
         except StoreError:
             self._record_failed_write(delta)
+        except BaseException:  # a panic inside Oxigraph rolls back only one transaction
+            self._record_failed_write(delta)
+            raise
         else:
             return
         # This is outside `except` because the exception refers to the store, which keeps its files open.
         self.reopen()
         try:
-            write_delta(self._store_holder.require_store(), delta)
-        except StoreError:
+            self._store_holder.apply_delta(delta)
+        except BaseException:
             self._record_failed_write(delta)
             raise
 
@@ -157,7 +161,7 @@ class DiskStoreManager:
             with self._journal.read(replay_after) as reader:
                 store_files.replay_journal_records(store, reader)
             if self._failed_write_delta is not None:
-                write_delta(store, self._failed_write_delta.inverse())
+                BatchWriter(store).write_delta(self._failed_write_delta.inverse())
         except StoreError as error:
             self._reopen_error_message = error.description
         else:

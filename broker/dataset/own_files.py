@@ -12,6 +12,7 @@ from typing import Final
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER
 from triplewire.broker.journal.snapshot import SNAPSHOT_DRAFT_GLOB, SNAPSHOTS_FOLDER
+from triplewire.broker.runtime.files import fsync_folder
 
 _STATE_FILES: Final = ("ages.json", "clock.json", "count.json", "epochs.json", "repeats.json", "store.json")
 # The files of RocksDB, and those of Oxigraph's bulk loader, which have a long random number.
@@ -63,6 +64,10 @@ def _make_obstacle_error(path: Path) -> StoreError:
 
 def remove_store(folder: Path) -> None:
     """Delete the files of an Oxigraph store, and its folder unless that has other files. Errors are ignored."""
+    # Without CURRENT, a start that follows an interruption rebuilds the store instead of opening the remaining files.
+    with contextlib.suppress(OSError):
+        (folder / "CURRENT").unlink()
+        fsync_folder(folder)
     for path in list(folder.glob("*")):
         if _STORE_FILE_REGEX.fullmatch(path.name):
             with contextlib.suppress(OSError):

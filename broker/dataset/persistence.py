@@ -96,11 +96,13 @@ class DurableWriter:
             self.storage.journal_epochs.save(self.storage.directory)
             journal.append(delta, client, time.time())
             try:
+                if self._store_holder.needs_batches(delta):
+                    journal.sync()  # otherwise a power loss could leave a part in the store that nothing completes
                 if self.disk_store_manager is None:
                     self._store_holder.apply_delta(delta)
                 else:
                     self.disk_store_manager.write(delta)
-            except BaseException:  # includes a panic inside Oxigraph, which has rolled back
+            except BaseException:  # includes a panic inside Oxigraph
                 journal.undo_last_record()
                 raise
             journal.commit_last_record()

@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.journal import Journal
+from triplewire.broker.journal.long_nquads import count_lines
 from triplewire.broker.journal.snapshot import Snapshot
 from triplewire.broker.runtime.files import write_atomically
 
@@ -41,7 +42,7 @@ def find_quad_count(journal: Journal, previous_epoch: str | None) -> int | None:
         if count.epoch == previous_epoch and journal.first_sequence_number - 1 <= count.sequence <= last_sequence:
             with journal.read(count.sequence) as records:
                 return count.quads + sum(
-                    record.inserted_nquads.count(b"\n") - record.deleted_nquads.count(b"\n") for record in records
+                    count_lines(record.inserted_nquads) - count_lines(record.deleted_nquads) for record in records
                 )
     with contextlib.suppress(JournalDamaged):  # the first load leaves a snapshot that no record follows
         return Snapshot.open(journal.directory, last_sequence).manifest.quads

@@ -15,6 +15,7 @@ import pyoxigraph
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
+from triplewire.broker.journal.line_states import PRESENT
 from triplewire.broker.journal.quad_lines import format_graph_name, parse_graph_name, parse_quads
 from triplewire.broker.journal.recovery import NetDatasetChange, rebuild_dataset
 
@@ -73,8 +74,8 @@ def _has_records_after(store: pyoxigraph.Store, journal: Journal, sequence: int)
     with journal.read(sequence) as records:
         for record in records:
             change.apply_record(record)
-    for line, is_present in change.is_present_by_nquads_line.items():
-        if (next(parse_quads(line)) in store) != is_present:
+    for line, state in change.lines.iter_states():
+        if (next(parse_quads(line)) in store) != (state == PRESENT):
             return False
     graphs = change.is_present_by_graph.items()
     return all(store.contains_named_graph(parse_graph_name(graph)) == is_present for graph, is_present in graphs)

@@ -1,7 +1,8 @@
 """The files of an on-disk store, and the position file `store.json`, which says which records they certainly have.
 
-The store's files lag behind the journal by the deltas that were not flushed, but never hold a part of a
-delta. Records list exactly the quads that were added and removed, so replaying a record twice does no harm.
+The store's files lag behind the journal by the deltas that were not flushed. After a kill, they can also hold a part of
+a later record (batch_writer.py). Records list exactly the quads that were added and removed, so replaying one completes
+it, and replaying it twice does no harm.
 
 After a power loss, however, the store may have deltas that the journal has lost. To detect that, the position
 file also records the machine's boot ID and whether the broker shut down cleanly.
@@ -24,7 +25,7 @@ from triplewire.broker.runtime.system import (
     read_boot_time,
 )
 
-from .delta_writer import write_delta
+from .batch_writer import BatchWriter
 
 _JOURNAL_POSITION_FILE_NAME = "store.json"
 _BOOT_ID_PATH = Path("/proc/sys/kernel/random/boot_id")
@@ -63,13 +64,14 @@ def open_read_only(path: Path) -> pyoxigraph.Store | None:
 
 
 def replay_journal_records(store: pyoxigraph.Store, records: Iterable[JournalRecord]) -> None:
-    """Apply journal records, some of which the store may already have. Midway, the store may show an outdated state.
+    """Apply journal records, some of which the store may already have. Midway, the store may show any part of them.
 
     Raises:
         StoreError: The store can't be written.
     """
+    writer = BatchWriter(store)
     for record in records:
-        write_delta(store, record.to_quad_delta())
+        writer.write_record(record)
 
 
 def make_store_error(summary: str, error: Exception) -> StoreError:

@@ -9,7 +9,10 @@ can put the same lines into another graph.
 
 Subscriptions, histories and retention need objects, but only for the predicates that they watch. The lines are
 therefore grouped by predicate once, and each group is parsed when it is first read. Later readers get the same objects,
-unless the set is so large that they would take more memory than the store.
+unless the set is so large that they would take too much memory.
+
+A line that can be looked up takes about 170 bytes. The lines of a whole graph, as for CLEAR, and those of a long record
+are seldom looked up. They stay in compressed blocks, where a line takes about 10 bytes.
 
 Iterating over a large delta parses all of it. So ask a delta for the predicates or graphs that you need, with
 `QuadDelta.narrow` or `broker/model/quad_sets.py`.
@@ -18,6 +21,7 @@ Iterating over a large delta parses all of it. So ask a delta for the predicates
 from __future__ import annotations
 
 import re
+import zlib
 from collections import defaultdict
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
@@ -28,14 +32,18 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.model import GraphName
 from triplewire.broker.model.quad_sets import CountedQuads, LargeQuadSet
+from triplewire.broker.runtime.memory import has_memory, require_memory
 
+from .long_nquads import BYTES_PER_BLOCK, NQuads, iter_blocks
 from .quad_lines import parse_quads, serialize_quads
 
 LINE_END = b" .\n"
-# Small enough that a call does not hold the GIL for long, and that malloc needs no system call (`runtime/gc.py`).
-BYTES_PER_BLOCK = 48 * 1024
 _LINES_PER_BATCH = 256
-_MAX_CACHED_QUADS = 500_000  # about 250 MB
+_MAX_CACHED_QUADS = 500_000
+_BYTES_PER_CACHED_QUAD = 500
+_FREE_MEMORY_TO_CACHE_RATIO = 4  # a cache must leave room for what its readers build from the quads
+_BYTES_PER_INDEXED_LINE = 80  # besides its text
+_BYTES_PER_LINE_TO_GROW_INDEX = 48  # a dictionary grows by building a larger copy of itself
 _MAX_QUADS_PARSED_AT_ONCE = 5000
 _MAX_BYTES_PARSED_AT_ONCE = 1_000_000
 
@@ -50,17 +58,35 @@ _T = TypeVar("_T")
 
 
 class DumpedLines(Collection[bytes]):
-    """The `count` distinct lines in some `blocks` of a dump.
+    """Distinct lines that are held as compressed blocks of N-Triples, and are split only on demand.
 
-    The blocks are split on demand, so a graph that is only dropped is never split into lines.
+    Attributes:
+        size: The number of bytes of the N-Triples.
     """
 
-    def __init__(self, blocks: list[bytes], count: int) -> None:
-        self.blocks = blocks
-        self._count = count
+    def __init__(self) -> None:
+        self.size = 0
+        self._count = 0
+        self._compressed_blocks: list[bytes] = []
+        self._last_block = bytearray()
+
+    def append(self, text: bytes) -> None:
+        """Add N-Triples that Oxigraph has written. None of the lines may be in this collection already."""
+        self.size += len(text)
+        self._count += text.count(b"\n")
+        self._last_block += text
+        if len(self._last_block) >= BYTES_PER_BLOCK // 2:
+            self._compressed_blocks.append(zlib.compress(self._last_block, 1))
+            self._last_block = bytearray()
+
+    def iter_blocks(self) -> Iterator[bytes]:
+        """Yield the lines as blocks of N-Triples."""
+        yield from map(zlib.decompress, self._compressed_blocks)
+        if self._last_block:
+            yield bytes(self._last_block)
 
     def __iter__(self) -> Iterator[bytes]:
-        for block in self.blocks:
+        for block in self.iter_blocks():
             yield from split_ntriples(block)
 
     def __contains__(self, line: object) -> bool:
@@ -87,15 +113,21 @@ class QuadLines(LargeQuadSet):
         return self._lines_by_graph.get(graph, ())
 
     def add_lines(self, graph: GraphName, lines: Iterable[bytes]) -> None:
-        """Add lines to a graph. Oxigraph must have written them, and they must read back as the same triples."""
+        """Add lines to a graph. Oxigraph must have written them, and they must read back as the same triples.
+
+        Raises:
+            NotEnoughMemory: The lines do not fit.
+        """
         earlier_count = len(self.get_lines(graph))
         if isinstance(lines, DumpedLines) and not earlier_count:
             self._lines_by_graph[graph] = lines
         elif isinstance(lines, dict):  # from `get_lines`; a copy needs no lookups, and takes 30 ms for a million lines
+            _require_memory_for_index(earlier_count + len(lines))
             self._index_lines(graph).update(lines)
         else:
             own_lines = self._index_lines(graph)
             for batch in split_into_batches(lines):
+                _require_memory_for_index(self._count - earlier_count + len(own_lines))
                 own_lines.update(zip(batch, repeat(None)))
         self._record_change(graph, earlier_count)
 
@@ -120,6 +152,8 @@ class QuadLines(LargeQuadSet):
         lines = self._lines_by_graph.get(graph, ())
         if isinstance(lines, dict):
             return lines
+        if isinstance(lines, DumpedLines) and len(lines) > _MAX_QUADS_PARSED_AT_ONCE:
+            require_memory(lines.size + len(lines) * _BYTES_PER_INDEXED_LINE)
         index = self._lines_by_graph[graph] = dict.fromkeys(lines)
         return index
 
@@ -165,11 +199,23 @@ class QuadLines(LargeQuadSet):
         """Implement `LargeQuadSet`."""
         return {graph: len(lines) for graph, lines in self._lines_by_graph.items()}
 
-    def iter_nquads(self) -> Iterator[bytes]:
-        """Implement `LargeQuadSet`."""
+    def iter_nquads(self, excluded_graphs: Container[GraphName] = ()) -> Iterator[bytes]:
+        """Implement `LargeQuadSet`, optionally without the quads of some graphs."""
         # This is a generator, so an iteration holds a reference to the set. Otherwise `__del__` could free the lines
         # during the iteration.
-        yield from _join_into_blocks(self._lines_by_graph)
+        graphs = self._lines_by_graph.items()
+        yield from _join_into_blocks({graph: lines for graph, lines in graphs if graph not in excluded_graphs})
+
+    def measure_nquads(self) -> int:
+        """Implement `LargeQuadSet`."""
+        size = 0
+        for graph, lines in self._lines_by_graph.items():
+            if isinstance(lines, DumpedLines):
+                size += lines.size - len(lines) * len(LINE_END)
+            else:
+                size += sum(sum(map(len, batch)) for batch in split_into_batches(lines))
+            size += len(lines) * len(_format_line_end(graph))
+        return size
 
     def group_by_predicate(self) -> Mapping[NamedNode, Collection[Quad]]:
         """Implement `LargeQuadSet`."""
@@ -179,19 +225,20 @@ class QuadLines(LargeQuadSet):
         return groups
 
     def _build_groups(self) -> dict[NamedNode, _PredicateGroup]:
-        lines_by_predicate: dict[bytes, dict[GraphName, list[bytes]]] = defaultdict(dict)
+        lines_by_predicate: dict[bytes, dict[GraphName, list[bytes] | DumpedLines]] = defaultdict(dict)
         for graph, lines in self._lines_by_graph.items():
-            lines_in_graph = defaultdict(list)
-            for batch in split_into_batches(lines):
-                for predicate, line in zip(_PREDICATE_REGEX.findall(b"\n".join(batch)), batch, strict=True):
-                    lines_in_graph[predicate].append(line)
-            for predicate, group in lines_in_graph.items():
+            groups = _group_dumped_lines(lines) if isinstance(lines, DumpedLines) else _group_lines(lines)
+            for predicate, group in groups.items():
                 lines_by_predicate[predicate][graph] = group
-        is_cached = self._count <= _MAX_CACHED_QUADS
+        is_cached = self._can_cache_quads()
         return {
             _parse_line(b"<urn:s> %b <urn:o>" % predicate).predicate: _PredicateGroup(groups, is_cached=is_cached)
             for predicate, groups in lines_by_predicate.items()
         }
+
+    def _can_cache_quads(self) -> bool:
+        cache_bytes = self._count * _BYTES_PER_CACHED_QUAD
+        return self._count <= _MAX_CACHED_QUADS and has_memory(cache_bytes * _FREE_MEMORY_TO_CACHE_RATIO)
 
     def __contains__(self, quad: object) -> bool:
         if not isinstance(quad, Quad):
@@ -216,7 +263,7 @@ class QuadLines(LargeQuadSet):
 class _PredicateGroup(CountedQuads):
     """The quads of a `QuadLines` that have one predicate. With `is_cached`, they are parsed only once."""
 
-    def __init__(self, lines_by_graph: dict[GraphName, list[bytes]], *, is_cached: bool) -> None:
+    def __init__(self, lines_by_graph: dict[GraphName, list[bytes] | DumpedLines], *, is_cached: bool) -> None:
         self._lines_by_graph = lines_by_graph
         self._count = sum(map(len, lines_by_graph.values()))
         self._is_cached = is_cached
@@ -243,10 +290,32 @@ class _PredicateGroup(CountedQuads):
 
     def __del__(self) -> None:
         """Free the lines and quads in batches, so that other threads can run meanwhile."""
-        lists: list[list[Any]] = [*self._quads_by_block.values(), *self._lines_by_graph.values()]
-        for items in lists:
-            while items:
+        collections: list[Collection[Any]] = [*self._quads_by_block.values(), *self._lines_by_graph.values()]
+        for items in collections:
+            while isinstance(items, list) and items:
                 del items[-_LINES_PER_BATCH:]
+
+
+def _require_memory_for_index(line_count: int) -> None:
+    if line_count > _MAX_QUADS_PARSED_AT_ONCE:
+        require_memory(line_count * _BYTES_PER_LINE_TO_GROW_INDEX)
+
+
+def _group_lines(lines: Iterable[bytes]) -> dict[bytes, list[bytes]]:
+    """Return lines by their predicate."""
+    groups = defaultdict(list)
+    for batch in split_into_batches(lines):
+        for predicate, line in zip(_PREDICATE_REGEX.findall(b"\n".join(batch)), batch, strict=True):
+            groups[predicate].append(line)
+    return groups
+
+
+def _group_dumped_lines(lines: DumpedLines) -> dict[bytes, DumpedLines]:
+    groups: dict[bytes, DumpedLines] = defaultdict(DumpedLines)
+    for block in lines.iter_blocks():
+        for predicate, group in _group_lines(split_ntriples(block)).items():
+            groups[predicate].append(join_ntriples(group))
+    return groups
 
 
 def format_line(quad: Quad) -> bytes:
@@ -257,6 +326,11 @@ def format_line(quad: Quad) -> bytes:
 def split_ntriples(text: bytes) -> list[bytes]:
     """Split N-Triples that Oxigraph has written into lines."""
     return text.split(LINE_END)[:-1]
+
+
+def join_ntriples(lines: Iterable[bytes]) -> bytes:
+    """Join lines into N-Triples."""
+    return LINE_END.join([*lines, b""])
 
 
 def parse_lines(graph: GraphName, lines: Collection[bytes]) -> Iterator[Quad]:
@@ -284,21 +358,26 @@ def split_nquads_by_graph(text: bytes) -> dict[GraphName, list[bytes]]:
     return {_parse_line(b"<urn:s> <urn:p> <urn:o> " + name).graph_name: lines for name, lines in lines_by_name.items()}
 
 
-def read_quad_set(text: bytes) -> AbstractSet[Quad]:
-    """Return the quads of an N-Quads text that Oxigraph has written. A large text becomes a `QuadLines`.
+def read_quad_set(text: NQuads) -> AbstractSet[Quad]:
+    """Return the distinct quads of an N-Quads text that Oxigraph has written. A large text becomes a `QuadLines`.
 
     Raises:
         SyntaxError: The text is invalid.
+        NotEnoughMemory: The quads do not fit.
     """
     if len(text) <= _MAX_BYTES_PARSED_AT_ONCE:
-        return frozenset(parse_quads(text))
+        return frozenset(parse_quads(bytes(text)))
     quads = QuadLines()
-    start = 0
-    while start < len(text):
-        end = text.find(b"\n", start + BYTES_PER_BLOCK) + 1 or len(text)
-        for graph, lines in split_nquads_by_graph(text[start:end]).items():
-            quads.add_lines(graph, lines)
-        start = end
+    dumps: dict[GraphName, DumpedLines] = defaultdict(DumpedLines)
+    for block in iter_blocks(text):
+        for graph, lines in split_nquads_by_graph(block).items():
+            if isinstance(text, bytes):
+                quads.add_lines(graph, lines)
+            else:
+                require_memory()
+                dumps[graph].append(join_ntriples(lines))
+    for graph, dump in dumps.items():
+        quads.add_lines(graph, dump)
     return quads
 
 
@@ -348,7 +427,7 @@ def _join_into_blocks(lines_by_graph: Mapping[GraphName, Collection[bytes]]) -> 
     for graph, lines in lines_by_graph.items():
         line_end = _format_line_end(graph)
         if isinstance(lines, DumpedLines):
-            yield from (block.replace(LINE_END, line_end) for block in lines.blocks)
+            yield from (block.replace(LINE_END, line_end) for block in lines.iter_blocks())
         else:
             yield from (line_end.join([*batch, b""]) for batch in split_into_batches(lines))
 

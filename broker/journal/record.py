@@ -22,14 +22,18 @@ import io
 import struct
 import zlib
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
 
-from pyoxigraph import BlankNode, NamedNode
+from pyoxigraph import BlankNode, NamedNode, Quad
 
+from triplewire.broker.errors import RequestTooLarge
 from triplewire.broker.model import HISTORY_EDIT_PREFIX, QuadDelta
+from triplewire.broker.model.quad_sets import LargeQuadSet
+from triplewire.broker.runtime.memory import require_memory
 
 from .line_sets import read_quad_set
+from .long_nquads import MAX_BYTES_IN_ONE_PIECE, DeflatedBody, NQuads, inflate_start, iter_blocks, make_nquads
 from .quad_lines import (
     format_graph_name,
     named_graphs_of,
@@ -47,6 +51,7 @@ _FLAG_DEFLATED, _FLAG_APPEND_ONLY, _FLAG_DISPLACED = 1, 2, 4
 _DISPLACED_LENGTHS_STRUCT = struct.Struct("<II")
 _MIN_DEFLATE_BYTES = 4096  # for smaller bodies, the time costs more than the saved bytes are worth
 _PAYLOAD_TERMINATOR = b"\n"
+_MAX_LENGTH = 2**32 - 1
 RECEIPT_CLIENT_SEPARATOR = "\x1f"
 
 
@@ -70,8 +75,8 @@ class JournalRecord(NamedTuple):
     sequence_number: int
     time_ms: int
     client: str
-    inserted_nquads: bytes
-    deleted_nquads: bytes
+    inserted_nquads: NQuads
+    deleted_nquads: NQuads
     created_or_written_graphs: tuple[str, ...]
     dropped_graphs: tuple[str, ...]
     idempotency_receipt: str = ""
@@ -117,8 +122,8 @@ class JournalRecord(NamedTuple):
             sequence_number=sequence,
             time_ms=time_ms,
             client=client,
-            inserted_nquads=serialize_quads(delta.inserted),
-            deleted_nquads=serialize_quads(delta.deleted),
+            inserted_nquads=_serialize(delta.inserted),
+            deleted_nquads=_serialize(delta.deleted),
             created_or_written_graphs=tuple(map(format_graph_name, (*existing_graphs, *new_graphs))),
             dropped_graphs=tuple(map(format_graph_name, delta.dropped_graphs)),
             idempotency_receipt=receipt,
@@ -133,8 +138,8 @@ class JournalRecord(NamedTuple):
             SyntaxError: The record's quads are not valid N-Quads.
         """
         return self._replace(
-            inserted_nquads=normalize_nquads(self.inserted_nquads),
-            deleted_nquads=normalize_nquads(self.deleted_nquads),
+            inserted_nquads=_normalize(self.inserted_nquads),
+            deleted_nquads=_normalize(self.deleted_nquads),
             displaced_nquads=tuple(
                 (normalize_nquads(deleted), normalize_nquads(inserted)) for deleted, inserted in self.displaced_nquads
             ),
@@ -155,6 +160,18 @@ class JournalRecord(NamedTuple):
         )
 
 
+def _serialize(quads: Collection[Quad]) -> NQuads:
+    if not isinstance(quads, (set, frozenset)) and isinstance(quads, LargeQuadSet):  # the second test is slow
+        return make_nquads(quads.iter_nquads, quads.measure_nquads())
+    return serialize_quads(quads)
+
+
+def _normalize(text: NQuads) -> NQuads:
+    if isinstance(text, bytes):
+        return normalize_nquads(text)
+    return make_nquads(lambda: map(normalize_nquads, iter_blocks(text)))
+
+
 def _serialize_displaced(delta: QuadDelta) -> tuple[bytes, bytes]:
     return serialize_quads(delta.deleted), serialize_quads(delta.inserted)
 
@@ -171,32 +188,57 @@ def split_receipt_and_client(origin: str) -> tuple[str, str]:
 
 
 def encode_record(record: JournalRecord) -> bytes:
-    """Encode a record as the bytes that a journal file stores, compressing a large payload."""
+    """Encode a record as the bytes that a journal file stores, compressing a large payload.
+
+    Raises:
+        RequestTooLarge: The record exceeds the format's lengths, or does not fit into memory.
+    """
     origin = record.receipt_and_client.encode("utf-8", "replace")
     graphs = "\n".join(record.created_or_written_graphs).encode()
     dropped = "\n".join(record.dropped_graphs).encode()
-    lengths = _FIELD_LENGTHS_STRUCT.pack(len(origin), len(graphs), len(dropped), len(record.deleted_nquads))
-    parts = (lengths, origin, graphs, dropped, record.deleted_nquads, record.inserted_nquads)
+    deleted, inserted = record.deleted_nquads, record.inserted_nquads
+    _check_length(len(deleted))
+    lengths = _FIELD_LENGTHS_STRUCT.pack(len(origin), len(graphs), len(dropped), len(deleted))
+    parts = (lengths, origin, graphs, dropped, deleted, inserted)
     size = sum(map(len, parts))
     flags = _FLAG_APPEND_ONLY if record.is_append_only else 0
     if record.displaced_nquads:
         displaced = b"".join(
-            _DISPLACED_LENGTHS_STRUCT.pack(len(deleted), len(inserted)) + deleted + inserted
-            for deleted, inserted in record.displaced_nquads
+            _DISPLACED_LENGTHS_STRUCT.pack(len(old), len(new)) + old + new for old, new in record.displaced_nquads
         )
-        body = _deflate(parts) + _deflate([displaced])
+        payload = _deflate(parts, [displaced])
         flags |= _FLAG_DEFLATED | _FLAG_DISPLACED
-    elif size > _MIN_DEFLATE_BYTES and len(body := _deflate(parts)) < size:
+    elif size > _MIN_DEFLATE_BYTES and len(payload := _deflate(parts)) <= size:
         flags |= _FLAG_DEFLATED
     else:
-        body = b"".join(parts)
-    return encode_record_frame(record.sequence_number, record.time_ms, flags, body + _PAYLOAD_TERMINATOR)
+        payload = b"".join((lengths, origin, graphs, dropped, bytes(deleted), bytes(inserted), _PAYLOAD_TERMINATOR))
+    _check_length(len(payload))
+    return encode_record_frame(record.sequence_number, record.time_ms, flags, payload)
 
 
-def _deflate(parts: Iterable[bytes]) -> bytes:
-    """Compress the concatenation of `parts`, without building it."""
-    compressor = zlib.compressobj(1)
-    return b"".join([*map(compressor.compress, parts), compressor.flush()])
+def _check_length(length: int) -> None:
+    if length > _MAX_LENGTH:
+        raise RequestTooLarge(
+            "one write can delete at most 4 GB of N-Quads, and have at most 4 GB after compression; nothing has "
+            "changed: divide the write, for example with a sub-SELECT that has a LIMIT"
+        )
+
+
+def _deflate(*streams: Iterable[NQuads]) -> bytes:
+    """Return the payload that has the concatenated parts of each stream in compressed form."""
+    payload = io.BytesIO()
+    for parts in streams:
+        compressor = zlib.compressobj(1)
+        for part in parts:
+            if isinstance(part, bytes):
+                payload.write(compressor.compress(part))
+                continue
+            for chunk in part.iter_chunks():
+                payload.write(compressor.compress(chunk))
+                require_memory(payload.tell())  # the record will be a copy of the payload
+        payload.write(compressor.flush())
+    payload.write(_PAYLOAD_TERMINATOR)
+    return payload.getvalue()
 
 
 def encode_record_frame(sequence: int, time_ms: int, flags: int, payload: bytes) -> bytes:
@@ -211,17 +253,16 @@ def read_receipt_and_client(frame: RecordFrame) -> str:
     Raises:
         ValueError: The payload is not a record.
     """
-    body = frame.payload
     try:
+        body = frame.payload
         if frame.flags & _FLAG_DEFLATED:
-            (length, *_) = _FIELD_LENGTHS_STRUCT.unpack(
-                zlib.decompressobj().decompress(body, _FIELD_LENGTHS_STRUCT.size)
-            )
-            body = zlib.decompressobj().decompress(body, _FIELD_LENGTHS_STRUCT.size + length)
-        length = _FIELD_LENGTHS_STRUCT.unpack_from(body)[0]
+            body = inflate_start(frame.payload, _FIELD_LENGTHS_STRUCT.size)
+        end = _FIELD_LENGTHS_STRUCT.size + _FIELD_LENGTHS_STRUCT.unpack_from(body)[0]
+        if frame.flags & _FLAG_DEFLATED:
+            body = inflate_start(frame.payload, end)
     except (zlib.error, struct.error) as error:
         raise ValueError(str(error)) from error
-    return body[_FIELD_LENGTHS_STRUCT.size : _FIELD_LENGTHS_STRUCT.size + length].decode()
+    return body[_FIELD_LENGTHS_STRUCT.size : end].decode()
 
 
 def decode_record(frame: RecordFrame) -> JournalRecord:
@@ -231,36 +272,49 @@ def decode_record(frame: RecordFrame) -> JournalRecord:
         ValueError: The payload is not a record. Its checksum was correct, so another program wrote it.
     """
     try:
-        body = (
-            zlib.decompress(frame.payload[:-1]) + _PAYLOAD_TERMINATOR if frame.flags & _FLAG_DEFLATED else frame.payload
+        select, size, trailer = _open_body(frame)
+        origin_length, graphs_length, dropped_length, deleted_length = _FIELD_LENGTHS_STRUCT.unpack(
+            bytes(select(0, _FIELD_LENGTHS_STRUCT.size))
         )
-        origin_length, graphs_length, dropped_length, deleted_length = _FIELD_LENGTHS_STRUCT.unpack_from(body)
-        displaced = _decode_displaced(frame.payload) if frame.flags & _FLAG_DISPLACED else ()
+        displaced = _decode_displaced(trailer) if frame.flags & _FLAG_DISPLACED else ()
     except (zlib.error, struct.error) as error:
         raise ValueError(str(error)) from error
     graphs_start = _FIELD_LENGTHS_STRUCT.size + origin_length
     dropped_start = graphs_start + graphs_length
     deleted_start = dropped_start + dropped_length
     inserted_start = deleted_start + deleted_length
-    receipt, client = split_receipt_and_client(body[_FIELD_LENGTHS_STRUCT.size : graphs_start].decode())
+    head = bytes(select(0, deleted_start))
+    receipt, client = split_receipt_and_client(head[_FIELD_LENGTHS_STRUCT.size : graphs_start].decode())
     return JournalRecord(
         frame.sequence_number,
         frame.time_ms,
         client=client,
-        inserted_nquads=body[inserted_start:-1],
-        deleted_nquads=body[deleted_start:inserted_start],
-        created_or_written_graphs=tuple(body[graphs_start:dropped_start].decode().split("\n")) if graphs_length else (),
-        dropped_graphs=tuple(body[dropped_start:deleted_start].decode().split("\n")) if dropped_length else (),
+        inserted_nquads=select(inserted_start, size),
+        deleted_nquads=select(deleted_start, inserted_start),
+        created_or_written_graphs=tuple(head[graphs_start:dropped_start].decode().split("\n")) if graphs_length else (),
+        dropped_graphs=tuple(head[dropped_start:].decode().split("\n")) if dropped_length else (),
         idempotency_receipt=receipt,
         is_append_only=bool(frame.flags & _FLAG_APPEND_ONLY),
         displaced_nquads=displaced,
     )
 
 
-def _decode_displaced(payload: bytes) -> tuple[tuple[bytes, bytes], ...]:
-    body_stream = zlib.decompressobj()
-    body_stream.decompress(payload[:-1])
-    stream = io.BytesIO(zlib.decompress(body_stream.unused_data))
+def _open_body(frame: RecordFrame) -> tuple[Callable[[int, int], NQuads], int, bytes]:
+    """Return a function that selects a range of a record's body, the body's size, and the bytes that follow it."""
+    payload = frame.payload
+    if not frame.flags & _FLAG_DEFLATED:
+        return lambda start, end: payload[start:end], len(payload) - len(_PAYLOAD_TERMINATOR), b""
+    if len(payload) <= MAX_BYTES_IN_ONE_PIECE:
+        stream = zlib.decompressobj()
+        text = stream.decompress(payload, MAX_BYTES_IN_ONE_PIECE)
+        if stream.eof:
+            return lambda start, end: text[start:end], len(text), stream.unused_data
+    body = DeflatedBody(payload)
+    return body.select, body.size, payload[body.compressed_size :]
+
+
+def _decode_displaced(compressed: bytes) -> tuple[tuple[bytes, bytes], ...]:
+    stream = io.BytesIO(zlib.decompress(compressed))
     displaced = []
     while lengths := stream.read(_DISPLACED_LENGTHS_STRUCT.size):
         deleted_length, inserted_length = _DISPLACED_LENGTHS_STRUCT.unpack(lengths)

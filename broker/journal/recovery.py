@@ -24,6 +24,8 @@ import pyoxigraph
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
+from .line_states import ABSENT, PRESENT, LineStates, Merge
+from .long_nquads import iter_blocks
 from .point_in_time import PointInTime, find_sequence_number_at
 from .quad_lines import (
     load_with_blank_nodes,
@@ -35,11 +37,13 @@ from .reader import JournalReader
 from .record import JournalRecord
 from .segment import list_segment_start_sequences
 from .snapshot import SNAPSHOTS_FOLDER, Snapshot, list_snapshot_sequence_numbers
+from .write_buffers import WriteBufferLimiter
 
 log = logging.getLogger("triplewire.broker.journal.past")
 
 INCOMPLETE_BACKUP_FILE_NAME = "INCOMPLETE-BACKUP"
-_NQUADS_LINES_PER_CHUNK = 100_000
+# Each chunk is one transaction, which takes about ten times as much memory.
+_BYTES_PER_CHUNK = 1024 * 1024
 
 
 class NetDatasetChange:
@@ -49,17 +53,13 @@ class NetDatasetChange:
     """
 
     def __init__(self) -> None:
-        self.is_present_by_nquads_line: dict[bytes, bool] = {}
+        self.lines = LineStates()
         self.is_present_by_graph: dict[str, bool] = {}
 
     def apply_record(self, record: JournalRecord) -> None:
         """Apply a record, overriding the effect of earlier records."""
-        lines = self.is_present_by_nquads_line
-        for line in record.deleted_nquads.split(b"\n"):
-            lines[line] = False
-        for line in record.inserted_nquads.split(b"\n"):
-            lines[line] = True
-        lines.pop(b"", None)
+        self.lines.add(record.deleted_nquads, ABSENT, Merge.REPLACE)
+        self.lines.add(record.inserted_nquads, PRESENT, Merge.REPLACE)
         for graph in record.dropped_graphs:
             self.is_present_by_graph[graph] = False
         for graph in record.created_or_written_graphs:
@@ -70,27 +70,13 @@ class NetDatasetChange:
 
         It is unknown whether a graph existed, empty, before its first quad was inserted, so such a graph is kept.
         """
-        for line in record.deleted_nquads.split(b"\n"):
-            self.is_present_by_nquads_line.setdefault(line, True)
-        for line in record.inserted_nquads.split(b"\n"):
-            self.is_present_by_nquads_line.setdefault(line, False)
-        self.is_present_by_nquads_line.pop(b"", None)
-        delta = record.to_quad_delta()
+        self.lines.add(record.deleted_nquads, PRESENT, Merge.KEEP)
+        self.lines.add(record.inserted_nquads, ABSENT, Merge.KEEP)
+        delta = record._replace(deleted_nquads=b"").to_quad_delta()
         for graph in delta.dropped_graphs:
             self.is_present_by_graph.setdefault(graph.value, True)
         for graph in delta.created_graphs:
             self.is_present_by_graph.setdefault(graph.value, False)
-
-    def filter_out_changed_quads(self, text: bytes) -> bytes:
-        """Return N-Quads `text` without the quads that any of the records mentioned."""
-        if not self.is_present_by_nquads_line:
-            return text
-        remaining_lines = [line for line in text.split(b"\n") if line not in self.is_present_by_nquads_line]
-        return b"\n".join(remaining_lines)
-
-    def list_present_nquads_lines(self) -> list[bytes]:
-        """Return the N-Quads lines that are present after all records."""
-        return [line for line, is_present in self.is_present_by_nquads_line.items() if is_present]
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,11 +98,10 @@ class RebuiltDataset:
         Raises:
             JournalDamaged: The snapshot is damaged.
         """
-        if self.base_snapshot is not None:
-            yield from map(self.net_change_from_snapshot.filter_out_changed_quads, self.base_snapshot.nquads_chunks())
-        present_lines = self.net_change_from_snapshot.list_present_nquads_lines()
-        for start in range(0, len(present_lines), _NQUADS_LINES_PER_CHUNK):
-            yield b"\n".join([*present_lines[start : start + _NQUADS_LINES_PER_CHUNK], b""])
+        changed_lines = self.net_change_from_snapshot.lines
+        for part in () if self.base_snapshot is None else self.base_snapshot.nquads_chunks():
+            yield from map(changed_lines.exclude_from, iter_blocks(part, _BYTES_PER_CHUNK))
+        yield from changed_lines.iter_chunks(PRESENT, _BYTES_PER_CHUNK)
 
 
 def check_is_not_incomplete_backup(directory: Path) -> None:
@@ -207,10 +192,12 @@ def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None 
         StoreError: That state is no longer retained, or the store failed.
     """
     state = rebuild_dataset(directory, up_to)
+    buffer_limiter = WriteBufferLimiter(store)
     try:
         for plain, labeled in _prefetch_chunks_on_thread(map(partition_lines_by_blank_nodes, state.nquads_chunks())):
             load_without_blank_nodes(store, plain)
             load_with_blank_nodes(store, labeled)
+            buffer_limiter.count(len(plain) + len(labeled))
         for graph in state.graphs:
             store.add_graph(parse_graph_name(graph))
     except (SyntaxError, ValueError, OSError) as error:

@@ -19,6 +19,7 @@ from triplewire.broker.errors import MalformedRequest, StoreError
 from .authors import read_author
 from .feed import JournalFeedParser
 from .inspection import iter_journal_records
+from .long_nquads import NQuads, iter_blocks
 from .point_in_time import find_sequence_number_at
 from .record import JournalRecord, RecordFrame, decode_record, encode_record
 from .segment import list_segment_start_sequences
@@ -100,10 +101,9 @@ class RecordSearch:
             return first
 
 
-def _select_lines(nquads: bytes, start: bytes) -> bytes:
-    if start not in nquads:
-        return b""
-    return b"".join([line for line in io.BytesIO(nquads) if line.startswith(start)])
+def _select_lines(nquads: NQuads, start: bytes) -> bytes:
+    blocks = (block for block in iter_blocks(nquads) if start in block)
+    return b"".join([line for block in blocks for line in io.BytesIO(block) if line.startswith(start)])
 
 
 def search_directory(directory: Path, search: RecordSearch) -> Iterator[JournalRecord]:

@@ -3,7 +3,7 @@
 Cutting off the journal would use sequence numbers again, and histories, outputs, archives and idempotency keys all
 refer to those. To each of them, the additional record is an ordinary update.
 
-`undo_plan.py` undoes a single record, and uses the same `NetChange` to learn what has happened since.
+`undo_plan.py` undoes a single record.
 """
 
 from __future__ import annotations
@@ -11,8 +11,9 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 from contextlib import closing
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 
 from triplewire.broker.config import JournalConfig
@@ -21,6 +22,8 @@ from triplewire.broker.model import QuadDelta
 
 from .inspection import iter_journal_records
 from .journal import Journal
+from .line_states import ABSENT, PRESENT, LineStates, Merge
+from .long_nquads import BYTES_PER_BLOCK, make_nquads
 from .point_in_time import PointInTime, describe_record, find_sequence_number_at
 from .quad_lines import format_graph_name, named_graphs_of, parse_quads
 from .record import JournalRecord
@@ -46,24 +49,6 @@ class UndoRecord:
     sequence: int
     added_count: int
     removed_count: int
-
-
-@dataclass(slots=True)
-class NetChange:
-    """The N-Quads lines that a dataset has lost and gained in a run of records. To undo the run, swap the two.
-
-    A record lists exactly the quads that it changes, and equal quads are equal lines.
-    """
-
-    lost: set[bytes] = field(default_factory=set)
-    gained: set[bytes] = field(default_factory=set)
-
-    def add(self, deleted: set[bytes], inserted: set[bytes]) -> None:
-        """Extend the run by the lines of its next record."""
-        self.lost |= deleted - self.gained
-        self.gained -= deleted
-        self.gained |= inserted - self.lost
-        self.lost -= inserted
 
 
 def find_earlier_state(directory: Path, point: PointInTime) -> EarlierState:
@@ -133,19 +118,20 @@ def undo_later_records(directory: Path, state: EarlierState) -> UndoRecord | Non
 
 def compute_undoing_delta(directory: Path, state: EarlierState, up_to: int | None = None) -> QuadDelta:
     """Return the delta that leads from record `up_to`, or from the last one, back to `state`."""
-    change = NetChange()
+    lines = LineStates()
     graphs = set(state.graphs)
     for record in iter_journal_records(directory, state.sequence, up_to):
-        deleted = set(record.deleted_nquads.splitlines(keepends=True))
-        change.add(deleted, set(record.inserted_nquads.splitlines(keepends=True)))
+        # A record lists exactly the quads that it changes, so a quad's deletions and insertions alternate.
+        lines.add(record.deleted_nquads, ABSENT, Merge.ADD)
+        lines.add(record.inserted_nquads, PRESENT, Merge.ADD)
         graphs.difference_update(record.dropped_graphs)
         graphs.update(record.created_or_written_graphs)
     return JournalRecord(
         sequence_number=0,
         time_ms=0,
         client=_UNDO_CLIENT,
-        inserted_nquads=b"".join(change.lost),
-        deleted_nquads=b"".join(change.gained),
+        inserted_nquads=make_nquads(partial(lines.iter_chunks, ABSENT, BYTES_PER_BLOCK)),
+        deleted_nquads=make_nquads(partial(lines.iter_chunks, PRESENT, BYTES_PER_BLOCK)),
         created_or_written_graphs=_select_iris(state.graphs - graphs),
         dropped_graphs=_select_iris(graphs - state.graphs),
     ).to_quad_delta()

@@ -22,25 +22,27 @@ Quads are N-Quads lines here, and are parsed only if a later record concerns the
 
 from __future__ import annotations
 
-import io
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
 from itertools import chain
 from typing import NamedTuple
 
 from triplewire.broker.errors import Conflict, RequestTooLarge
 from triplewire.broker.model import GraphName
 from triplewire.broker.model.derived_graphs import is_derived_graph
+from triplewire.broker.runtime.memory import require_memory
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.wire.records import ConflictRule
 
 from .asserted_lines import parse_line, select_asserted_lines
 from .authors import read_author
+from .long_nquads import NQuads, count_lines, iter_lines
 from .quad_lines import parse_graph_name
 from .record import JournalRecord
-from .undo import NetChange
 
-MAX_UNDONE_QUADS = 1_000_000  # a plan takes about 500 bytes for each
+MAX_UNDONE_QUADS = 1_000_000
+_BYTES_PER_PLANNED_QUAD = 500  # besides its text
 _MAX_REMEMBERED_CHANGES = 100  # of one quad
 _TIME_DATATYPE_TEXT = f'"^^<{XSD}dateTime'.encode()
 
@@ -57,6 +59,24 @@ class Property(NamedTuple):
         """Return the property of an N-Quads line."""
         subject, predicate, _ = line.split(b" ", 2)
         return cls(subject, predicate, parse_line(line).graph_name)
+
+
+@dataclass(slots=True)
+class NetChange:
+    """The N-Quads lines that a dataset has lost and gained in a run of records.
+
+    A record lists exactly the quads that it changes, and equal quads are equal lines.
+    """
+
+    lost: set[bytes] = field(default_factory=set)
+    gained: set[bytes] = field(default_factory=set)
+
+    def add(self, deleted: set[bytes], inserted: set[bytes]) -> None:
+        """Extend the run by the lines of its next record."""
+        self.lost |= deleted - self.gained
+        self.gained -= deleted
+        self.gained |= inserted - self.lost
+        self.lost -= inserted
 
 
 class UndoPlan:
@@ -92,7 +112,7 @@ class UndoPlan:
         self.author = read_author(record)
         self.rule = rule
         self.restorations, self.removals = select_asserted_lines(
-            io.BytesIO(record.deleted_nquads), io.BytesIO(record.inserted_nquads)
+            iter_lines(record.deleted_nquads), iter_lines(record.inserted_nquads)
         )
         self.skipped_restorations: set[bytes] = set()
         self.skipped_removals: set[bytes] = set()
@@ -153,8 +173,8 @@ class UndoPlan:
             self._filter_lines(record.deleted_nquads), self._filter_lines(record.inserted_nquads)
         )
 
-    def _filter_lines(self, nquads: bytes) -> Iterator[bytes]:
-        for line in io.BytesIO(nquads):
+    def _filter_lines(self, nquads: NQuads) -> Iterator[bytes]:
+        for line in iter_lines(nquads):
             subject, predicate, _ = line.split(b" ", 2)
             if self.has_subject_and_predicate(subject, predicate):
                 yield line
@@ -307,10 +327,11 @@ def _check_can_be_undone(record: JournalRecord) -> None:
             f"record {record.sequence_number} changes a history, and not the dataset: "
             "`triplewire points NAME --edits` lists the edits that `--undo` can take back"
         )
-    quad_count = record.deleted_nquads.count(b"\n") + record.inserted_nquads.count(b"\n")
+    quad_count = count_lines(record.deleted_nquads) + count_lines(record.inserted_nquads)
     if quad_count > MAX_UNDONE_QUADS:
         raise RequestTooLarge(
             f"record {record.sequence_number} has {quad_count:,} quads, and an undo takes at most "
             f"{MAX_UNDONE_QUADS:,}: load them from `triplewire journal export --at {record.sequence_number - 1}`, "
             "or use `triplewire restore`"
         )
+    require_memory(quad_count * _BYTES_PER_PLANNED_QUAD + len(record.deleted_nquads) + len(record.inserted_nquads))

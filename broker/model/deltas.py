@@ -72,6 +72,7 @@ class QuadDelta:
     element_outcomes: Final[Sequence[ElementOutcome] | None] = field(default=None, compare=False)
     _groups: Mapping[NamedNode, ChangedQuads] | None = field(default=None, init=False, repr=False, compare=False)
     _deleted_weight: int | None = field(default=None, init=False, repr=False, compare=False)
+    _inserted_weight: int | None = field(default=None, init=False, repr=False, compare=False)
 
     def __bool__(self) -> bool:
         return bool(self.inserted or self.deleted or self.created_graphs or self.dropped_graphs)
@@ -87,9 +88,15 @@ class QuadDelta:
             self._deleted_weight = weigh_quads(self.deleted)
         return self._deleted_weight
 
+    def weigh_inserted(self) -> int:
+        """Return the weight of the inserted quads."""
+        if self._inserted_weight is None:
+            self._inserted_weight = weigh_quads(self.inserted)
+        return self._inserted_weight
+
     def weigh(self) -> int:
         """Return the weight of the inserted and the deleted quads."""
-        return weigh_quads(self.inserted) + self.weigh_deleted()
+        return self.weigh_inserted() + self.weigh_deleted()
 
     def list_changed_graphs(self) -> set[GraphName]:
         """Return the graphs that gain or lose a quad."""

@@ -44,6 +44,10 @@ class LargeQuadSet(CountedQuads, AbstractSet[Quad]):
     def iter_nquads(self) -> Iterator[bytes]:
         """Yield the quads as blocks of N-Quads, which have passed the check of `serialize_quads`."""
 
+    @abstractmethod
+    def measure_nquads(self) -> int:
+        """Return the number of bytes that `iter_nquads` yields."""
+
 
 def list_graphs(quads: Iterable[Quad]) -> set[GraphName]:
     """Return the graphs in which `quads` occur."""
@@ -64,13 +68,17 @@ def weigh_quads(quads: Collection[Quad]) -> int:
 
     A limit on memory counts this *weight*, because a literal or an IRI can have any length.
     """
+    return max(len(quads), measure_text(quads) // BYTES_PER_QUAD)
+
+
+def measure_text(quads: Collection[Quad]) -> int:
+    """Return about how long `quads` are as N-Quads."""
     if not isinstance(quads, (set, frozenset)) and isinstance(quads, LargeQuadSet):  # the second test is slow
-        size = sum(map(len, quads.iter_nquads()))
-    else:
-        size = 0
-        for quad in quads:  # unlike `sum` with `map`, a loop lets other threads run
-            size += len(str(quad))
-    return max(len(quads), size // BYTES_PER_QUAD)
+        return quads.measure_nquads()
+    size = 0
+    for quad in quads:  # unlike `sum` with `map`, a loop lets other threads run
+        size += len(str(quad))
+    return size
 
 
 def group_by_predicate(quads: Iterable[Quad]) -> Mapping[NamedNode, Collection[Quad]]:

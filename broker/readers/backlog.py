@@ -8,11 +8,12 @@ than an atomic update.
 from __future__ import annotations
 
 import pickle
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad
 
+from triplewire.broker.journal.long_nquads import iter_blocks
 from triplewire.broker.journal.quad_lines import (
     format_graph_name,
     named_graphs_of,
@@ -60,6 +61,9 @@ def encode_deltas(deltas: Sequence[QuadDelta]) -> bytes:
     Raises:
         MalformedRequest: A term can't be serialized, because an IRI contains an illegal character.
     """
+    if len(deltas) == 1:  # which can be large
+        (delta,) = deltas
+        return _encode_change(delta.dropped_graphs, delta.created_graphs, delta.deleted, delta.inserted)
     quads: dict[Quad, bool] = {}
     graphs: dict[NamedNode | BlankNode, bool] = {}
     for delta in deltas:
@@ -67,17 +71,24 @@ def encode_deltas(deltas: Sequence[QuadDelta]) -> bytes:
         graphs.update(dict.fromkeys(delta.created_graphs, True))
         quads.update(dict.fromkeys(delta.deleted, False))
         quads.update(dict.fromkeys(delta.inserted, True))
-        if len(deltas) > 1:
-            # A graph is created by its first quad, and remains if a later delta deletes that quad.
-            graphs.update(dict.fromkeys(named_graphs_of(delta.inserted), True))
-    return pickle.dumps(
-        (
-            [format_graph_name(graph) for graph, exists in graphs.items() if not exists],
-            [format_graph_name(graph) for graph, exists in graphs.items() if exists],
-            serialize_quads([quad for quad, exists in quads.items() if not exists]),
-            serialize_quads([quad for quad, exists in quads.items() if exists]),
-        )
+        # A graph is created by its first quad, and remains if a later delta deletes that quad.
+        graphs.update(dict.fromkeys(named_graphs_of(delta.inserted), True))
+    return _encode_change(
+        [graph for graph, exists in graphs.items() if not exists],
+        [graph for graph, exists in graphs.items() if exists],
+        [quad for quad, exists in quads.items() if not exists],
+        [quad for quad, exists in quads.items() if exists],
     )
+
+
+def _encode_change(
+    dropped: Iterable[NamedNode | BlankNode],
+    created: Iterable[NamedNode | BlankNode],
+    deleted: Collection[Quad],
+    inserted: Collection[Quad],
+) -> bytes:
+    names = [*map(format_graph_name, dropped)], [*map(format_graph_name, created)]
+    return pickle.dumps((*names, serialize_quads(deleted), serialize_quads(inserted)))
 
 
 def apply_encoded_deltas(store: pyoxigraph.Store, encoded: bytes) -> None:
@@ -89,5 +100,5 @@ def apply_encoded_deltas(store: pyoxigraph.Store, encoded: bytes) -> None:
         store.remove_graph(parse_graph_name(graph))
     for graph in created:
         store.add_graph(parse_graph_name(graph))
-    if inserted:
-        store.extend(parse_quads(inserted))
+    for block in iter_blocks(inserted):
+        store.extend(parse_quads(block))

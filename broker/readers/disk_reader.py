@@ -5,6 +5,7 @@ The process sees what was committed when it opened the store's files. The broker
 
 from __future__ import annotations
 
+import fcntl
 import gc
 import sys
 import threading
@@ -18,6 +19,7 @@ from triplewire.broker.runtime.threads import THREAD_STACK_BYTES
 from .child import ReaderProcessLoop
 from .forking import detach_child_from_parent
 from .memory import AddressSpaceLimit
+from .store_copies import lock_store_folder
 from .wire import FrameChannel
 
 # RocksDB writes a new file at most every few seconds, and opening takes 10 ms.
@@ -35,8 +37,9 @@ def open_broker_store_read_only(path: Path) -> pyoxigraph.Store:
         OSError, RuntimeError: The store can't be opened, or changes during every attempt.
     """
     for _ in range(_MAX_OPEN_ATTEMPTS):
-        manifest_version = _read_rocksdb_manifest_version(path)
-        store = pyoxigraph.Store.read_only(str(path))
+        with lock_store_folder(path, fcntl.LOCK_SH):  # waits for the end of a large write
+            manifest_version = _read_rocksdb_manifest_version(path)
+            store = pyoxigraph.Store.read_only(str(path))
         if _read_rocksdb_manifest_version(path) == manifest_version:
             return store
     raise OSError(f"the files in {path} change too often to be opened")

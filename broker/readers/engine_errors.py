@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 
-from triplewire.broker.errors import KeysChanged, RequestError, StoreError, TermTooLong
+from triplewire.broker.errors import KeysChanged, RequestError, StoreError, explain_memory_error
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import explain_oxigraph_syntax_error
 from triplewire.broker.sparql.workarounds.evaluation import KEYS_CHANGED_MESSAGE
@@ -24,7 +24,7 @@ def translate_oxigraph_errors(
 
     Raises:
         RequestError: The text is invalid, or asks for something that cannot be done.
-        TermTooLong: An update has a term that is too long.
+        TermTooLong, NotEnoughMemory: An update has a term that is too long, or does not fit into memory.
         StoreError: Oxigraph failed.
     """
     try:
@@ -34,7 +34,7 @@ def translate_oxigraph_errors(
     except MemoryError as error:
         if not update:
             raise
-        raise TermTooLong from error
+        raise explain_memory_error(error) from error
     except (RuntimeError, OSError, ValueError) as error:
         if str(error) == KEYS_CHANGED_MESSAGE:
             raise KeysChanged(KEYS_CHANGED_MESSAGE) from error

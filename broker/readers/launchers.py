@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import os
-import secrets
-import shutil
 import socket
 import subprocess
 import sys
 import time
 from collections.abc import Callable
 from itertools import chain
-from pathlib import Path
 from typing import Protocol
 
 import pyoxigraph
@@ -28,6 +25,7 @@ from .forking import acquire_lock_cancelably, fork_child, wait_for_exit
 from .memory import AddressSpaceLimit
 from .process import ReaderProcess
 from .query import CancelCheck
+from .store_copies import StoreCopier
 from .wire import APPLY_DELTAS_FRAME, REOPEN_STORE_FRAME, Frame, FrameChannel
 
 # The measured cost of sending a delta, and each of its quads, to a process, for both processes together.
@@ -40,8 +38,6 @@ _MIN_FORK_DURATION_S = 0.003
 # The corresponding costs for an on-disk store: sending a quad, and starting a new process.
 _SECONDS_PER_DISK_READER_QUAD = 30e-6
 _SECONDS_TO_START_DISK_READER = 0.4
-# A sibling of the store's folder, in which each process has a subfolder.
-READER_STORE_COPIES_FOLDER = "readers"
 
 
 class ReaderProcessLauncher(Protocol):
@@ -135,17 +131,14 @@ def _encode_deltas_within_time_budget(
 class DiskStoreReaderProcessLauncher:
     """The launcher for an on-disk store, which starts a new interpreter, because a fork would lack RocksDB's threads.
 
-    Each process gets private files: a backup made of hard links, which takes 10 ms. It can then apply deltas
-    itself, instead of spending 50 ms on reopening the broker's files after each. It reads those files only if
-    there is no space for a backup.
+    Each process gets a private copy of the store's files (store_copies.py). It can then apply deltas itself, instead of
+    spending 50 ms on reopening the broker's files after each. It reads those only if there is no space for a copy.
     """
 
     shares_memory_with_parent = False
 
-    def __init__(self, store_path: Path, store_lock: FairLock, get_store: Callable[[], pyoxigraph.Store]) -> None:
-        self._store_path = store_path
-        self._store_lock = store_lock
-        self._get_store = get_store
+    def __init__(self, copier: StoreCopier) -> None:
+        self._copier = copier
 
     def start_process(
         self,
@@ -155,7 +148,7 @@ class DiskStoreReaderProcessLauncher:
         check_canceled: CancelCheck | None,
     ) -> None:
         """Start a reader process and register it. The process opens the files in the background."""
-        folder = self._store_path.with_name(READER_STORE_COPIES_FOLDER) / secrets.token_hex(8)
+        folder = self._copier.name_copy()
         try:
             parent_socket, child_socket = socket.socketpair()
         except OSError as error:
@@ -165,7 +158,7 @@ class DiskStoreReaderProcessLauncher:
             str(os.getpid()),
             str(memory_bytes),
             str(folder),
-            str(self._store_path),
+            str(self._copier.store_path),
         ]
         try:
             process = subprocess.Popen(  # noqa: S603 - runs this interpreter with one of our modules
@@ -181,12 +174,7 @@ class DiskStoreReaderProcessLauncher:
         finally:
             child_socket.close()
         try:
-            with (
-                contextlib.nullcontext()
-                if check_canceled is None
-                else acquire_lock_cancelably(self._store_lock, check_canceled)
-            ):
-                has_private_files = self._create_private_store_copy(folder)
+            with self._copier.copy(folder, check_canceled) as has_private_files:
                 backlog = UnsentDeltaBacklog(max_backlog_quads if has_private_files else None)
                 reader = ReaderProcess(
                     process, parent_socket, backlog, memory_bytes, folder if has_private_files else None
@@ -198,18 +186,6 @@ class DiskStoreReaderProcessLauncher:
             process.kill()
             wait_for_exit(process)
             raise
-
-    def _create_private_store_copy(self, folder: Path) -> bool:
-        """Back the store up into `folder` for one process, and return whether that succeeded."""
-        # Raises if the store has failed, because its files can't be trusted then either.
-        store = self._get_store()
-        try:
-            folder.parent.mkdir(exist_ok=True)
-            store.backup(str(folder))
-        except OSError:  # out of disk space or file descriptors
-            shutil.rmtree(folder, ignore_errors=True)
-            return False
-        return True
 
     def encode_missed_writes(self, process: ReaderProcess, deltas: list[QuadDelta]) -> tuple[Frame, ...] | None:
         """Encode a message that makes a reader process apply `deltas`, or reopen the broker's files if it reads those.

@@ -1,7 +1,8 @@
 """The pool of reader processes, which starts them on demand, keeps them up to date, and stops them when they are idle.
 
-The core thread reports each write while it holds the store lock. A process is forked and joins the pool under
-the same lock. So every write is either in the process's copy of the store or in its backlog.
+The core thread reports each write while it holds a lock: the store lock in memory, and the write lock on disk. A
+process gets its copy of the store and joins the pool under the same lock. So every write is either in that copy or in
+the process's backlog.
 """
 
 from __future__ import annotations
@@ -92,7 +93,7 @@ class ReaderProcessPool:
         self._killed_unreaped_processes: list[ReaderProcess] = []
         self._starting_process_count = 0
         self._reserved_process_count = 0
-        self._last_query_at = -math.inf
+        self.last_query_at = -math.inf
         self._is_closed = False
         self._started_process_count = self._killed_process_count = self._crashed_process_count = 0
         self.last_start_error = ""  # why the last attempt to start a process failed
@@ -131,7 +132,7 @@ class ReaderProcessPool:
         return self._run_in_process(lambda process: process.run_probes(probes, check_canceled), check_canceled)
 
     def _run_in_process(self, run: Callable[[ReaderProcess], _T], check_canceled: CancelCheck) -> _T:
-        self._last_query_at = time.monotonic()
+        self.last_query_at = time.monotonic()
         while True:
             process = self._acquire_process(check_canceled)
             try:
@@ -318,7 +319,7 @@ class ReaderProcessPool:
         or killed query does not hold up the others, and otherwise `min_count`. The caller holds the store lock. A
         failure to start them is left to `last_start_error`.
         """
-        count = 2 if time.monotonic() < self._last_query_at + self._idle_timeout_s else min_count
+        count = 2 if time.monotonic() < self.last_query_at + self._idle_timeout_s else min_count
         ready: list[ReaderProcess] = []
         try:
             with suppress(BrokerError):
@@ -354,9 +355,9 @@ class ReaderProcessPool:
     def add_delta_to_backlogs(self, delta: QuadDelta) -> None:
         """Queue a written delta for every reader process, and stop the processes that have fallen too far behind.
 
-        The core calls this with the store lock held, before it acknowledges the write.
+        The core calls this before it acknowledges the write.
         """
-        # Processes are registered under the store lock too, so none can appear meanwhile.
+        # Processes are registered under the lock that the core holds, so none can appear meanwhile.
         if not self._running_processes:
             return
         with self._state_changed:

@@ -15,10 +15,13 @@ from triplewire.broker.errors import (
     EngineError,
     EvaluationTooSlow,
     MalformedRequest,
+    NotEnoughMemory,
     RequestError,
     StoreError,
 )
 from triplewire.broker.model import QuadDelta, QueryForm
+from triplewire.broker.model.quad_sets import measure_text
+from triplewire.broker.runtime.memory import Purpose, require_memory
 from triplewire.broker.wire.media import ResponseFormat
 
 from . import wire
@@ -33,6 +36,7 @@ from .wire import Frame
 _ERROR_CLASS_BY_NAME = {failure.__name__: failure for failure in ERRORS_FORWARDED_TO_PARENT}
 # A process that is still starting after this time is assumed to hang, and is stopped when its query is canceled.
 _MAX_START_DURATION_S = 30.0
+_COPIES_OF_SENT_TEXT = 3  # as text, pickled, and in its frame
 
 
 class ReaderProcessDiskFullError(StoreError):
@@ -299,8 +303,13 @@ class PointInTimeReaderProcess:
             self.run_query(ValidatedQuery("ASK {}"), sink.choose_format, sink, lambda: None)
         elif undo is not None:
             try:
+                if undo.is_large:
+                    require_memory(
+                        (measure_text(undo.inserted) + measure_text(undo.deleted)) * _COPIES_OF_SENT_TEXT,
+                        Purpose.RESULTS,
+                    )
                 self._process.queue_writes((wire.APPLY_DELTAS_FRAME, encode_deltas([undo.inverse()])))
-            except MalformedRequest as error:
+            except (MalformedRequest, NotEnoughMemory) as error:
                 raise StoreError(f"a reader process can't undo the update: {error.description}") from error
             self._process.must_stop_after_query = True  # its outdated store is useless for other queries
 

@@ -46,9 +46,12 @@ def is_database_damage(error: BaseException | None) -> bool:
 
 
 def insert_rows(
-    database: GuardedDatabase | sqlite3.Connection, statement_start: str, rows: Sequence[tuple[Any, ...]]
+    database: GuardedDatabase | sqlite3.Connection,
+    statement_start: str,
+    rows: Sequence[tuple[Any, ...]],
+    statement_end: str = "",
 ) -> None:
-    """Insert rows in their order with a statement such as `INSERT INTO table`."""
+    """Insert rows in their order with a statement that starts like `INSERT INTO table`."""
     start = 0
     size = _ROWS_PER_STATEMENT
     while start < len(rows):
@@ -56,5 +59,5 @@ def insert_rows(
             size //= 2
         placeholders = f"({','.join('?' * len(rows[0]))})"
         values = [*chain.from_iterable(rows[start : start + size])]
-        database.execute(f"{statement_start} VALUES {','.join([placeholders] * size)}", values)
+        database.execute(f"{statement_start} VALUES {','.join([placeholders] * size)} {statement_end}", values)
         start += size

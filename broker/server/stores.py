@@ -11,7 +11,11 @@ from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
 from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
+from triplewire.broker.readers.launchers import (
+    DiskStoreReaderProcessLauncher,
+    ForkedReaderProcessLauncher,
+    ReaderProcessLauncher,
+)
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -95,21 +99,23 @@ def open_query_process_pool(
 def _create_query_process_pool(
     dataset: Dataset, count: int, config: SchedulerConfig, limits: LimitsConfig, *, has_low_priority: bool
 ) -> ReaderProcessPool:
-    source: ForkedReaderProcessLauncher | DiskStoreReaderProcessLauncher = ForkedReaderProcessLauncher(
-        dataset.store_lock, lambda: dataset.store
-    )
+    launcher: ReaderProcessLauncher
     if dataset.is_on_disk:
         assert dataset.persistent_storage is not None
-        source = DiskStoreReaderProcessLauncher(
-            dataset.persistent_storage.directory / "store", dataset.store_lock, dataset.require_store_with_files
-        )
+        copier = dataset.open_store_copier(dataset.persistent_storage.directory / "store")
+        launcher = DiskStoreReaderProcessLauncher(copier)
+        add_write_listener = copier.write_listeners.append
+    else:
+        launcher = ForkedReaderProcessLauncher(dataset.store_lock, lambda: dataset.store)
+        add_write_listener = dataset.add_change_listener
     processes = ReaderProcessPool(
-        source,
+        launcher,
         count,
         limits.query_bytes,
         config.reader_idle_s,
         config.reader_pending_quads,
         has_low_priority=has_low_priority,
     )
-    dataset.add_change_listener(processes.add_delta_to_backlogs, processes.retire_all_processes)
+    add_write_listener(processes.add_delta_to_backlogs)
+    dataset.add_store_replaced_listener(processes.retire_all_processes)
     return processes

@@ -22,6 +22,7 @@ from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import CannotRunInline, EvaluationTooSlow, RequestTooLarge, UpdateTimedOut
 from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
 from triplewire.broker.readers.forking import run_job_in_forked_process
+from triplewire.broker.runtime.memory import require_memory
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 
 # A function that only reads the store, and returns some sets of quads. After each `STEPS_PER_CHECKPOINT` units of work
@@ -31,6 +32,7 @@ Computation: TypeAlias = Callable[[Callable[[str], None]], Sequence[set[Quad]]]
 STEPS_PER_CHECKPOINT = 500
 _MAX_CORE_THREAD_STEPS = 10_000
 _QUADS_PER_CHUNK = 1000
+_BYTES_TO_GROW_SET_PER_QUAD = 64
 # A fork reports its own timeout, because it knows the current location. It is killed if it fails to.
 _KILL_DELAY_S = 1.0
 
@@ -56,22 +58,28 @@ class ComputationRunner:
         Raises:
             CannotRunInline: The computation is too long for the event loop.
             UpdateTimedOut: It takes longer than `timeout_s`.
-            RequestTooLarge: Its result is too large.
+            RequestTooLarge: Its result is too large, or does not fit into memory.
             StoreError: The fork failed.
         """
         evaluator = self._evaluator
         deadline = time.monotonic() + timeout_s
-        check_deadline = partial(self._check_deadline, deadline, timeout_s)
-        if evaluator is None:
-            return compute(check_deadline)
         step_counts = count(STEPS_PER_CHECKPOINT, STEPS_PER_CHECKPOINT)
+        checked_step_counts = count(STEPS_PER_CHECKPOINT, STEPS_PER_CHECKPOINT)
+
+        def check_limits(location: str) -> None:
+            self._check_deadline(deadline, timeout_s, location)
+            if next(checked_step_counts) > _MAX_CORE_THREAD_STEPS:
+                require_memory()
+
+        if evaluator is None:
+            return compute(check_limits)
 
         def checkpoint(location: str) -> None:
             if evaluator.is_on_event_loop:
                 raise CannotRunInline
             if next(step_counts) > _MAX_CORE_THREAD_STEPS and self._dataset.has_forked_reader_processes:
                 raise EvaluationTooSlow(f"{self._name} takes too long for the core thread")
-            check_deadline(location)
+            check_limits(location)
             evaluator.release_store_lock_briefly()
 
         with contextlib.suppress(EvaluationTooSlow):
@@ -81,7 +89,7 @@ class ComputationRunner:
             return _decode_result(
                 run_job_in_forked_process(
                     self._dataset.store_lock,
-                    partial(_compute_and_encode, compute, check_deadline),
+                    partial(_compute_and_encode, compute, check_limits),
                     partial(self._check_deadline, deadline + _KILL_DELAY_S, timeout_s, ""),
                     has_low_priority=False,
                 )
@@ -116,5 +124,6 @@ def _decode_result(data: bytes) -> list[set[Quad]]:
     quad_sets: list[set[Quad]] = [set() for _ in result]
     for quads, chunks in zip(quad_sets, result, strict=True):
         for chunk in chunks:
+            require_memory(len(quads) * _BYTES_TO_GROW_SET_PER_QUAD)
             quads.update(parse_quads(chunk))
     return quad_sets

@@ -11,7 +11,6 @@ import time
 from collections.abc import Iterable, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import asdict, replace
-from functools import partial
 from typing import Any
 
 from pyoxigraph import Quad
@@ -65,8 +64,7 @@ from .idempotency import IdempotencyTracker
 from .planning import UpdatePlanning
 from .protocol import BeforeWriteCallback, CancelableResultSink, ignore_before_write, never_cancel
 from .queries import QueryRunner
-
-_LARGE_DELTA_MIN_QUAD_COUNT = 20_000
+from .reader_standby import ReaderStandby
 
 
 class EmbeddedStore:
@@ -105,10 +103,7 @@ class EmbeddedStore:
         self._limits = limits
         self.idempotency_tracker = IdempotencyTracker(dataset, idempotency or IdempotencyConfig())
         self.input_order = InputOrder()
-        if reader_pool is not None:
-            # A compaction can replace the store in the middle of a large write, which stops all reader processes too.
-            on_store_replaced = None if dataset.is_on_disk else partial(reader_pool.prepare_idle_processes, min_count=0)
-            dataset.add_change_listener(self._keep_queries_running, on_store_replaced)
+        self._standby = None if reader_pool is None or dataset.is_on_disk else ReaderStandby(dataset, reader_pool)
         self.figure_supply = FigureSupply(dataset, reader_pool)
         self.set_sparql_config(sparql_config)
 
@@ -401,14 +396,8 @@ class EmbeddedStore:
             self.dataset.write_delta(delta, encode_author(author if request is None else request.author))
 
     def _keep_queries_running(self, delta: QuadDelta) -> None:
-        """Provide reader processes for the time in which a large write holds the store lock.
-
-        This is called twice. The first processes show the dataset before the write, until the store has all of it. The
-        pool then stops them, so no query sees the old state after the new one. The next processes serve while the core
-        notifies subscribers.
-        """
-        if self.reader_pool is not None and len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT:
-            self.reader_pool.prepare_idle_processes(min_count=1)
+        if self._standby is not None:
+            self._standby.prepare_for_write(delta)
 
     def has_graph(self, graph: str, check_canceled: CancelCheck = never_cancel) -> bool:
         """Return whether a named graph exists. A reader process looks it up, if the store has any."""

@@ -16,7 +16,6 @@ figures arrive meanwhile, it starts again.
 from __future__ import annotations
 
 import contextlib
-import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -40,6 +39,7 @@ from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.process import PointInTimeReaderProcess
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink, ValidatedQuery
 from triplewire.broker.readers.wire import CANCEL_CHECK_INTERVAL_S
+from triplewire.broker.runtime.memory import Purpose
 from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.sparql.budget import QueryTimeBudget, SlowQueryCooldowns, query_fingerprint
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
@@ -190,7 +190,7 @@ class TimeLimitedQueryEvaluator:
         Raises:
             SyntaxError, ValueError, RuntimeError, OSError: Oxigraph raised the exception.
             UpdateTimedOut: The update takes longer than `limits.update_s`.
-            RequestTooLarge: The solutions exceed `limits.result_bytes`.
+            RequestTooLarge: The solutions exceed `limits.result_bytes`, or do not fit into memory.
             BetterPlanAvailable: The evaluation is slow, and other `figures` have arrived since it was planned.
         """
         if self.is_on_event_loop:
@@ -219,13 +219,13 @@ class TimeLimitedQueryEvaluator:
                 return list(
                     limit_cpu_time(evaluate_select_query(self._dataset.store, sparql, options), deadline - started_at)
                 )
-            collector = ResultRowCollector(self._limits.result_bytes, "limits.result_bytes")
+            collector = ResultRowCollector(self._limits.result_bytes, "limits.result_bytes", Purpose.WRITE)
             self._run_in_reader_process(
                 ValidatedQuery(sparql, oxigraph_dataset_options=options, is_update_dry_run=is_dry_run),
                 collector,
                 check_progress,
             )
-            return collector.parse_dry_run_rows() if is_dry_run else collector.parse_bindings(sys.maxsize).rows
+            return collector.parse_dry_run_rows() if is_dry_run else collector.stream_rows()
         except EvaluationTooSlow as error:
             raise UpdateTimedOut(
                 f"the update's WHERE took longer than {self._limits.update_s:g} s (limits.update_s): "

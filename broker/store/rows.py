@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import io
+import math
 import pickle
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import TypeAlias, TypeVar
 
@@ -25,6 +26,7 @@ from pyoxigraph import (
 from triplewire.broker.errors import EvaluationTooSlow, RequestTooLarge
 from triplewire.broker.model import Bindings, QueryForm, Row, Term, VariableValues
 from triplewire.broker.readers.query import ValidatedQuery
+from triplewire.broker.runtime.memory import Purpose, require_memory
 from triplewire.broker.wire.media import N_TRIPLES, TSV_RESULTS_FORMAT, ResponseFormat
 
 QueryRunner: TypeAlias = Callable[[ValidatedQuery], Bindings]
@@ -32,9 +34,14 @@ QueryRunner: TypeAlias = Callable[[ValidatedQuery], Bindings]
 _T = TypeVar("_T")
 _MAX_ROWS_PER_VALUES_CLAUSE = 1000
 _ROWS_PER_CPU_TIME_CHECK = 64
+_ROWS_PER_MEMORY_CHECK = 8192
 _BYTES_PER_PARSED_BLOCK = 64 * 1024  # other threads can run between two blocks
 # The limits are for results as subscribers get them in JSON, where each term takes this much more than in TSV.
 _JSON_BYTES_PER_TERM = 24
+_MAX_UNCHECKED_BYTES = 1024 * 1024  # the reserve of `broker/runtime/memory.py` covers the rows of a shorter text
+_UNPICKLED_BYTES_PER_BYTE = 8
+_BYTES_TO_COMPARE_ROW = 100  # the caller counts the rows in a dictionary next
+_MAX_SHARED_TERMS_OF_STREAM = 20_000
 
 
 def evaluate_with_variable_values(
@@ -101,6 +108,8 @@ def _enforce_row_and_cpu_limits(rows: Iterable[Row], max_rows: int, max_cpu_s: f
     for count, row in enumerate(rows if max_cpu_s is None else limit_cpu_time(rows, max_cpu_s), 1):
         if count > max_rows:
             raise _create_row_limit_error(max_rows)
+        if not count % _ROWS_PER_MEMORY_CHECK:
+            require_memory(count * _BYTES_TO_COMPARE_ROW, Purpose.RESULTS)
         yield row
 
 
@@ -123,10 +132,13 @@ def limit_cpu_time(rows: Iterable[_T], max_cpu_s: float) -> Iterable[_T]:
 class ResultRowCollector:
     """A sink that buffers the output of a reader process and parses it into rows."""
 
-    def __init__(self, max_bytes: int, setting_name: str = "limits.subscription_bytes") -> None:
+    def __init__(
+        self, max_bytes: int, setting_name: str = "limits.subscription_bytes", purpose: Purpose = Purpose.RESULTS
+    ) -> None:
+        self._purpose = purpose
         self._max_bytes = max_bytes
         self._setting_name = setting_name
-        self._chunks: list[bytes] = []
+        self._buffer = io.BytesIO()
         self._received_bytes = 0
         self._is_graph_result = False
 
@@ -139,8 +151,10 @@ class ResultRowCollector:
         self._is_graph_result = form.returns_triples
 
     def write(self, data: bytes) -> int:
-        """Buffer a chunk of output. Raise `RequestTooLarge` if the total exceeds the byte limit."""
-        self._chunks.append(data)
+        """Buffer a chunk of output. Raise `RequestTooLarge` if the total exceeds the byte limit or the memory."""
+        if self._buffer.tell() > _MAX_UNCHECKED_BYTES:
+            require_memory(self._buffer.tell() // 8, self._purpose)  # the buffer grows by an eighth
+        self._buffer.write(data)
         term_count = 0 if self._is_graph_result else data.count(b"\t") + data.count(b"\n")
         self._received_bytes += len(data) + _JSON_BYTES_PER_TERM * term_count
         if self._received_bytes > self._max_bytes:
@@ -149,32 +163,71 @@ class ResultRowCollector:
 
     def parse_dry_run_rows(self) -> list[Row]:
         """Return the WHERE solutions that the reader process recorded while it ran an update and rolled it back."""
-        return list(pickle.loads(b"".join(self._chunks)))  # noqa: S301 - from our own reader process
+        data = self._take_output()
+        if len(data) > _MAX_UNCHECKED_BYTES:
+            require_memory(len(data) * _UNPICKLED_BYTES_PER_BYTE, self._purpose)
+        return list(pickle.loads(data))  # noqa: S301 - from our own reader process
+
+    def stream_rows(self) -> Iterable[Row]:
+        """Return the rows of a SELECT that has columns. Only their text is held, and each iteration parses it."""
+        return _StreamedRows(self._take_output())
+
+    def _take_output(self) -> bytes:
+        data = self._buffer.getvalue()
+        self._buffer = io.BytesIO()
+        return data
 
     def parse_bindings(self, max_rows: int) -> Bindings:
         """Parse the buffered output into `Bindings`. Raise `RequestTooLarge` if it has more than `max_rows` rows."""
-        data = b"".join(self._chunks)
-        self._chunks = []
+        data = self._take_output()
         if self._is_graph_result:
             return _collect_triples(pyoxigraph.parse(data, format=RdfFormat.N_TRIPLES), max_rows)
         if not data.startswith(b"?"):  # a boolean, or rows without columns
             return collect_bindings(pyoxigraph.parse_query_results(data, QueryResultsFormat.TSV), max_rows)
         if data.count(b"\n") - 1 > max_rows:
             raise _create_row_limit_error(max_rows)
-        return _parse_table(io.BytesIO(data))
+        return _parse_table(data, self._purpose)
 
 
-def _parse_table(file: io.BytesIO) -> Bindings:
-    """Parse results in TSV. Each distinct term is parsed once, and the rows share it."""
-    variables = tuple(name.removeprefix("?") for name in file.readline().decode().rstrip("\n").split("\t"))
-    terms: dict[bytes, Term | None] = {b"": None}
+class _StreamedRows:
+    def __init__(self, data: bytes) -> None:
+        self._data = data
+
+    def __iter__(self) -> Iterator[Row]:
+        file = io.BytesIO(self._data)
+        column_count = len(_read_variables(file))
+        return chain.from_iterable(_parse_blocks(file, column_count, _MAX_SHARED_TERMS_OF_STREAM))
+
+
+def _parse_table(data: bytes, purpose: Purpose) -> Bindings:
+    file = io.BytesIO(data)
+    variables = _read_variables(file)
     rows: list[Row] = []
+    for block in _parse_blocks(file, len(variables), math.inf):
+        rows += block
+        if file.tell() > _MAX_UNCHECKED_BYTES:
+            require_memory(len(rows) * _BYTES_TO_COMPARE_ROW, purpose)
+    return Bindings(variables, tuple(rows))
+
+
+def _read_variables(file: io.BytesIO) -> tuple[str, ...]:
+    return tuple(name.removeprefix("?") for name in file.readline().decode().rstrip("\n").split("\t"))
+
+
+def _parse_blocks(file: io.BytesIO, column_count: int, max_shared_terms: float) -> Iterator[Iterable[Row]]:
+    """Parse the rows of results in TSV. Each distinct term is parsed once, and the rows share it."""
+    terms: dict[bytes, Term | None] = {b"": None}
     while block := file.read(_BYTES_PER_PARSED_BLOCK) + file.readline():
+        if len(terms) > max_shared_terms:
+            terms = {b"": None}
         cells = block[:-1].replace(b"\n", b"\t").split(b"\t")
         new_cells = set(cells).difference(terms)
-        solutions = pyoxigraph.parse_query_results(b"\n".join([b"?term", *new_cells, b""]), QueryResultsFormat.TSV)
-        assert isinstance(solutions, QuerySolutions), "the text has a variable"
-        terms.update(zip(new_cells, [solution[0] for solution in solutions], strict=True))
-        columns = [map(terms.__getitem__, cells[start :: len(variables)]) for start in range(len(variables))]
-        rows += zip(*columns, strict=True)
-    return Bindings(variables, tuple(rows))
+        terms.update(zip(new_cells, _parse_terms(new_cells), strict=True))
+        columns = [map(terms.__getitem__, cells[start::column_count]) for start in range(column_count)]
+        yield zip(*columns, strict=True)
+
+
+def _parse_terms(cells: Iterable[bytes]) -> list[Term]:
+    solutions = pyoxigraph.parse_query_results(b"\n".join([b"?term", *cells, b""]), QueryResultsFormat.TSV)
+    assert isinstance(solutions, QuerySolutions), "the text has a variable"
+    return [solution[0] for solution in solutions]

@@ -9,7 +9,8 @@ from collections.abc import Iterator, Sequence
 
 from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
-from triplewire.broker.journal.line_sets import BYTES_PER_BLOCK, QuadLines, split_nquads_by_graph, split_ntriples
+from triplewire.broker.journal.line_sets import QuadLines, split_nquads_by_graph, split_ntriples
+from triplewire.broker.journal.long_nquads import BYTES_PER_BLOCK
 from triplewire.broker.model import GraphStoreWrite
 from triplewire.broker.wire.documents import RdfDocument
 

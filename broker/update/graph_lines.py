@@ -14,16 +14,17 @@ from pyoxigraph import BlankNode, QuerySolutions, RdfFormat
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.journal.line_sets import (
-    BYTES_PER_BLOCK,
     LINE_END,
     DumpedLines,
     format_line,
     parse_lines,
     split_ntriples,
 )
+from triplewire.broker.journal.long_nquads import BYTES_PER_BLOCK
 from triplewire.broker.journal.quad_lines import DAMAGED_IRI_MESSAGE
 from triplewire.broker.model import GraphName
 from triplewire.broker.model.derived_graphs import DerivedKind
+from triplewire.broker.runtime.memory import require_memory
 
 # Matches a line that has three terms, if it also has no backslash and no line feed. A literal must have no `>`, which
 # could be the end of a damaged IRI.
@@ -43,10 +44,15 @@ _MAX_TRIPLES_IN_SMALL_GRAPH = 20  # reading these as quads is cheaper than start
 
 
 def dump_graph(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], None]) -> DumpedLines:
-    """Return the lines of a graph, including its inferred triples. Raise `MalformedRequest` for a damaged IRI."""
-    blocks: list[bytes] = []
-    line_count = _read_blocks(store, graph, blocks.append, pause)
-    return DumpedLines(blocks, line_count)
+    """Return the lines of a graph, including its inferred triples.
+
+    Raises:
+        MalformedRequest: An IRI is damaged.
+        NotEnoughMemory: The lines do not fit.
+    """
+    lines = DumpedLines()
+    _read_blocks(store, graph, lines.append, pause)
+    return lines
 
 
 def read_asserted_lines(
@@ -90,13 +96,16 @@ def read_inferred_lines(store: pyoxigraph.Store, graph: GraphName, pause: Callab
         marker_graph = DerivedKind.INFERRED.name_graph(graph)
     except ValueError:  # a lenient parser has admitted the graph's name
         return set()
-    return set(dump_graph(store, marker_graph, pause)) if store.contains_named_graph(marker_graph) else set()
+    lines: set[bytes] = set()
+    if store.contains_named_graph(marker_graph):
+        _read_blocks(store, marker_graph, lambda block: lines.update(split_ntriples(block)), pause)
+    return lines
 
 
 def _read_blocks(
     store: pyoxigraph.Store, graph: GraphName, take_block: Callable[[bytes], None], pause: Callable[[], None]
-) -> int:
-    """Call `take_block` and then `pause` for each block of a graph's N-Triples, and return the number of lines.
+) -> None:
+    """Call `take_block` and then `pause` for each block of a graph's N-Triples.
 
     A lenient parser can let in an IRI that contains `>`. Its line would read back as another triple or as several, or
     make the journal unreadable. So the lines are checked, as `serialize_quads` checks its output.
@@ -110,6 +119,8 @@ def _read_blocks(
         nonlocal line_count
         if b"\\" in block or not _PLAIN_BLOCK_REGEX.fullmatch(block):
             _check_lines_are_stored(store, graph, filterfalse(_INTACT_LINE_REGEX.fullmatch, split_ntriples(block)))
+        if line_count:
+            require_memory()
         line_count += block.count(b"\n")
         take_block(block)
         pause()
@@ -119,7 +130,6 @@ def _read_blocks(
     file.finish()
     if not _has_triple_count(store, graph, line_count):
         raise MalformedRequest(DAMAGED_IRI_MESSAGE)
-    return line_count
 
 
 def _check_lines_are_stored(store: pyoxigraph.Store, graph: GraphName, lines: Iterable[bytes]) -> None:

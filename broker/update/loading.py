@@ -9,6 +9,7 @@ from pyoxigraph import Quad
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.outbound.documents import DocumentDownloader, DownloadFailed
+from triplewire.broker.runtime.memory import check_memory_during
 from triplewire.broker.wire.encodings import apply_charset, transcode_document
 from triplewire.broker.wire.media import GRAPH_FORMATS, rdf_format
 from triplewire.broker.wire.parse_errors import describe_parse_error
@@ -32,7 +33,7 @@ def load_document(url: str, limits: LimitsConfig, context_hosts: Iterable[str] =
         data = transcode_document(apply_charset(download.data, format_, download.content_type), format_)
         data = downloader.inline_contexts(data, format_, url)
         with open_parser(data, format_, url, limits.nesting) as parser:
-            quads = list(parser)
+            quads = list(check_memory_during(parser))
     except DownloadFailed as error:
         raise RequestError(f"LOAD <{url:.200}> {error}", code="update_failed") from error
     except (SyntaxError, ValueError) as error:

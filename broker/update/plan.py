@@ -34,6 +34,7 @@ from triplewire.broker.readers.dry_run import (
     execute_dry_run,
 )
 from triplewire.broker.rights import ALL_RIGHTS, Rights
+from triplewire.broker.runtime.memory import check_memory_during
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.joins.figures import FigureRequest, Figures
 from triplewire.broker.sparql.long_values import LargeValuesBlock
@@ -60,7 +61,8 @@ from .templates import GraphRef, reject_quads_with_placeholders
 from .transfers import serialize_transfer, serialize_with_markers
 
 Solution: TypeAlias = Mapping[str, Term | None]
-WhereSolverFunction: TypeAlias = Callable[[str, Mapping[str, Any]], Iterable[Iterable[Term | None]]]
+_Rows: TypeAlias = Iterable[Iterable[Term | None]]
+WhereSolverFunction: TypeAlias = Callable[[str, Mapping[str, Any]], _Rows]
 # Takes Oxigraph's options for a clause, and is otherwise a `FigureSource`.
 FigureReaderFunction: TypeAlias = Callable[[Mapping[str, Any], FigureRequest], tuple[Figures, ...] | None]
 
@@ -179,7 +181,7 @@ class UpdateDeltaBuilder:
         except RuntimeError as error:
             raise _make_update_error(f"{error!s:.300}") from error
         solutions_by_operation: dict[int, list[Solution]] = defaultdict(list)
-        for index, *values in rows:
+        for index, *values in check_memory_during(rows):
             assert isinstance(index, Literal)
             check_term_lengths(values)
             operation_index = int(index.value)
@@ -225,25 +227,28 @@ class UpdateDeltaBuilder:
     def _simulate_delete_insert_where(self, index: int, operation: ModifyOperation) -> None:
         default_graph = operation.with_graph or DefaultGraph()
         delete, insert = operation.delete_template, operation.insert_template
-        solutions = self._find_where_solutions(index, operation)
-        if delete is not None and insert is not None:
-            solutions = list(solutions)
+        find_solutions = self._find_where_solutions(index, operation)
         if delete is not None:
-            self._pending_changes.delete(fill_template(delete, solutions, default_graph))
+            self._pending_changes.delete(fill_template(delete, find_solutions(), default_graph))
         if insert is not None:
-            quads = fill_template(insert, solutions, default_graph)
+            quads = fill_template(insert, find_solutions(), default_graph)
             self._pending_changes.insert(reject_quads_with_placeholders(quads))
 
-    def _find_where_solutions(self, index: int, operation: ModifyOperation) -> Iterable[Solution]:
+    def _find_where_solutions(self, index: int, operation: ModifyOperation) -> Callable[[], Iterable[Solution]]:
+        """Return a function that yields the solutions of a WHERE clause, once for each of the operation's templates."""
         if self._dry_run_solutions is not None:
-            return self._dry_run_solutions.get(index, [])
+            solutions = self._dry_run_solutions.get(index, [])
+            return lambda: solutions
         if not self._pending_changes.is_empty:
             raise _NeedsDryRunError
-        return self._find_solutions_by_select(operation)
+        tables: Iterable[_Rows] = self._select_rows(operation)
+        if operation.delete_template is not None and operation.insert_template is not None:
+            tables = [list(check_memory_during(rows)) if isinstance(rows, Iterator) else rows for rows in tables]
+        return partial(_convert_to_solutions, operation.template_variables, tables)
 
-    def _find_solutions_by_select(self, operation: ModifyOperation) -> Iterator[Solution]:
-        variables = operation.template_variables
-        projection = " ".join([f"?{name}" for name in variables]) or "(1 AS ?solution)"
+    def _select_rows(self, operation: ModifyOperation) -> Iterator[_Rows]:
+        """Yield the rows of a WHERE clause, in one table for each batch of a huge VALUES block."""
+        projection = " ".join([f"?{name}" for name in operation.template_variables]) or "(1 AS ?solution)"
         options = {"base_iri": self._base_iri, **_build_dataset_options(operation)}
         translated = self._translate(operation, operation.where_text)
         for where in (
@@ -251,11 +256,9 @@ class UpdateDeltaBuilder:
             if self._large_values_block is None
             else self._large_values_block.iter_where_clause_batches(translated)
         ):
-            for row in self._evaluate_select(
+            yield self._evaluate_select(
                 f"{self._prologue} {operation.base_declaration} SELECT {projection} WHERE {where}", options
-            ):
-                check_term_lengths(row)
-                yield dict(zip(variables, row, strict=False))
+            )
 
     def _translate(self, operation: ModifyOperation, where: str) -> str:
         """Prepare the text of an operation's WHERE clause for Oxigraph."""
@@ -315,6 +318,13 @@ class UpdateDeltaBuilder:
     def _require_graph_exists(self, graph: GraphRef) -> None:
         if not self._pending_changes.has_graph(graph):
             raise _make_update_error(f"the graph {graph} does not exist")
+
+
+def _convert_to_solutions(variables: Sequence[str], tables: Iterable[_Rows]) -> Iterator[Solution]:
+    for rows in tables:
+        for row in rows:
+            check_term_lengths(row)
+            yield dict(zip(variables, row, strict=False))
 
 
 def _make_update_error(reason: str) -> RequestError:

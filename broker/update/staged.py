@@ -18,6 +18,7 @@ from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.model.derived_graphs import refuse_derived_graphs
 from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
+from triplewire.broker.runtime.memory import check_memory_during, require_memory
 
 from .canonical import canonicalize_quads
 from .effects import Effect
@@ -37,6 +38,7 @@ class PendingQuadChanges:
     Inserting or deleting a quad that `rights` do not permit raises `Forbidden`, even if it would change
     nothing, so that errors do not reveal a graph's content. `yield_gil` is called between batches of quads, to
     let other threads use the store. If the caller sets `effect`, each deleted and inserted quad is added to it.
+    Changes that do not fit into memory raise `NotEnoughMemory`.
     """
 
     def __init__(
@@ -202,13 +204,16 @@ class PendingQuadChanges:
             matches += [quad for quad in stored if quad not in self._deleted_quads] if self._deleted_quads else stored
         return matches + [quad for quad in self._inserted_quads if quad.graph_name == graph]
 
-    def _list_lines(self, graph: GraphName, *, is_asserted_only: bool) -> list[bytes]:
+    def _list_lines(self, graph: GraphName, *, is_asserted_only: bool) -> Collection[bytes]:
         """Return the lines that a graph has after the staged changes, with or without the inferred ones."""
         inserted, deleted = self._switch_to_lines()
-        excluded_lines = set(deleted.get_lines(graph))
+        excluded_lines = set(check_memory_during(deleted.get_lines(graph)))
         if is_asserted_only:
             excluded_lines |= read_inferred_lines(self._store, graph, self._yield_gil)
-        lines = [line for line in dump_graph(self._store, graph, self._yield_gil) if line not in excluded_lines]
+        stored_lines = dump_graph(self._store, graph, self._yield_gil)
+        if not (excluded_lines or inserted.get_lines(graph)):
+            return stored_lines
+        lines = [line for line in check_memory_during(stored_lines) if line not in excluded_lines]
         lines += inserted.get_lines(graph)
         return lines
 
@@ -222,6 +227,7 @@ class PendingQuadChanges:
             yield batch
             if len(batch) < _QUADS_PER_BATCH:
                 return
+            require_memory()
             self._yield_gil()
 
     def has_graph(self, graph: GraphRef) -> bool:

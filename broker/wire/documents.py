@@ -12,9 +12,10 @@ from itertools import chain, islice, pairwise
 import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, Quad, RdfFormat, Triple
 
-from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, TermTooLong
+from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, explain_memory_error
 from triplewire.broker.model.derived_graphs import DERIVED_NAME_PREFIXES
 from triplewire.broker.rdf_files.uploads import UploadUnpacker
+from triplewire.broker.runtime.memory import require_memory
 from triplewire.broker.sparql.long_texts import join_in_chunks
 
 from .dumps import DumpMarkers
@@ -24,6 +25,7 @@ from .parse_errors import describe_parse_error
 from .parsing import open_parser
 from .plain_json import NO_RDF_IN_JSON, is_plain_json
 
+_MAX_UNCHECKED_TEXT_BYTES = 1024 * 1024
 _MAX_MULTIPART_FORM_PARTS = 100_000
 _FORMATS_WITHOUT_GRAPHS = (RdfFormat.N_TRIPLES, RdfFormat.TURTLE)
 _BLANK_LINE = re.compile(rb"\r?\n\r?\n")
@@ -146,7 +148,11 @@ def to_asserted_nquads(documents: list[RdfDocument], base: str, max_depth: int) 
 
 def _serialize_in_chunks(statements: Iterator[Triple] | Iterator[Quad], format_: RdfFormat) -> Iterator[str]:
     """Serialize triples or quads 250 at a time, because copying the whole text at once would hold the GIL long."""
+    size = 0
     while data := pyoxigraph.serialize(islice(statements, 250), format=format_):  # type: ignore[arg-type]  # all of one type
+        size += len(data)
+        if size > _MAX_UNCHECKED_TEXT_BYTES:
+            require_memory(size)  # the lines that the text becomes take more than that
         yield data.decode()
 
 
@@ -182,6 +188,6 @@ def parse_quads(document: RdfDocument, base: str, max_depth: int, *, rename_blan
         reason = describe_parse_error(error)
         raise RequestError(f"{document.name} is not {document.format.name}: {reason}", code="parsing failed") from error
     except MemoryError as error:
-        raise TermTooLong from error
+        raise explain_memory_error(error) from error
     except ValueError as error:
         raise RequestError(f"{document.name} is not {document.format.name}: {error!s:.300}") from error

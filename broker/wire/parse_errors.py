@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from triplewire.broker.errors import TermTooLong
+from triplewire.broker.errors import explain_memory_error
 
 _MAX_REASON_CHARS = 300
 _POSITION_REGEX = re.compile(r"^Parser error [^:]*: ")
@@ -16,7 +16,7 @@ _STRAY_TEXT_REASON = "Expected a final dot or a valid subject; a quote within a 
 def describe_parse_error(error: Exception, *, with_position: bool = True) -> str:
     """Return what is wrong with a document, after the line and the column if the parser knows them."""
     if isinstance(error, MemoryError):
-        return str(TermTooLong())
+        return explain_memory_error(error).description
     if not isinstance(error, SyntaxError):
         return str(error)[: 2 * _MAX_REASON_CHARS]  # a `ContextError` has a URL twice, and ends with the remedy
     if "LoadDocumentCallback" in error.msg:

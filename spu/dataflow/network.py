@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from itertools import chain, islice, repeat
 from typing import Any, TypeAlias
 
@@ -15,6 +16,7 @@ from pyoxigraph import DefaultGraph, Quad
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import DatasetView, GraphName, QuadDelta, QuadMatcher
 from triplewire.broker.model.deltas import ChangedQuads
+from triplewire.broker.runtime.memory import Purpose, has_memory, require_memory
 from triplewire.broker.runtime.write_budget import WriteBudget
 
 from .compile_queue import CompileQueue
@@ -25,6 +27,7 @@ from .tables import MAX_CACHED_BUCKET_SIZE, QuadTable
 
 _MAX_CACHED_TERMS = 200_000  # about 35 MB; the caches start afresh when they are full
 _MAX_STORED_CHANGES = 200_000  # the rows of a larger delta would take far more memory than its lines
+_FREE_BYTES_TO_STORE_CHANGE = 2000  # the rules need most of that
 _MIN_STEPS_WITHOUT_BACKGROUND = 2_000_000
 _STEPS_PER_CHANGED_QUAD, _EXTRA_S_PER_CHANGED_QUAD = 50, 0.0001  # a few times the cost of writing it
 _STEPS_PER_INSTANCE = 20
@@ -175,6 +178,7 @@ class Network:
         for table in self.changed_tables:
             table.close()
         self.changed_tables = ()
+        self.budget.on_check = None
 
     @contextmanager
     def replay(self, delta: QuadDelta, dataset: DatasetView) -> Iterator[None]:
@@ -198,7 +202,11 @@ class Network:
         self.cached_term_count += delta.weigh_deleted() - len(delta.deleted)
         changed_quads: list[QuadTable] = []
         changed_paths: dict[PathTable, None] = {}
-        is_huge = len(delta.inserted) + len(delta.deleted) > _MAX_STORED_CHANGES
+        is_huge = False
+        if delta.is_large:
+            self.budget.on_check = partial(require_memory, 0, Purpose.RESULTS)
+            quad_count = len(delta.inserted) + len(delta.deleted)
+            is_huge = quad_count > _MAX_STORED_CHANGES or not has_memory(quad_count * _FREE_BYTES_TO_STORE_CHANGE)
         quads_by_predicate = self._group_by_predicate(delta)
         for predicate in sorted(quads_by_predicate):  # a stable order, because `changed_tables` is a key of caches
             for table, quads in self._quad_tables[predicate].distribute(quads_by_predicate[predicate], is_huge=is_huge):

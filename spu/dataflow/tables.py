@@ -29,7 +29,9 @@ from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
+from triplewire.broker.errors import NotEnoughMemory
 from triplewire.broker.model import GraphName, QuadMatcher
+from triplewire.broker.runtime.memory import Purpose, check_memory_during
 from triplewire.spu.deadlines import parse_exact_timestamp
 
 from .rules import GraphMode, QuadSource
@@ -189,8 +191,11 @@ class QuadTable:
     def _merge_changes(self, changes: Iterable[tuple[tuple[Any, ...], int]]) -> WeightedRows:
         """Return the changes of the merged graphs: the triples that no graph had before, or that none has now."""
         net_weights: Counter[tuple[Any, ...]] = Counter()
-        for row, weight in changes:
-            net_weights[row] += weight
+        try:
+            for row, weight in check_memory_during(changes, Purpose.RESULTS):
+                net_weights[row] += weight
+        except NotEnoughMemory as error:  # the store has the write, so only the plans that read this table may fail
+            return _UnavailableRows(error.description)
         merged = []
         for row, weight in net_weights.items():
             graph_count = sum(1 for _ in self.match_quads(dict(zip(self.fields, row, strict=True))))
@@ -243,6 +248,25 @@ class QuadTable:
                 self.store.budget.spend()
 
 
+class _UnavailableRows(Collection[Any]):
+    """Rows that did not fit into memory. Reading them raises `NotEnoughMemory`."""
+
+    def __init__(self, description: str) -> None:
+        self._description = description
+
+    def __bool__(self) -> bool:
+        return True
+
+    def __iter__(self) -> Iterator[Any]:
+        raise NotEnoughMemory(self._description)
+
+    def __contains__(self, row: object) -> bool:
+        raise NotEnoughMemory(self._description)
+
+    def __len__(self) -> int:
+        raise NotEnoughMemory(self._description)
+
+
 class _RereadRows(Collection[Any]):
     """A collection of rows that are not stored, but read again for each iteration."""
 
@@ -255,7 +279,7 @@ class _RereadRows(Collection[Any]):
         return self._has_rows
 
     def __iter__(self) -> Iterator[Any]:
-        return self._read()
+        return check_memory_during(self._read(), Purpose.RESULTS)
 
     def __contains__(self, row: object) -> bool:
         return row in self._read()
@@ -349,11 +373,12 @@ class _OldIndex(dict[Any, Collection[Any]]):
     def __missing__(self, key: Any) -> Collection[Any]:
         index = self._index
         if self._weights_by_key is None:
-            self._weights_by_key = {}
+            weights_by_key: dict[Any, dict[Any, int]] = {}
             for row, weight in self._changes:
-                weights = self._weights_by_key.setdefault(index.get_key(row), {})
+                weights = weights_by_key.setdefault(index.get_key(row), {})
                 item = index.get_item(row)
                 weights[item] = weights.get(item, 0) + weight
+            self._weights_by_key = weights_by_key  # only now, because reading the changes can fail
         bucket = index[key]
         if (changed := self._weights_by_key.get(key)) is not None:
             is_small = type(bucket) is tuple and len(changed) <= MAX_CACHED_BUCKET_SIZE

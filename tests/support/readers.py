@@ -16,6 +16,7 @@ from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import ValidatedQuery
+from triplewire.broker.readers.store_copies import StoreCopier
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.wire.media import CSV_RESULTS_FORMAT, JSON_RESULTS_FORMAT, N_TRIPLES
 
@@ -78,10 +79,11 @@ class World:
 
     def __init__(self, path, quads, *, count=2, memory_bytes=0, idle_s=60.0, pending_quads=10_000):
         self.quiet = FairLock()
+        self.write_lock = threading.Lock()
         self.store = pyoxigraph.Store(str(path)) if path else pyoxigraph.Store()
         self.store.extend(quads)
         self.source = (
-            DiskStoreReaderProcessLauncher(path, self.quiet, lambda: self.store)
+            DiskStoreReaderProcessLauncher(StoreCopier(path, self.write_lock, lambda: self.store))
             if path
             else ForkedReaderProcessLauncher(self.quiet, lambda: self.store)
         )
@@ -92,7 +94,7 @@ class World:
         self.write_delta(QuadDelta(frozenset(inserted), frozenset(deleted), frozenset(created), frozenset(dropped)))
 
     def write_delta(self, delta):
-        with self.quiet:
+        with self.quiet, self.write_lock:
             write_delta(self.store, delta)
             self.pool.add_delta_to_backlogs(delta)
 

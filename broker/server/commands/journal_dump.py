@@ -14,6 +14,7 @@ import click
 
 from triplewire.broker.errors import ConfigError, MalformedRequest
 from triplewire.broker.journal.authors import read_author
+from triplewire.broker.journal.long_nquads import NQuads, iter_blocks
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.broker.values.graph_names import is_absolute_iri
@@ -214,5 +215,6 @@ def _format_record_as_json(record: JournalRecord) -> str:
     return json.dumps(document, ensure_ascii=False) + "\n"
 
 
-def _split_lines(nquads: bytes) -> list[str]:
-    return [line.decode() for line in nquads.splitlines()]  # a text would also split at U+2028 inside a literal
+def _split_lines(nquads: NQuads) -> list[str]:
+    # A text would also split at U+2028 inside a literal.
+    return [line.decode() for block in iter_blocks(nquads) for line in block.splitlines()]

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from triplewire.broker.dataset.dataset_id import ensure_dataset_id
 from triplewire.broker.errors import ClientError, ConnectionLost
+from triplewire.broker.runtime.memory import measure_available_bytes
 from triplewire.clients.commands.common import format_count, warn_of_expired_times
 from triplewire.clients.commands.status import fetch_health
 from triplewire.clients.historic.loading.corrections import Correction, Overlap, compare_with_dataset
@@ -121,7 +122,6 @@ class _DatasetLoad:
             _print_status(f"warning: {RETENTION_RAN_WARNING}")
 
     def load_into_stopped_broker(self, data: Path) -> None:
-        from triplewire.broker.runtime.system import measure_available_bytes  # which Windows cannot import
 
         def prepare(loader: OfflineRdfLoader) -> Sequence[Correction]:
             self._compare_and_record(StoreLookup(loader.store), ensure_dataset_id(data))

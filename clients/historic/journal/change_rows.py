@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from itertools import chain
 from typing import Final, NamedTuple
 
 import pyarrow as pa
 from pyoxigraph import BlankNode, NamedNode, Quad, Triple
 
+from triplewire.broker.journal.long_nquads import iter_blocks
 from triplewire.broker.journal.quad_lines import parse_quads
 from triplewire.broker.journal.record import JournalRecord
 
@@ -97,7 +99,7 @@ def iter_change_rows(record: JournalRecord) -> Iterator[QuadChangeRow]:
     A record that changes only empty graphs has no rows.
     """
     for added, lines in ((False, record.deleted_nquads), (True, record.inserted_nquads)):
-        for quad in split_nquads_into_terms(lines):
+        for quad in chain.from_iterable(map(split_nquads_into_terms, iter_blocks(lines))):
             yield QuadChangeRow(record.sequence_number, record.time_ms, record.client, added, quad)
 
 

@@ -112,12 +112,12 @@ def test_disk_store_reopens_although_the_journal_was_pruned(tmp_path, monkeypatc
             dataset.write_snapshot()
     assert dataset.persistent_storage.journal.first_sequence_number > 1
 
-    def refuse(*_):
+    def refuse_once(*_):
+        monkeypatch.undo()
         raise StoreError("full")
 
-    with monkeypatch.context() as failure:
-        failure.setattr(current_store.OxigraphStoreHolder, "apply_delta", refuse)
-        dataset.write_delta(replacement(100))
+    monkeypatch.setattr(current_store.OxigraphStoreHolder, "apply_delta", refuse_once)
+    dataset.write_delta(replacement(100))
     assert frozenset(dataset.store) == replacement(100).inserted
     dataset.close()
 

@@ -6,6 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from support.deltas import ModelDataset, examples, histories
 
+from triplewire.broker.journal.line_states import PRESENT
 from triplewire.broker.journal.quad_lines import (
     format_graph_name,
     parse_graph_name,
@@ -22,8 +23,8 @@ def make_records(history):
 
 def apply_net_change(net, world):
     """Return the dataset that results from applying a net change to `world`."""
-    remaining = net.filter_out_changed_quads(serialize_quads(world.quads))
-    text = remaining + b"".join(line + b"\n" for line in net.list_present_nquads_lines())
+    remaining = net.lines.exclude_from(serialize_quads(world.quads))
+    text = remaining + b"".join(net.lines.iter_chunks(PRESENT, 100))
     named = dict.fromkeys(map(format_graph_name, world.graphs), True) | net.is_present_by_graph
     return ModelDataset(
         frozenset(parse_quads(text)),

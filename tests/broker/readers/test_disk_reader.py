@@ -12,7 +12,7 @@ from support.readers import World, deadline, quad
 
 from triplewire.broker.errors import DeadlineExceeded
 from triplewire.broker.readers import disk_reader, process
-from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher
+from triplewire.broker.readers.store_copies import StoreCopier
 
 
 def test_store_opened_read_only_sees_only_the_writes_committed_before_opening(tmp_path):
@@ -92,7 +92,7 @@ def test_reader_process_sees_new_writes_even_if_its_copy_of_the_store_is_unusabl
         (folder / "LOCK").mkdir(parents=True)
         return True
 
-    monkeypatch.setattr(DiskStoreReaderProcessLauncher, "_create_private_store_copy", create_unusable_backup)
+    monkeypatch.setattr(StoreCopier, "_try_back_up", create_unusable_backup)
     world = World(tmp_path / "s", [quad("a", "0")])
     for number in range(1, 4):
         assert world.values("SELECT ?o { ?s ?p ?o }") == [str(value) for value in range(number)]

@@ -2,7 +2,7 @@
 
 import pytest
 
-from triplewire.broker.runtime import system
+from triplewire.broker.runtime import memory
 
 
 @pytest.mark.parametrize(
@@ -11,12 +11,12 @@ from triplewire.broker.runtime import system
 def test_lowest_limit_of_the_machine_and_the_control_groups_counts(
     tmp_path, monkeypatch, own_limit, parent_limit, expected
 ):
-    files = {"proc/meminfo": "MemTotal: 20 kB\nMemAvailable: 8 kB\n", "proc/self/cgroup": "0::/system.slice/broker\n"}
-    for group, limit in (("system.slice/broker", own_limit), ("system.slice", parent_limit)):
+    files = {"proc/meminfo": "MemTotal: 20 kB\nMemAvailable: 8 kB\n", "proc/self/cgroup": "0::/memory.slice/broker\n"}
+    for group, limit in (("memory.slice/broker", own_limit), ("memory.slice", parent_limit)):
         files |= {f"groups/{group}/memory.max": f"{limit}\n", f"groups/{group}/memory.stat": "anon 1000\nfile 700\n"}
     for name, text in files.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
-    monkeypatch.setattr(system, "_PROC", tmp_path / "proc")
-    monkeypatch.setattr(system, "_CGROUPS", tmp_path / "groups")
-    assert system.measure_available_bytes() == expected
+    monkeypatch.setattr(memory, "_PROC", tmp_path / "proc")
+    monkeypatch.setattr(memory, "_CGROUPS", tmp_path / "groups")
+    assert memory.measure_available_bytes() == expected

@@ -4,15 +4,21 @@ from __future__ import annotations
 
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad
 from support.stores import MemoryResultSink
+from support.waiting import wait_until
 
 from triplewire.broker.config import Config, SchedulerConfig, StoreConfig
+from triplewire.broker.dataset import write_costs
+from triplewire.broker.dataset.batch_writer import BatchWriter
+from triplewire.broker.errors import StoreError
+from triplewire.broker.journal import line_sets
 from triplewire.broker.model import JournalReplayRequest, QuadDelta, Query, Update
 from triplewire.broker.server.stores import open_store
-from triplewire.broker.store import embedded
+from triplewire.broker.store import reader_standby
 from triplewire.broker.wire.media import formats_for_query, negotiate_response_format
 
 COUNT = Query("SELECT (COUNT(*) AS ?n) { ?s ?p ?o }")
@@ -50,8 +56,14 @@ def client():
 
 
 @pytest.fixture
-def open_with_engine(monkeypatch, tmp_path, client):
-    monkeypatch.setattr(embedded, "_LARGE_DELTA_MIN_QUAD_COUNT", 10)
+def large_writes(monkeypatch):
+    monkeypatch.setattr(reader_standby, "_MAX_SHORT_WRITE_QUADS", 10)
+    monkeypatch.setattr(reader_standby, "_MAX_MEDIUM_WRITE_QUADS", 10)
+    monkeypatch.setattr(write_costs, "MAX_WEIGHT_IN_ONE_TRANSACTION", 10)
+
+
+@pytest.fixture
+def open_with_engine(large_writes, tmp_path, client):
     with contextlib.ExitStack() as stack:
 
         def open_(engine):
@@ -105,11 +117,94 @@ def test_queries_are_answered_after_a_compaction_within_a_write(open_with_engine
         assert client.submit(count_quads, store).result(30) == 0
 
 
-def test_idle_process_does_not_collect_the_writes_of_an_import(monkeypatch):
-    monkeypatch.setattr(embedded, "_LARGE_DELTA_MIN_QUAD_COUNT", 10)
+def test_idle_process_does_not_collect_the_writes_of_an_import(large_writes):
     with contextlib.closing(open_store(Config())) as store:
         for subject in range(6):
             with store.store_lock:
                 store.apply_update(Update(f"INSERT DATA {{ <urn:s{subject}> <urn:p> {', '.join(map(str, NUMBERS))} }}"))
         assert store.reader_pool.statistics().forks >= 3
         assert count_quads(store) == 6 * len(NUMBERS)
+
+
+def test_medium_writes_replace_processes_only_while_clients_query(monkeypatch):
+    monkeypatch.setattr(reader_standby, "_MAX_SHORT_WRITE_QUADS", 10)
+    config = Config(scheduler=SchedulerConfig(reader_pending_quads=10))
+    with contextlib.closing(open_store(config)) as store:
+        fork_counts = []
+        for subject in range(6):
+            if subject in (0, 4):
+                assert count_quads(store) == subject * len(NUMBERS)
+            earlier_count = store.reader_pool.statistics().forks
+            with store.store_lock:
+                store.apply_update(Update(f"INSERT DATA {{ <urn:s{subject}> <urn:p> {', '.join(map(str, NUMBERS))} }}"))
+            fork_counts.append(store.reader_pool.statistics().forks - earlier_count)
+    assert [count > 0 for count in fork_counts] == [True, False, False, False, True, False]
+
+
+@pytest.fixture
+def call_between_batches(monkeypatch):
+    """Return a function that sets what happens after each batch of ten inserted quads."""
+    monkeypatch.setattr(line_sets, "_LINES_PER_BATCH", 10)
+    insert = BatchWriter._insert
+
+    def set_action(action):
+        def insert_and_call(writer, batches):
+            for batch in batches:
+                insert(writer, [batch])
+                action()
+
+        monkeypatch.setattr(BatchWriter, "_insert", insert_and_call)
+
+    return set_action
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_process_that_starts_between_two_batches_sees_none_of_the_write(open_with_engine, client, call_between_batches):
+    store, counts = open_with_engine("disk"), []
+
+    def query_in_new_process():
+        store.reader_pool.retire_all_processes()
+        counts.append((len(store.dataset.store), client.submit(count_quads, store).result(30)))
+
+    call_between_batches(query_in_new_process)
+    with store.store_lock:
+        update(store)
+        assert counts == [(10, 0), (20, 0), (30, 0)]
+        assert client.submit(count_quads, store).result(30) == 30
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_process_without_a_copy_waits_for_the_last_batch(open_with_engine, client, call_between_batches, monkeypatch):
+    store, queries = open_with_engine("disk"), []
+    monkeypatch.setattr("triplewire.broker.readers.store_copies._try_link_files", lambda *_: False)
+
+    def start_query():
+        if not queries:
+            queries.append(client.submit(count_quads, store))
+            wait_until(lambda: queries[0].done() or "-> FLOCK" in Path("/proc/locks").read_text())
+
+    call_between_batches(start_query)
+    with store.store_lock:
+        update(store)
+    assert queries[0].result(30) == 30
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_write_that_fails_between_two_batches_leaves_nothing(open_with_engine, client, call_between_batches, tmp_path):
+    store = open_with_engine("disk")
+
+    def fail():
+        raise OSError("No space left on device")
+
+    call_between_batches(fail)
+    with store.store_lock, pytest.raises(StoreError):
+        update(store)
+    call_between_batches(lambda: None)
+    wait_until(lambda: store.run_maintenance() or not store.dataset.health_problems())
+    assert client.submit(count_quads, store).result(30) == 0
+    assert store.last_sequence_number == 0
+    store.close()
+    assert not open_with_engine("disk").dataset.store

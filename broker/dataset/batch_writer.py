@@ -1,0 +1,73 @@
+"""Writing a change of any size into a store with bounded memory, as many small transactions.
+
+One transaction takes over a kilobyte of memory for each quad. Between the small ones, the store has a part of the
+change. So nothing may read it meanwhile, and the change must be in a journal, from which a start completes it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+import pyoxigraph
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
+
+from triplewire.broker.journal.line_sets import split_into_batches
+from triplewire.broker.journal.long_nquads import NQuads, iter_blocks
+from triplewire.broker.journal.quad_lines import parse_graph_name, parse_quads
+from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.journal.write_buffers import WriteBufferLimiter
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.quad_sets import measure_text
+
+from .delta_writer import iter_quad_batches, translate_write_errors, write_delta
+
+
+class BatchWriter:
+    """A writer of deltas and records. Each method raises `StoreError` if Oxigraph fails, and may then leave a part."""
+
+    def __init__(self, store: pyoxigraph.Store) -> None:
+        self._store = store
+        self._buffer_limiter = WriteBufferLimiter(store)
+
+    def write_delta(self, delta: QuadDelta) -> None:
+        """Apply a delta."""
+        cleared_graphs = delta.emptied_graphs & {DefaultGraph()}
+        with translate_write_errors():
+            if cleared_graphs:
+                self._store.update("CLEAR DEFAULT")  # RocksDB deletes a range of keys at once
+            self._delete(iter_quad_batches(delta.deleted, cleared_graphs))
+            self._change_graphs(delta.dropped_graphs, delta.created_graphs)
+            self._insert(iter_quad_batches(delta.inserted))
+
+    def write_record(self, record: JournalRecord) -> None:
+        """Apply a journal record, of which the store may have any part already."""
+        with translate_write_errors():
+            self._delete(_parse_blocks(record.deleted_nquads))
+            self._change_graphs(
+                map(parse_graph_name, record.dropped_graphs), map(parse_graph_name, record.created_or_written_graphs)
+            )
+            self._insert(_parse_blocks(record.inserted_nquads))
+
+    def _delete(self, batches: Iterable[list[Quad]]) -> None:
+        for batch in batches:
+            write_delta(self._store, QuadDelta(frozenset(), frozenset(batch)))
+            self._buffer_limiter.count(measure_text(batch))
+
+    def _insert(self, batches: Iterable[list[Quad]]) -> None:
+        for batch in batches:
+            self._store.extend(batch)
+            self._buffer_limiter.count(measure_text(batch))
+
+    def _change_graphs(
+        self, dropped: Iterable[NamedNode | BlankNode], created: Iterable[NamedNode | BlankNode]
+    ) -> None:
+        for graph in dropped:
+            # During a replay, the graph can have the quads of later records, which would all be one transaction.
+            self._delete(split_into_batches(self._store.quads_for_pattern(None, None, None, graph)))
+            self._store.remove_graph(graph)
+        for graph in created:
+            self._store.add_graph(graph)
+
+
+def _parse_blocks(text: NQuads) -> Iterator[list[Quad]]:
+    return (list(parse_quads(block)) for block in iter_blocks(text))

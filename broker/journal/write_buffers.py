@@ -1,0 +1,37 @@
+"""A bound on the memory in which an on-disk store collects a long run of writes."""
+
+from __future__ import annotations
+
+import pyoxigraph
+
+from triplewire.broker.runtime.memory import measure_buffer_limit
+
+# RocksDB holds each quad once for each of its three or six indexes.
+_BUFFER_BYTES_PER_TEXT_BYTE = 5
+_TEXT_BYTES_PER_CHECK = 2 * 1024 * 1024
+
+
+class WriteBufferLimiter:
+    """A counter of the N-Quads that a store has taken, which flushes the store before its buffers get too large.
+
+    Left alone, RocksDB buffers several gigabytes. A flush of an in-memory store does nothing.
+    """
+
+    def __init__(self, store: pyoxigraph.Store) -> None:
+        self._store = store
+        self._unflushed_bytes = 0
+        self._next_check_bytes = _TEXT_BYTES_PER_CHECK
+
+    def count(self, text_bytes: int) -> None:
+        """Count the text of some quads that were inserted or deleted.
+
+        Raises:
+            OSError: The flush failed.
+        """
+        self._unflushed_bytes += text_bytes
+        if self._unflushed_bytes < self._next_check_bytes:
+            return
+        if self._unflushed_bytes * _BUFFER_BYTES_PER_TEXT_BYTE > measure_buffer_limit():
+            self._store.flush()
+            self._unflushed_bytes = 0
+        self._next_check_bytes = self._unflushed_bytes + _TEXT_BYTES_PER_CHECK
