@@ -117,6 +117,20 @@ class McpBrokerClient:
         )
         return await self._read_results(reply, max_rows)
 
+    async def has_more_rows(self, request: OperationWithEndpoint[Query], max_rows: int) -> bool:
+        """Return whether a query has more than `max_rows` rows, and read no further. Raises `ClientError`."""
+        reply = await self._driver.run_flow(
+            self._flows.download(request.url, request.operation, _RESULTS_ACCEPT_HEADER)
+        )
+        line_count = 0
+
+        def count_lines(chunk: bytes) -> bool:
+            nonlocal line_count
+            line_count += chunk.count(b"\n")
+            return line_count <= max_rows + 1  # TSV has a header
+
+        return not await self._pass_body_chunks_to_consumer(reply, count_lines)
+
     async def fetch_prefixes(self, query_url: str) -> dict[str, str] | None:
         """Return the broker's prefixes, or None if it does not publish them. Raises `ClientError`."""
         return await self._driver.run_flow(fetch_prefixes(self._flows, query_url))

@@ -28,6 +28,8 @@ ResourceUpdateCallback = Callable[[str, bool], Awaitable[None]]
 
 logger = logging.getLogger("triplewire.clients.mcp")
 
+ROW_CHECK_DELAY_S = 1.0
+
 
 class McpCaller:
     """One client of the MCP server, identified by its bearer token, with its broker connections and subscriptions.
@@ -60,8 +62,13 @@ class McpCaller:
         """The caller's subscriptions, in the order of their creation."""
         return tuple(self._subscriptions_by_id.values())
 
-    async def subscribe(self, request: OperationWithEndpoint[Query]) -> McpSubscription:
+    async def subscribe(
+        self, request: OperationWithEndpoint[Query], plain_query: OperationWithEndpoint[Query] | None = None
+    ) -> McpSubscription:
         """Subscribe to a query at the broker, and return the subscription once it has its initial results.
+
+        `plain_query` is the same query for the query endpoint. If the initial results are late, its first rows can show
+        that there are too many, long before the broker has computed them all.
 
         Raises `ClientError`, or `ToolRefused` if there are too many subscriptions or result rows.
         """
@@ -85,11 +92,31 @@ class McpCaller:
         # Use a separate task, so that a caller that disconnects meanwhile does not leave a half-made subscription.
         subscribe_task = asyncio.create_task(self._subscribe_at_broker(request, subscription))
         subscribe_task.add_done_callback(lambda task: task.cancelled() or task.exception())
+        if plain_query is not None and await self._finds_too_many_rows_before(subscribe_task, plain_query):
+            subscribe_task.cancel()  # which makes the broker abandon the request
+            raise ToolRefused(_describe_row_limit_error(self._limits))
         await asyncio.shield(subscribe_task)
         if subscription.exceeds_row_limit:
             await self.unsubscribe(subscription_id)
             raise ToolRefused(_describe_row_limit_error(self._limits))
         return subscription
+
+    async def _finds_too_many_rows_before(
+        self, subscribe_task: asyncio.Task[None], query: OperationWithEndpoint[Query]
+    ) -> bool:
+        async def has_too_many_rows() -> bool:
+            await asyncio.sleep(ROW_CHECK_DELAY_S)
+            try:
+                return await self.broker_client.has_more_rows(query, self._limits.subscription_rows)
+            except ClientError:  # the subscription has its own outcome, and may need other rights
+                return False
+
+        check_task = asyncio.create_task(has_too_many_rows())
+        try:
+            await asyncio.wait((subscribe_task, check_task), return_when=asyncio.FIRST_COMPLETED)
+            return not subscribe_task.done() and check_task.result()
+        finally:
+            check_task.cancel()
 
     def get_subscription(self, subscription_id: str) -> McpSubscription:
         """Return a subscription by its ID or resource URI, and mark it as used.

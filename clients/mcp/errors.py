@@ -28,8 +28,9 @@ def describe_error(error: Exception) -> str | None:
             return f"The broker's response is invalid: {error}"
         case TimeoutError():
             return (
-                "There was no response in time. An update may still have been applied: check with a query before "
-                "repeating it."
+                "There was no response in time. A query may have to read too much of the dataset: name a subject or a "
+                "property, or put LIMIT into a subquery. An update may still have been applied: check with a query "
+                "before repeating it."
             )
         case _:
             return None

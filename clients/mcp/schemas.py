@@ -98,7 +98,9 @@ def _define_query_tool(limits: McpLimits) -> Tool:
         "Run a SPARQL 1.1 query on the broker's RDF dataset: SELECT, ASK, CONSTRUCT or DESCRIBE. To explore it, "
         "try SELECT ?type (COUNT(?s) AS ?n) WHERE { ?s a ?type } GROUP BY ?type, and the same with "
         "GRAPH ?g { ... } for "
-        f"named graphs. {_RDF_TERM_NOTATION_HELP}",
+        "named graphs. Counting, sorting and searching texts read all matches, which is slow with millions of triples. "
+        "There, sample first: SELECT DISTINCT ?p WHERE { { SELECT ?p WHERE { ?s ?p ?o } LIMIT 100000 } }. "
+        f"{_RDF_TERM_NOTATION_HELP}",
         {
             "sparql": _string_schema("The whole query, with its PREFIX declarations."),
             "limit": _row_limit_argument_schema(limits),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import logging
 from collections.abc import Awaitable, Callable, Mapping
@@ -14,6 +15,7 @@ import jsonschema  # type: ignore[import-untyped]
 from mcp.types import Tool
 
 from triplewire.broker.config import SparqlConfig
+from triplewire.broker.errors import ProfileError
 from triplewire.broker.model import Query, Update
 from triplewire.clients.application import OperationWithEndpoint
 from triplewire.clients.prefixes import needs_broker_prefixes
@@ -25,6 +27,7 @@ from .callers import McpCaller
 from .errors import ToolRefused
 from .limits import McpLimits
 from .schemas import JsapOperationTool, define_built_in_tools, define_jsap_operation_tools
+from .subscription import McpSubscription
 
 logger = logging.getLogger("triplewire.clients.mcp")
 
@@ -129,8 +132,17 @@ class McpTools:
         return await self._send_update(caller, self._request_builder.build_update(arguments["sparql"]))
 
     async def _run_subscribe_tool(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
-        subscription = await caller.subscribe(self._request_builder.build_subscription(arguments["sparql"]))
+        subscription = await self._subscribe(caller, arguments["sparql"])
         return subscription.read_initial_results(self._get_requested_row_limit(arguments))
+
+    async def _subscribe(
+        self, caller: McpCaller, text: str, values: Mapping[str, object] | None = None
+    ) -> McpSubscription:
+        request = self._request_builder.build_subscription(text, values)
+        plain_query = None
+        with contextlib.suppress(ProfileError):  # a profile need not have an endpoint for queries
+            plain_query = self._request_builder.build_query(text, values)
+        return await caller.subscribe(request, plain_query)
 
     async def _read_subscription(self, caller: McpCaller, arguments: dict[str, Any]) -> dict[str, Any]:
         subscription = caller.get_subscription(arguments["subscription"])
@@ -190,8 +202,8 @@ class McpTools:
                     self._request_builder.build_query(profile_tool.jsap_entry.id, values), limit
                 )
             case "subscribe":
-                request = self._request_builder.build_subscription(profile_tool.jsap_entry.id, values)
-                return (await caller.subscribe(request)).read_initial_results(limit)
+                subscription = await self._subscribe(caller, profile_tool.jsap_entry.id, values)
+                return subscription.read_initial_results(limit)
             case "update":
                 return await self._send_update(
                     caller, self._request_builder.build_update(profile_tool.jsap_entry.id, values)

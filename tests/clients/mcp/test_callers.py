@@ -152,3 +152,31 @@ async def test_cancelled_subscribe_completes_and_can_be_unsubscribed(fake, make)
     await until(lambda: fake.subscriptions == 1 and caller.subscriptions[0].broker_subscription is not None)
     await caller.unsubscribe(caller.subscriptions[0].resource_uri)
     await until(lambda: fake.subscriptions == 0)
+
+
+@pytest.mark.parametrize("row_count", [3, 4])
+async def test_late_subscription_is_refused_as_soon_as_its_query_has_too_many_rows(fake, make, monkeypatch, row_count):
+    monkeypatch.setattr("triplewire.clients.mcp.callers.ROW_CHECK_DELAY_S", 0)
+    caller = make(subscription_rows=3).get_or_create(None)
+    client = caller.broker_client
+    subscribe, has_more_rows = client.subscribe, client.has_more_rows
+    has_few_rows = asyncio.Event()
+
+    async def check(*arguments):
+        if not (has_more := await has_more_rows(*arguments)):
+            has_few_rows.set()
+        return has_more
+
+    async def subscribe_late(*arguments):
+        await has_few_rows.wait()
+        return await subscribe(*arguments)
+
+    client.subscribe, client.has_more_rows = subscribe_late, check
+    await asyncio.to_thread(fake.update, f"INSERT DATA {{ <x:s> <x:p> {', '.join(map(str, range(row_count)))} }}")
+    async with asyncio.timeout(30):
+        (outcome,) = await asyncio.gather(
+            caller.subscribe(subscription_request(fake), OperationWithEndpoint(Query(ALL), f"{fake.http}/query")),
+            return_exceptions=True,
+        )
+    assert isinstance(outcome, ToolRefused) == (row_count == 4)
+    await until(lambda: caller.subscriptions == (() if row_count == 4 else (outcome,)))
