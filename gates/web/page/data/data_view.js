@@ -50,7 +50,7 @@ export class DataBrowser {
     this.tableImports = el("div", { class: "data-stack" });
     this.search = new ResourceSearch(
       () => this.updateVisibility(),
-      () => this.overview.graphNames,
+      () => ({ graphNames: this.overview.graphNames, properties: this.overview.statistics?.properties ?? [] }),
     );
     this.sample = new LiveSample(() => this.handleDataChange());
     this.overview = new DatasetOverview(isEmpty => {
@@ -100,9 +100,7 @@ export class DataBrowser {
     }
     this.leaveOverview();
     this.detailView =
-      iri === null
-        ? new HistoryView(historyName)
-        : new ResourceView(iri, count => this.overview.subscribeToClass(iri, count));
+      iri === null ? new HistoryView(historyName) : new ResourceView(iri, () => this.overview.subscribeToClass(iri));
     this.element.append(this.detailView.element);
     this.element.scrollIntoView();
     this.detailView.heading.focus();

@@ -3,7 +3,11 @@
 import { datasetDescription } from "../api/dataset_description.js";
 import {
   ALL_GRAPHS,
+  MAX_COUNTED_TRIPLES,
   MAX_LISTED_IRIS,
+  SAMPLE_TRIPLES,
+  countMatches,
+  exceedsSample,
   fetchClassProperties,
   fetchGraphNames,
   fetchOwnStatistics,
@@ -13,7 +17,7 @@ import {
 import { toggleSwitch } from "../ui/controls.js";
 import { button, el, pluralize, setText, statusLine } from "../ui/dom.js";
 import { findDistinguishingPrefixes, prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
-import { buildClassQuery, buildPropertyQuery } from "../rdf/query_builder.js";
+import { MAX_SORTED_ROWS, buildClassQuery, buildPropertyQuery } from "../rdf/query_builder.js";
 import { navigate } from "../ui/router.js";
 import { renderResourceLink, renderTerm, shortName } from "../rdf/term_view.js";
 
@@ -28,12 +32,8 @@ export class DatasetOverview {
     this.onRefresh = onRefresh;
     this.status = statusLine();
     this.size = el("span", { class: "muted" }, "Loading…");
-    this.classTable = new CountTable("Classes", ["Class", "Instances"], (iri, count) =>
-      this.subscribeToClass(iri, count, this.graph),
-    );
-    this.propertyTable = new CountTable("Properties", ["Property", "Triples"], (iri, count) =>
-      this.subscribeToProperty(iri, count),
-    );
+    this.classTable = new CountTable("Classes", ["Class", "Instances"], iri => this.subscribeToClass(iri, this.graph));
+    this.propertyTable = new CountTable("Properties", ["Property", "Triples"], iri => this.subscribeToProperty(iri));
     this.graphNames = [];
     this.graphSelect = el("select", { id: "graph", on: { change: () => this.refresh() } });
     this.graphField = el(
@@ -87,22 +87,18 @@ export class DatasetOverview {
       const graphs = await fetchGraphNames();
       if (refreshId !== this.latestRefreshId) return;
       this.setGraphOptions(graphs);
-      const [statistics, ownStatistics] = await Promise.all([
-        fetchStatistics(this.graph),
-        fetchOwnStatistics(this.graph, this.graphNames),
-      ]);
-      if (refreshId !== this.latestRefreshId) return;
-      const { properties, tripleCount, isComplete } = statistics;
-      Object.assign(this, { statistics, ownStatistics });
-      this.showTables();
-      const size = pluralize(tripleCount, "triple");
-      setText(
-        this.size,
-        isComplete
-          ? `${properties.length >= MAX_LISTED_IRIS ? "At least " : ""}${size}`
-          : `Only the first ${size} are counted.`,
-      );
-      this.onRefresh(tripleCount === 0 && graphs.length === 0);
+      const { graph } = this;
+      // A sample must not replace better counts.
+      const needsSample = graph !== this.countedGraph && (await exceedsSample(graph));
+      for (const maxTriples of needsSample ? [SAMPLE_TRIPLES, MAX_COUNTED_TRIPLES] : [MAX_COUNTED_TRIPLES]) {
+        const statistics = await fetchStatistics(graph, maxTriples);
+        const ownStatistics = await fetchOwnStatistics(graph, this.graphNames, maxTriples);
+        if (refreshId !== this.latestRefreshId) return;
+        Object.assign(this, { statistics, ownStatistics, countedGraph: graph });
+        this.showTables();
+        setText(this.size, describeSize(statistics, maxTriples === SAMPLE_TRIPLES));
+        this.onRefresh(statistics.tripleCount === 0 && graphs.length === 0);
+      }
     } catch (error) {
       if (refreshId !== this.latestRefreshId) return;
       this.status.show(error.message, true);
@@ -147,9 +143,11 @@ export class DatasetOverview {
     );
   }
 
-  async subscribeToClass(iri, instanceCount, graph = ALL_GRAPHS) {
+  async subscribeToClass(iri, graph = ALL_GRAPHS) {
     try {
-      const location = await locatePattern(`?instance a <${iri}>`, graph);
+      const pattern = `?instance a <${iri}>`;
+      const location = await locatePattern(pattern, graph);
+      const instanceCount = await countMatches(pattern, graph, MAX_SORTED_ROWS + 1); // the table may show a sample
       const statistics = await fetchClassProperties(iri, graph);
       navigate("query", { sparql: buildClassQuery(iri, instanceCount, statistics, location), live: 1 });
     } catch (error) {
@@ -157,14 +155,23 @@ export class DatasetOverview {
     }
   }
 
-  async subscribeToProperty(iri, tripleCount) {
+  async subscribeToProperty(iri) {
     try {
-      const location = await locatePattern(`?subject <${iri}> ?value`, this.graph);
+      const pattern = `?subject <${iri}> ?value`;
+      const location = await locatePattern(pattern, this.graph);
+      const tripleCount = await countMatches(pattern, this.graph, MAX_SORTED_ROWS + 1);
       navigate("query", { sparql: buildPropertyQuery(iri, tripleCount, location), live: 1 });
     } catch (error) {
       this.status.show(error.message, true);
     }
   }
+}
+
+function describeSize({ properties, tripleCount, isComplete }, isSample) {
+  const size = pluralize(tripleCount, "triple");
+  if (isSample) return `Counting… These are the first ${size}.`;
+  if (!isComplete) return `Only the first ${size} are counted.`;
+  return `${properties.length >= MAX_LISTED_IRIS ? "At least " : ""}${size}`;
 }
 
 /** Render what the operator says about the dataset, if anything. */
@@ -224,7 +231,6 @@ class CountTable {
       if (row.example?.value !== example?.value)
         row.exampleCell.replaceChildren(example?.type === "bnode" ? "blank node" : renderTerm(example));
       row.example = example;
-      row.count = count;
       setText(row.countCell, count.toLocaleString("en"));
       rowsByIri.set(iri, row);
     }
@@ -239,13 +245,12 @@ class CountTable {
   createRow(iri) {
     const link = renderResourceLink(iri);
     const row = {
-      count: 0,
       knownPrefix: prefixesByNamespace().get(splitIri(iri)[0]),
       prefixLabel: el("small"),
       countCell: el("td", { class: "number" }),
       exampleCell: el("td", { class: "example" }),
     };
-    const subscribeButton = button("View live", () => this.onSubscribe(iri, row.count), {
+    const subscribeButton = button("View live", () => this.onSubscribe(iri), {
       class: "quiet",
       "aria-label": `View live: ${shortName(iri)}`,
     });

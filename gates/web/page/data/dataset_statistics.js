@@ -3,6 +3,8 @@
 //
 // An argument `graph` is the IRI of a named graph, null for the default graph, or ALL_GRAPHS. A triple that is in several
 // graphs counts once.
+//
+// The queries run one after the other, so that they leave the broker's other readers to the search and to other clients.
 
 import { selectRows } from "../api/broker.js";
 import { isValidationEnabled } from "../api/settings.js";
@@ -10,7 +12,8 @@ import { DATA_GRAPH_FILTER, writeInferredTest } from "../rdf/derived_graphs.js";
 import { RDF_TYPE } from "../rdf/query_writer.js";
 import { isSchemaTerm, writeSchemaClassTest, writeVocabularyTest } from "./vocabularies.js";
 
-const MAX_COUNTED_TRIPLES = 300_000;
+export const MAX_COUNTED_TRIPLES = 300_000;
+export const SAMPLE_TRIPLES = 20_000; // for a first impression, which must not take long even on disk
 export const MAX_LISTED_IRIS = 200;
 export const ALL_GRAPHS = "*";
 
@@ -26,18 +29,19 @@ function inGraph(graph, pattern) {
 const selectDistinct = graph => (graph === ALL_GRAPHS ? "SELECT DISTINCT" : "SELECT");
 
 /** Fetch { classes, properties, tripleCount, isComplete }. Each class and property is { iri, count, example }. */
-export async function fetchStatistics(graph) {
+export async function fetchStatistics(graph, maxTriples = MAX_COUNTED_TRIPLES) {
   const countByIri = pattern =>
     selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(?term) AS ?example)
-    { { ${selectDistinct(graph)} ?subject ?iri ?term { ${inGraph(graph, pattern)} } LIMIT ${MAX_COUNTED_TRIPLES} } }
+    { { ${selectDistinct(graph)} ?subject ?iri ?term { ${inGraph(graph, pattern)} } LIMIT ${maxTriples} } }
     GROUP BY ?iri ORDER BY DESC(?count) ?iri LIMIT ${MAX_LISTED_IRIS}`);
-  const [classes, properties] = await Promise.all([countByIri("?term a ?iri"), countByIri("?subject ?iri ?term")]);
+  const classes = await countByIri("?term a ?iri");
+  const properties = await countByIri("?subject ?iri ?term");
   const tripleCount = properties.reduce((sum, { count }) => sum + Number(count?.value ?? 0), 0);
   return {
     classes: toEntries(classes),
     properties: toEntries(properties),
     tripleCount,
-    isComplete: tripleCount < MAX_COUNTED_TRIPLES,
+    isComplete: tripleCount < maxTriples,
   };
 }
 
@@ -48,24 +52,22 @@ export async function fetchStatistics(graph) {
  *
  * @param graphNames The IRIs in the result of `fetchGraphNames`.
  */
-export async function fetchOwnStatistics(graph, graphNames) {
+export async function fetchOwnStatistics(graph, graphNames, maxTriples = MAX_COUNTED_TRIPLES) {
   const matchClass = `?subject a ?class FILTER(!${writeSchemaClassTest("?class")})`;
   const hasOwnClass = `IF(BOUND(?graph), EXISTS { GRAPH ?graph { ${matchClass} } }, EXISTS { ${matchClass} })`;
   const countByIri = async (property, object, example) => {
     const triple = `?subject ${property} ${object}`;
     const rows = await selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(${example}) AS ?example) {
       ${selectDistinct(graph)} ?subject ?iri ?term {
-        { SELECT * { ${inGraph(graph, triple)} } LIMIT ${MAX_COUNTED_TRIPLES} }
+        { SELECT * { ${inGraph(graph, triple)} } LIMIT ${maxTriples} }
         FILTER(IF(isBlank(?subject), ${hasOwnClass}, !${writeVocabularyTest("?subject")})
           && !${writeInferredTest(triple, graph === ALL_GRAPHS ? graphNames : [graph].filter(Boolean))})
       }
     } GROUP BY ?iri ORDER BY DESC(?count) ?iri LIMIT ${MAX_LISTED_IRIS}`);
     return toEntries(rows).filter(({ iri }) => !isSchemaTerm(iri));
   };
-  const [classes, properties] = await Promise.all([
-    countByIri("a", "?iri", "?subject"),
-    countByIri("?iri", "?term", "?term"),
-  ]);
+  const classes = await countByIri("a", "?iri", "?subject");
+  const properties = await countByIri("?iri", "?term", "?term");
   return { classes, properties: properties.filter(({ iri }) => iri !== RDF_TYPE || classes.length > 0) };
 }
 
@@ -84,6 +86,18 @@ export async function fetchGraphNames() {
     { { SELECT ?graph { ${pattern} } LIMIT ${MAX_COUNTED_TRIPLES} } } ORDER BY ?graph LIMIT ${MAX_LISTED_IRIS}`);
   return rows.map(({ graph }) => graph);
 }
+
+/** Count the matches of a pattern, but no more than `maxCount`. */
+export async function countMatches(pattern, graph, maxCount) {
+  const [{ count }] = await selectRows(
+    `SELECT (COUNT(*) AS ?count) { SELECT * { ${inGraph(graph, pattern)} } LIMIT ${maxCount} }`,
+  );
+  return Number(count.value);
+}
+
+/** Return whether a graph has more triples than a sample. */
+export const exceedsSample = async graph =>
+  (await countMatches("?s ?p ?o", graph, SAMPLE_TRIPLES + 1)) > SAMPLE_TRIPLES;
 
 /** Find out where a pattern has matches. Return { graph } for one graph, and else { inDefaultGraph, inNamedGraphs }. */
 export async function locatePattern(pattern, graph) {

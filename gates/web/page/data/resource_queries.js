@@ -1,10 +1,12 @@
-// The queries of a resource's page. The broker evaluates all live ones incrementally: none has LIMIT without ORDER BY.
+// The queries of a resource's page. The broker evaluates all that the page itself subscribes to incrementally: none has
+// LIMIT without ORDER BY.
 //
 // A link is { iri, property, isIncoming, count, leadsToNodes, inDefaultGraph, inNamedGraphs }: the triples with one property that have
 // the resource `iri` as their subject, or as their object. series_discovery.js describes series.
 
 import { selectRows } from "../api/broker.js";
 import { nameInferredGraph } from "../rdf/derived_graphs.js";
+import { orderClause } from "../rdf/query_builder.js";
 import { QueryWriter, inGraphsOf } from "../rdf/query_writer.js";
 import { XSD } from "../rdf/terms.js";
 import { inAnyGraph } from "./dataset_statistics.js";
@@ -76,7 +78,7 @@ const omitLinks = (links, variable = "?property") =>
 export function buildLinkQuery(title, link) {
   const writer = new QueryWriter();
   return writer.select(title, ["?resource"], inGraphsOf(link, [linkPattern(writer, link, "?resource")]), [
-    "ORDER BY ?resource",
+    orderClause("?resource", link.count),
     `LIMIT ${MAX_POINTS}`,
   ]);
 }

@@ -3,13 +3,17 @@
 // The queries run one after the other, so the labels, which are few, appear first. Further typing aborts the running
 // query, which makes the broker cancel it. Blank nodes have a query of their own, because a remote store can label
 // them differently in each result.
+//
+// One query over a large dataset would time out, and its matches would be lost. So such a dataset is read in parts.
+// The rarer properties with texts come first, because names are among them.
 
 import { selectRows } from "../api/broker.js";
 import { chooseLabel, requestLabel } from "../rdf/labels.js";
-import { abbreviateIri, findDistinguishingPrefixes } from "../rdf/prefixes.js";
+import { abbreviateIri, findDistinguishingPrefixes, isValidIri } from "../rdf/prefixes.js";
 import { renderResourceLink, shortName } from "../rdf/term_view.js";
 import { rowKey } from "../rdf/terms.js";
 import { el, pluralize, statusLine } from "../ui/dom.js";
+import { formatNumber } from "../ui/format.js";
 import { blankNodeButton } from "./blank_node_dialog.js";
 import { splitWords, writeTextPattern } from "./resource_search_patterns.js";
 import {
@@ -22,6 +26,7 @@ import {
   buildLiteralQuery,
   buildLocalNameQuery,
   buildSimilarNodesQuery,
+  buildSizeQuery,
 } from "./resource_search_queries.js";
 import { isVocabularyIri } from "./vocabularies.js";
 
@@ -29,17 +34,20 @@ const TYPING_DELAY_MS = 250;
 const MAX_TYPED_CHARS = 200; // the broker limits the length of a regular expression
 const MAX_RESULTS = 50;
 const MAX_CLASSES = 3;
+// The parts of a large dataset grow, because each query also has to skip the triples before its part.
+const [FIRST_PART_TRIPLES, MAX_PART_TRIPLES, PART_GROWTH_FACTOR] = [300_000, 2_000_000, 3];
+const [MAX_TEXT_PROPERTIES, TRIPLES_PER_TEXT_PROPERTY] = [20, 100_000];
 const [CHARS_BEFORE_MATCH, CHARS_AFTER_MATCH] = [40, 80];
 
 /** Search field (`input`) and its results (`element`). */
 export class ResourceSearch {
   /**
    * @param onToggle Called when `isActive` may have changed.
-   * @param getGraphNames Returns the IRIs of the named graphs, as the overview lists them.
+   * @param getOverview Returns the `graphNames` and the `properties` that the overview lists, as far as it has them.
    */
-  constructor(onToggle, getGraphNames) {
+  constructor(onToggle, getOverview) {
     this.onToggle = onToggle;
-    this.getGraphNames = getGraphNames;
+    this.getOverview = getOverview;
     this.input = el("input", {
       type: "search",
       placeholder: "Search any text",
@@ -90,11 +98,20 @@ export class ResourceSearch {
     const { signal } = (this.controller = new AbortController());
     const iris = new Set();
     const omissions = new Set();
-    const graphNames = this.getGraphNames();
+    const overview = this.getOverview();
+    const { graphNames } = overview;
+    let scanNote = "";
+    const showProgress = () =>
+      this.status.show(`${iris.size > 0 ? `${pluralize(iris.size, "result")} so far. ` : ""}Searching…${scanNote}`);
+    const queries = listQueries(text, overview, signal, readCount => {
+      scanNote = " The dataset is large and has no text index, so this can take minutes.";
+      if (readCount > 0) scanNote += ` ${formatNumber(readCount)} triples are done.`;
+      showProgress();
+    });
     const wordsPattern = new RegExp(splitWords(text).map(writeTextPattern).join("|"), "gu");
     this.body.replaceChildren();
     try {
-      for await (const matches of findMatches(text, graphNames, signal, reason => omissions.add(reason))) {
+      for await (const matches of findMatches(queries, signal, reason => omissions.add(reason))) {
         const newMatches = matches.filter(
           ({ resource }) => iris.size < MAX_RESULTS && !iris.has(resource.value) && iris.add(resource.value),
         );
@@ -102,7 +119,7 @@ export class ResourceSearch {
         this.table.hidden = iris.size === 0;
         if (iris.size === MAX_RESULTS)
           return void this.status.show(`The first ${MAX_RESULTS} results. Type more to narrow the search.`);
-        if (iris.size > 0) this.status.show(`${pluralize(iris.size, "result")} so far. Searching…`);
+        showProgress();
       }
       const count = pluralize(iris.size, "result");
       if (omissions.size > 0)
@@ -116,17 +133,46 @@ export class ResourceSearch {
 }
 
 /**
- * Yield lists of the rows that match a text. Blank nodes follow the IRIs, and the terms of ontologies come last.
+ * Yield the queries of a search.
+ *
+ * @param onLongScan Called with the number of triples that are done, before each part of a large dataset.
+ */
+async function* listQueries(text, { graphNames, properties }, signal, onLongScan) {
+  const hasMoreThan = async count => (await selectRows(buildSizeQuery(count), signal)).length > 0;
+  const listScans = part => [
+    buildLocalNameQuery(text, part),
+    buildLiteralQuery(text, part),
+    buildBlankNodeQuery(text, graphNames, part),
+  ];
+  yield* [buildIriQuery(text), buildLabelQuery(text)].filter(Boolean);
+  if (!(await hasMoreThan(FIRST_PART_TRIPLES))) return yield* listScans(null);
+  onLongScan(0);
+  const textProperties = properties
+    .filter(({ iri, example }) => isValidIri(iri) && example?.type === "literal" && !example.datatype)
+    .sort((a, b) => a.count - b.count);
+  for (const { iri } of textProperties.slice(0, MAX_TEXT_PROPERTIES))
+    yield buildLiteralQuery(text, { offset: 0, limit: TRIPLES_PER_TEXT_PROPERTY, property: iri });
+  const part = { offset: 0, limit: FIRST_PART_TRIPLES };
+  do {
+    onLongScan(part.offset);
+    yield* listScans(part);
+    part.offset += part.limit;
+    part.limit = Math.min(PART_GROWTH_FACTOR * part.limit, MAX_PART_TRIPLES);
+  } while (await hasMoreThan(part.offset));
+}
+
+/**
+ * Yield lists of the rows that some queries find. Blank nodes follow the IRIs, and the terms of ontologies come last.
  *
  * @param onOmission Called with the reason if matches may be missing, for example because a query has timed out.
  */
-async function* findMatches(text, graphNames, signal, onOmission) {
+async function* findMatches(queries, signal, onOmission) {
   const vocabularyRows = [];
-  const queries = [buildIriQuery, buildLabelQuery, buildLocalNameQuery, buildLiteralQuery].map(build => build(text));
-  for (const sparql of [...queries, buildBlankNodeQuery(text, graphNames)]) {
-    if (sparql === null) continue;
+  while (true) {
     let rows;
     try {
+      const { value: sparql, done } = await queries.next();
+      if (done) break;
       rows = await selectRows(sparql, signal);
     } catch (error) {
       if (signal.aborted) throw error;

@@ -1,6 +1,9 @@
 // The queries of the search for resources. The broker has no index of texts, so each query reads all its candidates.
+//
+// An argument `part` restricts a query to some triples of a large dataset. It is { offset, limit }, in the store's own
+// order, and may also have a `property`.
 
-import { DASHBOARDS_GRAPH, writeInferredTest } from "../rdf/derived_graphs.js";
+import { DASHBOARDS_GRAPH, DATA_GRAPH_TEST, writeInferredTest } from "../rdf/derived_graphs.js";
 import { LABEL_PATH, LABEL_PATTERN } from "../rdf/labels.js";
 import { isValidIri, knownPrefixes } from "../rdf/prefixes.js";
 import { serializeTerm } from "../rdf/terms.js";
@@ -11,6 +14,19 @@ import { writeVocabularyTest } from "./vocabularies.js";
 export const MAX_ROWS = 200;
 export const MAX_CANDIDATES = 5000; // a query stops after this many matches, and ranks those
 const FETCHED_CONTEXT_CHARS = 500; // on either side of a match, because a literal can have megabytes
+
+const selectAll = pattern => `SELECT * { { ${pattern} } UNION { GRAPH ?graph { ${pattern} } } }`;
+
+/** Make one triple pattern match in the user's graphs, or in a part of them. */
+function inPart(pattern, part) {
+  if (!part) return inAnyGraph(pattern);
+  // The filter is outside, because the store skips rows much faster if it does not have to test them.
+  return `{ { ${selectAll(pattern)} OFFSET ${part.offset} LIMIT ${part.limit} }
+    FILTER(!BOUND(?graph) || ${DATA_GRAPH_TEST}) }`;
+}
+
+/** Build the query that has a row if the dataset has more triples than `count`. */
+export const buildSizeQuery = count => `${selectAll("?s ?p ?o")} OFFSET ${count} LIMIT 1`;
 
 /** Build the query for the resources with a label that contains each word of a text, as ?resource ?property ?label. */
 export const buildLabelQuery = (text, condition = "true") =>
@@ -27,11 +43,12 @@ export function buildIriQuery(text) {
 }
 
 /** Build the query for the resources with a local name that contains each word of a text. */
-export function buildLocalNameQuery(text) {
+export function buildLocalNameQuery(text, part = null) {
   const patterns = splitWords(text).map(writeIriPattern);
+  const resources = `{ ${inPart("?resource ?p ?o", part)} } UNION { ${inPart("?s ?p ?resource", part)} }`;
   // REPLACE is much slower than REGEX, so it gets only the IRIs that have the first word near their end.
   return buildRankedQuery(
-    `{ { SELECT DISTINCT ?resource { ${inAnyGraph("{ ?resource ?p ?o } UNION { ?s ?p ?resource }")} } }
+    `{ { SELECT DISTINCT ?resource { ${resources} } }
       FILTER(isIRI(?resource) && REGEX(STR(?resource), ${JSON.stringify(`${patterns[0]}[^#/:]*.?$`)})) }
     BIND(REPLACE(STR(?resource), "^.*[#/:](.)", "$1") AS ?label)`,
     patterns,
@@ -39,11 +56,14 @@ export function buildLocalNameQuery(text) {
 }
 
 /** Build the query for any literal that contains each word of a text. ?excerpt is its part around the first word. */
-export function buildLiteralQuery(text, resourceTest = "isIRI") {
+export function buildLiteralQuery(text, part = null, resourceTest = "isIRI") {
   const patterns = splitWords(text).map(writeTextPattern);
+  const triples = part?.property
+    ? `${inPart(`?resource <${part.property}> ?label`, part)} BIND(<${part.property}> AS ?property)`
+    : inPart("?resource ?property ?label", part);
   const fromFirstWord = JSON.stringify(`${patterns[0]}.*`);
   return `SELECT ?resource ?property ?excerpt {
-    { ${buildRankedQuery(`${inAnyGraph("?resource ?property ?label")} FILTER(isLiteral(?label))`, patterns, resourceTest)} }
+    { ${buildRankedQuery(`${triples} FILTER(isLiteral(?label))`, patterns, resourceTest)} }
     BIND(STRLEN(REPLACE(STR(?label), ${fromFirstWord}, "", "s")) - ${FETCHED_CONTEXT_CHARS} AS ?start)
     BIND(SUBSTR(STR(?label), IF(?start > 0, ?start, 1), ${2 * FETCHED_CONTEXT_CHARS}) AS ?excerpt)
   } ORDER BY STRLEN(STR(?label)) ?excerpt`;
@@ -62,8 +82,12 @@ export const buildClassesQuery = (iris, graphNames) =>
  *
  * A later query could not name these nodes, so a match also has a row for each ?title and each ?type of its node.
  */
-export const buildBlankNodeQuery = (text, graphNames) => `SELECT DISTINCT ?resource ?property ?excerpt ?title ?type {
-  { ${buildLiteralQuery(text, "isBlank")} }
+export const buildBlankNodeQuery = (
+  text,
+  graphNames,
+  part = null,
+) => `SELECT DISTINCT ?resource ?property ?excerpt ?title ?type {
+  { ${buildLiteralQuery(text, part, "isBlank")} }
   OPTIONAL { { ${inAnyGraph(`?resource ${LABEL_PATH} ?title`)} } UNION { ${matchClasses(graphNames)} } }
 } ORDER BY STRLEN(?excerpt) ?excerpt`;
 
@@ -76,7 +100,7 @@ export const buildSimilarNodesQuery = ({ property, excerpt }) => `SELECT DISTINC
 function buildRankedQuery(graphPattern, patterns, resourceTest = "isIRI") {
   const matchesAll = patterns.map(pattern => `REGEX(STR(?label), ${JSON.stringify(pattern)})`).join(" && ");
   return `SELECT ?resource ?property ?label {
-    { SELECT DISTINCT ?resource ?property ?label { ${graphPattern} FILTER(${resourceTest}(?resource) && ${matchesAll}) }
+    { SELECT DISTINCT ?resource ?property ?label { ${graphPattern} FILTER(${matchesAll} && ${resourceTest}(?resource)) }
       LIMIT ${MAX_CANDIDATES} }
   } ORDER BY ${writeVocabularyTest("?resource")} STRLEN(STR(?label)) ?label LIMIT ${MAX_ROWS}`;
 }

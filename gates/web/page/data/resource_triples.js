@@ -15,13 +15,14 @@ import { formatNumber } from "../ui/format.js";
 import { iconButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { NestedTriples } from "./nested_triples.js";
-import { buildInferredTriplesQuery, buildLinkQuery, buildTriplesQuery } from "./resource_queries.js";
+import { buildInferredTriplesQuery, buildLinkQuery, buildTriplesQuery, fetchLinks } from "./resource_queries.js";
 import { ValueEditor, isEditable } from "./value_editor.js";
 
 // A property with more triples gets a link to its own query, so that a room's observations do not bury its sensors.
 const MAX_TRIPLES_PER_PROPERTY = 200;
 const MAX_SHOWN_BLANK_SUBJECTS = 3;
 const ROWS_PER_PAGE = 200;
+const COUNTING_NOTE_DELAY_MS = 500;
 
 const tripleKey = row => rowKey(row, ["subject", "property", "value"]);
 const hasBlankSubject = row => row.subject?.type === "bnode";
@@ -74,11 +75,13 @@ export class ResourceTriples {
       this.results.bag.sortBy(["property", isIncoming ? "subject" : "value"].map(name => [name, false, true])),
     );
     this.omitted = el("div");
+    this.countingNote = el("p", { class: "muted", hidden: true }, `Counting the ${this.noun}…`);
     this.header = el("div", { class: "tools" }, el("h3", { class: "spacer" }, title));
     this.element = el(
       "section",
       { class: `resource-triples ${this.noun}` },
       this.header,
+      this.countingNote,
       el("div", { class: "wide" }, this.omitted, this.blankBar, this.display.element, this.moreBar),
     );
   }
@@ -120,6 +123,22 @@ export class ResourceTriples {
 
   edit(row) {
     return new ValueEditor(this.iri, row, this.results.rows());
+  }
+
+  /** Count the triples, and subscribe to those that can be shown. Return the result of `fetchLinks`. */
+  async inspect(signal) {
+    const timer = setTimeout(() => {
+      this.countingNote.hidden = this.sparql !== undefined;
+    }, COUNTING_NOTE_DELAY_MS);
+    try {
+      const links = await fetchLinks(this.iri, this.isIncoming, signal);
+      signal.throwIfAborted();
+      this.show(links);
+      return links;
+    } finally {
+      clearTimeout(timer);
+      this.countingNote.hidden = true;
+    }
   }
 
   /** Subscribe to the triples, given the result of `fetchLinks`. */

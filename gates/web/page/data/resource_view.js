@@ -23,7 +23,6 @@ import { Neighborhood } from "./neighborhood.js";
 import { RecordedHistories } from "./recorded_histories.js";
 import { ResourceHistory } from "./resource_history.js";
 import { ResourcePlace } from "./resource_place.js";
-import { fetchLinks } from "./resource_queries.js";
 import { renderClassBadges } from "./resource_search.js";
 import { ResourceTriples } from "./resource_triples.js";
 import { ResourceValues, findOwnUnit } from "./resource_values.js";
@@ -63,9 +62,9 @@ function createExternalLink(iri) {
 
 /** Live page of one resource. Its queries and subscriptions end with `destroy()`. */
 export class ResourceView {
-  /** @param onViewInstances Called with the number of instances, if the resource is a class and the user asks for them. */
+  /** @param onViewInstances Called if the resource is a class, and the user asks for its instances. */
   constructor(iri, onViewInstances) {
-    this.instancesButton = button("View instances live", () => onViewInstances(this.instanceCount), {
+    this.instancesButton = button("View instances live", () => onViewInstances(), {
       class: "primary",
       hidden: true,
     });
@@ -194,14 +193,11 @@ export class ResourceView {
     this.needsInspection = false;
     this.recordedHistories.search();
     try {
+      // The properties do not wait for the references, of which a class can have millions.
       const [outgoing, incoming] = await Promise.all(
-        [false, true].map(isIncoming => fetchLinks(this.iri, isIncoming, signal)),
+        [this.properties, this.references].map(triples => triples.inspect(signal)),
       );
-      signal.throwIfAborted();
-      this.instanceCount = incoming.find(({ property }) => property === RDF_TYPE)?.count;
-      this.instancesButton.hidden = !this.instanceCount;
-      this.properties.show(outgoing);
-      this.references.show(incoming);
+      this.instancesButton.hidden = !incoming.some(({ property }) => property === RDF_TYPE);
       this.series = await discoverSeries(
         [...incoming, ...outgoing].filter(({ leadsToNodes }) => leadsToNodes),
         await fetchHasSensorClass(this.iri, signal),

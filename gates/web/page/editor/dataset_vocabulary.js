@@ -4,9 +4,17 @@ import { selectRows } from "../api/broker.js";
 import { commonTerms } from "../rdf/common_vocabularies.js";
 import { languageRank } from "../rdf/labels.js";
 import { limitText } from "../ui/format.js";
-import { ALL_GRAPHS, MAX_LISTED_IRIS, fetchStatistics, inAnyGraph } from "../data/dataset_statistics.js";
+import {
+  ALL_GRAPHS,
+  MAX_LISTED_IRIS,
+  SAMPLE_TRIPLES,
+  exceedsSample,
+  fetchStatistics,
+  inAnyGraph,
+} from "../data/dataset_statistics.js";
 
 const CACHE_LIFETIME_MS = 60_000;
+const MAX_COUNTING_WAIT_MS = 500;
 const MAX_CACHED_SUBJECTS = 100;
 const MAX_SAMPLE_INSTANCES = 500;
 const MAX_SAMPLE_TRIPLES = 20_000;
@@ -71,9 +79,17 @@ export function clearVocabularyCache() {
 async function fetchVocabulary() {
   const terms = new Map([...commonTerms()].map(term => [term.iri, { ...term, count: 0, label: "" }]));
   const mergeTerm = term => terms.set(term.iri, { count: 0, label: "", ...terms.get(term.iri), ...term });
+  const mergeStatistics = ({ classes, properties }) => {
+    for (const { iri, count } of properties) mergeTerm({ iri, kind: "property", count });
+    for (const { iri, count } of classes) mergeTerm({ iri, kind: "class", count });
+  };
+  // The broker has rejected the queries, or is unreachable.
+  const retryOnNextCall = () => {
+    cacheExpiresAt = 0;
+  };
   try {
-    const [{ classes, properties }, definitions] = await Promise.all([
-      fetchStatistics(ALL_GRAPHS),
+    const [sample, definitions] = await Promise.all([
+      fetchStatistics(ALL_GRAPHS, SAMPLE_TRIPLES),
       selectRows(DEFINED_TERMS_QUERY),
     ]);
     // The label in the user's language comes last, and replaces the others.
@@ -81,10 +97,14 @@ async function fetchVocabulary() {
     for (const { term, kind, label } of definitions.sort((a, b) => rank(b) - rank(a))) {
       mergeTerm({ iri: term.value, kind: kind.value, label: limitText(label?.value ?? "") });
     }
-    for (const { iri, count } of properties) mergeTerm({ iri, kind: "property", count });
-    for (const { iri, count } of classes) mergeTerm({ iri, kind: "class", count });
+    mergeStatistics(sample);
+    if (await exceedsSample(ALL_GRAPHS)) {
+      // The terms of a larger part of the dataset are added when they arrive, for the later completions.
+      const merging = fetchStatistics(ALL_GRAPHS).then(mergeStatistics, retryOnNextCall);
+      await Promise.race([merging, new Promise(resolve => setTimeout(resolve, MAX_COUNTING_WAIT_MS))]);
+    }
   } catch {
-    cacheExpiresAt = 0; // the broker rejected the queries or is unreachable, so retry on the next call
+    retryOnNextCall();
   }
   return terms;
 }

@@ -15,8 +15,11 @@ const isOfKind = (variable, name) => `STRSTARTS(CONCAT(STR(${variable}), ":"), "
 /** Filter that keeps only validation reports in ?report. */
 export const REPORT_FILTER = `FILTER(${isOfKind("?report", REPORT_GRAPH)})`;
 
-/** Filter that keeps only the user's own graphs in ?graph. An inferred graph only repeats triples of its source. */
-export const DATA_GRAPH_FILTER = `FILTER(isBlank(?graph) || !(${isOfKind("?graph", REPORT_GRAPH)} || ${isOfKind("?graph", INFERRED_GRAPH)} || ?graph = <${DASHBOARDS_GRAPH}>))`;
+/** Expression that is true if ?graph is one of the user's own. An inferred graph only repeats triples of its source. */
+export const DATA_GRAPH_TEST = `isBlank(?graph) || !(${isOfKind("?graph", REPORT_GRAPH)} || ${isOfKind("?graph", INFERRED_GRAPH)} || ?graph = <${DASHBOARDS_GRAPH}>)`;
+
+/** Filter that keeps only the user's own graphs in ?graph. */
+export const DATA_GRAPH_FILTER = `FILTER(${DATA_GRAPH_TEST})`;
 
 /** Write a filter that keeps all graphs but the inferred ones in a variable. */
 export const omitInferredGraphs = variable => `FILTER(isBlank(${variable}) || !${isOfKind(variable, INFERRED_GRAPH)})`;

@@ -12,6 +12,7 @@ export const COORDINATE_PROPERTY = /[#/:](lat|latitude|lon|long|lng|longitude|al
 const MAX_LISTED_VALUES = 100;
 const MAX_COLUMNS = 8;
 const MAX_ROWS = 5000;
+export const MAX_SORTED_ROWS = 100_000; // above this, a list shows any rows, because the first ones take a scan
 const MAX_CHART_ROWS = 50_000;
 
 /**
@@ -43,7 +44,10 @@ export function buildClassQuery(classIri, totalInstances, { properties, sampleSi
     readableName(classIri),
     [distinctKeyword(location), subject, ...columns.map(({ variable }) => variable)],
     writer.inLocation(location, patterns),
-    [`ORDER BY ${time ? `DESC(${time}) ` : ""}${subject}`, limitClause(totalInstances, isEvent)],
+    [
+      time ? `ORDER BY DESC(${time}) ${subject}` : orderClause(subject, totalInstances),
+      limitClause(totalInstances, isEvent),
+    ],
   );
 }
 
@@ -55,7 +59,7 @@ export function buildPropertyQuery(iri, tripleCount, location) {
     readableName(iri),
     [distinctKeyword(location), subject, value],
     writer.inLocation(location, [`${subject} ${writer.iri(iri)} ${value} .`]),
-    [`ORDER BY ${subject}`, limitClause(tripleCount)],
+    [orderClause(subject, tripleCount), limitClause(tripleCount)],
   );
 }
 
@@ -79,6 +83,11 @@ export function buildObservationQuery(title, sensors, properties, observationCou
 }
 
 const distinctKeyword = ({ inNamedGraphs }) => inNamedGraphs && "DISTINCT"; // two graphs can have the same triple
+/** Write the clause that sorts a list by a variable, or the comment that says why it is not sorted. */
+export const orderClause = (variable, rowCount) =>
+  rowCount > MAX_SORTED_ROWS
+    ? `# Not sorted, because ORDER BY ${variable} would read all matches.`
+    : `ORDER BY ${variable}`;
 const limitClause = (rowCount, keepsGrowing = false) => (keepsGrowing || rowCount > MAX_ROWS) && `LIMIT ${MAX_ROWS}`;
 
 /** Rank a column for display. Values and their units come first, so that they are visible on a phone. */
