@@ -28,6 +28,7 @@ from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_
 from triplewire.broker.journal.snapshot_writer import take_snapshot, write_snapshot_draft
 from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock, load_clock_state, save_clock_state
 from triplewire.broker.runtime.disk_space import is_out_of_space
+from triplewire.broker.runtime.progress import log_progress
 
 from .churn import DeletedQuadTracker
 from .copying import copy_store
@@ -102,7 +103,8 @@ def open_dataset(
         continued_epoch_id = epochs.previous_epoch_id if is_state_certain else None
         quad_count = find_quad_count(journal, continued_epoch_id) if is_on_disk and is_state_certain else None
         if quad_count is None:
-            quad_count = len(store)
+            with log_progress("counting the quads"):
+                quad_count = len(store)
     except BaseException:
         journal.close()
         raise
@@ -220,8 +222,12 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
     if position.sequence == 0 and list_snapshot_sequence_numbers(directory) and _is_empty(open_store(path)):
         return _rebuild_disk_store(directory, path, journal)
     store = open_migrated_store(directory)
-    with JournalReader(directory, position.sequence) as reader:
-        replay_journal_records(store, reader)
+    record_count = journal.last_sequence_number - position.sequence
+    with (
+        JournalReader(directory, position.sequence) as reader,
+        log_progress("replaying the journal", "records", record_count) as progress,
+    ):
+        replay_journal_records(store, progress.track(reader))
     if not position.is_consistent_with_journal:
         # The machine lost power, so the store may have deltas that the journal lost. The store's content prevails.
         take_snapshot(journal, store, config, now)
@@ -257,8 +263,9 @@ def _rebuild_disk_store(directory: Path, path: Path, journal: Journal) -> pyoxig
     remove_journal_position_file(directory)
     remove_store(path)
     store = open_store(path)
-    sequence = recover(directory, store).last_sequence_number
-    store.optimize()
+    sequence = recover(directory, store, is_on_disk=True).last_sequence_number
+    with log_progress("merging the store's files"):
+        store.optimize()
     store.flush()
     write_journal_position(directory, min(sequence, journal.last_sequence_number))
     return store

@@ -18,11 +18,14 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 import pyoxigraph
 
 from triplewire.broker.errors import JournalDamaged, StoreError
+from triplewire.broker.runtime.memory import measure_buffer_limit
+from triplewire.broker.runtime.progress import Progress, log_progress
 
 from .line_states import ABSENT, PRESENT, LineStates, Merge
 from .long_nquads import iter_blocks
@@ -31,6 +34,7 @@ from .quad_lines import (
     load_with_blank_nodes,
     load_without_blank_nodes,
     parse_graph_name,
+    parse_quads,
     partition_lines_by_blank_nodes,
 )
 from .reader import JournalReader
@@ -44,6 +48,8 @@ log = logging.getLogger("triplewire.broker.journal.past")
 INCOMPLETE_BACKUP_FILE_NAME = "INCOMPLETE-BACKUP"
 # Each chunk is one transaction, which takes about ten times as much memory.
 _BYTES_PER_CHUNK = 1024 * 1024
+_BULK_LOADER_BYTES_PER_TEXT_BYTE = 10
+_MIN_BULK_PORTION_BYTES = 4 * 1024 * 1024  # smaller portions would leave too many files to merge
 
 
 class NetDatasetChange:
@@ -181,28 +187,65 @@ def choose_base_snapshot(directory: Path, target: int | None) -> Snapshot | None
     raise JournalDamaged(str(directory / SNAPSHOTS_FOLDER), 0, f"an intact snapshot: {reason}")
 
 
-def recover(directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None = None) -> RebuiltDataset:
+def recover(
+    directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None = None, *, is_on_disk: bool = False
+) -> RebuiltDataset:
     """Fill the empty `store` from the newest intact snapshot and the records after it, and return that state.
 
     `up_to` is a sequence number or a timezone-aware time; by default all records are applied. No file is modified; a
-    torn tail is truncated later by `Journal.open`.
+    torn tail is truncated later by `Journal.open`. A store that `is_on_disk` is filled faster, but should be optimized
+    afterward.
 
     Raises:
         JournalDamaged: The stored data is damaged. The store may be partly filled.
         StoreError: That state is no longer retained, or the store failed.
     """
-    state = rebuild_dataset(directory, up_to)
-    buffer_limiter = WriteBufferLimiter(store)
+    with log_progress("reading the journal"):
+        state = rebuild_dataset(directory, up_to)
+    portion_bytes = measure_buffer_limit() / _BULK_LOADER_BYTES_PER_TEXT_BYTE
+    # The records after the snapshot make this only an estimate.
+    estimate = "" if state.base_snapshot is None else f" of about {state.base_snapshot.manifest.quads:,}"
     try:
-        for plain, labeled in _prefetch_chunks_on_thread(map(partition_lines_by_blank_nodes, state.nquads_chunks())):
-            load_without_blank_nodes(store, plain)
-            load_with_blank_nodes(store, labeled)
-            buffer_limiter.count(len(plain) + len(labeled))
+        with log_progress("filling the store from the journal", f"quads{estimate}") as progress:
+            chunks = _count_lines(state.nquads_chunks(), progress)
+            if is_on_disk and portion_bytes >= _MIN_BULK_PORTION_BYTES:
+                _load_in_bulk(store, chunks, portion_bytes)
+            else:
+                _load_in_transactions(store, chunks)
         for graph in state.graphs:
             store.add_graph(parse_graph_name(graph))
     except (SyntaxError, ValueError, OSError) as error:
         raise StoreError(f"the store could not be filled from the journal: {error}") from error
     return state
+
+
+def _count_lines(chunks: Iterator[bytes], progress: Progress) -> Iterator[bytes]:
+    for chunk in chunks:
+        yield chunk
+        progress.count += chunk.count(b"\n")
+
+
+def _load_in_transactions(store: pyoxigraph.Store, chunks: Iterator[bytes]) -> None:
+    buffer_limiter = WriteBufferLimiter(store)
+    for plain, labeled in _prefetch_chunks_on_thread(map(partition_lines_by_blank_nodes, chunks)):
+        load_without_blank_nodes(store, plain)
+        load_with_blank_nodes(store, labeled)
+        buffer_limiter.count(len(plain) + len(labeled))
+
+
+def _load_in_bulk(store: pyoxigraph.Store, chunks: Iterator[bytes], portion_bytes: float) -> None:
+    """Load N-Quads with Oxigraph's bulk loader, in portions that bound its memory."""
+
+    def parse_portion(first_chunk: bytes) -> Iterator[pyoxigraph.Quad]:
+        size = 0
+        for chunk in chain([first_chunk], chunks):
+            yield from parse_quads(chunk)
+            size += len(chunk)
+            if size >= portion_bytes:
+                return
+
+    for chunk in chunks:
+        store.bulk_extend(parse_portion(chunk))  # `bulk_load` would relabel the blank nodes
 
 
 def _prefetch_chunks_on_thread(chunks: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:

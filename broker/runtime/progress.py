@@ -6,11 +6,13 @@ import logging
 import mmap
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from typing import TypeVar
 
 log = logging.getLogger("triplewire.broker.progress")
 
+_T = TypeVar("_T")
 FIRST_LINE_AFTER_S = 2.0
 LINE_INTERVAL_S = 10.0
 _COUNT_BYTES = 8
@@ -30,6 +32,12 @@ class Progress:
     @count.setter
     def count(self, count: int) -> None:
         self._memory[0] = count
+
+    def track(self, items: Iterable[_T]) -> Iterator[_T]:
+        """Yield some items, and count each when the caller is done with it."""
+        for item in items:
+            yield item
+            self.count += 1
 
 
 @contextmanager

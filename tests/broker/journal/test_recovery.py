@@ -11,6 +11,7 @@ from support.deltas import EX, ModelDataset, examples, fresh_directory, historie
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import StoreError
+from triplewire.broker.journal import recovery
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.segment import segment_path
@@ -103,3 +104,20 @@ def test_value_that_another_oxigraph_spelled_differently_stays_deleted(tmp_path,
     store = pyoxigraph.Store()
     recover(tmp_path, store)
     assert set(store) == build_reading("18")
+
+
+@pytest.mark.parametrize("portion_bytes", [1, 2000, 10**9])
+def test_bulk_loader_restores_the_same_store_in_portions_of_any_size(portion_bytes, tmp_path, monkeypatch):
+    monkeypatch.setattr(recovery, "_BYTES_PER_CHUNK", 500)
+    monkeypatch.setattr(recovery, "_MIN_BULK_PORTION_BYTES", 0)
+    monkeypatch.setattr(recovery, "measure_buffer_limit", lambda: 10 * portion_bytes)
+    quads = [Quad(BlankNode(f"b{n % 3}"), NamedNode(EX), Literal(n), NamedNode(f"{EX}g{n % 2}")) for n in range(60)]
+    store = pyoxigraph.Store()
+    journal = Journal.open(tmp_path / "data", CONFIG)
+    record(journal, [QuadDelta(frozenset(quads[:50]), frozenset(), frozenset({NamedNode(f"{EX}empty")}))], store)
+    take_snapshot(journal, store, CONFIG, 0)
+    record(journal, [QuadDelta(frozenset(quads[50:]), frozenset(quads[:5]))], store)
+    journal.close()
+    recovered_store = pyoxigraph.Store(str(tmp_path / "store"))
+    recover(tmp_path / "data", recovered_store, is_on_disk=True)
+    assert ModelDataset.of(recovered_store) == ModelDataset.of(store)
