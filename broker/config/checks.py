@@ -55,9 +55,12 @@ def check_config(config: Config) -> None:
 
 
 def _check_follower(config: Config) -> None:
-    if config.follow.url and (config.store.data or config.store.query_endpoint):
+    if config.follow.url and config.store.query_endpoint:
+        raise ConfigError("follow.url excludes store.query_endpoint: a follower copies its leader's dataset")
+    if config.is_copy and config.store.data and config.store.engine != "disk":
+        setting = "follow.url" if config.follow.url else "journal.kafka"
         raise ConfigError(
-            "follow.url excludes store.data and store.query_endpoint: a follower copies its leader's dataset"
+            f'{setting} excludes store.data unless store.engine = "disk": a copy in memory is fetched at each start'
         )
 
 
@@ -140,8 +143,7 @@ def _check_summaries(config: Config) -> None:
 
 def _check_histories(config: Config) -> None:
     """Check that each history has complete settings, a journal to record from, and a directory for its file."""
-    is_copy = bool(config.follow.url or config.journal.kafka)
-    if config.store.history_directory and not is_copy:
+    if config.store.history_directory and not config.is_copy:
         raise InvalidSetting(
             "store.history_directory", "is only for follow.url and journal.kafka; other brokers use store.data"
         )
@@ -159,7 +161,7 @@ def _check_histories(config: Config) -> None:
         if config.store.query_endpoint:
             raise InvalidSetting(path, "requires the embedded store; remove this setting or store.query_endpoint")
         if not (config.store.data or config.store.history_directory):
-            setting = "store.history_directory" if is_copy else "store.data (--data DIR)"
+            setting = "store.history_directory" if config.is_copy else "store.data (--data DIR)"
             raise InvalidSetting(path, f"needs a directory for its file; set {setting}")
 
 
@@ -167,10 +169,8 @@ def _check_kafka_journal_settings(config: Config) -> None:
     journal = config.journal
     if not journal.kafka:
         return
-    if config.store.data or config.store.query_endpoint or config.follow.url:
-        raise ConfigError(
-            "journal.kafka excludes store.data, store.query_endpoint and follow.url: Kafka stores the dataset"
-        )
+    if config.store.query_endpoint or config.follow.url:
+        raise ConfigError("journal.kafka excludes store.query_endpoint and follow.url: Kafka stores the dataset")
     if not _KAFKA_TOPIC_NAME_PATTERN.fullmatch(journal.topic):
         raise ConfigError(
             f"journal.topic must be up to 200 letters, digits, '_', '-' and '.', not {journal.topic!r:.80}"

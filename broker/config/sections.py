@@ -410,3 +410,13 @@ class Config:
     relay: RelayConfig = field(default_factory=RelayConfig)
     log: LogConfig = field(default_factory=LogConfig)
     tracing: TracingConfig = field(default_factory=TracingConfig)
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether the dataset is the copy of a journal elsewhere: at a leader, or in Kafka."""
+        return bool(self.follow.url or self.journal.kafka)
+
+    @property
+    def has_own_journal(self) -> bool:
+        """Whether the journal is in `store.data`."""
+        return bool(self.store.data) and not self.is_copy

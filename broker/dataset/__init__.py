@@ -5,6 +5,8 @@
 - `OxigraphStoreHolder` (current_store.py) holds the Oxigraph store and its locks, for the parts below.
 - `DurableWriter` (persistence.py) writes the journal and the snapshots. `DiskStoreManager` (disk_engine.py) flushes the
   files of an on-disk store, and reopens them after a failure.
+- `DiskCopy` (disk_copy.py) does the same for a follower or a broker on Kafka, whose files are only a copy of a journal
+  elsewhere (copy_files.py). `StoreDraft` (store_draft.py) is such a copy while it is being filled.
 - `MemoryStoreCompactor` (compaction.py) frees deleted quads when `DeletedQuadTracker` (churn.py) finds that worthwhile.
 - `LookupCache` (lookup_cache.py) answers the lookups that would have to skip many deleted quads.
 - `DatasetMaintenance` (maintenance.py) decides when the slow tasks run.

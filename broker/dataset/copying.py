@@ -1,4 +1,4 @@
-"""Copying and comparing in-memory Oxigraph stores.
+"""Copying Oxigraph stores into memory, and comparing stores.
 
 A copy has the quads that were live when the copying started, and blank nodes keep their labels. Oxigraph's
 dumper and loader release the GIL nearly all the time, so the broker keeps running.
@@ -7,18 +7,26 @@ dumper and loader release the GIL nearly all the time, so the broker keeps runni
 from __future__ import annotations
 
 import shutil
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Set as AbstractSet
 from contextlib import contextmanager
 from typing import IO
 
 import pyoxigraph
-from pyoxigraph import BlankNode, NamedNode, RdfFormat
+from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.journal.quad_lines import load_nquads
-from triplewire.broker.model import QuadDelta
-
-from .delta_writer import write_delta
+from triplewire.broker.journal.line_sets import (
+    LINE_END,
+    DumpedLines,
+    QuadLines,
+    parse_if_small,
+    split_into_batches,
+    split_nquads_by_graph,
+)
+from triplewire.broker.journal.quad_lines import load_nquads, named_graphs_of, serialize_quads
+from triplewire.broker.model import GraphName, QuadDelta
 
 # Each chunk is one transaction, which is small enough that the memory for its log does not matter.
 _LOAD_CHUNK_BYTES = 1024 * 1024
@@ -57,27 +65,26 @@ def _open_nquads_loader(on_progress: Callable[[int], None]) -> Iterator[_NQuadsL
         raise StoreError(f"the store could not be copied: {error!s:.300}") from error
 
 
-def apply_deltas(store: pyoxigraph.Store, deltas: Iterable[QuadDelta]) -> int:
-    """Apply deltas to a store that is not in use yet, and return the net change in its number of quads.
-
-    Raises:
-        StoreError: Oxigraph failed.
-    """
-    growth = 0
-    for delta in deltas:
-        write_delta(store, delta)
-        growth += len(delta.inserted) - len(delta.deleted)
-    return growth
-
-
 def diff_stores(old: pyoxigraph.Store, new: pyoxigraph.Store) -> QuadDelta:
     """Return the delta that turns the store `old` into the store `new`."""
-    inserted = frozenset(quad for quad in new if quad not in old)
-    deleted = frozenset(quad for quad in old if quad not in new)
+    inserted = _collect_quads(quad for quad in new if quad not in old)
+    deleted = _collect_quads(quad for quad in old if quad not in new)
     old_graphs = set(old.named_graphs())
     new_graphs = set(new.named_graphs())
-    created = new_graphs - old_graphs - {quad.graph_name for quad in inserted}
+    created = new_graphs - old_graphs - named_graphs_of(inserted)
     return QuadDelta(inserted, deleted, frozenset(created), frozenset(old_graphs - new_graphs))  # type: ignore[arg-type]
+
+
+def _collect_quads(quads: Iterable[Quad]) -> AbstractSet[Quad]:
+    """Return the set of distinct quads. If there are many, it holds them as compressed text."""
+    lines_by_graph: dict[GraphName, DumpedLines] = defaultdict(DumpedLines)
+    for batch in split_into_batches(quads):
+        for graph, lines in split_nquads_by_graph(serialize_quads(batch)).items():
+            lines_by_graph[graph].append(LINE_END.join([*lines, b""]))
+    collected = QuadLines()
+    for graph, dumped_lines in lines_by_graph.items():
+        collected.add_lines(graph, dumped_lines)
+    return parse_if_small(collected)
 
 
 class _NQuadsLoader:

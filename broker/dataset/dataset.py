@@ -7,6 +7,8 @@ A delta is written in one of three ways:
 - If several brokers share a journal, it goes into the store and into a queue for that journal
   (shared_journal_queue.py).
 
+The store of a follower or a broker on Kafka can be on disk too, as a copy of the journal elsewhere (disk_copy.py).
+
 The core calls `write_delta` with `store_lock` held, on the core thread or inline on the event loop. One maintenance
 thread calls `run_maintenance`, and any thread may call `sync`.
 """
@@ -35,9 +37,11 @@ from triplewire.broker.runtime.memory import measure_available_bytes
 
 from .churn import DeletedQuadTracker
 from .compaction import MemoryStoreCompactor
+from .copy_files import CopyFiles
 from .current_store import OxigraphStoreHolder
 from .delta_writer import add_implicitly_created_graphs
 from .digests import GraphDigests
+from .disk_copy import DiskCopy
 from .disk_engine import DiskStoreManager
 from .maintenance import DatasetMaintenance
 from .persistence import DurableWriter, PersistentStorage
@@ -67,6 +71,7 @@ class Dataset:
         deletion_clock: The clock for all ages after which something is deleted.
         graph_digests: The digests of the graphs' content.
         persistent_storage: The data directory and its journal, or None if the dataset is not persistent.
+        disk_copy: The on-disk store of a follower or a broker on Kafka, or else None.
         shared_journal_queue: The writes on their way to a journal that several brokers share, or None without such a
             journal.
         last_sequence_number: The sequence number of the last record that the dataset has, in its own journal or the one
@@ -81,11 +86,15 @@ class Dataset:
         persistent_storage: PersistentStorage | None = None,
         shared_journal_queue: SharedJournalQueue | None = None,
         deletion_clock: DeletionClock | None = None,
+        *,
+        copy_files: CopyFiles | None = None,
     ) -> None:
         self.deletion_clock = deletion_clock or DeletionClock()
         self.persistent_storage = persistent_storage
+        self._copy_files = copy_files
         deleted_quad_tracker.is_on_disk = self.is_on_disk
         self._store_holder = OxigraphStoreHolder(store, deleted_quad_tracker)
+        self.disk_copy = None if copy_files is None else DiskCopy(self._store_holder, copy_files)
         self._durable_writer = (
             None
             if persistent_storage is None
@@ -98,7 +107,9 @@ class Dataset:
             deleted_quad_tracker,
             None if persistent_storage is None else persistent_storage.directory,
         )
-        self._maintenance_scheduler = DatasetMaintenance(deleted_quad_tracker, self._compactor, self._durable_writer)
+        self._maintenance_scheduler = DatasetMaintenance(
+            deleted_quad_tracker, self._compactor, self._durable_writer, self.disk_copy
+        )
         self._maintenance_lock = threading.Lock()
         self._file_check_lock = threading.Lock()
         self._background_read_lock = threading.Lock()
@@ -112,7 +123,7 @@ class Dataset:
         self.record_listener: RecordListener | None = None
         self.maintenance_stats = self._maintenance_scheduler.stats
         self.last_sequence_number = 0 if persistent_storage is None else persistent_storage.journal.last_sequence_number
-        if persistent_storage is not None:
+        if persistent_storage is not None or copy_files is not None:
             guard_file(self, is_first=True)  # because it locks the directory in which the other files are
 
     @property
@@ -125,9 +136,16 @@ class Dataset:
         return self._store_holder.require_store()
 
     @property
-    def disk_store_manager(self) -> DiskStoreManager | None:
+    def disk_store_manager(self) -> DiskStoreManager | DiskCopy | None:
         """The manager of the store's files, or None if the store is in memory."""
-        return None if self._durable_writer is None else self._durable_writer.disk_store_manager
+        return self.disk_copy if self._durable_writer is None else self._durable_writer.disk_store_manager
+
+    @property
+    def directory(self) -> Path | None:
+        """The folder with the dataset's files, in which an on-disk store is `store`, or None if there are no files."""
+        if self._copy_files is not None:
+            return self._copy_files.path
+        return None if self.persistent_storage is None else self.persistent_storage.directory
 
     def require_store_with_files(self) -> pyoxigraph.Store:
         """Return `store` for a caller that also needs its files at their paths, and that holds the write lock.
@@ -154,7 +172,8 @@ class Dataset:
     @property
     def is_on_disk(self) -> bool:
         """Whether the Oxigraph store keeps its quads in files instead of in memory."""
-        return self.persistent_storage is not None and self.persistent_storage.flush_interval_s is not None
+        storage = self.persistent_storage
+        return self._copy_files is not None or (storage is not None and storage.flush_interval_s is not None)
 
     @property
     def committed_sequence_number(self) -> int:
@@ -217,6 +236,12 @@ class Dataset:
             with self._store_holder.write_lock:
                 disk_engine.reopen()
 
+    def reopen_failed_store(self) -> None:
+        """Reopen an on-disk copy that has failed, or raise `StoreError`. Not for the core thread."""
+        with self.store_lock, self._store_holder.write_lock:
+            if self.disk_copy is not None and self.disk_copy.needs_reopening:
+                self.disk_copy.reopen()
+
     def write_delta(self, delta: QuadDelta, client: str = "") -> None:
         """Apply a delta atomically, and notify the listeners. `client` is the origin that the journal records.
 
@@ -248,7 +273,7 @@ class Dataset:
         if sequence != self.last_sequence_number + 1 and not allow_gap:
             raise StoreError(f"record {sequence} does not follow record {self.last_sequence_number}")
         if delta:
-            self._write_and_notify(delta, lambda: self._store_holder.apply_delta(delta))
+            self._write_and_notify(delta, lambda: self._write_to_store(delta))
         self.last_sequence_number = sequence
 
     def _write_and_notify(self, delta: QuadDelta, write: Callable[[], None]) -> None:
@@ -283,13 +308,21 @@ class Dataset:
             change = self.shared_journal_queue.encode_write_as_record(
                 add_implicitly_created_graphs(self.store, delta), self.last_sequence_number + 1, client
             )
-            self._store_holder.apply_delta(delta)
+            if self.disk_copy is not None:
+                self.disk_copy.mark(change.sequence_number, str(change.records_checksum))
+            self._write_to_store(delta)
             self.shared_journal_queue.add(change)
             self.last_sequence_number = change.sequence_number
         elif self._durable_writer is not None:
             self.last_sequence_number = self._durable_writer.write(delta, client)
         else:
             self._store_holder.apply_delta(delta)
+
+    def _write_to_store(self, delta: QuadDelta) -> None:
+        if self.disk_copy is None:
+            self._store_holder.apply_delta(delta)
+        else:
+            self.disk_copy.write(delta)
 
     def give_up_writer_role(self) -> list[UncommittedWrite]:
         """Stop accepting writes. Return the writes that the shared journal may lack, newest first, to be undone."""
@@ -347,6 +380,8 @@ class Dataset:
     def restore_if_lost(self) -> str:
         """Implement `GuardedFile`: write a snapshot if the data directory no longer has the whole dataset."""
         with self._file_check_lock:
+            if self.disk_copy is not None:
+                return "" if self._store_holder.is_closing else self.disk_copy.restore_if_lost()
             writer = self._durable_writer
             if writer is None or not writer.may_have_lost_files():
                 return ""
@@ -414,7 +449,8 @@ class Dataset:
 
     def health_problems(self) -> dict[str, str]:
         """Return a description of each current problem, by its name in the health report."""
-        durability_problems = {} if self._durable_writer is None else self._durable_writer.list_health_problems()
+        writer = self._durable_writer or self.disk_copy
+        durability_problems = {} if writer is None else writer.list_health_problems()
         return self._maintenance_scheduler.failure_reason_by_task | durability_problems
 
     def health(self) -> dict[str, Any]:
@@ -457,4 +493,7 @@ class Dataset:
             if persistence is not None:
                 with contextlib.closing(persistence):
                     persistence.write_snapshot_before_stop(self.deleted_quad_tracker.current_quad_count)
+            if self.disk_copy is not None:
+                self.disk_copy.close()
+                self.disk_copy = None
             self._store_holder.store = self._compactor.old_store = None

@@ -41,6 +41,19 @@ log = logging.getLogger("triplewire.broker.dataset")
 _REOPEN_DELAY_TO_DURATION_RATIO = 4
 
 
+def discard_if_tainted(store: pyoxigraph.Store | None, rejected: QuadDelta | None) -> pyoxigraph.Store | None:
+    """Return `store`, or None if it shows any part of a delta whose write has failed."""
+    if store is None or rejected is None:
+        return store
+    try:
+        is_tainted = any(quad in store for quad in rejected.inserted) or any(
+            quad not in store for quad in rejected.deleted
+        )
+    except (OSError, RuntimeError):
+        return None
+    return None if is_tainted else store
+
+
 class DiskStoreManager:
     """A manager that writes and flushes the RocksDB files in `DIRECTORY/store`, and reopens them after a failure.
 
@@ -121,20 +134,7 @@ class DiskStoreManager:
         if position is not None:
             self._sequence_number_before_failure = position.sequence
         store_files.remove_journal_position_file(self._directory)
-        self._store_holder.replace_store(self._discard_store_with_failed_write(self._store_holder.store))
-
-    def _discard_store_with_failed_write(self, store: pyoxigraph.Store | None) -> pyoxigraph.Store | None:
-        """Return `store`, or None if it shows any part of the delta whose write failed."""
-        rejected = self._failed_write_delta
-        if store is None or rejected is None:
-            return store
-        try:
-            is_tainted = any(quad in store for quad in rejected.inserted) or any(
-                quad not in store for quad in rejected.deleted
-            )
-        except OSError:
-            return None
-        return None if is_tainted else store
+        self._store_holder.replace_store(discard_if_tainted(self._store_holder.store, delta))
 
     def reopen(self) -> None:
         """Reopen the store's files after a failure. If they are not writable yet, open them read-only and raise.
@@ -172,7 +172,7 @@ class DiskStoreManager:
             log.warning("reopened the store after a failure")
             return
         if store is None:  # otherwise the replay stopped midway, and the files hold an outdated state
-            self._store_holder.store = self._discard_store_with_failed_write(store_files.open_read_only(path))
+            self._store_holder.store = discard_if_tainted(store_files.open_read_only(path), self._failed_write_delta)
         store = None  # closes the files
         self._next_reopen_at = time.monotonic() + _REOPEN_DELAY_TO_DURATION_RATIO * (time.monotonic() - started_at)
         raise StoreError(self._reopen_error_message)

@@ -12,6 +12,7 @@ from triplewire.broker.model import QuadDelta
 
 from .churn import DeletedQuadTracker
 from .compaction import MemoryStoreCompactor
+from .disk_copy import DiskCopy
 from .persistence import DurableWriter
 
 log = logging.getLogger("triplewire.broker.dataset")
@@ -52,10 +53,12 @@ class DatasetMaintenance:
         deleted_quad_tracker: DeletedQuadTracker,
         compactor: MemoryStoreCompactor,
         durable_writer: DurableWriter | None,
+        disk_copy: DiskCopy | None = None,
     ) -> None:
         self._deleted_quad_tracker = deleted_quad_tracker
         self._compactor = compactor
         self._durable_writer = durable_writer
+        self._disk_store = disk_copy if durable_writer is None else durable_writer.disk_store_manager
         self.stats = MaintenanceStats()
         self.failure_reason_by_task: dict[str, str] = {}
         self._next_flush_at = self._next_snapshot_at = self._next_compaction_at = self._next_write_recovery_at = 0.0
@@ -201,8 +204,8 @@ class DatasetMaintenance:
         started_at = time.monotonic()
         dead_quads = self._deleted_quad_tracker.deleted_quad_count
         dead_weight = self._deleted_quad_tracker.deleted_weight
-        if self._durable_writer is not None and self._durable_writer.disk_store_manager is not None:
-            self._durable_writer.disk_store_manager.compact()
+        if self._disk_store is not None:
+            self._disk_store.compact()
         else:
             self.stats.last_store_swap_duration_s = self._compactor.compact()
         self._deleted_quad_tracker.record_compaction(dead_quads, dead_weight)

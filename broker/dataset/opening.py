@@ -31,8 +31,10 @@ from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.runtime.progress import log_progress
 
 from .churn import DeletedQuadTracker
+from .copy_files import CopyFiles
 from .copying import copy_store
 from .dataset import Dataset
+from .disk_engine import DiskStoreManager
 from .epochs import JournalEpochHistory, read_sequence_at_last_opening
 from .own_files import check_no_foreign_files, remove_store, remove_temporary_files
 from .persistence import PersistentStorage
@@ -57,20 +59,22 @@ def open_dataset(
     clock: DeletionClock | None = None,
     *,
     allows_full_disk: bool = False,
+    is_follower: bool = False,
 ) -> Dataset:
     """Open the dataset that the settings describe, with every update that was acknowledged before.
 
-    With `allows_full_disk`, the dataset is opened even if it cannot be written for lack of space.
+    With `allows_full_disk`, the dataset is opened even if it cannot be written for lack of space. The dataset of a
+    follower or a broker on Kafka is empty until replication gives it a store.
 
     Raises:
         StoreError: Another process is using the directory, or its files can't be read or written.
         JournalDamaged: The stored data can't be trusted.
     """
     clock = clock or DeletionClock()
-    if journal_config.kafka:
-        return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0), None, SharedJournalQueue(clock), clock)
-    if not config.data:
-        return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0), deletion_clock=clock)
+    if journal_config.kafka or is_follower or not config.data:
+        queue = SharedJournalQueue(clock) if journal_config.kafka else None
+        copy_files = CopyFiles(Path(config.data)) if config.data else None
+        return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0), None, queue, clock, copy_files=copy_files)
     directory = Path(config.data)
     check_is_not_incomplete_backup(directory)
     check_no_foreign_files(directory)
@@ -121,7 +125,7 @@ def open_dataset(
     flush_s = config.flush_s if is_on_disk else None
     storage = PersistentStorage(directory, journal, epochs, journal_config, flush_s, continued_epoch_id)
     dataset = Dataset(store, DeletedQuadTracker(quad_count), storage, deletion_clock=clock)
-    if dataset.disk_store_manager is not None:
+    if isinstance(dataset.disk_store_manager, DiskStoreManager):
         dataset.disk_store_manager.needs_reopening = is_read_only
     return dataset
 

@@ -14,6 +14,7 @@ told of a success whose delta is then undone.
 from __future__ import annotations
 
 import time
+import zlib
 from collections import deque
 from collections.abc import Callable
 from enum import Enum
@@ -31,12 +32,22 @@ MAX_RECORD_BYTES = 64 * 1024 * 1024
 
 
 class UncommittedWrite(NamedTuple):
-    """A delta that this broker has applied, and that the shared journal may not have committed yet."""
+    """A delta that this broker has applied, and that the shared journal may not have committed yet.
+
+    `records_checksum` covers this record and the earlier ones, as `extend_records_checksum` computes it.
+    """
 
     sequence_number: int
     delta: QuadDelta
     client: str
     encoded_record: bytes
+    time_ms: int
+    records_checksum: int
+
+
+def extend_records_checksum(checksum: int, encoded_record: bytes) -> int:
+    """Return the checksum of a series of records, given that of all but the last one."""
+    return zlib.crc32(encoded_record, checksum)
 
 
 class _WriterState(Enum):
@@ -60,6 +71,7 @@ class SharedJournalQueue:
         self._queued_writes: deque[UncommittedWrite] = deque()
         self._writes_in_flight: list[UncommittedWrite] = []
         self.last_record_time_ms = 0
+        self._records_checksum = 0
         self._needs_confirmation = self._is_committing = False
         self.max_record_bytes = MAX_RECORD_BYTES
 
@@ -98,7 +110,9 @@ class SharedJournalQueue:
                 "send it in parts"
             )
         self.last_record_time_ms = time_ms
-        return UncommittedWrite(sequence, delta, client, data)
+        return UncommittedWrite(
+            sequence, delta, client, data, time_ms, extend_records_checksum(self._records_checksum, data)
+        )
 
     def _choose_record_time_ms(self) -> int:
         """Return the present time, but no earlier one than the last record's, unless that is far in the future."""
@@ -110,6 +124,7 @@ class SharedJournalQueue:
 
     def add(self, write: UncommittedWrite) -> None:
         """Queue a write that has been applied to the local store."""
+        self._records_checksum = write.records_checksum
         self._queued_writes.append(write)
 
     def sync(self) -> None:
@@ -123,11 +138,12 @@ class SharedJournalQueue:
         if self._writer_state is _WriterState.ROLLING_BACK:
             raise UpdateOutcomeUnknown("the writer changed before the commit")
 
-    def take_writer_role(self, last_record_time_ms: int) -> None:
-        """Accept updates from now on. The timestamps of new records continue from that of the journal's last record."""
+    def take_writer_role(self, last_record_time_ms: int, records_checksum: int = 0) -> None:
+        """Accept updates from now on. The timestamps and the checksum continue from the journal's last record."""
         assert self._writer_state is _WriterState.NOT_WRITER
         assert not self._queued_writes
         self.last_record_time_ms = last_record_time_ms
+        self._records_checksum = records_checksum
         self._writer_state = _WriterState.IS_WRITER
 
     def take_uncommitted_writes(self) -> list[UncommittedWrite]:

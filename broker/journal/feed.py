@@ -14,9 +14,10 @@ import json
 import struct
 import time
 import zlib
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
 from typing import IO, NamedTuple, TypeAlias
 
@@ -185,13 +186,18 @@ class SnapshotStream:
         self._exit_stack.close()
 
 
-def load_snapshot(file: IO[bytes], store: pyoxigraph.Store) -> SnapshotStreamHeader:
+def load_snapshot(
+    file: IO[bytes], store: pyoxigraph.Store, load_chunk: Callable[[bytes], None] | None = None
+) -> SnapshotStreamHeader:
     """Load the bytes of a `SnapshotStream` into an empty store, and return the snapshot's header.
+
+    If `load_chunk` is given, it gets each chunk of N-Quads, and must add them to the store.
 
     Raises:
         ValueError: The bytes are not a snapshot, or are incomplete.
         SyntaxError, OSError: Oxigraph could not parse or store the quads.
     """
+    load_chunk = load_chunk or partial(load_nquads, store)
     members = _read_gzip_members(file)
     try:
         header = SnapshotStreamHeader.parse(next(members))
@@ -199,7 +205,7 @@ def load_snapshot(file: IO[bytes], store: pyoxigraph.Store) -> SnapshotStreamHea
         for text in members:
             lines = text if header.writer == OXIGRAPH_VERSION else normalize_nquads(text)
             quad_count += lines.count(b"\n")
-            load_nquads(store, lines)
+            load_chunk(lines)
     except (zlib.error, KeyError, TypeError, StopIteration) as error:
         raise ValueError(f"not a snapshot: {error!r}") from error
     if quad_count != header.quads:

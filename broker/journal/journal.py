@@ -23,6 +23,7 @@ from triplewire.broker.runtime.clock import seconds_since_boot
 from triplewire.broker.runtime.files import fsync_folder
 from triplewire.broker.telemetry import metrics
 
+from .copy_folder import check_is_not_copy
 from .lock import DirectoryLock
 from .lost_files import JournalLoss, LostFileFinder
 from .reader import JournalReader
@@ -90,11 +91,12 @@ class Journal:
         """Open the journal for appending, and cut off a last record that a crash left incomplete.
 
         Raises:
-            StoreError: Another process has the journal open, or the directory is not writable.
+            StoreError: Another process has the journal open, or the directory is not writable or holds a copy.
             JournalDamaged: The last segment is damaged.
         """
         lock = DirectoryLock(directory)
         try:
+            check_is_not_copy(directory)
             (directory / SEGMENTS_FOLDER).mkdir(exist_ok=True)
             fsync_folder(directory)
             return cls(directory, config, lock)

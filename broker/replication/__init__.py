@@ -10,6 +10,8 @@ A follower replicates the journal of a leader over HTTP:
 Alternatively, brokers share a journal that is a Kafka topic. Each of them then runs a `KafkaReplica` (replica.py),
 and `writer_role.py` runs services only at the one that writes.
 
+With the disk engine, both kinds keep their dataset in files, from which the next start continues (copy_keeper.py).
+
 The writer's core writes the store first and continues while Kafka commits, but responses wait for the commit. Kafka's
 producer epoch fences the previous writer. That broker then rolls back its uncommitted updates through the core, before
 their senders and subscribers hear of them (`broker/engine/rollback.py`). An elected broker that cannot write resigns,

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Iterable, Iterator
+from pathlib import Path
 
 from aiokafka.errors import (
     GroupCoordinatorNotAvailableError,
@@ -15,6 +16,7 @@ from aiokafka.errors import (
 )
 
 from triplewire.broker.config import JournalConfig
+from triplewire.broker.dataset.store_draft import create_draft
 from triplewire.broker.errors import JournalTopicDamaged, StoreError
 from triplewire.broker.journal.record import JournalRecord, encode_record
 from triplewire.broker.outbound.kafka import describe_error
@@ -33,8 +35,10 @@ _MAX_LOAD_ATTEMPTS = 5
 _RECORDS_PER_COMMIT = 1000
 
 
-async def load_topics(config: JournalConfig) -> TopicContent:
+async def load_topics(config: JournalConfig, scratch_directory: Path | None = None) -> TopicContent:
     """Load the dataset, the idempotency keys and the shared state, up to the last commit.
+
+    The store is on disk below `scratch_directory`, if that is given. The caller closes the result's `draft`.
 
     Raises:
         StoreError: Kafka is unavailable, or the topics are unused.
@@ -45,9 +49,11 @@ async def load_topics(config: JournalConfig) -> TopicContent:
             survey = await _survey_topics(topics)
             if _is_unused(survey):
                 raise StoreError(f"the topic {config.topic} is empty")
-            content = TopicContent()
-            with contextlib.suppress(OffsetOutOfRangeError, JournalRepublished):  # a newer snapshot has appeared
+            # These errors mean that a newer snapshot has appeared.
+            with contextlib.suppress(OffsetOutOfRangeError, JournalRepublished), contextlib.ExitStack() as cleanup:
+                content = TopicContent(cleanup.enter_context(contextlib.closing(create_draft(scratch_directory))))
                 await content.load(topics, survey)
+                cleanup.pop_all()
                 return content
     raise StoreError(f"the topic {config.topic} changes faster than it can be copied")
 

@@ -5,6 +5,9 @@ lost or goes silent, the follower reconnects and continues after the last applie
 retains the next record, or has reused its number for another change, the follower resynchronizes: it fetches a new
 snapshot and applies the difference as a single change, which subscribers see like any other. Queries are answered
 from the local data throughout.
+
+With the disk engine, a start continues from the files of the last run (copy_keeper.py). Their witness is the leader's
+epoch, so the leader decides as at any reconnection whether its journal still has the follower's records.
 """
 
 from __future__ import annotations
@@ -15,16 +18,16 @@ import logging
 import tempfile
 import time
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from dataclasses import dataclass
-from typing import IO, Any
+from typing import Any
 
 import httpx
-import pyoxigraph
 
-from triplewire.broker.config import FollowConfig, PathsConfig
-from triplewire.broker.dataset.copying import apply_deltas, diff_stores
+from triplewire.broker.config import Config
+from triplewire.broker.dataset.copy_files import SavedCopy, UnprovenCopy
 from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.dataset.store_draft import StoreDraft
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError, BrokerRefused, ClientError, Gone, ShuttingDown, StoreError
 from triplewire.broker.journal.feed import (
@@ -33,7 +36,6 @@ from triplewire.broker.journal.feed import (
     RecordTooLarge,
     SnapshotStreamHeader,
     decode_and_normalize_record,
-    load_snapshot,
 )
 from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
 from triplewire.broker.journal.record import JournalRecord, RecordFrame
@@ -42,13 +44,13 @@ from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.gates.journal_feed import JOURNAL_EPOCH_ID_HEADER, OXIGRAPH_VERSION_HEADER
 
+from .copy_keeper import CopyKeeper, CopyProgress
 from .forwarder import AppliedRecordTracker
 from .leader import create_leader_auth, create_leader_client
 
 log = logging.getLogger("triplewire.broker.replication")
 
 MAX_RETRY_DELAY_S = 5.0
-_MAX_IN_MEMORY_SNAPSHOT_BYTES = 16 * 1024 * 1024
 _MAX_HEARTBEAT_GAP_S = 3.0  # the leader sends heartbeats more often than this
 
 
@@ -96,11 +98,10 @@ class ReplicationState:
 class _FetchedDataset:
     """A copy of the leader's dataset at one sequence number."""
 
-    store: pyoxigraph.Store
-    quad_count: int
+    draft: StoreDraft
     last_sequence_number: int
     journal_epoch_id: str
-    snapshot_sequence_number: int
+    snapshot_sequence_number: int | None  # None if the copy continues from saved files
     last_record_time_ms: int = 0  # unknown if no record follows the snapshot
 
 
@@ -119,7 +120,8 @@ class ResyncRequired(Exception):
 class Follower:
     """Client that applies a leader's changes through the local scheduler. Create it on the event loop."""
 
-    def __init__(self, config: FollowConfig, paths: PathsConfig, dataset: Dataset) -> None:
+    def __init__(self, settings: Config, dataset: Dataset) -> None:
+        config, paths = settings.follow, settings.paths
         self.replication_state = ReplicationState()
         self.last_error = ""  # why replication last failed
         self.display_url = redact_url_credentials(config.url)
@@ -130,31 +132,68 @@ class Follower:
         self.auth = create_leader_auth(config, paths)
         self._http = create_leader_client(config, httpx.Timeout(config.timeout_s, read=config.silence_s), self.auth)
         self.applied_record_tracker = AppliedRecordTracker()
+        self.copy_keeper = CopyKeeper(dataset, settings.store.flush_s, self._read_progress)
 
     async def load_initial_dataset(self) -> None:
-        """Fill the dataset from the leader's snapshot, waiting for the leader if needed. Call this before serving.
+        """Fill the dataset from saved files or a snapshot, waiting for the leader if needed. Call this before serving.
 
         Raises:
-            StoreError: The leader has no journal, or refuses this broker.
+            StoreError: The leader has no journal, or refuses this broker, or the disk has failed.
         """
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         while True:
             try:
-                fetched = await self._fetch_dataset()
-                break
+                await self._install_initial_dataset()
+                return
             except LeaderRefused as error:
                 raise StoreError(redact_url_credentials(f"{self._journal_url} can't be followed: {error}")) from error
             except (LeaderUnavailable, ResyncRequired) as error:
                 self._report_error(f"waiting for the leader: {error}")
             await asyncio.sleep(backoff.next_delay_s())
-        self._dataset.set_initial_store(fetched.store, fetched.quad_count, fetched.last_sequence_number)
+
+    async def _install_initial_dataset(self) -> None:
+        async with contextlib.AsyncExitStack() as stack:
+            fetched = await self.copy_keeper.resume(self._continue_saved_copy)
+            if fetched is None:
+                fetched = await self._fetch_dataset(await stack.enter_async_context(self.copy_keeper.open_draft()))
+            sequence = fetched.last_sequence_number
+            quad_count = await self.copy_keeper.install(fetched.draft, sequence, fetched.journal_epoch_id)
         self._reset_replication_position(fetched)
-        log.info(
-            "%s: started with %d quads at record %d",
-            self._config.url,
-            fetched.quad_count,
-            fetched.last_sequence_number,
-        )
+        log.info("%s: started with %d quads at record %d", self._config.url, quad_count, sequence)
+
+    async def _continue_saved_copy(self, saved: SavedCopy) -> _FetchedDataset:
+        """Have the leader confirm the records that the files may have, and replay all records after the checkpoint."""
+        checkpoint, epoch = saved.checkpoint, saved.mark.witness
+        if not checkpoint.details.isdigit():
+            raise UnprovenCopy("the files are not the copy of a leader")
+        marked_sequence = max(saved.mark.sequence, checkpoint.sequence)
+        fetched = _FetchedDataset(saved, checkpoint.sequence, epoch, None, int(checkpoint.details))
+        try:
+            if marked_sequence > checkpoint.sequence and saved.is_mark_reliable:
+                async with self._open_record_feed(epoch, marked_sequence) as response:
+                    epoch = _read_epoch(response)
+            async with self._open_record_feed(epoch, checkpoint.sequence) as response:
+                # Within one epoch, the journal has lost no record, however far the files have got.
+                if _read_epoch(response) != epoch and not saved.is_mark_reliable:
+                    raise UnprovenCopy("the system went down, and the leader has restarted too")
+                if _read_epoch(response) != epoch and marked_sequence > checkpoint.sequence:
+                    raise LeaderUnavailable("the leader has just restarted")
+                await self.copy_keeper.mark_durably(marked_sequence, _read_epoch(response))
+                await self._apply_existing_records(
+                    response,
+                    fetched,
+                    lambda sequence: self.copy_keeper.mark(max(sequence, marked_sequence), _read_epoch(response)),
+                )
+        except ResyncRequired as reason:
+            raise UnprovenCopy(
+                f"the leader has been restored or replaced, or has pruned the records that the files lack: {reason}"
+            ) from reason
+        return fetched
+
+    def _read_progress(self) -> CopyProgress:
+        sequence = self.replication_state.applied_sequence_number
+        details = b"%d" % self.replication_state.last_applied_record_time_ms
+        return CopyProgress(sequence, sequence, lambda: lambda: details)
 
     async def read_past_records(
         self, first: int, last: int, _not_before_ms: int
@@ -224,7 +263,9 @@ class Follower:
         async with self._open_record_feed(
             self._leader_journal_epoch_id, self.replication_state.applied_sequence_number
         ) as response:
-            self._leader_journal_epoch_id = response.headers.get(JOURNAL_EPOCH_ID_HEADER, "")
+            if (epoch := _read_epoch(response)) != self._leader_journal_epoch_id:
+                await self.copy_keeper.mark_durably(self.replication_state.applied_sequence_number, epoch)
+                self._leader_journal_epoch_id = epoch
             self.replication_state.connected = self.replication_state.is_catching_up = True
             self.replication_state.connection_count += 1
             await self._apply_record_feed(response, scheduler)
@@ -277,6 +318,7 @@ class Follower:
                         self.replication_state.leader_sequence_number, message.sequence_number
                     )
                     self.replication_state.leader_time_ms = max(self.replication_state.leader_time_ms, message.time_ms)
+                    self.copy_keeper.mark(message.sequence_number, self._leader_journal_epoch_id)
                     pending.append((message, scheduler.enqueue_replicated_delta(change)))
                     if len(pending) > self._config.waiting:
                         await self._wait_for_pending_records(pending, self._config.waiting // 2)
@@ -314,10 +356,13 @@ class Follower:
         self.applied_record_tracker.mark_applied(sequence, result)
 
     async def _resync_from_snapshot(self, scheduler: Scheduler) -> None:
-        fetched = await self._fetch_dataset()
-        delta = await asyncio.to_thread(diff_stores, self._dataset.store, fetched.store)
+        async with self.copy_keeper.open_draft() as draft:
+            fetched = await self._fetch_dataset(draft)
+            delta = await asyncio.to_thread(draft.compute_delta_from, self._dataset.store)
+        assert fetched.snapshot_sequence_number is not None
         # The leader keeps all records after its snapshot. If it cannot continue from one, it has been restored.
         is_restored = fetched.snapshot_sequence_number <= self.replication_state.applied_sequence_number
+        await self.copy_keeper.invalidate()
         await scheduler.enqueue_replicated_delta(
             JournalReplayRequest(
                 delta,
@@ -328,6 +373,7 @@ class Follower:
             )
         )
         self._reset_replication_position(fetched)
+        self.copy_keeper.start_revision(fetched.last_sequence_number, fetched.journal_epoch_id)
         log.info(
             "%s: resynchronized to record %d, +%d -%d quads",
             self._config.url,
@@ -338,7 +384,7 @@ class Follower:
 
     def _reset_replication_position(self, fetched: _FetchedDataset) -> None:
         self._leader_journal_epoch_id = fetched.journal_epoch_id
-        self.replication_state.snapshot_count += 1
+        self.replication_state.snapshot_count += fetched.snapshot_sequence_number is not None
         self.replication_state.last_applied_record_time_ms = fetched.last_record_time_ms
         self.replication_state.applied_sequence_number = self.replication_state.leader_sequence_number = (
             fetched.last_sequence_number
@@ -346,27 +392,38 @@ class Follower:
         self.replication_state.last_received_at = time.monotonic()
         self.applied_record_tracker.skip_to_sequence_number(fetched.last_sequence_number)
 
-    async def _fetch_dataset(self) -> _FetchedDataset:
-        """Fetch the leader's current dataset: a snapshot, with the later records applied to it."""
-        header, store = await self._download_snapshot()
-        fetched = _FetchedDataset(store, header.quads, header.sequence, header.epoch, header.sequence)
+    async def _fetch_dataset(self, draft: StoreDraft) -> _FetchedDataset:
+        """Fill an empty store with the leader's current dataset: a snapshot, with the later records applied to it."""
+        header = await self._download_snapshot(draft)
+        fetched = _FetchedDataset(draft, header.sequence, header.epoch, header.sequence)
         async with self._open_record_feed(header.epoch, header.sequence) as response:
-            parser = JournalFeedParser(self._config.record_bytes)
-            oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, OXIGRAPH_VERSION)
-            async for data in response.aiter_raw():
-                messages = parser.feed(data)
-                frames = [message for message in messages if not isinstance(message, JournalHeartbeat)]
-                deltas = [decode_and_normalize_record(frame, oxigraph_version).to_quad_delta() for frame in frames]
-                fetched.quad_count += await asyncio.to_thread(apply_deltas, store, deltas)
-                if frames:
-                    fetched.last_sequence_number = frames[-1].sequence_number
-                    fetched.last_record_time_ms = frames[-1].time_ms
-                if len(frames) < len(messages):  # the first heartbeat follows the last existing record
-                    return fetched
+            if _read_epoch(response) != header.epoch:  # It may have lost later records that the snapshot has.
+                raise LeaderUnavailable("the leader has just restarted")
+            await self._apply_existing_records(response, fetched, lambda _: None)
+        return fetched
+
+    async def _apply_existing_records(
+        self, response: httpx.Response, fetched: _FetchedDataset, before_write: Callable[[int], None]
+    ) -> None:
+        """Apply the records that the leader has so far. `before_write` gets the last number of each batch."""
+        parser = JournalFeedParser(self._config.record_bytes)
+        oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, OXIGRAPH_VERSION)
+        fetched.journal_epoch_id = _read_epoch(response)
+        async for data in response.aiter_raw():
+            messages = parser.feed(data)
+            frames = [message for message in messages if not isinstance(message, JournalHeartbeat)]
+            if frames:
+                records = [decode_and_normalize_record(frame, oxigraph_version) for frame in frames]
+                before_write(frames[-1].sequence_number)
+                await asyncio.to_thread(fetched.draft.apply_records, records)
+                fetched.last_sequence_number = frames[-1].sequence_number
+                fetched.last_record_time_ms = frames[-1].time_ms
+            if len(frames) < len(messages):  # the first heartbeat follows the last existing record
+                return
         raise LeaderUnavailable("the leader ended the connection")
 
-    async def _download_snapshot(self) -> tuple[SnapshotStreamHeader, pyoxigraph.Store]:
-        with tempfile.SpooledTemporaryFile(max_size=_MAX_IN_MEMORY_SNAPSHOT_BYTES) as file:
+    async def _download_snapshot(self, draft: StoreDraft) -> SnapshotStreamHeader:
+        with draft.create_snapshot_file() as file:
             try:
                 async with self._http.stream("GET", f"{self._journal_url}/snapshot") as response:
                     await _raise_for_status(response)
@@ -377,12 +434,11 @@ class Follower:
             except ClientError as error:
                 raise _translate_auth_token_error(error) from error
             except OSError as error:
-                raise LeaderUnavailable(
-                    f"cannot store the leader's snapshot in {tempfile.gettempdir()}: {error.strerror}"
-                ) from error
+                folder = self._dataset.directory or tempfile.gettempdir()
+                raise LeaderUnavailable(f"cannot store the leader's snapshot in {folder}: {error.strerror}") from error
             file.seek(0)
             try:
-                return await asyncio.to_thread(_load_snapshot_into_new_store, file)
+                return await asyncio.to_thread(draft.load_snapshot, file)
             except (ValueError, SyntaxError, OSError) as error:
                 raise LeaderUnavailable(f"invalid snapshot: {error}") from error
 
@@ -395,9 +451,8 @@ class Follower:
         return self.replication_state.to_health_report(self.display_url)
 
 
-def _load_snapshot_into_new_store(file: IO[bytes]) -> tuple[SnapshotStreamHeader, pyoxigraph.Store]:
-    store = pyoxigraph.Store()
-    return load_snapshot(file, store), store
+def _read_epoch(response: httpx.Response) -> str:
+    return str(response.headers.get(JOURNAL_EPOCH_ID_HEADER, ""))
 
 
 async def _raise_for_status(response: httpx.Response) -> None:

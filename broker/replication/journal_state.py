@@ -39,6 +39,11 @@ class JournalState:
         self._watchers: dict[str, Callable[[StateChanges], None]] = {}
         self._incomplete_line = b""
 
+    @property
+    def has_incomplete_line(self) -> bool:
+        """Whether the last message has ended within a line, which `export` would leave out."""
+        return bool(self._incomplete_line)
+
     def get_entries(self, namespace: str) -> Mapping[str, str]:
         """Return the entries of a namespace."""
         return self._namespaces.get(namespace, {})

@@ -4,7 +4,7 @@ One broker is the writer (election.py): it applies updates, and responds once Ka
 other brokers apply the messages from the topic (local_copy.py), and forward their updates (shared_writes.py)::
 
     reading --elected, topics intact, and caught up--> writing
-    writing --not elected, a commit failed, or damage--> rollback --> reading
+    writing --not elected, a commit or the disk failed, or damage--> rollback --> reading
     reading --the next message is gone, or the journal was republished--> reload --> reading
 
 One task makes these transitions. Other tasks check the topics (integrity.py), take part in the election, and resign if
@@ -21,14 +21,25 @@ import contextlib
 import logging
 import time
 from collections.abc import AsyncGenerator
+from functools import partial
 from typing import Any, NamedTuple
 
 import httpx
 from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 
 from triplewire.broker.config import Config
+from triplewire.broker.dataset.copy_files import SavedCopy, UnprovenCopy
+from triplewire.broker.dataset.store_draft import StoreDraft
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import BrokerError, Conflict, Gone, JournalTopicDamaged, Overloaded, StoreError
+from triplewire.broker.errors import (
+    BrokerError,
+    Conflict,
+    Gone,
+    JournalTopicDamaged,
+    Overloaded,
+    StoreError,
+    UpdateOutcomeUnknown,
+)
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.outbound.kafka import close_consumer, describe_error
 from triplewire.broker.runtime.backoff import Backoff
@@ -51,6 +62,7 @@ from .topic import (
     find_offset_before_record,
 )
 from .topic_admin import REFUSALS, TopicAdmin, warn_about_weak_replication
+from .topic_checkpoint import SavedTopic
 from .writer import JournalWriter, publish_new_generation
 from .writer_probe import WriterProbe
 from .writer_role import ElectedWriterRole
@@ -88,7 +100,8 @@ class KafkaReplica:
         self._config = config.journal
         self._topics = KafkaJournalTopics(config.journal, KAFKA_TIMEOUT_S)
         self.display_url = self._topics.address.display_url
-        self.copy = LocalCopy(store, scheduler)
+        self.copy = LocalCopy(config, store, scheduler)
+        self.copy_keeper = self.copy.keeper
         self.replication_state = self.copy.progress
         self.last_error = ""
         self.skips_damage = False
@@ -106,13 +119,13 @@ class KafkaReplica:
         self._watchdog = WriterWatchdog(self._resign)
         self._is_republishing = False
         self._resignation: _Resignation | None = None
-        # The damage that was skipped at the start, that the periodic check has found, and that reading has met.
-        self._skipped_damage = self._checked_damage = self._read_damage = ""
+        # The damage that the periodic check has found, and that reading has met.
+        self._checked_damage = self._read_damage = ""
 
     # --- loading ------------------------------------------------------------------------------------------------
 
     async def load_initial_dataset(self) -> None:
-        """Fill the dataset from the newest snapshot and the topic, waiting for Kafka if it is unavailable.
+        """Fill the dataset from saved files or the newest snapshot, and from the topic. Wait for Kafka if needed.
 
         Raises:
             StoreError: Kafka refuses this broker, or the topics do not hold a complete dataset.
@@ -122,7 +135,7 @@ class KafkaReplica:
         url = self.display_url
         while True:
             try:
-                content = await self._prepare_and_load_topics()
+                await self._prepare_and_load_topics()
                 break
             except REFUSALS as error:
                 raise StoreError(f"{url} can't be used: {error}{self._topics.acls.advise(error)}") from error
@@ -135,27 +148,62 @@ class KafkaReplica:
                 self._report_error(f"waiting for Kafka: {describe_error(error)}")
                 await asyncio.sleep(backoff.next_delay_s())
         warn_about_weak_replication([self._survey.journal_topic, self._survey.snapshot_topic])
-        self._skipped_damage = content.damage
-        await self.copy.install(content)
         self._record_survey(self._survey)
-        log.info("%s: started at record %d", url, content.position.sequence)
+        log.info("%s: started at record %d", url, self.copy.position.sequence)
 
-    async def _prepare_and_load_topics(self) -> TopicContent:
+    async def _prepare_and_load_topics(self) -> None:
         async with TopicAdmin.connect(self._topics) as admin:
             await admin.prepare_topics(repair=self.skips_damage)
             progress = await read_writer_progress(admin)
-        content = await self._load_topics(skips_damage=self.skips_damage)
+        async with contextlib.AsyncExitStack() as stack:
+            content = await self.copy_keeper.resume(partial(self._continue_saved_copy, progress))
+            if content is None:
+                draft = await stack.enter_async_context(self.copy_keeper.open_draft())
+                content = await self._load_topics(draft, skips_damage=self.skips_damage)
+                self._check_has_reached(content, progress)
+            await self.copy.install(content)
+
+    async def _continue_saved_copy(self, progress: TopicPosition, saved: SavedCopy) -> TopicContent:
+        """Prove that the topic has the records that the files may have, and replay from their checkpoint."""
+        topic = await asyncio.to_thread(SavedTopic.decode, saved, skips_damage=self.skips_damage)
+        content = topic.content
+        survey = self._survey = await self._inspector.survey()
+        with content.handle_damage():
+            survey.check_completeness()
+        try:
+            await topic.prove(self._topics, survey)
+        except UnprovenCopy:
+            if not (self.skips_damage and topic.is_best_remainder(survey)):
+                raise
+            with content.handle_damage():  # The files are kept, so that they can be republished.
+                raise describe_lost_records(survey, content.position.sequence) from None
+            return content
+
+        def mark(position: TopicPosition) -> None:
+            if position.sequence > saved.mark.sequence:
+                self.copy_keeper.mark(position.sequence, position.witness)
+
+        try:
+            await content.catch_up(self._topics, survey, mark)
+        except JournalTopicDamaged as error:  # The newest snapshot may be later than the damage.
+            raise UnprovenCopy(error.description) from error
+        if content.position.sequence < saved.mark.sequence:
+            raise KafkaError("the topic has changed during the start")
+        self._check_has_reached(content, progress)
+        return content
+
+    def _check_has_reached(self, content: TopicContent, progress: TopicPosition) -> None:
+        """Raise unless the loaded content has all records that the last writer has reported."""
         loaded = content.position
         if (loaded.generation, loaded.sequence) < (progress.generation, progress.sequence):
             if loaded.next_offset < progress.next_offset <= self._survey.journal_range.stop and not self.skips_damage:
                 raise KafkaError("the last transaction is not complete yet")
             with content.handle_damage():
                 raise describe_lost_records(self._survey, progress.sequence)
-        return content
 
-    async def _load_topics(self, *, skips_damage: bool = False) -> TopicContent:
+    async def _load_topics(self, draft: StoreDraft, *, skips_damage: bool = False) -> TopicContent:
         survey = self._survey = await self._inspector.survey()
-        content = TopicContent(skips_damage)
+        content = TopicContent(draft, skips_damage)
         await content.load(self._topics, survey)
         self.replication_state.snapshot_count += survey.manifest is not None
         return content
@@ -210,13 +258,14 @@ class KafkaReplica:
             await close_consumer(consumer)
 
     async def _reload(self) -> None:
-        content = await self._load_topics()
-        own = self.copy.position
-        if (content.position.generation, content.position.sequence) < (own.generation, own.sequence):
-            raise describe_lost_records(self._survey, own.sequence)
-        await self.copy.replace(content)
-        await self._close_consumer()
-        self._skipped_damage = self._checked_damage = self._read_damage = ""
+        async with self.copy_keeper.open_draft() as draft:
+            content = await self._load_topics(draft)
+            own = self.copy.position
+            if (content.position.generation, content.position.sequence) < (own.generation, own.sequence):
+                raise describe_lost_records(self._survey, own.sequence)
+            await self._close_consumer()
+            await self.copy.replace(content)
+        self._checked_damage = self._read_damage = ""
         log.warning("loaded the dataset again, up to record %d", content.position.sequence)
 
     # --- transitions --------------------------------------------------------------------------------------------
@@ -276,10 +325,11 @@ class KafkaReplica:
 
     async def _take_step(self) -> None:
         if (writer := self.writer) is not None:
-            if writer.ended.is_set() or not self.election.is_elected or self.damage or self.copy.needs_reload:
-                has_failed = writer.ended.is_set() and self.election.is_elected
+            has_failed = writer.ended.is_set() or self.copy.has_failed_store
+            is_elected = self.election.is_elected
+            if has_failed or not is_elected or self.damage or self.copy.needs_reload:
                 await self._step_down(writer)
-                if has_failed:
+                if has_failed and is_elected:
                     self._watchdog.record_failed_term()
                 return
             await writer.run_due_work(self._survey)
@@ -288,7 +338,7 @@ class KafkaReplica:
                     await writer.ended.wait()
         elif self.copy.needs_reload:
             await self._reload()
-        elif self._checked_damage or self._skipped_damage:
+        elif self._checked_damage or self.copy.skipped_damage:
             await asyncio.sleep(_POLL_INTERVAL_S)
         elif self.election.is_elected:
             await self._take_over()
@@ -317,6 +367,7 @@ class KafkaReplica:
     async def _take_over(self) -> None:
         """Fence the previous writer, apply its remaining messages, and start accepting writes."""
         copy = self.copy
+        copy.check_store_has_not_failed()
         survey = await self._check_topics(thorough=True)
         known_sequence = self.election.known_sequence
         producer = JournalProducer(self._topics, survey.journal_topic.max_value_bytes)
@@ -338,7 +389,7 @@ class KafkaReplica:
         writer = self.writer = JournalWriter(self._config, self._topics, producer, copy)
         loop = asyncio.get_running_loop()
         copy.journal_queue.wait_for_commit = lambda: asyncio.run_coroutine_threadsafe(writer.commit(), loop).result()
-        copy.journal_queue.take_writer_role(copy.progress.last_applied_record_time_ms)
+        copy.journal_queue.take_writer_role(copy.progress.last_applied_record_time_ms, copy.position.records_checksum)
         self._resignation = None
         self.writer_role.start_term()
         log.info("this broker is the writer, starting at record %d", copy.position.sequence + 1)
@@ -356,6 +407,9 @@ class KafkaReplica:
         self.writer = None
         self.writer_role.end_term()
         try:
+            if self.copy.has_failed_store:  # It could not undo the queued writes.
+                with contextlib.suppress(UpdateOutcomeUnknown):
+                    await writer.commit()
             await writer.stop()
             log.warning("this broker is no longer the writer; %d updates were undone", await self.copy.roll_back())
         finally:
@@ -372,7 +426,7 @@ class KafkaReplica:
     @property
     def damage(self) -> str:
         """A description of the damage that stops updates, with its remedy, or an empty string."""
-        damage = self._skipped_damage or self._checked_damage or self._read_damage
+        damage = self.copy.skipped_damage or self._checked_damage or self._read_damage
         return f"{damage}: {_RECOVERY_HINT}" if damage else ""
 
     async def _check_topics_periodically(self) -> None:
@@ -437,7 +491,7 @@ class KafkaReplica:
                 raise Overloaded(f"cannot republish the dataset: {describe_error(error)}") from error
             finally:
                 self._is_republishing = False
-            self._skipped_damage = self._checked_damage = self._read_damage = ""
+            self.copy.skipped_damage = self._checked_damage = self._read_damage = ""
             warn_about_weak_replication([survey.journal_topic, survey.snapshot_topic])
             log.warning("republished the dataset up to record %d", self.copy.position.sequence)
             return self.copy.position.sequence
@@ -450,7 +504,7 @@ class KafkaReplica:
         except JournalTopicDamaged:
             pass
         else:
-            if self.writer is None and not (self._skipped_damage or self._read_damage):
+            if self.writer is None and not (self.copy.skipped_damage or self._read_damage):
                 raise Conflict("this broker has found no damage, and is not the writer")
         progress = await read_writer_progress(admin)
         own = self.copy.position

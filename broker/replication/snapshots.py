@@ -12,18 +12,17 @@ import logging
 import secrets
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 from pathlib import Path
 from typing import Any
 
-import pyoxigraph
 from aiokafka import AIOKafkaProducer
 
-from triplewire.broker.dataset.copying import apply_deltas
+from triplewire.broker.dataset.store_draft import DRAFT_PREFIX, StoreDraft
 from triplewire.broker.errors import JournalTopicDamaged, StoreError
-from triplewire.broker.journal.feed import SnapshotStream, load_snapshot
+from triplewire.broker.journal.feed import SnapshotStream
 from triplewire.broker.journal.receipts import (
     convert_legacy_key_counters,
     decode_receipt_from_record,
@@ -56,8 +55,6 @@ from .topic_admin import MAX_MESSAGE_BYTES
 
 log = logging.getLogger("triplewire.broker.replication")
 
-_MAX_IN_MEMORY_SNAPSHOT_BYTES = 16 * 1024 * 1024
-
 
 async def write_snapshot(
     topics: KafkaJournalTopics,
@@ -79,7 +76,8 @@ async def write_snapshot(
     quads_key, receipts_key, state_key = _make_message_keys(name)
     _, receipts = await asyncio.to_thread(store.idempotency_tracker.export_receipts)
     async with contextlib.AsyncExitStack() as stack:
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="triplewire-")))
+        prefix = "triplewire-" if dataset.directory is None else DRAFT_PREFIX
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix=prefix, dir=dataset.directory)))
         draft = await asyncio.to_thread(dataset.write_snapshot_draft, directory)
         await asyncio.to_thread(draft.publish, dataset.last_sequence_number, int(time.time() * 1000))
         stream = stack.enter_context(contextlib.closing(SnapshotStream(directory, "")))
@@ -128,9 +126,9 @@ class TopicContent:
     With `skips_damage`, loading takes whatever is readable, and stores the last problem in `damage`.
     """
 
+    draft: StoreDraft
     skips_damage: bool = False
     damage: str = ""
-    store: pyoxigraph.Store = field(default_factory=pyoxigraph.Store)
     receipts: list[IdempotencyReceipt | None] = field(default_factory=list)
     state: JournalState = field(default_factory=JournalState)
     position: TopicPosition = field(default_factory=TopicPosition)
@@ -145,17 +143,30 @@ class TopicContent:
         """
         with self.handle_damage():
             survey.check_completeness()
+        if (manifest := survey.manifest) is not None:
+            self.position = TopicPosition(manifest.generation, manifest.sequence, manifest.offset)
+            consumer = await topics.open_consumer()
+            try:
+                with self.handle_damage():
+                    await self._load_snapshot(topics, consumer, manifest, survey.snapshot_range)
+            finally:
+                await close_consumer(consumer)
+        await self.catch_up(topics, survey, lambda _: None)
+
+    async def catch_up(
+        self, topics: KafkaJournalTopics, survey: TopicSurvey, before_write: Callable[[TopicPosition], None]
+    ) -> None:
+        """Apply all messages after `position`. `before_write` gets the position after each batch, in a thread.
+
+        This raises the same errors as `load`.
+        """
         partition = topics.journal_records_partition
         consumer = await topics.open_consumer()
         try:
-            if (manifest := survey.manifest) is not None:
-                self.position = TopicPosition(manifest.generation, manifest.sequence, manifest.offset)
-                with self.handle_damage():
-                    await self._load_snapshot(topics, consumer, manifest, survey.snapshot_range)
             _, end = await read_partition_offset_range(consumer, partition)
             start = max(self.position.next_offset, survey.journal_range.start)
             async for messages in read_message_batches(consumer, partition, start, end):
-                await asyncio.to_thread(self._apply_messages, messages)
+                await asyncio.to_thread(self._apply_messages, messages, before_write)
             self.position = self.position._replace(next_offset=max(start, end))
         finally:
             await close_consumer(consumer)
@@ -179,7 +190,7 @@ class TopicContent:
         end = min(manifest.end, retained.stop)
         self.receipts += convert_legacy_key_counters(manifest.known)
         try:
-            with tempfile.SpooledTemporaryFile(max_size=_MAX_IN_MEMORY_SNAPSHOT_BYTES) as file:
+            with self.draft.create_snapshot_file() as file:
                 async for messages in read_message_batches(consumer, topics.snapshot_chunks_partition, first, end):
                     for message in messages:
                         if message.key == quads_key:
@@ -189,11 +200,11 @@ class TopicContent:
                         elif message.key == state_key:
                             self.state.apply_message(message.value)
                 file.seek(0)
-                await asyncio.to_thread(load_snapshot, file, self.store)
+                await asyncio.to_thread(self.draft.load_snapshot, file)
         except (ValueError, TypeError, SyntaxError) as error:
             raise JournalTopicDamaged(f"the newest snapshot is incomplete: {error}") from error
 
-    def _apply_messages(self, messages: list[Any]) -> None:
+    def _apply_messages(self, messages: list[Any], before_write: Callable[[TopicPosition], None]) -> None:
         records = []
         for message in messages:
             sequence = self.position.sequence
@@ -202,8 +213,9 @@ class TopicContent:
                 sequence = max(sequence, record.sequence_number)
                 self.last_record_time_ms = record.time_ms
                 self.receipts.append(decode_receipt_from_record(record.receipt_and_client, sequence, record.time_ms))
-            self.position = self.position.advance(message.offset, message.value or b"", sequence)
-        apply_deltas(self.store, (record.to_quad_delta() for record in records))
+            self.position = self.position.advance(message.offset, message.key, message.value or b"", sequence)
+        before_write(self.position)
+        self.draft.apply_records(records)
 
     def _read_message(self, message: Any) -> JournalRecord | None:
         with self.handle_damage():

@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 from aiokafka import AIOKafkaProducer, TopicPartition
 from aiokafka.errors import KafkaError
 
+from triplewire.broker.dataset.shared_journal_queue import extend_records_checksum
 from triplewire.broker.errors import JournalTopicDamaged, StoreError
 from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
 from triplewire.broker.journal.record import JournalRecord
@@ -74,6 +75,9 @@ class TopicPosition(NamedTuple):
         last_offset: The offset of the last message, or -1 if the broker has read none.
         last_checksum: The checksum of that message, by which the broker recognizes that the topic still has it.
         total_bytes: The approximate size of the messages since the snapshot that the broker has loaded.
+        anchor_offset, anchor_checksum: The same as for the last message, for the last one that is not shared state.
+            Such a message has a time or random bytes, so that no other topic has it.
+        records_checksum: The checksum of all records since that snapshot.
     """
 
     generation: int = 0
@@ -82,17 +86,32 @@ class TopicPosition(NamedTuple):
     last_offset: int = -1
     last_checksum: int = 0
     total_bytes: int = 0
+    anchor_offset: int = -1
+    anchor_checksum: int = 0
+    records_checksum: int = 0
 
-    def advance(self, offset: int, value: bytes, sequence: int) -> TopicPosition:
+    @property
+    def witness(self) -> str:
+        """The witness for a mark of this position's records (`broker/dataset/copy_files.py`)."""
+        return str(self.records_checksum)
+
+    def advance(self, offset: int, key: bytes | None, value: bytes, sequence: int) -> TopicPosition:
         """Return the position after the message at `offset`."""
         total_bytes = self.total_bytes + len(value) + _STORED_OVERHEAD_BYTES
+        checksum = zlib.crc32(value)
+        is_anchor = key != STATE_KEY
         return TopicPosition(
             self.generation,
             sequence,
             next_offset=offset + 1,
             last_offset=offset,
-            last_checksum=zlib.crc32(value),
+            last_checksum=checksum,
             total_bytes=total_bytes,
+            anchor_offset=offset if is_anchor else self.anchor_offset,
+            anchor_checksum=checksum if is_anchor else self.anchor_checksum,
+            records_checksum=self.records_checksum
+            if key is not None
+            else extend_records_checksum(self.records_checksum, value),
         )
 
 

@@ -13,6 +13,7 @@ from aiokafka.errors import KafkaError
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import BrokerError, NotTheJournalWriter, UpdateOutcomeUnknown
+from triplewire.broker.journal.journal import compute_snapshot_interval
 from triplewire.broker.model.shared_state import StateChanges
 from triplewire.broker.outbound.kafka import close_consumer, describe_error
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -92,11 +93,16 @@ class JournalWriter:
         """Start a snapshot if one is due, and commit state changes that no update has taken along."""
         # The first snapshot is written at once, because it proves later that the journal topic was not empty.
         is_first = survey.manifest is None and not self._has_published_snapshot
-        is_due = self._copy.position.total_bytes - self._copy.bytes_at_snapshot >= self._config.snapshot_bytes
+        is_due = self._copy.position.total_bytes - self._copy.bytes_at_snapshot >= self._compute_snapshot_interval()
         if (is_first or is_due) and (self._snapshot_task is None or self._snapshot_task.done()):
             self._snapshot_task = asyncio.create_task(self._publish_snapshot(survey, prune=is_due))
         if self._queued_state:
             await self.commit()
+
+    def _compute_snapshot_interval(self) -> float:
+        """Return the bytes between two snapshots. On disk, they grow with the dataset, as for a single broker."""
+        store = self._copy.store
+        return compute_snapshot_interval(self._config, store.quad_count if store.dataset.is_on_disk else 0)
 
     async def stop(self) -> None:
         """End the term, and wait for the commit in progress."""
@@ -141,10 +147,12 @@ class JournalWriter:
                 raise UpdateOutcomeUnknown(f"Kafka did not confirm the commit: {describe_error(error)}") from error
             position = self._copy.position
             for offset, (key, value) in zip(offsets, messages, strict=True):
-                position = position.advance(offset, value, position.sequence + (key is None))
+                position = position.advance(offset, key, value, position.sequence + (key is None))
             if manifest is not None and not (writes or state):  # its own mark must not make the next snapshot due
                 position = position._replace(total_bytes=self._copy.position.total_bytes)
             self._copy.move_to(position)
+            if writes:
+                self._copy.progress.last_applied_record_time_ms = writes[-1].time_ms
             self._queue.confirm_commit()
             self._copy.state.apply_message(state)
             return manifest_offset
@@ -255,7 +263,7 @@ async def publish_dataset(
             await producer.commit()
     finally:
         await producer.close()
-    return position.advance(offset, first_message.value, position.sequence), manifest, manifest_offset
+    return position.advance(offset, *first_message, position.sequence), manifest, manifest_offset
 
 
 async def _send_manifest(topics: KafkaJournalTopics, producer: JournalProducer, manifest: KafkaSnapshotManifest) -> int:

@@ -35,7 +35,7 @@ from .ports import ListeningAddresses, bind_http_sockets, open_http_ports, open_
 from .settings.checking import CheckedSettings, check_settings
 from .settings.literal_graphs import LiteralGraphWatcher
 from .settings.source import SettingsSource
-from .stores import StoreTaker, open_store_without_derivers
+from .stores import StoreTaker, check_kind_of_directory, open_store_without_derivers
 from .wiring import Broker, open_access_control
 
 log = logging.getLogger("triplewire.broker.app")
@@ -104,6 +104,7 @@ async def serve_broker(
         OSError: A port cannot be opened.
     """
     settings = check_settings(config)
+    check_kind_of_directory(config)  # before the logins create their files
     tls = ServerCertificate(config.tls) if config.tls.certificate else None
     file_guard = FileGuard()
     async with contextlib.AsyncExitStack() as stack:
@@ -226,6 +227,7 @@ def run(
         OSError: A port cannot be opened.
     """
     programs.configure_server_process(config.log)
+    check_kind_of_directory(config)
     if repair:
         from .backup.side_files import repair_files
 

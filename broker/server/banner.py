@@ -47,10 +47,11 @@ def format_startup_banner(config: Config, addresses: ListeningAddresses) -> list
 def _describe_data_location(config: Config) -> str:
     if config.store.query_endpoint:
         return f"at {redact_url(config.store.query_endpoint)}"
+    copy = f", with a copy in {config.store.data}" if config.store.data else ""
     if config.follow.url:
-        return f"at {config.follow.url}, which this broker follows"
+        return f"at {config.follow.url}, which this broker follows{copy}"
     if config.journal.kafka:
-        return f"in the topic {config.journal.topic} at {config.journal.kafka}, shared with other brokers"
+        return f"in the topic {config.journal.topic} at {config.journal.kafka}, shared with other brokers{copy}"
     if config.store.data:
         return f"in the directory {config.store.data}" + (", queried on disk" if config.store.engine == "disk" else "")
     return "in memory only, and lost when the broker stops (use --data DIR to persist it)"

@@ -51,7 +51,7 @@ class CatchUp:
         if self._saved_clock is None or not _waits_for_inputs(config):
             return
         reached_s = self._saved_clock.reached_s
-        if not reached_s and config.store.data and not config.journal.kafka:
+        if not reached_s and config.has_own_journal:
             reached_s = self._saved_clock.resumed_from_s  # an earlier version has written the directory
         if reached_s:
             now_ns = self._read_clock()

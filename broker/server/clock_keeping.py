@@ -45,13 +45,14 @@ def resume_clock(
         _resume_from_cluster(clock, cluster.shared_state, cluster.replica.replication_state.last_applied_record_time_ms)
         share = partial(_save_in_cluster, clock, cluster.shared_state, supervisor)
         return cluster.replica.writer_role.run_while_writer(supervisor, "sharing the clock", share)
-    if store.data:  # opening a data directory has resumed the clock
+    if config.has_own_journal:  # opening a data directory has resumed the clock
         return save_in_directory(clock, Path(store.data), supervisor)
-    if has_histories:
+    if store.data or has_histories:
         from triplewire.broker.history.storage.schema import FILE_SUFFIX
 
-        resume_from_directory(clock, Path(store.history_directory), f"*{FILE_SUFFIX}")
-        return save_in_directory(clock, Path(store.history_directory), supervisor)
+        directory = Path(store.data or store.history_directory)
+        resume_from_directory(clock, directory, f"*/*{FILE_SUFFIX}" if store.data else f"*{FILE_SUFFIX}")
+        return save_in_directory(clock, directory, supervisor)
     return contextlib.nullcontext()
 
 
@@ -64,7 +65,7 @@ def create_clock_saver(
     """
     if cluster is not None:
         return partial(_share_state, clock, cluster.shared_state.open_session(_NAMESPACE))
-    if config.store.data:
+    if config.has_own_journal:
         return partial(asyncio.to_thread, save_clock_state, Path(config.store.data), clock)
     return None
 

@@ -91,7 +91,7 @@ class Replication:
         from triplewire.broker.replication.follower import Follower
         from triplewire.broker.replication.forwarder import UpdateForwarder
 
-        follower = self.follower = Follower(config.follow, config.paths, store.dataset)
+        follower = self.follower = Follower(config, store.dataset)
         self.leader_auth = follower.auth
         self.forwarder = self.leader_forwarder = UpdateForwarder(
             config.follow, config.paths, follower.auth, follower.applied_record_tracker
@@ -125,6 +125,7 @@ class Replication:
         """Apply the updates of the broker that this one replicates, while the block runs."""
         async with contextlib.AsyncExitStack() as stack:
             if self.follower is not None:
+                await stack.enter_async_context(self.follower.copy_keeper.running(supervisor))
                 replicate = partial(self.follower.run, self._scheduler)
                 await stack.enter_async_context(supervisor.running("the replication", replicate))
             if self.cluster is not None:

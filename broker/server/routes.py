@@ -206,7 +206,7 @@ def _add_replication_routes(
     if replication.journal_gate is not None:
         for path in (base, f"{base}/snapshot"):
             router.add_route(path, replication.journal_gate, journal_feed.METHODS, Scope.ADMIN)
-    if digests is not None and (config.store.data or config.journal.kafka):
+    if digests is not None and (config.has_own_journal or config.journal.kafka):
         gate = broker.gate_wrappers.wrap_write_gate(
             restricted_writes.RestrictedWriteGate(broker.engine.scheduler, digests)
         )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 import pyoxigraph
@@ -11,6 +12,7 @@ from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
 from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.journal.copy_folder import check_is_not_copy, check_may_hold_copy
 from triplewire.broker.readers.launchers import (
     DiskStoreReaderProcessLauncher,
     ForkedReaderProcessLauncher,
@@ -31,6 +33,13 @@ if TYPE_CHECKING:
 _MAX_REMOTE_ENDPOINT_WAIT_S = 0.5  # after this time, a subscription is evaluated in the background
 
 StoreTaker: TypeAlias = Callable[[], pyoxigraph.Store]  # returns an in-memory store that already has data
+
+
+def check_kind_of_directory(config: Config) -> None:
+    """Raise `StoreError` if a single broker is given the directory of a copy, or the other way around."""
+    if config.store.data:
+        check = check_may_hold_copy if config.is_copy else check_is_not_copy
+        check(Path(config.store.data))
 
 
 def open_store(config: Config, deletion_clock: DeletionClock | None = None) -> EmbeddedStore | EndpointStore:
@@ -63,7 +72,9 @@ def open_store_without_derivers(
 
         return EndpointStore(config.store, config.sparql, config.limits, _MAX_REMOTE_ENDPOINT_WAIT_S)
     if take_store is None:
-        dataset = open_dataset(config.store, config.journal, deletion_clock, allows_full_disk=True)
+        dataset = open_dataset(
+            config.store, config.journal, deletion_clock, allows_full_disk=True, is_follower=bool(config.follow.url)
+        )
     else:
         store = take_store()
         dataset = Dataset(store, DeletedQuadTracker(len(store)), deletion_clock=deletion_clock)
@@ -101,8 +112,8 @@ def _create_query_process_pool(
 ) -> ReaderProcessPool:
     launcher: ReaderProcessLauncher
     if dataset.is_on_disk:
-        assert dataset.persistent_storage is not None
-        copier = dataset.open_store_copier(dataset.persistent_storage.directory / "store")
+        assert dataset.directory is not None
+        copier = dataset.open_store_copier(dataset.directory / "store")
         launcher = DiskStoreReaderProcessLauncher(copier)
         add_write_listener = copier.write_listeners.append
     else:

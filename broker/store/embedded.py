@@ -139,11 +139,11 @@ class EmbeddedStore:
     def set_runs_on_event_loop(self, *, enabled: bool) -> bool:
         """Set whether updates run directly on the event loop, and return whether the store supports that.
 
-        A dataset with a journal does not, because its writes may wait for the disk.
+        A dataset with a journal or files does not, because its writes may wait for the disk.
         """
         if (
             self.query_evaluator is None
-            or self.dataset.persistent_storage is not None
+            or self.dataset.directory is not None
             or self.dataset.shared_journal_queue is not None
         ):
             return False

@@ -10,6 +10,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from triplewire.broker.dataset.disk_copy import DiskCopy
 from triplewire.broker.dataset.disk_engine import DiskStoreManager
 from triplewire.broker.errors import RequestError, StoreError
 from triplewire.broker.model import QueryForm
@@ -23,7 +24,9 @@ _POLL_INTERVAL_S = 0.05
 
 
 def retry_after_rebuild(
-    write_results: Callable[[SerializedResultSink], None], sink: CancelableResultSink, disk_store: DiskStoreManager
+    write_results: Callable[[SerializedResultSink], None],
+    sink: CancelableResultSink,
+    disk_store: DiskStoreManager | DiskCopy,
 ) -> None:
     """Call `write_results`. If it fails without output while the store's files are lost, retry once they are back."""
     rebuild_count = disk_store.rebuild_count

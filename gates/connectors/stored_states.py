@@ -86,7 +86,7 @@ class StoredStates:
     """The states of a broker's connectors: files, or namespaces of `shared_state` if the broker is on Kafka."""
 
     def __init__(self, config: Config, shared_state: SharedState | None) -> None:
-        self._data_directory = config.store.data
+        self._data_directory = "" if config.journal.kafka else config.store.data  # Kafka has the state
         self._configured = list_configured_connectors(config)
         self._shared_state = shared_state
         self._open_places: dict[ConnectorName, _Place] = {}

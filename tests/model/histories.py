@@ -135,6 +135,12 @@ class Histories:
             names = [history["name"] for history in json.loads(_get(leader, client, "/history").text)["histories"]]
             assert names == [name for name, history in HISTORIES.items() if client.may_read(history.graph)]
 
+    def restart_follower(self, follower):
+        """Expect further points on top of those that a restarted follower has now."""
+        if self.is_enabled:
+            self._follower_points, _ = _read_points(follower)
+            self._snapshot_count = follower.call("count_snapshots")
+
     def check_follower(self, follower, snapshot_count):
         """Assert that the follower has gained the same points as the leader, or else reports a missing period."""
         if not self.is_enabled:

@@ -129,6 +129,10 @@ class Host:
                 await asyncio.sleep(0.002)
         self._connection_count = state.connection_count
 
+    async def count_snapshots(self):
+        """Return the number of snapshots that a follower has fetched since its start."""
+        return self._broker.replication.follower.replication_state.snapshot_count
+
     async def die_after(self, write_count):
         """Kill this process after `write_count` further writes, before the last write is acknowledged."""
         remaining = iter(range(write_count - 1, -1, -1))

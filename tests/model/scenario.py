@@ -97,7 +97,11 @@ class Scenario:
             print("start a follower")
             settings = self._build_settings() | {"follow": {"url": self._url(self._leader)}}
             settings["inference"] = {"hide_derived": self._inference.hides_derived}
-            settings["store"] = {"history_directory": str(self._name_path("histories"))}
+            if self._rng.random() < 0.6:
+                flush_s = self._rng.choice([0.01, 30])
+                settings["store"] = {"data": str(self._name_path("copy")), "engine": "disk", "flush_s": flush_s}
+            else:
+                settings["store"] = {"history_directory": str(self._name_path("histories"))}
             self._follower_settings = settings
             self._follower.start(self._name_path("follower.toml"), settings, self._model.now_s)
             self.subscribe()
@@ -315,6 +319,21 @@ class Scenario:
     def restart(self):
         self._stop_leader()
         self._start_leader()
+
+    @step(8)
+    def restart_follower_on_disk(self):
+        """Stop or kill the follower, and start it again after the leader has written, restarted or changed its data."""
+        if not self._follower.port or "data" not in self._follower_settings["store"]:
+            return
+        self._rng.choice([self._follower.stop, self._follower.kill])()
+        meanwhile = self._rng.choice([self.write, self.restart, self.load_into_directory, self.back_up_or_restore])
+        print(f"without the follower: {meanwhile.__name__}")
+        meanwhile()
+        self.check()
+        settings = self._follower_settings | {"history": self._histories.build_settings()}
+        self._follower.start(self._name_path("follower.toml"), settings, self._model.now_s)
+        self._histories.restart_follower(self._follower)
+        self.subscribe()
 
     @step(1.5)
     def kill_during_write(self):

@@ -2,7 +2,7 @@
 
 The brokers have logins with short tokens, a trigger, an output, an input and two histories. Thirty clients replace
 values, and one more posts readings. A reload switches between two versions of the settings, which differ in the input
-and in both histories.
+and in both histories. None, some or all of the brokers use the disk engine.
 
 `TRIPLEWIRE_SEED` chooses another order. `TRIPLEWIRE_OLDER_BROKER` is the path of the command `triplewire` of an earlier
 release, from which the second test upgrades.
@@ -25,6 +25,7 @@ from random import Random
 import httpx
 import pytest
 from support.cluster_clients import log_in, register
+from support.disk_copies import list_disk_options
 from support.reloading import write_settings
 from support.requirements import missing
 from support.running import RunningBroker, free_port
@@ -42,6 +43,7 @@ SEED = int(os.environ.get("TRIPLEWIRE_SEED", "1"))
 CLIENT_COUNT = 30
 TOKEN_S = 10
 ACTIONS = ["stop", "kill", "reload", "reload"] * 3
+ENGINES = {"memory": ["memory"] * 3, "disk": ["disk"] * 3, "mixed": ["disk", "memory", "disk"]}
 EMPTY_SECTION_REGEX = re.compile(r"^\[\w+\].*\n(?=\[|\Z)", re.MULTILINE)
 PERMISSIONS = """
 [clients.operator]
@@ -73,9 +75,12 @@ def build_sections(version, webhook_url):
 
 
 class Node:
-    """One broker, which keeps its port and its files across restarts. `executable` is None for this version."""
+    """One broker, which keeps its port and its files across restarts. `executable` is None for this version.
 
-    def __init__(self, folder, settings, executable):
+    `engine` applies only to this version.
+    """
+
+    def __init__(self, folder, settings, executable, engine):
         folder.mkdir()
         port = free_port()
         self.http = f"http://127.0.0.1:{port}"
@@ -85,15 +90,19 @@ class Node:
         self.running = None
         own_settings = f"http.port={port}", f"store.history_directory={folder}/histories"
         self._arguments = [f"--config={self.settings_path}", *(f"--set={each}" for each in (*settings, *own_settings))]
+        self._engine_options = (
+            [*list_disk_options(folder / "data"), "--set=store.flush_s=2"] if engine == "disk" else []
+        )
 
     def start(self):
-        self.running = RunningBroker.start(*self._arguments, memory=False, executable=self.executable)
+        options = [] if self.executable else self._engine_options
+        self.running = RunningBroker.start(*self._arguments, *options, memory=False, executable=self.executable)
 
 
 class Cluster:
     """The three brokers, with their operator and the receiver of their output."""
 
-    def __init__(self, kafka, folder, executable):
+    def __init__(self, kafka, folder, executable, engines):
         (folder / "permissions.toml").write_text(PERMISSIONS)
         (folder / "cluster.key").write_text(secrets.token_hex(32))
         settings = [
@@ -101,7 +110,9 @@ class Cluster:
             *("security.enabled=true", "security.issuer=https://brokers.example", f"security.token_s={TOKEN_S}"),
             *(f"security.permissions={folder}/permissions.toml", f"security.cluster_key={folder}/cluster.key"),
         ]
-        self.nodes = [Node(folder / name, settings, executable) for name in "abc"]
+        self.nodes = [
+            Node(folder / name, settings, executable, engine) for name, engine in zip("abc", engines, strict=True)
+        ]
         self.webhook = WebhookServer().start()
         self._delivered_values, self._read_request_count = set(), 0
         self._operator, self._token, self._token_time = None, None, 0.0
@@ -309,9 +320,9 @@ def is_within(time_text, periods):
     return any(is_before(start, time_text) and is_before(time_text, end) for start, end in periods)
 
 
-def run_scenario(kafka, folder, executable):
+def run_scenario(kafka, folder, executable, engines):
     rng = Random(SEED)
-    with contextlib.closing(Cluster(kafka, folder, executable)) as cluster:
+    with contextlib.closing(Cluster(kafka, folder, executable, engines)) as cluster:
         cluster.start()
         clients = Clients(cluster, folder / "credentials.json", rng)
         scenario = Scenario(cluster, clients)
@@ -341,10 +352,11 @@ def run_scenario(kafka, folder, executable):
         print(len(clients.acknowledged_values), "updates,", len(clients.readings), "readings")
 
 
-def test_cluster_survives_stops_kills_and_reloads(kafka, tmp_path):
-    run_scenario(kafka, tmp_path, None)
+@pytest.mark.parametrize("engines", ENGINES)
+def test_cluster_survives_stops_kills_and_reloads(kafka, tmp_path, engines):
+    run_scenario(kafka, tmp_path, None, ENGINES[engines])
 
 
 def test_cluster_survives_the_same_in_a_rolling_upgrade(kafka, tmp_path):
     executable = os.environ.get("TRIPLEWIRE_OLDER_BROKER") or missing("an earlier release ($TRIPLEWIRE_OLDER_BROKER)")
-    run_scenario(kafka, tmp_path, executable)
+    run_scenario(kafka, tmp_path, executable, ENGINES["mixed"])

@@ -12,6 +12,7 @@ import httpx
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.subscriber import Subscriber
 
+from .disk_copies import list_disk_options
 from .following import PREFIX, dataset
 from .running import RunningBroker
 
@@ -64,10 +65,11 @@ class SharedDatasetCluster:
     def health(self, broker):
         return httpx.get(f"{broker.http}/health", headers=self.headers, timeout=30).json()
 
-    def start(self, count=1, port=0):
+    def start(self, count=1, port=0, data=None):
+        """Start brokers, and return the last one. With the directory `data`, it uses the disk engine."""
+        options = [f"--set=http.port={port}", *(list_disk_options(data) if data else ())]
         for _ in range(count):
-            place = f"--set=http.port={port}"
-            self.brokers.append(RunningBroker.start(*self.settings, place, memory=False))
+            self.brokers.append(RunningBroker.start(*self.settings, *options, memory=False))
         return self.brokers[-1]
 
     def writer(self, within_s=120.0, but=None):

@@ -38,6 +38,7 @@ from triplewire.broker.dataset.opening import describe_missing_journal
 from triplewire.broker.errors import ConfigError, StoreError
 from triplewire.broker.history.storage.backup import copy_history
 from triplewire.broker.journal.backup import BackupResult, back_up, copy_data_directory, create_backup_directory
+from triplewire.broker.journal.copy_folder import check_is_not_copy
 from triplewire.broker.journal.recovery import check_is_not_incomplete_backup
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER, list_segment_start_sequences
 from triplewire.broker.journal.snapshot import SNAPSHOTS_FOLDER, list_snapshot_sequence_numbers
@@ -243,6 +244,7 @@ def is_data_directory(directory: Path) -> bool:
 def check_is_data_directory(directory: Path) -> None:
     """Raise `StoreError` unless `directory` is a finished backup, or a broker has run on it."""
     check_is_not_incomplete_backup(directory)
+    check_is_not_copy(directory)
     if not is_data_directory(directory):
         hint = "; for a security.directory, add --config" if (directory / OWNER_FILE_NAME).exists() else ""
         raise StoreError(f"{directory} has neither a journal nor snapshots, so it is no data directory or backup{hint}")

@@ -15,10 +15,9 @@ import contextlib
 import time
 from pathlib import Path
 
-import pyoxigraph
-
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.dataset.store_draft import create_draft
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.backup import create_backup_directory, verify_backup
 from triplewire.broker.journal.receipts import read_receipt_checkpoint, write_receipt_checkpoint
@@ -32,7 +31,7 @@ from triplewire.broker.store.receipt_table import IdempotencyReceiptTable
 
 from .directory import BackupReport, BrokerFileCopier
 from .manifest import write_manifest
-from .side_files import SHARED_STATE_FILE_NAME
+from .side_files import SHARED_STATE_FILE_NAME, is_within
 
 
 def back_up_topics(config: Config, out: Path) -> BackupReport:
@@ -42,14 +41,18 @@ def back_up_topics(config: Config, out: Path) -> BackupReport:
         StoreError: `out` is not empty or cannot be written, or the topics are unreachable or empty.
         JournalTopicDamaged: The topics are missing or damaged.
     """
-    copier = BrokerFileCopier(None, config, complete=True)
+    directory = Path(config.store.data) if config.store.data else None
+    if is_within(out, config.store.data):
+        raise StoreError(f"{out} is inside {directory}, so the copy would contain itself; choose another place")
+    copier = BrokerFileCopier(directory, config, complete=True)
     with create_backup_directory(out):
         copier.copy_first(out)
         copier.copy_before_cut(out)
-        content = asyncio.run(load_topics(config.journal))
-        copier.copy_after_cut(out)
-        sequence = content.position.sequence
-        write_snapshot_draft(out, content.store, sequence).publish(sequence, int(time.time() * 1000))
+        content = asyncio.run(load_topics(config.journal, out if config.store.engine == "disk" else None))
+        with contextlib.closing(content.draft):
+            copier.copy_after_cut(out)
+            sequence = content.position.sequence
+            write_snapshot_draft(out, content.draft.store, sequence).publish(sequence, int(time.time() * 1000))
         receipts = IdempotencyReceiptTable(config.idempotency)  # drops the receipts that a broker would drop
         for receipt in filter(None, content.receipts):
             receipts.add(receipt)
@@ -73,12 +76,11 @@ def restore_topics(config: Config, directory: Path) -> int:
         _, receipts = read_receipt_checkpoint(directory)
     except (OSError, ValueError) as error:
         raise StoreError(f"{directory} is not an intact backup of brokers on Kafka: {error}") from error
-    quads = pyoxigraph.Store()
-    sequence = recover(directory, quads).last_sequence_number
     dataset = open_dataset(config.store, config.journal)
     store = EmbeddedStore(dataset, config.sparql, config.limits, None, None, idempotency=config.idempotency)
-    with contextlib.closing(store):
-        dataset.set_initial_store(quads, len(quads), sequence)
+    with contextlib.closing(store), contextlib.closing(create_draft(dataset.directory)) as draft:
+        sequence = recover(directory, draft.store).last_sequence_number
+        dataset.set_initial_store(draft.store, draft.count_quads(), sequence)
         store.idempotency_tracker.restore_receipts(receipts)
         asyncio.run(fill_unused_topics(config.journal, store, state))
     return sequence

@@ -21,7 +21,9 @@ from pathlib import Path
 
 from triplewire.broker.config import Config, JournalConfig, StoreConfig
 from triplewire.broker.config.connectors import OutputConfig
+from triplewire.broker.dataset.copy_files import CopyFiles
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.dataset.store_draft import DRAFT_PREFIX
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.inspection import iter_journal_records
 from triplewire.broker.journal.point_in_time import PointInTime
@@ -48,6 +50,7 @@ from .side_files import (
     is_at_or_below,
     list_outside_locations,
     list_side_files,
+    name_state_folders,
     summarize_names,
 )
 
@@ -110,8 +113,9 @@ def move_to_topics(config: Config, source: Path, at: PointInTime | None, *, part
         JournalDamaged: The journal of `source` is damaged.
         ConfigError: The cluster key cannot be read.
     """
-    with tempfile.TemporaryDirectory(prefix="triplewire-") as folder:
+    with _create_scratch_directory(config.store.data) as folder:
         directory = Path(folder)
+        config = name_state_folders(config)
         with create_restored_copy(source, directory, at, partial=partial) as report:
             files = list_side_files(directory)
         state = _NewSharedState()
@@ -120,7 +124,7 @@ def move_to_topics(config: Config, source: Path, at: PointInTime | None, *, part
         ages = _read_ages(directory)
         history_ages = {key: ages.pop(key) for key in list(ages) if key.startswith(_HISTORY_AGE_PREFIX)}
         asyncio.run(AgesInKafka(state).save(ages))
-        dataset = open_dataset(StoreConfig(data=folder), JournalConfig())
+        dataset = open_dataset(StoreConfig(data=folder, engine=config.store.engine), JournalConfig())
         store = EmbeddedStore(dataset, config.sparql, config.limits, None, None, idempotency=config.idempotency)
         with contextlib.closing(store):
             records = _iter_records_from(directory, report.oldest_history_sequence)
@@ -129,6 +133,20 @@ def move_to_topics(config: Config, source: Path, at: PointInTime | None, *, part
         if config.store.history_directory and Path(config.store.history_directory).is_dir():
             notes += asyncio.run(AgesInFile(config.store.history_directory).save(history_ages))
     return replace(report, notes=notes)
+
+
+@contextlib.contextmanager
+def _create_scratch_directory(data: str) -> Iterator[str]:
+    """Yield a temporary directory. It is in the broker's own, if there is one, because that has room for the store."""
+    with contextlib.ExitStack() as stack:
+        parent = None
+        if data:
+            files = CopyFiles(Path(data))
+            stack.callback(files.close, is_store_flushed=False)
+            parent = files.path
+        yield stack.enter_context(
+            tempfile.TemporaryDirectory(prefix=DRAFT_PREFIX if data else "triplewire-", dir=parent)
+        )
 
 
 def _share_connectors(files: list[SideFile], state: _NewSharedState) -> None:

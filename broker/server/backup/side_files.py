@@ -12,7 +12,7 @@ import os
 import sqlite3
 import tempfile
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
@@ -20,6 +20,7 @@ from pathlib import Path, PurePath
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.dataset_id import DATASET_ID_FILE
 from triplewire.broker.history.storage.schema import FILE_SUFFIX, HISTORY_FOLDER, connect_for_reading
+from triplewire.broker.journal.copy_folder import COPY_FOLDER
 from triplewire.broker.journal.lock import DirectoryLock
 from triplewire.broker.journal.receipts import (
     RECEIPT_CHECKPOINT_FILE_NAME,
@@ -42,6 +43,7 @@ _JOURNAL_PATHS = ("journal/*.twj", "snapshots")
 _UNNEEDED_PATHS = (
     # These describe one opening of the journal, or the disk engine's copy of it. A restored broker must not trust them.
     *("store", "store.json", "count.json", "epochs.json", "journal/inference.json", "journal/validation.json"),
+    COPY_FOLDER,  # The backup of brokers on Kafka reads the topics.
     DATASET_ID_FILE,  # A restored dataset may lack the later imports.
     *("lock", "*/lock", "loading", "readers", "lost+found", MANIFEST_FILE_NAME, INCOMPLETE_BACKUP_FILE_NAME),
 )
@@ -216,6 +218,17 @@ def list_outside_locations(config: Config) -> list[OutsideLocation]:
     return [location for location in locations if not is_within(location.folder, config.store.data)]
 
 
+def name_state_folders(config: Config) -> Config:
+    """Return the settings of a broker on Kafka with the folders that default to `store.data` named in its place."""
+    store, security = config.store, config.security
+    if not store.data:
+        return config
+    history_directory = store.history_directory or str(Path(store.data, HISTORY_FOLDER))
+    if security.enabled and not (security.directory or security.cluster_key):
+        security = replace(security, directory=store.data)
+    return replace(config, store=replace(store, data="", history_directory=history_directory), security=security)
+
+
 def is_within(path: Path, directory: Path | str) -> bool:
     """Return whether `path` is `directory` or lies below it. Return False if `directory` is an empty string."""
     return bool(directory) and path.resolve().is_relative_to(Path(directory).resolve())
@@ -276,7 +289,8 @@ def repair_files(config: Config) -> Iterator[str]:
     with contextlib.ExitStack() as stack:
         if directory is not None:
             stack.callback(DirectoryLock(directory).release)
-            yield from repair_journal(directory).findings
+            if config.has_own_journal:
+                yield from repair_journal(directory).findings
         for file in list_side_files(directory, config):
             yield from _repair_side_file(file)
 

@@ -75,7 +75,7 @@ def backup(out: Path, data: Path | None, config_path: Path | None, settings: tup
     data = _drop_security_directory(data, config_path, settings)
     loaded = load_settings(data, config_path, settings)
     config = loaded.config
-    if config.journal.kafka and data is None:
+    if _is_on_kafka(config, data):
         check_kafka_settings(loaded)
         from triplewire.broker.server.backup.kafka import back_up_topics
 
@@ -142,7 +142,7 @@ def restore(
     data = _drop_security_directory(data, config_path, settings)
     loaded = load_settings(data, config_path, settings)
     config = loaded.get_reliable_config()
-    if config.journal.kafka and data is None:
+    if _is_on_kafka(config, data):
         check_kafka_settings(loaded)
         from triplewire.broker.server.backup.moving import is_from_single_broker, move_to_topics
 
@@ -174,6 +174,13 @@ def restore(
         warn_of_clock_anomaly(find_clock_anomaly(source, report.sequence))
 
 
+def _is_on_kafka(config: Config, data: Path | None) -> bool:
+    """Return whether the command is for the topics. With --data it is not, unless that has a broker's copy of them."""
+    from triplewire.broker.journal.copy_folder import is_copy
+
+    return bool(config.journal.kafka) and (data is None or is_copy(data))
+
+
 def _warn_of_effects(source: Path, at: PointInTime | None, config: Config) -> None:
     if at is not None:
         from triplewire.broker.server.backup.effects import describe_effects
@@ -186,13 +193,13 @@ def _restore_to_kafka(source: Path, config: Config, *, partial: bool) -> None:
     from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
     from triplewire.broker.server.backup.kafka import restore_topics
     from triplewire.broker.server.backup.restore import accept_losses, place_outside_state
-    from triplewire.broker.server.backup.side_files import list_side_files
+    from triplewire.broker.server.backup.side_files import list_side_files, name_state_folders
 
     damage = [f"{file.path}, because {problem}" for file in list_side_files(source) if (problem := file.find_problem())]
     losses = accept_losses(source, max(list_snapshot_sequence_numbers(source), default=0), damage, partial=partial)
     sequence = restore_topics(config, source)
     print(f"{config.journal.topic}: up to record {sequence}")
-    for note in (*losses, *place_outside_state(source, config)):
+    for note in (*losses, *place_outside_state(source, name_state_folders(config))):
         print(note)
 
 

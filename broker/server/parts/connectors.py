@@ -156,7 +156,7 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
         router.add_route(CONNECTORS_URL_PATH, admin_gate, gate.METHODS, Scope.ADMIN, with_subpaths=True)
         writer = None if replication.cluster is None else replication.cluster.replica.write_router
         post_router = forwarded_posts.PostRouter(self._connectors, replication.leader_forwarder, writer)
-        if config.store.data or config.journal.kafka:
+        if config.has_own_journal or config.journal.kafka:
             path = f"{config.paths.journal}{forwarded_posts.SUBPATH}"
             router.add_route(path, wrappers.wrap_write_gate(post_router), post_gate.METHODS, Scope.ADMIN)
             element_gate = wrappers.wrap_write_gate(forwarded_elements.ForwardedElementGate(replication.write_executor))

@@ -123,13 +123,13 @@ class HistoriesPart(Part[dict[str, "HistoryDefinition"]]):
         """Add /history, and the routes on which other brokers forward edits and ask for the definitions."""
         config = self.context.config
         self.add_in_process_routes(router)
-        if self.context.engine.embedded_store is not None and (config.store.data or config.journal.kafka):
+        if self.context.engine.embedded_store is not None and (config.has_own_journal or config.journal.kafka):
             gate = history_edits.ForwardedEditGate(
                 self.context.engine.scheduler,
                 lambda text: None if self._service is None else self._service.check_forwarded_edit(text),
             )
             router.add_route(f"{config.paths.journal}{history_edits.SUBPATH}", gate, update.METHODS, Scope.ADMIN)
-        if config.store.data:
+        if config.has_own_journal:
             path = f"{config.paths.journal}{history_exchange.SUBPATH}"
             router.add_route(path, self._exchange, update.METHODS, Scope.ADMIN)
 

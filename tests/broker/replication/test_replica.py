@@ -54,11 +54,13 @@ def test_every_broker_of_a_cluster_accepts_updates_and_all_reach_the_same_datase
     assert len(wait_for_same_dataset(sharing.brokers)) > 6
 
 
-@pytest.mark.promise
+@pytest.mark.parametrize("disk_count", [0, pytest.param(2, marks=pytest.mark.promise), 3])
 @pytest.mark.parametrize("takeovers", [2, pytest.param(30, marks=[pytest.mark.soak, pytest.mark.timeout(3600)])])
-def test_updates_apply_exactly_once_while_writers_are_killed_or_paused(sharing, takeovers):
+def test_updates_apply_exactly_once_while_writers_are_killed_or_paused(sharing, takeovers, disk_count, tmp_path):
     rng = random.Random(SEED)
-    sharing.start(3)
+    sharing.configure("store.flush_s=1")
+    directories = [tmp_path / str(number) if number < disk_count else None for number in range(3)]
+    directory_by_url = {sharing.start(data=directory).http: directory for directory in directories}
     names = [f"c{number}" for number in range(8)]
     update(sharing.brokers[0], f"INSERT DATA {{ {' '.join(f':{name} :n 0 .' for name in names)} }}")
     done = threading.Event()
@@ -75,7 +77,7 @@ def test_updates_apply_exactly_once_while_writers_are_killed_or_paused(sharing, 
             sharing.kill(writer)
             sharing.writer(but=writer)
             wait_for_updates(clients, 1)
-            sharing.start(port=int(writer.http.rpartition(":")[2]))
+            sharing.start(port=int(writer.http.rpartition(":")[2]), data=directory_by_url[writer.http])
         else:
             writer.process.send_signal(signal.SIGSTOP)
             sharing.brokers.remove(writer)

@@ -1,0 +1,306 @@
+"""The files in which a follower or a broker on Kafka keeps its copy of the dataset, with the evidence of what they are.
+
+::
+
+    DIR/journal-copy/store/        the Oxigraph store
+    DIR/journal-copy/checkpoint    the records that the store certainly has
+    DIR/journal-copy/mark          the last record that the store may have
+    DIR/journal-copy/store.json    the position file, which tells whether the system went down (store_files.py)
+
+Theory of operation. The store gets each record at once, but is flushed only now and then. After a kill, it therefore
+has all records up to the *checkpoint*, and any part of the later ones, up to the *mark*. The mark is written before the
+store. It has a *witness*, by which the journal's owner can tell whether it still has exactly those records: an epoch of
+the leader, or a checksum of the records in Kafka. If so, replaying the records from the checkpoint to at least the
+mark yields a state of the journal, whatever part of them the store had. Otherwise the store is replaced.
+
+A mark is not synced, because that would delay each record. If the system goes down, the store can thus be ahead of the
+mark. Only its witness is then reliable, and only if it was written with `sync`.
+
+A rollback, or a difference to a new snapshot, changes the store without a record. It starts a new *revision*, which is
+a random name in the mark. A checkpoint counts only if it names the same revision, so even one that is being written
+meanwhile cannot vouch for the changed store.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import gzip
+import json
+import os
+import secrets
+import shutil
+import struct
+import threading
+import zlib
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+from pathlib import Path
+from typing import NamedTuple
+
+import pyoxigraph
+
+from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.copy_folder import COPY_FOLDER, check_may_hold_copy
+from triplewire.broker.journal.lock import DirectoryLock
+from triplewire.broker.journal.long_nquads import count_lines
+from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.readers.store_copies import READER_STORE_COPIES_FOLDER
+from triplewire.broker.runtime.disk_space import is_out_of_space
+from triplewire.broker.runtime.file_guard import describe_file_loss
+from triplewire.broker.runtime.files import fsync_descriptor, fsync_folder, write_atomically
+
+from .own_files import check_no_foreign_files, remove_temporary_files
+from .store_draft import DRAFT_PREFIX, StoreDraft
+from .store_files import open_store, read_journal_position, remove_journal_position_file, write_journal_position
+from .store_inventory import StoreInventory
+
+_FORMAT_VERSION = 1
+# The revision, the sequence number and the witness. A CRC-32 follows. It fits into one sector, so a write is atomic.
+_MARK_STRUCT = struct.Struct("<16sq64s")
+_NO_SEQUENCE = -1
+
+
+class UnprovenCopy(Exception):
+    """Error raised when the files may not be an earlier state of the journal. The message says why."""
+
+
+class CopyMark(NamedTuple):
+    """The last record that the store may have, and the witness of the records up to it."""
+
+    revision: str
+    sequence: int
+    witness: str
+
+    def encode(self) -> bytes:
+        """Encode the mark with a checksum."""
+        body = _MARK_STRUCT.pack(self.revision.encode(), self.sequence, self.witness.encode())
+        return body + zlib.crc32(body).to_bytes(4, "little")
+
+    @classmethod
+    def decode(cls, data: bytes) -> CopyMark:
+        """Decode a mark. Raise `ValueError` if it is damaged."""
+        body, checksum = data[:-4], int.from_bytes(data[-4:], "little")
+        if len(body) != _MARK_STRUCT.size or zlib.crc32(body) != checksum:
+            raise ValueError("the mark has a wrong checksum")
+        revision, sequence, witness = _MARK_STRUCT.unpack(body)
+        return cls(revision.decode(), sequence, witness.rstrip(b"\0").decode())
+
+
+class CopyCheckpoint(NamedTuple):
+    """A state that the store has durably reached.
+
+    Attributes:
+        revision: The revision at the time at which `sequence` was read.
+        sequence: The store has all records up to this one.
+        counted_sequence: The record after which the quads were counted, which may be a later one.
+        quad_count: The number of quads after that record.
+        details: What replication needs to continue after `sequence`, in its own format.
+    """
+
+    revision: str
+    sequence: int
+    counted_sequence: int
+    quad_count: int
+    details: bytes
+
+
+class SavedCopy(StoreDraft):
+    """The store that an earlier run has left. It may serve once it has replayed the records up to the mark.
+
+    Attributes:
+        is_mark_reliable: False if the system went down, so that the store may also have records after the mark.
+    """
+
+    def __init__(
+        self, store: pyoxigraph.Store, checkpoint: CopyCheckpoint, mark: CopyMark, *, is_mark_reliable: bool
+    ) -> None:
+        super().__init__(store)
+        self.checkpoint = checkpoint
+        self.mark = mark
+        self.is_mark_reliable = is_mark_reliable
+        self._quad_count = checkpoint.quad_count
+
+    def apply_records(self, records: Sequence[JournalRecord]) -> None:
+        """Apply the next records after the checkpoint.
+
+        Raises:
+            UnprovenCopy: The store is damaged.
+            StoreError: The disk is full.
+        """
+        with _blame_files():
+            super().apply_records(records)
+        for record in records:
+            if record.sequence_number > self.checkpoint.counted_sequence:
+                self._quad_count += count_lines(record.inserted_nquads) - count_lines(record.deleted_nquads)
+
+    def count_quads(self) -> int:
+        """Return the number of quads, without reading the store."""
+        return self._quad_count
+
+
+class CopyFiles:
+    """The folder `journal-copy` of a data directory, which is locked until `close`. Any thread may call the methods.
+
+    Unless its docstring says otherwise, a method raises `StoreError` if the disk fails.
+
+    Attributes:
+        checkpoint_revision: The revision of the last checkpoint that this run has written, or an empty string.
+    """
+
+    def __init__(self, directory: Path) -> None:
+        """Lock the directory. Raise `StoreError` if it is in use, is not writable, or has a dataset of its own."""
+        self.path = directory / COPY_FOLDER
+        self.store_path = self.path / "store"
+        self.checkpoint_revision = ""
+        self._mark = CopyMark(secrets.token_hex(8), _NO_SEQUENCE, "")
+        self._mark_lock = threading.Lock()
+        self._inventory = StoreInventory()
+        self._checkpoint_sequence = 0
+        check_may_hold_copy(directory)
+        check_no_foreign_files(directory)
+        self._directory_lock = DirectoryLock(directory)
+        try:
+            check_may_hold_copy(directory)  # A single broker may have started and stopped since the first check.
+            with self._translate_errors():
+                remove_temporary_files(directory)
+                for leftover in (*self.path.glob(f"{DRAFT_PREFIX}*"), self.path / READER_STORE_COPIES_FOLDER):
+                    shutil.rmtree(leftover, ignore_errors=True)
+                self._mark_descriptor = self._open_mark_file()
+        except BaseException:
+            self._directory_lock.release()
+            raise
+
+    def _open_mark_file(self) -> int:
+        self.path.mkdir(exist_ok=True)
+        fsync_folder(self.path.parent)
+        return os.open(self.path / "mark", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o666)
+
+    @property
+    def revision(self) -> str:
+        """The name of the present revision."""
+        return self._mark.revision
+
+    def open_saved_copy(self) -> SavedCopy | None:
+        """Open the store of an earlier run, or return None if there has been none.
+
+        Raises:
+            UnprovenCopy: The files are damaged, or do not tell which records they have.
+            StoreError: The disk is full.
+        """
+        if not self.store_path.exists() and not (self.path / "checkpoint").exists():
+            return None
+        with _blame_files():
+            position = read_journal_position(self.path)
+            mark = CopyMark.decode((self.path / "mark").read_bytes())
+            if position is None or mark.sequence == _NO_SEQUENCE:
+                raise UnprovenCopy("the last run has given the files up, or has ended while it replaced their content")
+            checkpoint, inventory = self._read_checkpoint()
+            is_mark_reliable = position.is_consistent_with_journal
+            if checkpoint.revision != mark.revision or (is_mark_reliable and mark.sequence < checkpoint.sequence):
+                raise UnprovenCopy("the files have been changed since their last checkpoint")
+            if damage := inventory.describe_damage(self.store_path):
+                raise UnprovenCopy(f"the files are damaged: {damage}")
+            if is_mark_reliable:  # Otherwise the doubt must last until a checkpoint follows the replay.
+                write_journal_position(self.path, checkpoint.sequence)
+            store = open_store(self.store_path)
+        self._mark = mark
+        self._inventory = inventory
+        return SavedCopy(store, checkpoint, mark, is_mark_reliable=is_mark_reliable)
+
+    def _read_checkpoint(self) -> tuple[CopyCheckpoint, StoreInventory]:
+        header, _, details = gzip.decompress((self.path / "checkpoint").read_bytes()).partition(b"\n")
+        fields = json.loads(header)
+        if fields.pop("format") != _FORMAT_VERSION:
+            raise UnprovenCopy("another version has written the files")
+        inventory = StoreInventory.from_json(fields.pop("inventory"))
+        return CopyCheckpoint(**fields, details=details), inventory
+
+    def replace_store(self, source: Path) -> None:
+        """Delete the store, which must be closed, and move the closed store `source` into its place."""
+        self.checkpoint_revision = ""
+        gc.collect()  # the files close when the last reference goes
+        with self._translate_errors():
+            remove_journal_position_file(self.path)
+            shutil.rmtree(self.store_path, ignore_errors=True)
+            open_store(self.store_path)  # fails if the old store is still open, and so could write into the new one
+            shutil.rmtree(self.store_path)
+            source.rename(self.store_path)
+            fsync_folder(self.path)
+
+    def write_mark(self, sequence: int, witness: str, *, sync: bool = False) -> None:
+        """State that the store may have the records up to `sequence`, and no other changes since its checkpoint."""
+        with self._mark_lock, self._translate_errors():
+            self._mark = CopyMark(self.revision, sequence, witness)
+            os.pwrite(self._mark_descriptor, self._mark.encode(), 0)
+            if sync:
+                fsync_descriptor(self._mark_descriptor)
+
+    def start_revision(self) -> None:
+        """Make the next mark revoke all checkpoints so far. This does not touch the disk."""
+        with self._mark_lock:
+            self._mark = CopyMark(secrets.token_hex(8), _NO_SEQUENCE, "")
+
+    def invalidate(self) -> None:
+        """State durably that nothing is known about the store. A start then replaces it."""
+        self.start_revision()
+        self.write_mark(_NO_SEQUENCE, "", sync=True)
+
+    def write_checkpoint(self, checkpoint: CopyCheckpoint) -> None:
+        """Store a checkpoint. The store must have been flushed since it had the record `checkpoint.sequence`."""
+        with self._translate_errors():
+            self._inventory = self._inventory.update(self.store_path)
+            fields = {"format": _FORMAT_VERSION, **checkpoint._asdict(), "inventory": asdict(self._inventory)}
+            details = fields.pop("details")
+            fsync_descriptor(self._mark_descriptor)
+            write_atomically(self.path / "checkpoint", gzip.compress(json.dumps(fields).encode() + b"\n" + details, 1))
+            write_journal_position(self.path, checkpoint.sequence)
+        self.checkpoint_revision = checkpoint.revision
+        self._checkpoint_sequence = checkpoint.sequence
+
+    def restore_if_lost(self) -> str:
+        """Restore the lock and the mark if they are gone, make a lost checkpoint due, and describe the loss."""
+        loss = self._directory_lock.restore_if_lost()
+        with self._mark_lock, self._translate_errors():
+            if mark_loss := describe_file_loss(self.path / "mark", os.fstat(self._mark_descriptor)):
+                descriptor = self._open_mark_file()
+                os.dup2(descriptor, self._mark_descriptor, inheritable=False)
+                os.close(descriptor)
+                os.pwrite(self._mark_descriptor, self._mark.encode(), 0)
+        for path in (self.path / "checkpoint", self.path / "store.json"):
+            if self.checkpoint_revision and not path.exists():
+                self.checkpoint_revision = ""
+                loss = loss or f"{path} was deleted"
+        return loss or mark_loss
+
+    def close(self, *, is_store_flushed: bool) -> None:
+        """Release the directory. If the closed store has been flushed, the mark stays reliable after a reboot.
+
+        This never raises: without the note, the next start treats the stop like a kill.
+        """
+        with self._mark_lock:
+            if is_store_flushed and self.checkpoint_revision == self.revision:
+                with contextlib.suppress(OSError):
+                    fsync_descriptor(self._mark_descriptor)
+                    write_journal_position(self.path, self._checkpoint_sequence, is_clean_shutdown=True)
+            os.close(self._mark_descriptor)
+            self._mark_descriptor = -1
+        self._directory_lock.release()
+
+    @contextlib.contextmanager
+    def _translate_errors(self) -> Iterator[None]:
+        try:
+            yield
+        except (OSError, ValueError) as error:
+            raise StoreError(f"{self.path} can't be written: {error}") from error
+
+
+@contextlib.contextmanager
+def _blame_files() -> Iterator[None]:
+    """Raise `UnprovenCopy` for an error of the block, unless the disk is full, which a rebuild would not cure."""
+    try:
+        yield
+    except (StoreError, OSError, RuntimeError, EOFError, zlib.error, ValueError, KeyError, TypeError) as error:
+        if is_out_of_space(error):
+            raise StoreError(f"the copy of the dataset can't be opened: {error}") from error
+        raise UnprovenCopy(f"the files are damaged: {error}") from error

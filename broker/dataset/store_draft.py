@@ -1,0 +1,159 @@
+"""A store that is filled from another broker's journal, before it serves or is compared with the store that does."""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import shutil
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import IO
+
+import pyoxigraph
+from pyoxigraph import RdfFormat
+
+from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.feed import SnapshotStreamHeader, load_snapshot
+from triplewire.broker.journal.quad_lines import parse_quads, partition_lines_by_blank_nodes
+from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.progress import log_progress
+
+from .copying import diff_stores
+from .store_files import make_store_error, open_store, replay_journal_records
+
+DRAFT_PREFIX = "draft-"
+_MAX_IN_MEMORY_SNAPSHOT_BYTES = 16 * 1024 * 1024
+# Each call of the bulk loader leaves files that RocksDB must merge, and needs about five times its input in memory.
+_BULK_LOAD_BYTES = 96 * 1024 * 1024
+
+
+class StoreDraft:
+    """A store in memory that does not serve yet. The methods block, so the event loop calls them in a thread.
+
+    The files of a store close with its last reference. So pass the draft to other threads, and never its `store`.
+    """
+
+    def __init__(self, store: pyoxigraph.Store | None = None) -> None:
+        self._store: pyoxigraph.Store | None = pyoxigraph.Store() if store is None else store
+
+    @property
+    def store(self) -> pyoxigraph.Store:
+        """The Oxigraph store. Raises `StoreError` after `close`, which thereby stops a load in another thread."""
+        store = self._store
+        if store is None:
+            raise StoreError("the store is not open")
+        return store
+
+    def create_snapshot_file(self) -> IO[bytes]:
+        """Create a temporary file for the bytes of a snapshot."""
+        return tempfile.SpooledTemporaryFile(max_size=_MAX_IN_MEMORY_SNAPSHOT_BYTES)
+
+    def load_snapshot(self, file: IO[bytes]) -> SnapshotStreamHeader:
+        """Load the bytes of a `SnapshotStream` into the empty store, and return the snapshot's header.
+
+        Raises:
+            ValueError, SyntaxError: The bytes are not a complete snapshot.
+            StoreError, OSError: The store cannot be written.
+        """
+        return load_snapshot(file, self.store)
+
+    def apply_records(self, records: Sequence[JournalRecord]) -> None:
+        """Apply the next records, of which the store may already have any part. Raise `StoreError` if that fails."""
+        replay_journal_records(self.store, records)
+
+    def count_quads(self) -> int:
+        """Return the number of quads in the store."""
+        return len(self.store)
+
+    def compute_delta_from(self, old: pyoxigraph.Store) -> QuadDelta:
+        """Return the delta that turns the store `old` into this one. Raise `StoreError` if either cannot be read."""
+        with log_progress("comparing the datasets"), _translate_store_errors("the stores cannot be compared"):
+            return diff_stores(old, self.store)
+
+    def close(self) -> None:
+        """Drop the reference to the store."""
+        self._store = None
+
+
+class DiskStoreDraft(StoreDraft):
+    """A draft with files, in a new folder below `parent`. `close` deletes them, unless they have been moved away."""
+
+    def __init__(self, parent: Path) -> None:
+        # The name is new each time, because RocksDB refuses a path whose earlier store an exception still refers to.
+        with _translate_store_errors(f"{parent} is not writable"):
+            self._folder = Path(tempfile.mkdtemp(prefix=DRAFT_PREFIX, dir=parent))
+        self.path = self._folder / "store"
+        super().__init__(open_store(self.path))
+        self._waiting_chunks: list[bytes] = []
+
+    def create_snapshot_file(self) -> IO[bytes]:
+        """Create the file beside the store, because the system's temporary directory may be in memory."""
+        return tempfile.TemporaryFile(dir=self._folder)
+
+    def load_snapshot(self, file: IO[bytes]) -> SnapshotStreamHeader:
+        """Load a snapshot with the bulk loader, in portions that bound its memory."""
+
+        def add_chunk(nquads: bytes) -> None:
+            self._waiting_chunks.append(nquads)
+            progress.count += nquads.count(b"\n")
+            if sum(map(len, self._waiting_chunks)) >= _BULK_LOAD_BYTES:
+                self._load_waiting_chunks()
+
+        with (
+            log_progress("loading the snapshot", "quads") as progress,
+            _translate_store_errors(f"the snapshot cannot be stored in {self.path}"),
+        ):
+            header = load_snapshot(file, self.store, add_chunk)
+            self._load_waiting_chunks()
+        return header
+
+    def _load_waiting_chunks(self) -> None:
+        nquads = b"".join(self._waiting_chunks)
+        self._waiting_chunks.clear()
+        plain, labeled = partition_lines_by_blank_nodes(nquads)
+        if plain:
+            self.store.bulk_load(plain, format=RdfFormat.N_QUADS, lenient=True)
+        if labeled:  # `bulk_load` would relabel the blank nodes
+            self.store.bulk_extend(parse_quads(labeled))
+
+    def copy_from(self, store: pyoxigraph.Store) -> None:
+        """Add all quads and graphs of another store. Raise `StoreError` if that fails."""
+        with _translate_store_errors("the store cannot be copied"):
+            self.store.bulk_extend(store)
+            for graph in store.named_graphs():
+                self.store.add_graph(graph)
+
+    def finish(self) -> None:
+        """Merge the store's files, make them durable and close them, so that `path` can be moved.
+
+        Raises:
+            StoreError: The disk failed.
+        """
+        with (
+            log_progress("merging the store's files"),
+            _translate_store_errors(f"the store in {self.path} cannot be written"),
+        ):
+            self.store.flush()
+            self.store.optimize()
+        super().close()
+        gc.collect()
+
+    def close(self) -> None:
+        """Close the store, and delete its folder."""
+        super().close()
+        shutil.rmtree(self._folder, ignore_errors=True)
+
+
+def create_draft(parent: Path | None) -> StoreDraft:
+    """Create an empty draft below `parent`, or in memory if that is None. Raise `StoreError` if that fails."""
+    return StoreDraft() if parent is None else DiskStoreDraft(parent)
+
+
+@contextlib.contextmanager
+def _translate_store_errors(summary: str) -> Iterator[None]:
+    try:
+        yield
+    except (OSError, RuntimeError) as error:
+        raise make_store_error(summary, error) from error

@@ -1,0 +1,223 @@
+"""The steps that keep the files of a follower or a broker on Kafka a provable copy of the journal.
+
+`broker/dataset/copy_files.py` explains the evidence: the checkpoint, the mark and its witness, and revisions. The
+leader and Kafka differ only in the witness, and in the details that a checkpoint needs. For a dataset in memory, there
+is never a saved copy, and nothing to mark.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from typing import NamedTuple, TypeVar
+
+from triplewire.broker.dataset.copy_files import CopyCheckpoint, SavedCopy, UnprovenCopy
+from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.dataset.disk_copy import DiskCopy
+from triplewire.broker.dataset.store_draft import DiskStoreDraft, StoreDraft, create_draft
+from triplewire.broker.dataset.store_files import open_store
+from triplewire.broker.errors import StoreError
+from triplewire.broker.runtime.gc import release_free_memory
+from triplewire.broker.runtime.progress import log_progress
+from triplewire.broker.runtime.supervisor import Supervisor
+
+log = logging.getLogger("triplewire.broker.replication")
+
+_POLL_INTERVAL_S = 0.25
+
+_T = TypeVar("_T")
+
+
+class CopyProgress(NamedTuple):
+    """How far the dataset has followed the journal.
+
+    Attributes:
+        sequence: The last record that is both committed and applied.
+        position: A value that changes whenever a new checkpoint would differ from the last one.
+        capture_details: Called at once if a checkpoint is due. Its result encodes the details later, in a thread.
+    """
+
+    sequence: int
+    position: object
+    capture_details: Callable[[], Callable[[], bytes]]
+
+
+class CopyKeeper:
+    """The keeper of a dataset's marks and checkpoints, for the event loop.
+
+    `read_progress` returns None while the dataset is not known to be a state of the journal.
+    """
+
+    def __init__(self, dataset: Dataset, flush_s: float, read_progress: Callable[[], CopyProgress | None]) -> None:
+        self._dataset = dataset
+        self._copy = dataset.disk_copy
+        self._flush_s = flush_s
+        self._read_progress = read_progress
+        self._is_installed = False
+        self._may_resume = True
+        self._saved_position: object = None
+        self._next_checkpoint_at = 0.0
+        self._work: asyncio.Future[None] | None = None
+
+    # --- the start ------------------------------------------------------------------------------------------------
+
+    async def resume(self, catch_up: Callable[[SavedCopy], Awaitable[_T]]) -> _T | None:
+        """Return the result of `catch_up` for the files of an earlier run, or None if they must be rebuilt.
+
+        `catch_up` must prove that the journal has the marked records, and replay at least those. Otherwise it raises
+        `UnprovenCopy`. After any other error, this method can be called again.
+        """
+        if self._copy is None or not self._may_resume:
+            return None
+        try:
+            saved = await asyncio.to_thread(self._copy.files.open_saved_copy)
+            if saved is not None:
+                result = await self._catch_up_or_close(saved, catch_up)
+                log.info("continued from %s after record %d", self._copy.files.path, saved.checkpoint.sequence)
+                return result
+            log.info("copying the dataset into %s", self._copy.files.path)
+        except UnprovenCopy as reason:
+            log.warning("rebuilding %s, because %s", self._copy.files.path, reason)
+        self._may_resume = False
+        return None
+
+    @staticmethod
+    async def _catch_up_or_close(saved: SavedCopy, catch_up: Callable[[SavedCopy], Awaitable[_T]]) -> _T:
+        try:
+            with log_progress("catching up with the journal"):
+                return await catch_up(saved)
+        except BaseException:
+            saved.close()
+            raise
+
+    @contextlib.asynccontextmanager
+    async def open_draft(self) -> AsyncIterator[StoreDraft]:
+        """Yield an empty store of the dataset's engine, and close it afterward. Raise `StoreError` if that fails."""
+        draft = await asyncio.to_thread(create_draft, None if self._copy is None else self._copy.files.path)
+        try:
+            yield draft
+        finally:
+            await asyncio.to_thread(draft.close)
+            if self._copy is not None:
+                release_free_memory()
+
+    async def install(self, draft: StoreDraft, sequence: int, witness: str) -> int:
+        """Give the dataset a store that has exactly the records up to `sequence`, and return its number of quads.
+
+        Raises:
+            StoreError: The disk failed.
+        """
+        quad_count = await asyncio.to_thread(draft.count_quads)
+        if self._copy is None:
+            self._dataset.set_initial_store(draft.store, quad_count, sequence)
+        else:
+            await asyncio.to_thread(self._install_files, self._copy, draft, quad_count, sequence)
+            self.mark(sequence, witness)
+        draft.close()
+        self._is_installed = True
+        return quad_count
+
+    def _install_files(self, copy: DiskCopy, draft: StoreDraft, quad_count: int, sequence: int) -> None:
+        if isinstance(draft, DiskStoreDraft):  # The old files have been kept until now, in case the journal is lost.
+            draft.finish()
+            copy.files.invalidate()
+            copy.files.replace_store(draft.path)
+            draft = StoreDraft(open_store(copy.files.store_path))
+        self._dataset.set_initial_store(draft.store, quad_count, sequence)
+        copy.start()
+
+    # --- marks ----------------------------------------------------------------------------------------------------
+
+    def mark(self, sequence: int, witness: str) -> None:
+        """Announce the records up to `sequence`, before the store gets them. Raise `StoreError` if that fails."""
+        if self._copy is not None:
+            self._copy.mark(sequence, witness)
+
+    async def mark_durably(self, sequence: int, witness: str) -> None:
+        """Do the same as `mark`, so that the witness also survives a power loss."""
+        if self._copy is not None:
+            await asyncio.to_thread(self._copy.mark, sequence, witness, sync=True)
+
+    async def invalidate(self) -> None:
+        """Announce a change that is no record, before the store gets it. Raise `StoreError` if that fails."""
+        if self._copy is not None:
+            await asyncio.to_thread(self._copy.files.invalidate)
+
+    def start_revision(self, sequence: int, witness: str) -> None:
+        """State that such a change has led to the record `sequence`. Raise `StoreError` if that fails.
+
+        Call this in the same step of the event loop in which `read_progress` changes.
+        """
+        if self._copy is not None:
+            self._copy.files.start_revision()
+            self._copy.mark(sequence, witness)
+
+    # --- checkpoints ----------------------------------------------------------------------------------------------
+
+    @contextlib.asynccontextmanager
+    async def running(self, supervisor: Supervisor) -> AsyncIterator[None]:
+        """Write checkpoints and reopen a failed store while the block runs, and write one before and after it."""
+        if self._copy is None:
+            yield
+            return
+        copy = self._copy
+        await self._try_checkpoint(copy)
+        try:
+            async with supervisor.repeating("saving the copy", _POLL_INTERVAL_S, lambda: self._run_due_work(copy)):
+                yield
+        finally:
+            if not self._dataset.store_lock.locked():  # a request that hangs must not hold up the stop
+                await self._try_checkpoint(copy)
+
+    async def _try_checkpoint(self, copy: DiskCopy) -> None:
+        try:
+            await self._checkpoint(copy, self._read_progress())
+        except StoreError as error:
+            log.warning("the next start will take longer: %s", error.description)
+
+    async def _run_due_work(self, copy: DiskCopy) -> None:
+        if copy.needs_reopening:
+            await self._run_in_thread(self._dataset.reopen_failed_store)
+        progress = self._read_progress()
+        is_due = progress is not None and (
+            copy.files.checkpoint_revision != copy.files.revision
+            or (progress.position != self._saved_position and time.monotonic() >= self._next_checkpoint_at)
+        )
+        if is_due or copy.is_flush_due:
+            await self._checkpoint(copy, progress)
+
+    async def _checkpoint(self, copy: DiskCopy, progress: CopyProgress | None) -> None:
+        revision = copy.files.revision  # in the same step of the event loop as `progress`
+        if progress is None:
+            await self._run_in_thread(copy.flush)
+            return
+        encode_details = progress.capture_details()
+
+        def write() -> None:
+            # The count and the details may include later records. The mark covers those, and a rollback revokes them.
+            with self._dataset.store_lock:
+                counted_sequence = self._dataset.last_sequence_number
+                quad_count = self._dataset.deleted_quad_tracker.current_quad_count
+            details = encode_details()
+            copy.flush()
+            copy.files.write_checkpoint(
+                CopyCheckpoint(revision, progress.sequence, counted_sequence, quad_count, details)
+            )
+
+        await self._run_in_thread(write)
+        self._saved_position = progress.position
+        self._next_checkpoint_at = time.monotonic() + self._flush_s
+
+    async def _run_in_thread(self, work: Callable[[], None]) -> None:
+        """Run `work` after the previous work, whose thread may have outlasted a cancellation."""
+        if self._work is not None:
+            await asyncio.gather(asyncio.shield(self._work), return_exceptions=True)
+        self._work = asyncio.ensure_future(asyncio.to_thread(work))
+        try:
+            await asyncio.shield(self._work)
+        finally:
+            if self._work.done():  # Its exception may refer to the store, which would keep the files open.
+                self._work = None

@@ -1,0 +1,35 @@
+"""Helpers for followers and brokers on Kafka that keep their dataset on disk."""
+
+from __future__ import annotations
+
+import json
+import re
+
+from triplewire.broker.dataset.copy_files import CopyMark
+
+from .following import dataset, following
+
+
+def list_disk_options(directory):
+    return [f"--data={directory}", "--set=store.engine=disk"]
+
+
+def read_marked_sequence(directory):
+    return CopyMark.decode((directory / "journal-copy/mark").read_bytes()).sequence
+
+
+def pretend_reboot(directory):
+    """Make the files of a stopped broker look as if the system had been restarted since."""
+    path = directory / "journal-copy/store.json"
+    path.write_text(json.dumps(json.loads(path.read_text()) | {"boot": "an earlier boot"}))
+
+
+def assert_continued(broker):
+    assert "rebuilding" not in broker.log
+    assert following(broker)["snapshots"] == 0
+
+
+def assert_rebuilt(broker, reason, source):
+    """Assert that a broker has logged why it rebuilt its files, and that it started with the dataset of `source`."""
+    assert re.search(f"rebuilding .*{reason}", broker.log), broker.log
+    assert dataset(broker) == dataset(source)
