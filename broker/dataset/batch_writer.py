@@ -6,20 +6,19 @@ change. So nothing may read it meanwhile, and the change must be in a journal, f
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
-from triplewire.broker.journal.line_sets import split_into_batches
-from triplewire.broker.journal.long_nquads import NQuads, iter_blocks
-from triplewire.broker.journal.quad_lines import parse_graph_name, parse_quads
+from triplewire.broker.journal.line_sets import QuadLines, split_into_batches
+from triplewire.broker.journal.long_nquads import iter_blocks
+from triplewire.broker.journal.quad_lines import load_nquads, parse_graph_name, parse_quads, serialize_quads
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.journal.write_buffers import WriteBufferLimiter
-from triplewire.broker.model import QuadDelta
-from triplewire.broker.model.quad_sets import measure_text
+from triplewire.broker.model import GraphName, QuadDelta
 
-from .delta_writer import iter_quad_batches, translate_write_errors, write_delta
+from .delta_writer import translate_write_errors, write_delta
 
 
 class BatchWriter:
@@ -35,39 +34,42 @@ class BatchWriter:
         with translate_write_errors():
             if cleared_graphs:
                 self._store.update("CLEAR DEFAULT")  # RocksDB deletes a range of keys at once
-            self._delete(iter_quad_batches(delta.deleted, cleared_graphs))
+            self._delete(_serialize_in_blocks(delta.deleted, cleared_graphs))
             self._change_graphs(delta.dropped_graphs, delta.created_graphs)
-            self._insert(iter_quad_batches(delta.inserted))
+            self._insert(_serialize_in_blocks(delta.inserted))
 
     def write_record(self, record: JournalRecord) -> None:
         """Apply a journal record, of which the store may have any part already."""
         with translate_write_errors():
-            self._delete(_parse_blocks(record.deleted_nquads))
+            self._delete(iter_blocks(record.deleted_nquads))
             self._change_graphs(
                 map(parse_graph_name, record.dropped_graphs), map(parse_graph_name, record.created_or_written_graphs)
             )
-            self._insert(_parse_blocks(record.inserted_nquads))
+            self._insert(iter_blocks(record.inserted_nquads))
 
-    def _delete(self, batches: Iterable[list[Quad]]) -> None:
-        for batch in batches:
-            write_delta(self._store, QuadDelta(frozenset(), frozenset(batch)))
-            self._buffer_limiter.count(measure_text(batch))
+    def _delete(self, blocks: Iterable[bytes]) -> None:
+        for block in blocks:
+            # `Store.remove` would release the GIL for each quad, and then wait for it behind any busy thread.
+            write_delta(self._store, QuadDelta(frozenset(), frozenset(parse_quads(block))))
+            self._buffer_limiter.count(len(block))
 
-    def _insert(self, batches: Iterable[list[Quad]]) -> None:
-        for batch in batches:
-            self._store.extend(batch)
-            self._buffer_limiter.count(measure_text(batch))
+    def _insert(self, blocks: Iterable[bytes]) -> None:
+        for block in blocks:
+            load_nquads(self._store, block)
+            self._buffer_limiter.count(len(block))
 
     def _change_graphs(
         self, dropped: Iterable[NamedNode | BlankNode], created: Iterable[NamedNode | BlankNode]
     ) -> None:
         for graph in dropped:
             # During a replay, the graph can have the quads of later records, which would all be one transaction.
-            self._delete(split_into_batches(self._store.quads_for_pattern(None, None, None, graph)))
+            self._delete(_serialize_in_blocks(self._store.quads_for_pattern(None, None, None, graph)))
             self._store.remove_graph(graph)
         for graph in created:
             self._store.add_graph(graph)
 
 
-def _parse_blocks(text: NQuads) -> Iterator[list[Quad]]:
-    return (list(parse_quads(block)) for block in iter_blocks(text))
+def _serialize_in_blocks(quads: Iterable[Quad], excluded_graphs: Container[GraphName] = ()) -> Iterator[bytes]:
+    if isinstance(quads, QuadLines):
+        return quads.iter_nquads(excluded_graphs)
+    return map(serialize_quads, split_into_batches(quad for quad in quads if quad.graph_name not in excluded_graphs))

@@ -72,7 +72,7 @@ def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
             _write_as_sparql_update(store, delta)
         elif delta.inserted:
             # The batches let other threads run in between.
-            store.extend(quad for batch in iter_quad_batches(delta.inserted) for quad in batch)
+            store.extend(quad for batch in _iter_batches(delta.inserted) for quad in batch)
     except _WRITE_ERRORS as error:
         raise _make_write_error(error) from error
 
@@ -90,7 +90,7 @@ def write_delta_without_isolation(store: pyoxigraph.Store, delta: QuadDelta) -> 
         ):
             for graph in cleared:
                 store.clear_graph(graph)
-            deleted = chain.from_iterable(iter_quad_batches(delta.deleted, cleared))
+            deleted = chain.from_iterable(_iter_batches(delta.deleted, cleared))
         for quad in deleted:
             store.remove(quad)
         for graph in delta.dropped_graphs:
@@ -120,7 +120,7 @@ def _insert_in_batches(store: pyoxigraph.Store, quads: AbstractSet[Quad]) -> Non
             store.extend(batch)
 
 
-def iter_quad_batches(quads: AbstractSet[Quad], excluded_graphs: Container[GraphName] = ()) -> Iterator[list[Quad]]:
+def _iter_batches(quads: AbstractSet[Quad], excluded_graphs: Container[GraphName] = ()) -> Iterator[list[Quad]]:
     """Yield the quads outside `excluded_graphs` in small lists. A document's quads keep their order."""
     if isinstance(quads, QuadLines):
         return (list(parse_quads(block)) for block in quads.iter_nquads(excluded_graphs))

@@ -1,0 +1,157 @@
+"""No write stops a broker whose memory is capped, or keeps it from starting under that cap.
+
+The cap is a resource limit. It is set once the broker runs, so that the test need not know how large a broker is.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import shutil
+import sys
+from concurrent.futures import ThreadPoolExecutor
+
+import httpx
+import pytest
+from support.memory_caps import (
+    DEFAULT,
+    SUBSCRIPTIONS,
+    WRITES,
+    FollowedQuery,
+    cap_memory,
+    compute_totals,
+    count_rows,
+    format_items,
+    read_rows,
+    read_totals,
+    send_update,
+    start_broker,
+)
+from support.waiting import wait_until
+
+from triplewire.broker.journal.reader import JournalReader
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces the limit")]
+
+MEGABYTE = 1024 * 1024
+ENGINES = ["memory", "disk"]
+BEFORE = [(DEFAULT, "old")]
+
+
+@pytest.fixture(scope="module")
+def copy_dataset(tmp_path_factory):
+    """Return a function that puts a data directory with some items at a path."""
+    originals = {}
+
+    def copy(engine, count, path):
+        if (engine, count) not in originals:
+            directory = originals[engine, count] = tmp_path_factory.mktemp("original") / "data"
+            broker = start_broker(directory, engine)
+            try:
+                url, headers = f"{broker.http}/rdf-graph-store?default", {"Content-Type": "application/n-triples"}
+                httpx.put(url, content=format_items(count), headers=headers, timeout=600).raise_for_status()
+            finally:
+                broker.stop()
+        return shutil.copytree(originals[engine, count], path)
+
+    return copy
+
+
+def write_under_cap(directory, engine, write, count, free_bytes):
+    """Send a write, check that the dataset, the subscribers and the journal agree, and return whether it is applied."""
+    with contextlib.ExitStack() as stack:
+        broker = start_broker(directory, engine, write.settings)
+        stack.callback(broker.kill)
+        followed = {name: FollowedQuery(broker, query) for name, query in SUBSCRIPTIONS.items()}
+        for each in followed.values():
+            stack.enter_context(each.subscriber)
+        cap_bytes = cap_memory(broker, free_bytes)
+        try:
+            response = write.send(broker.http, count)
+        except httpx.TransportError:
+            pytest.fail(broker.log)
+        if not response.is_success:
+            assert response.status_code == 413, response.text
+            assert "memory" in response.json()["error_description"]
+        totals = compute_totals(count, write.places if response.is_success else BEFORE)
+        assert read_totals(broker) == totals
+        for name, each in followed.items():
+            each.wait_for_rows(count_rows(read_rows(broker, each.query)))
+            assert each.error is None or (name == "all values" and "memory" in each.error["error_description"])
+        assert send_update("INSERT DATA { :a :b :c }", broker.http, 0).is_success
+    assert read_totals_after_start(directory, engine, write, cap_bytes) == totals
+    return response.is_success
+
+
+def read_totals_after_start(directory, engine, write, cap_bytes):
+    broker = start_broker(directory, engine, write.settings, cap_bytes)
+    try:
+        return read_totals(broker)
+    finally:
+        broker.kill()
+
+
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize(
+    ("name", "count"), [*((name, 100_000) for name in WRITES), ("rename", 25_000), ("rename", 300_000)]
+)
+@pytest.mark.parametrize("engine", ENGINES)
+def test_write_is_applied_or_refused_under_any_cap(copy_dataset, tmp_path, engine, name, count):
+    """A bisection finds the caps under which the write only just fits, where an abort is most likely."""
+    too_little, enough = 20 * MEGABYTE, 1000 * MEGABYTE
+    outcomes = {}
+    for _ in range(5):
+        free_bytes = math.isqrt(too_little * enough)
+        directory = copy_dataset(engine, count, tmp_path / "data")
+        is_applied = outcomes[free_bytes // MEGABYTE] = write_under_cap(
+            directory, engine, WRITES[name], count, free_bytes
+        )
+        shutil.rmtree(directory)
+        if is_applied:
+            enough = free_bytes
+        else:
+            too_little = free_bytes
+    assert set(outcomes.values()) == {False, True}, outcomes
+    print(engine, name, count, outcomes)
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("engine", "free_megabytes", "is_applied"), [("memory", 60, False), ("disk", 60, False), ("disk", 130, True)]
+)
+def test_renaming_is_refused_only_if_it_does_not_fit(copy_dataset, tmp_path, engine, free_megabytes, is_applied):
+    """In one transaction, this write would take more than any of these caps leaves."""
+    directory = copy_dataset(engine, 60_000, tmp_path / "data")
+    assert write_under_cap(directory, engine, WRITES["rename"], 60_000, free_megabytes * MEGABYTE) == is_applied
+
+
+def count_records(directory):
+    with JournalReader(directory) as reader:
+        return sum(1 for _ in reader.iter_record_frames())
+
+
+@pytest.mark.parametrize(
+    ("engine", "name"),
+    [
+        pytest.param("disk", "rename", marks=pytest.mark.promise),
+        ("disk", "move"),
+        ("memory", "rename"),
+        ("memory", "move"),
+    ],
+)
+def test_start_completes_a_write_that_a_kill_has_interrupted(copy_dataset, tmp_path, engine, name):
+    count, write = 60_000, WRITES[name]
+    directory = copy_dataset(engine, count, tmp_path / "data")
+    broker = start_broker(directory, engine, write.settings)
+    with ThreadPoolExecutor(1) as client:
+        try:
+            cap_bytes = cap_memory(broker, 60 * MEGABYTE)
+            cap_memory(broker, 4000 * MEGABYTE)
+            record_count = count_records(directory)
+            client.submit(write.send, broker.http, count)
+            wait_until(lambda: count_records(directory) > record_count, 300)
+        finally:
+            broker.kill()
+    assert read_totals_after_start(directory, engine, write, cap_bytes) == compute_totals(count, write.places)
+    (directory / "store.json").unlink(missing_ok=True)  # The store is then rebuilt from the journal.
+    assert read_totals_after_start(directory, engine, write, cap_bytes) == compute_totals(count, write.places)
