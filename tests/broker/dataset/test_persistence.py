@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import errno
+import itertools
 import os
+from pathlib import Path
 
 import pytest
 from support.deltas import replacement
@@ -12,6 +14,7 @@ from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset import current_store, maintenance, store_files
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.dataset.own_files import remove_store
 from triplewire.broker.errors import StoreError
 
 
@@ -146,4 +149,27 @@ def test_disk_store_is_unreadable_until_its_journal_replay_has_completed(tmp_pat
     dataset._durable_writer.disk_store_manager._next_reopen_at = 0.0
     dataset.ensure_writable()
     assert frozenset(dataset.store) == replacement(5).inserted
+    dataset.close()
+
+
+@pytest.mark.parametrize("deleted_count", [1, 2, 4])
+def test_start_rebuilds_a_store_whose_removal_was_interrupted(tmp_path, monkeypatch, deleted_count):
+    """A migration removes the old files while the position file still vouches for them."""
+    settings = StoreConfig(data=str(tmp_path), engine="disk")
+    dataset = open_dataset(settings, JournalConfig())
+    dataset.write_delta(replacement(1))
+    dataset.close()
+    unlink, glob, calls = Path.unlink, Path.glob, itertools.count()
+
+    def unlink_until_killed(path):
+        if next(calls) == deleted_count:
+            raise SystemExit
+        unlink(path)
+
+    with monkeypatch.context() as kill, pytest.raises(SystemExit):  # noqa: PT012 - only the last statement raises
+        kill.setattr(Path, "glob", lambda *arguments: sorted(glob(*arguments), key=lambda path: path.suffix != ".sst"))
+        kill.setattr(Path, "unlink", unlink_until_killed)
+        remove_store(tmp_path / "store")
+    dataset = open_dataset(settings, JournalConfig())
+    assert frozenset(dataset.store) == replacement(1).inserted
     dataset.close()
