@@ -96,7 +96,8 @@ class OxigraphStoreHolder:
         elif self.needs_batches(delta):
             require_memory(write_costs.estimate_memory_in_batches(delta))
         elif delta.weigh() > write_costs.MAX_UNCHECKED_WEIGHT:
-            require_memory(write_costs.estimate_memory_in_one_transaction(delta))
+            is_on_disk = self._deleted_quad_tracker.is_on_disk
+            require_memory(write_costs.estimate_memory_in_one_transaction(delta, is_on_disk=is_on_disk))
 
     def apply_delta(self, delta: QuadDelta) -> None:
         """Write a delta so that queries see all of it or none. The caller holds `write_lock`.

@@ -61,6 +61,11 @@ def _make_write_error(error: Exception) -> StoreError:
     return StoreError(f"the store could not be written: {reason}")
 
 
+def needs_sparql(delta: QuadDelta) -> bool:
+    """Return whether a delta does more than insert quads, so that only a SPARQL update can write it atomically."""
+    return bool(delta.deleted or delta.created_graphs or delta.dropped_graphs)
+
+
 def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
     """Apply a delta to a store in one transaction, so that concurrent readers see all of the delta or none of it.
 
@@ -68,7 +73,7 @@ def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         StoreError: Oxigraph failed. Nothing has changed.
     """
     try:
-        if delta.deleted or delta.created_graphs or delta.dropped_graphs:
+        if needs_sparql(delta):
             _write_as_sparql_update(store, delta)
         elif delta.inserted:
             # The batches let other threads run in between.

@@ -16,6 +16,7 @@ from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.quad_sets import BYTES_PER_QUAD, count_by_graph
 
 from .churn import DeletedQuadTracker
+from .delta_writer import needs_sparql
 
 # The reserve of `broker/runtime/memory.py` covers a lighter write.
 MAX_UNCHECKED_WEIGHT = 1000
@@ -23,8 +24,10 @@ MAX_UNCHECKED_WEIGHT = 1000
 MAX_WEIGHT_IN_ONE_TRANSACTION = 20_000
 
 _QUADS_PER_BATCH = 256
-_TRANSACTION_BYTES_PER_QUAD = 1500
-_TRANSACTION_BYTES_PER_TEXT_BYTE = 6
+# The memory of a transaction for each quad, and for each byte by which the quads' text exceeds the ordinary length.
+_INSERTION_BYTES = 950, 4
+_SPARQL_UPDATE_BYTES = 2300, 7
+_BYTES_PER_QUAD_OF_NAMED_GRAPH_ON_DISK = 900  # for three further indexes
 # The readers of a large delta group it by predicate, after the write.
 _GROUPING_BYTES_PER_QUAD = 12
 # A quad whose terms the store has already takes this much. So this refuses only what certainly does not fit, and the
@@ -42,13 +45,20 @@ def estimate_memory_in_place(delta: QuadDelta, tracker: DeletedQuadTracker) -> f
 def estimate_memory_in_batches(delta: QuadDelta) -> float:
     """Return the memory that a `BatchWriter` takes."""
     count = _count_quads(delta)
-    batch_bytes = _estimate_transaction(count, delta.weigh()) * min(_QUADS_PER_BATCH / count, 1)
+    batch_bytes = _estimate_transaction(count, delta.weigh(), _SPARQL_UPDATE_BYTES) * min(_QUADS_PER_BATCH / count, 1)
     return batch_bytes + count * _GROUPING_BYTES_PER_QUAD
 
 
-def estimate_memory_in_one_transaction(delta: QuadDelta) -> float:
+def estimate_memory_in_one_transaction(delta: QuadDelta, *, is_on_disk: bool) -> float:
     """Return the memory that `write_delta` takes."""
-    return _estimate_transaction(*_measure_written_quads(delta))
+    count, weight = _measure_written_quads(delta)
+    needed_bytes = _estimate_transaction(
+        count, weight, _SPARQL_UPDATE_BYTES if needs_sparql(delta) else _INSERTION_BYTES
+    )
+    if is_on_disk:
+        default_count = sum(count_by_graph(quads).get(DefaultGraph(), 0) for quads in (delta.inserted, delta.deleted))
+        needed_bytes += (_count_quads(delta) - default_count) * _BYTES_PER_QUAD_OF_NAMED_GRAPH_ON_DISK
+    return needed_bytes
 
 
 def check_disk_space(store_path: Path, delta: QuadDelta) -> None:
@@ -63,8 +73,9 @@ def check_disk_space(store_path: Path, delta: QuadDelta) -> None:
             )
 
 
-def _estimate_transaction(count: int, weight: int) -> int:
-    return count * _TRANSACTION_BYTES_PER_QUAD + (weight - count) * BYTES_PER_QUAD * _TRANSACTION_BYTES_PER_TEXT_BYTE
+def _estimate_transaction(count: int, weight: int, costs: tuple[int, int]) -> int:
+    bytes_per_quad, bytes_per_text_byte = costs
+    return count * bytes_per_quad + (weight - count) * BYTES_PER_QUAD * bytes_per_text_byte
 
 
 def _measure_written_quads(delta: QuadDelta) -> tuple[int, int]:

@@ -43,6 +43,10 @@ class ReaderProcessDiskFullError(StoreError):
     """Raised if a reader process could not write the latest updates to its copy of the store, before any results."""
 
 
+class ReaderProcessCrashedError(RequestError):
+    """Raised if a reader process has ended during a query, which usually means that it ran out of memory."""
+
+
 def _encode_query(query: ValidatedQuery, expected_form: str, format_id: bytes) -> Frame:
     if query.dump is not None:
         return wire.DUMP_FRAME, pickle.dumps((query.dump.graphs, expected_form, format_id))
@@ -251,13 +255,11 @@ class ReaderProcess:
         return EngineError(f"internal error: a query failed in the engine ({payload.decode()})")
 
     def _make_crash_error(self, reason: str) -> RequestError:
-        memory_hint = (
-            f"used more than {self._max_query_memory_bytes} bytes of memory (limits.query_bytes) or "
-            if self._max_query_memory_bytes
-            else ""
-        )
-        return RequestError(
-            f"the query {memory_hint}made the engine fail: its process ended ({reason})", code="query_failed"
+        limit = "more memory than the system has left for it"
+        if self._max_query_memory_bytes:
+            limit = f"more than {self._max_query_memory_bytes} bytes of memory (limits.query_bytes) or {limit},"
+        return ReaderProcessCrashedError(
+            f"the query used {limit} or made the engine fail: its process ended ({reason})", code="query_failed"
         )
 
     def kill(self) -> None:

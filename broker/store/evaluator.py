@@ -28,6 +28,7 @@ from triplewire.broker.errors import (
     BackgroundPreferred,
     CannotRunInline,
     EvaluationTooSlow,
+    RequestError,
     RequestTooLarge,
     TooManyRowsForCore,
     UpdateTimedOut,
@@ -36,7 +37,7 @@ from triplewire.broker.model import Bindings, QuadDelta, QuadMatcher, Query, Ter
 from triplewire.broker.readers.dry_run import execute_dry_run
 from triplewire.broker.readers.engine_errors import translate_query_errors
 from triplewire.broker.readers.pool import ReaderProcessPool
-from triplewire.broker.readers.process import PointInTimeReaderProcess
+from triplewire.broker.readers.process import PointInTimeReaderProcess, ReaderProcessCrashedError
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink, ValidatedQuery
 from triplewire.broker.readers.wire import CANCEL_CHECK_INTERVAL_S
 from triplewire.broker.runtime.memory import Purpose
@@ -230,6 +231,12 @@ class TimeLimitedQueryEvaluator:
             raise UpdateTimedOut(
                 f"the update's WHERE took longer than {self._limits.update_s:g} s (limits.update_s): "
                 "nothing has changed"
+            ) from error
+        except ReaderProcessCrashedError as error:
+            raise RequestError(
+                f"in the update's WHERE, {error.description}; nothing has changed: divide the update, for example with "
+                "a sub-SELECT that has a LIMIT, or raise that limit",
+                code=error.code,
             ) from error
         finally:
             budget.record_duration(cost_key, None, live_quads, time.perf_counter() - started_at)

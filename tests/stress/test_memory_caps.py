@@ -71,7 +71,7 @@ def write_under_cap(directory, engine, write, count, free_bytes):
         except httpx.TransportError:
             pytest.fail(broker.log)
         if not response.is_success:
-            assert response.status_code == 413, response.text
+            assert response.json()["error"] in ("too_large", "query_failed"), response.text
             assert "memory" in response.json()["error_description"]
         totals = compute_totals(count, write.places if response.is_success else BEFORE)
         assert read_totals(broker) == totals
@@ -91,28 +91,43 @@ def read_totals_after_start(directory, engine, write, cap_bytes):
         broker.kill()
 
 
+def sweep_caps(copy_dataset, tmp_path, engine, write, count):
+    """Find by bisection the caps under which a write only just fits, where an abort is most likely.
+
+    Return the set of the results of `write_under_cap`.
+    """
+    too_little, enough = 20 * MEGABYTE, 1000 * MEGABYTE
+    outcomes = set()
+    for _ in range(5):
+        free_bytes = math.isqrt(too_little * enough)
+        directory = copy_dataset(engine, count, tmp_path / "data")
+        is_applied = write_under_cap(directory, engine, write, count, free_bytes)
+        print(f"{'applied' if is_applied else 'refused'} with {free_bytes // MEGABYTE} MB")
+        outcomes.add(is_applied)
+        shutil.rmtree(directory)
+        if is_applied:
+            enough = free_bytes
+        else:
+            too_little = free_bytes
+    return outcomes
+
+
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(
     ("name", "count"), [*((name, 100_000) for name in WRITES), ("rename", 25_000), ("rename", 300_000)]
 )
 @pytest.mark.parametrize("engine", ENGINES)
 def test_write_is_applied_or_refused_under_any_cap(copy_dataset, tmp_path, engine, name, count):
-    """A bisection finds the caps under which the write only just fits, where an abort is most likely."""
-    too_little, enough = 20 * MEGABYTE, 1000 * MEGABYTE
-    outcomes = {}
-    for _ in range(5):
-        free_bytes = math.isqrt(too_little * enough)
-        directory = copy_dataset(engine, count, tmp_path / "data")
-        is_applied = outcomes[free_bytes // MEGABYTE] = write_under_cap(
-            directory, engine, WRITES[name], count, free_bytes
-        )
-        shutil.rmtree(directory)
-        if is_applied:
-            enough = free_bytes
-        else:
-            too_little = free_bytes
-    assert set(outcomes.values()) == {False, True}, outcomes
-    print(engine, name, count, outcomes)
+    assert sweep_caps(copy_dataset, tmp_path, engine, WRITES[name], count) == {False, True}
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("name", ["rename", "post", "move"])
+@pytest.mark.parametrize("engine", ENGINES)
+def test_write_in_one_transaction_is_applied_or_refused(copy_dataset, tmp_path, engine, name):
+    """Queries on threads read the broker's own store, so a write cannot be divided."""
+    write = WRITES[name]._replace(settings=("scheduler.reader_isolation=thread",))
+    assert sweep_caps(copy_dataset, tmp_path, engine, write, 60_000) == {False, True}
 
 
 @pytest.mark.promise

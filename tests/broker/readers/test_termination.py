@@ -79,7 +79,7 @@ def test_reader_killed_during_a_query_reports_the_signal_name(make, number):
             signalled.append(number)
             os.kill(pid, number)
 
-    with pytest.raises(RequestError, match=rf"the query made the engine fail.*{number.name}"):
+    with pytest.raises(RequestError, match=rf"made the engine fail.*{number.name}"):
         world.answer(WORST["count"], check=signal_once_working)
     assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
     assert (world.pool.statistics().deaths, world.pool.statistics().killed) == (1, 0)
