@@ -14,6 +14,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
+from functools import lru_cache
 from itertools import islice
 from typing import Any, TypeAlias
 
@@ -29,7 +30,9 @@ _Pattern: TypeAlias = tuple[Any, NamedNode | None, Term | None, GraphName | None
 _MAX_UNDONE_QUADS = 200_000
 # Most callers stop early in a long list of quads. An iterator of the store must not reach them, so each page is a new
 # lookup, which starts from the beginning.
-_PAGE_ENDS = (80, 1000, 20_000, None)
+_PAGE_ENDS = (80, 500, 3000, 20_000, None)
+# Many rows of a join can have the same value, and then read the same pages. The snapshot never changes.
+_MAX_CACHED_PAGES, _MAX_CACHED_PAGE_END = 16, 3000
 _MAX_FILTERED_QUADS = 16
 _VARIABLES = tuple(map(Variable, "spo"))
 
@@ -52,6 +55,7 @@ class SnapshotLookups:
         self._announced_quad_count = 0
         self._changed_quads: set[Quad] = set()
         self._deleted_quads_by_term: dict[Term | None, list[Quad]] = {}  # the key None has all
+        self._read_cached_page = lru_cache(maxsize=_MAX_CACHED_PAGES)(self._read_page)
         dataset.pre_write_listeners.add(self._announce)
         if undo is not None:
             self._announce(undo)
@@ -59,6 +63,7 @@ class SnapshotLookups:
     def close(self) -> None:
         """Stop following the writes."""
         self._dataset.pre_write_listeners.discard(self._announce)
+        self._read_cached_page.cache_clear()
 
     def _announce(self, delta: QuadDelta) -> None:
         self._announced_quad_count += len(delta.inserted) + len(delta.deleted)
@@ -78,7 +83,8 @@ class SnapshotLookups:
     def _read_pages(self, pattern: _Pattern) -> Iterator[Quad]:
         seen: set[Quad] = set()
         for limit in _PAGE_ENDS:
-            quads, is_complete = self._read_page(pattern, limit)
+            is_short = limit is not None and limit <= _MAX_CACHED_PAGE_END
+            quads, is_complete = (self._read_cached_page if is_short else self._read_page)(pattern, limit)
             yield from [quad for quad in quads if quad not in seen]
             if is_complete:
                 return

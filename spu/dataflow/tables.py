@@ -23,7 +23,7 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import islice
+from itertools import count, islice
 from operator import attrgetter, itemgetter
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
@@ -43,6 +43,7 @@ Views: TypeAlias = list[dict[Any, Collection[Any]]]
 MAX_CACHED_BUCKET_SIZE = 64
 _MAX_COMPARED_TIMES = 4000  # about as many as `parse_exact_timestamp` caches for the rules
 _STEPS_PER_STORE_LOOKUP = 5
+_ITEMS_READ_PER_CANDIDATE = 16
 _MAX_GRAPHS_READ_SINGLY = 8  # with more, one lookup reads all graphs, and drops the quads of the others
 _RESOURCE_TYPES = (NamedNode, BlankNode)
 _QUAD_FIELDS = ("subject", "predicate", "object", "graph_name")
@@ -74,15 +75,24 @@ def make_picker(positions: Sequence[int]) -> Callable[[Any], Any]:
 def list_candidates(budget: Budget, *buckets: Collection[Any]) -> Iterator[Any]:
     """Yield distinct items that include all those which every bucket has, without knowing the buckets' sizes.
 
-    The buckets are read in turn until one ends, so the smallest determines the cost.
+    The buckets are read in turn until one ends, so the smallest determines the cost. Only its items are needed, and
+    the caller's check of an item costs more than reading it. So reading runs ahead, but some items are yielded on the
+    way, because the caller may need only one match.
     """
-    seen = set()
-    for items in zip(*buckets, strict=False):
-        budget.spend(len(items))
-        for item in items:
-            if item not in seen:
-                seen.add(item)
-                yield item
+    yielded = set()
+    readers = [(iter(bucket), list[Any]()) for bucket in buckets]
+    for position in count():
+        for iterator, items in readers:
+            chunk = list(islice(iterator, _ITEMS_READ_PER_CANDIDATE))
+            budget.spend(len(chunk))
+            items.extend(chunk)
+            if len(chunk) < _ITEMS_READ_PER_CANDIDATE:
+                yield from (item for item in dict.fromkeys(items) if item not in yielded)
+                return
+        for _, items in readers:
+            if items[position] not in yielded:
+                yielded.add(items[position])
+                yield items[position]
 
 
 class QuadTable:

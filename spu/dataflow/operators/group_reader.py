@@ -86,12 +86,12 @@ class GroupReader:
                 with suppress(RequestTooLarge):
                     self._read_values(name, totals_by_group, keys, dataset)
             self._read_floating_sums(name, totals_by_group, keys, dataset)
-            for rank, (key, totals) in enumerate(_list_groups_for_successors(totals_by_group)):
+            large_groups = _list_groups_for_successors(totals_by_group)
+            read_count = _count_groups_to_load_with_successors(large_groups) if is_first_load else len(large_groups)
+            for rank, (key, totals) in enumerate(large_groups):
                 if totals.value_counts is not None:
                     totals.prepare_totals()
-                elif len(self._selectable_keys) == key_count and (
-                    rank < _MAX_GROUPS_LOADED_WITH_SUCCESSORS or not is_first_load
-                ):
+                elif len(self._selectable_keys) == key_count and rank < read_count:
                     self._read_successors(name, totals, key, dataset)
         return groups
 
@@ -164,3 +164,13 @@ def _list_groups_for_successors(totals_by_group: Mapping[Row, RunningTotals]) ->
         if totals.bound_value_count >= _MIN_GROUP_SIZE_FOR_SUCCESSORS
     ]
     return sorted(groups, key=lambda item: -item[1].bound_value_count)
+
+
+def _count_groups_to_load_with_successors(groups: Sequence[tuple[Row, RunningTotals]]) -> int:
+    """Return how many of the largest groups get their successors at the start.
+
+    That is none if most values are in the other groups, because most removals would then read the store anyway.
+    """
+    sizes = [totals.bound_value_count for _, totals in groups]
+    has_most_values = 2 * sum(sizes[:_MAX_GROUPS_LOADED_WITH_SUCCESSORS]) >= sum(sizes)
+    return _MAX_GROUPS_LOADED_WITH_SUCCESSORS if has_most_values else 0
