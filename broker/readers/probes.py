@@ -40,13 +40,17 @@ class GraphSet(NamedTuple):
 
 
 class Probe(NamedTuple):
-    """A pattern to measure, with its terms in SPARQL syntax, and the store's engine. None stands for a variable."""
+    """A pattern to measure, with its terms in SPARQL syntax, and the store's engine. None stands for a variable.
+
+    With a `count_limit`, the probe only counts the matches, up to that limit.
+    """
 
     graphs: GraphSet
     subject: str | None
     predicate: str | None
     object: str | None
     is_on_disk: bool = False
+    count_limit: int = 0
 
 
 class Measurement(NamedTuple):
@@ -68,7 +72,9 @@ def run_probes(store: Store, probes: Sequence[Probe]) -> list[Measurement]:
     measurements = []
     for probe in probes:
         try:
-            if probe.subject is None and probe.object is None:
+            if probe.count_limit:
+                measurements.append(Measurement(Figures(_count_matches(store, probe, {}, probe.count_limit))))
+            elif probe.subject is None and probe.object is None:
                 measurements.append(_measure_predicate(store, probe))
             else:
                 measurements.append(Measurement(Figures(_count_matches(store, probe, {}))))
@@ -135,7 +141,7 @@ def _count_matches(store: Store, probe: Probe, substitutions: dict[Variable, Any
     # that are columns of each SELECT.
     columns = " ".join(map(str, substitutions))
     group_by = f"GROUP BY {columns}" if columns else ""
-    matches = f"SELECT {columns or '*'} {{ {_format_pattern(store, probe, substitutions)} }} LIMIT {limit}"
+    matches = f"SELECT {columns or '?none'} {{ {_format_pattern(store, probe, substitutions)} }} LIMIT {limit}"
     rows = _select(store, probe, f"SELECT (COUNT(*) AS ?n) {columns} {{ {matches} }} {group_by}", substitutions)
     return int(rows[0][0].value) if rows else 0
 

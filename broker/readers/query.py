@@ -11,8 +11,9 @@ from pyoxigraph import DefaultGraph, NamedNode
 from triplewire.broker.model import QuadDump, QueryForm, VariableValues
 from triplewire.broker.sparql.graph_scans import MarkedText
 from triplewire.broker.sparql.texts import query_form
+from triplewire.broker.sparql.top_rows import TopRowsPlan
 from triplewire.broker.sparql.translation import TranslatedQuery
-from triplewire.broker.sparql.workarounds.evaluation import EXPECTED_KEYS_OPTION, MARKED_TEXT_OPTION
+from triplewire.broker.sparql.workarounds.evaluation import EXPECTED_KEYS_OPTION, MARKED_TEXT_OPTION, TOP_ROWS_OPTION
 from triplewire.broker.wire.media import CSV_RESULTS_FORMAT, ResponseFormat
 
 from .probes import Probe
@@ -61,6 +62,8 @@ class ValidatedQuery:
     now_ns: int = 0  # the value of NOW(), in nanoseconds since 1970; 0 means the system clock
     expected_keys: Mapping[str, set[str]] | None = None  # see `EXPECTED_KEYS_OPTION`
     marked_text: MarkedText | None = None  # `text` with its marks, if it has any
+    top_rows: TopRowsPlan | None = None  # a quicker way to the results of `text`
+    fallback: ValidatedQuery | None = None  # the same query without the hash joins that need much memory
 
     def with_substitutions(self, given: VariableValues) -> ValidatedQuery:
         """Return a copy of the query in which the given terms replace their variables."""
@@ -70,6 +73,12 @@ class ValidatedQuery:
         """Return the query with a value for NOW(), if it calls that function."""
         reads_clock = self.oxigraph_translation is not None and self.oxigraph_translation.calls_now_function
         return replace(self, now_ns=now_ns) if reads_clock else self
+
+    def for_changing_store(self) -> ValidatedQuery:
+        """Return the query in a form that reads one state of a store, although another thread may write to it."""
+        if self.top_rows is not None and self.top_rows.needs_unchanging_store:
+            return replace(self, top_rows=None)
+        return self
 
     @property
     def accepts_values_block(self) -> bool:
@@ -100,8 +109,10 @@ class ValidatedQuery:
             options["substitutions"] = dict(self.variable_substitutions)
         if self.expected_keys:
             options[EXPECTED_KEYS_OPTION] = self.expected_keys
-        if self.marked_text is not None and "named_graphs" not in options:  # which Oxigraph goes through anyway
+        if self.marked_text is not None:
             options[MARKED_TEXT_OPTION] = self.marked_text
+        if self.top_rows is not None:
+            options[TOP_ROWS_OPTION] = self.top_rows._replace(now_ns=self.now_ns)
         return options
 
     def guess_query_form(self) -> QueryForm:

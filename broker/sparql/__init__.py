@@ -13,6 +13,8 @@ Applications send the same text again and again with other constants, so results
 `guard` and `network_access` work on tokens instead of the tree. The guard must run before the recursive parser, and
 both also protect remote endpoints, whose dialects the parser does not know.
 
+`top_rows` and `graph_scans` speed up queries on large data, by choices that they make when the evaluation starts.
+
 `mistakes` finds what is probably wrong in a text that Oxigraph would accept.
 
 A translation may call Python functions. So it is evaluated with `run_translated_query`, and never sent to a remote

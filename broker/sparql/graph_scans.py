@@ -17,8 +17,9 @@ in memory then goes through that constant's quads in all graphs.
 from __future__ import annotations
 
 import re
+from collections.abc import Mapping
 from itertools import islice
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pyoxigraph import Store
 
@@ -80,8 +81,10 @@ class MarkedText(NamedTuple):
             position = match.end()
         return cls((*parts, text[position:]))
 
-    def choose_text(self, store: Store) -> str:
-        """Return the query with the cheaper spelling of each marked pattern. Raise the errors of `Store.query`."""
+    def choose_text(self, store: Store, options: Mapping[str, Any]) -> str:
+        """Return the query with the cheaper spelling of each pattern. Options and errors are those of `Store.query`."""
+        if "named_graphs" in options:  # Oxigraph goes through those anyway
+            return "".join([part if isinstance(part, str) else part.pattern for part in self.parts])
         return "".join([part if isinstance(part, str) else part.choose_text(store) for part in self.parts])
 
 

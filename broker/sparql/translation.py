@@ -9,9 +9,9 @@ The result may call Python functions, so evaluate it with `workarounds.evaluatio
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import NamedTuple
 
 from triplewire.broker.errors import SparqlSyntaxError
@@ -19,7 +19,9 @@ from triplewire.broker.errors import SparqlSyntaxError
 from . import placeholders
 from .graph_scans import MarkedText, has_marks, remove_marks
 from .joins.figures import Figures, FigureSource, NeededFigures, PatternKey, Storage
-from .joins.query import QueryJoins
+from .joins.plan import GroupPlan
+from .joins.query import LargeRanking, QueryJoins
+from .joins.scan_chains import ScanChain, choose_hash_joins, find_scan_chains
 from .joins.writer import PlanWriter
 from .now import format_now_literal
 from .parser import ParsedSparql, SparqlTextRewriter, parse_query
@@ -44,8 +46,8 @@ from .workarounds.products import rewrite_product
 from .workarounds.regex import ConstantPattern, list_pattern_placeholders, rewrite_regex, translate_pattern_constants
 from .workarounds.time_arithmetic import DateTimeSumRewriter
 
-_NOW_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}now>"
-_VALUES_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}values>"
+NOW_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}now>"
+VALUES_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}values>"
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,15 +55,19 @@ class TranslatedQuery:
     """A query translated for Oxigraph, with placeholders for the current time and for a VALUES block.
 
     Unless the query `accepts_values_block`, the values of its given variables must be passed as substitutions.
+    `large_rankings` and `scan_chains` are the parts that `top_rows` and hash joins may speed up. They are only listed
+    for a query without given variables, and if its `Storage` is known.
     """
 
     text_with_placeholders: str
     accepts_values_block: bool = True
+    large_rankings: tuple[LargeRanking, ...] = ()
+    scan_chains: tuple[ScanChain, ...] = ()
 
     @property
     def calls_now_function(self) -> bool:
         """Whether the query calls NOW()."""
-        return _NOW_PLACEHOLDER in self.text_with_placeholders
+        return NOW_PLACEHOLDER in self.text_with_placeholders
 
     def build_text(self, now: int = 0, values: str = "") -> str:
         """Build the SPARQL text for Oxigraph, with the value of NOW() and a VALUES block filled in.
@@ -78,9 +84,9 @@ class TranslatedQuery:
 
     def _fill_in(self, now: int, values: str) -> str:
         text = self.text_with_placeholders
-        if _NOW_PLACEHOLDER in text:
-            text = text.replace(_NOW_PLACEHOLDER, format_now_literal(now) if now else "NOW()")
-        return text.replace(_VALUES_PLACEHOLDER, values)
+        if NOW_PLACEHOLDER in text:
+            text = text.replace(NOW_PLACEHOLDER, format_now_literal(now) if now else "NOW()")
+        return text.replace(VALUES_PLACEHOLDER, values)
 
 
 class _Options(NamedTuple):
@@ -91,13 +97,18 @@ class _Options(NamedTuple):
     given: frozenset[str]
     storage: Storage | None
 
+    @property
+    def lists_large_parts(self) -> bool:
+        """Whether the translation lists its large rankings and scan chains."""
+        return self.storage is not None and not self.given
+
 
 class _ShapeTranslation(NamedTuple):
     """A translation with gaps for its constants, the regular expressions among those, and the figures for its plan."""
 
     parts: placeholders.TextsAndConstantIndexes
     patterns: tuple[ConstantPattern, ...]
-    accepts_values_block: bool
+    example: TranslatedQuery
     needed_figures: NeededFigures | None
 
 
@@ -109,6 +120,7 @@ def translate_query_for_oxigraph(
     given: frozenset[str] = frozenset(),
     find_figures: FigureSource | None = None,
     storage: Storage | None = None,
+    hash_join_bytes: int = 0,
 ) -> TranslatedQuery:
     """Rewrite a query into a normalized, equivalent text that avoids Oxigraph's known bugs.
 
@@ -118,7 +130,8 @@ def translate_query_for_oxigraph(
         merges_graphs: Whether the query's default graph is the merge of several graphs.
         given: The variables whose values the caller will supply. The joins start from them.
         find_figures: The source of figures about the data. Without figures, Oxigraph orders the joins.
-        storage: The store, if the plan may depend on its engine.
+        storage: The store's engine, if the plan may depend on it.
+        hash_join_bytes: The memory for the hash joins of `joins.scan_chains`. With 0, their patterns are not counted.
 
     Raises:
         SparqlSyntaxError: The text is not a query.
@@ -135,16 +148,29 @@ def translate_query_for_oxigraph(
         if translated is not None:
             if figures := _read_figures(translation.needed_figures, constants, find_figures):
                 translation = _translate_shape(shape, options, figures) or translation
+                if hash_join_bytes and translation.example.scan_chains:
+                    count = partial(_count_matches, translation.needed_figures, constants, find_figures)
+                    if any(hash_joins := choose_hash_joins(translation.example.scan_chains, count, hash_join_bytes)):
+                        translation = _translate_shape(shape, options, figures, hash_joins) or translation
             text = placeholders.fill_in_constants(translation.parts, translated)
-            return TranslatedQuery(text, translation.accepts_values_block)
+            example = translation.example
+            return TranslatedQuery(text, example.accepts_values_block, example.large_rankings, example.scan_chains)
         # A pattern needs another translation than the others of this shape. With the strings fixed, none is left.
         shaped = shape.keep_constants(constants, {constant for constant in constants if constant[0] in "\"'"})
     parsed = parse_query(sparql, defaults)
     if renamed := rename_shadowing_variables(parsed):
         parsed = parse_query(renamed, defaults)
     joins = QueryJoins(parsed, given, merges_graphs=merges_graphs)
-    needed = None if find_figures is None else joins.list_needed_figures()
-    return _rewrite(parsed, joins, _index_figures(needed, _read_figures(needed, (), find_figures)), options)
+    needed = None if find_figures is None else joins.list_needed_figures(for_rankings=options.lists_large_parts)
+    figures_by_key = _index_figures(needed, _read_figures(needed, (), find_figures))
+    count = partial(_count_matches, needed, (), find_figures)
+    return _rewrite(
+        parsed,
+        joins,
+        figures_by_key,
+        options,
+        lambda chains: choose_hash_joins(chains, count, hash_join_bytes) if hash_join_bytes else (),
+    )
 
 
 def translate_pattern_for_oxigraph(
@@ -169,6 +195,20 @@ def _read_figures(
     return find_figures(needed.build_request(constants))
 
 
+def _count_matches(
+    needed: NeededFigures | None,
+    constants: Sequence[str],
+    find_figures: FigureSource | None,
+    key: PatternKey,
+    limit: int,
+) -> float:
+    """Count the matches of one of the needed patterns up to a limit. Return the limit if the count is not known."""
+    if needed is None or find_figures is None:
+        return limit
+    figures = find_figures(needed._replace(keys=(key,)).build_request(constants)._replace(count_limit=limit))
+    return limit if figures is None else figures[0].size
+
+
 def _index_figures(
     needed: NeededFigures | None, figures: tuple[Figures, ...] | None
 ) -> dict[PatternKey, Figures] | None:
@@ -179,7 +219,10 @@ def _index_figures(
 
 @lru_cache(maxsize=2048)
 def _translate_shape(
-    query_shape: SparqlTextShape, options: _Options, figures: tuple[Figures, ...] | None
+    query_shape: SparqlTextShape,
+    options: _Options,
+    figures: tuple[Figures, ...] | None,
+    hash_joins: tuple[int, ...] = (),
 ) -> _ShapeTranslation | None:
     """Rewrite a query with gaps for its constants, so that similar queries with equal figures reuse the result.
 
@@ -191,11 +234,11 @@ def _translate_shape(
         if any(map(_starts_inside_placeholder, walk(parsed.syntax_tree))) or rename_shadowing_variables(parsed):
             return None
         joins = QueryJoins(parsed, options.given, merges_graphs=options.merges_graphs)
-        needed = joins.list_needed_figures()
-        translated = _rewrite(parsed, joins, _index_figures(needed, figures), options)
+        needed = joins.list_needed_figures(for_rankings=options.lists_large_parts)
+        translated = _rewrite(parsed, joins, _index_figures(needed, figures), options, lambda _: hash_joins)
         parts = placeholders.split_at_constants(translated.text_with_placeholders)
         patterns = list_pattern_placeholders(walk(parsed.syntax_tree, services=False))
-        return _ShapeTranslation(parts, patterns, translated.accepts_values_block, needed)
+        return _ShapeTranslation(parts, patterns, translated, needed)
     except SparqlSyntaxError:
         return None
 
@@ -209,13 +252,17 @@ def _starts_inside_placeholder(node: TreeNode) -> bool:
 
 
 def _rewrite(
-    parsed: ParsedSparql[Select], joins: QueryJoins, figures: Mapping[PatternKey, Figures] | None, options: _Options
+    parsed: ParsedSparql[Select],
+    joins: QueryJoins,
+    figures: Mapping[PatternKey, Figures] | None,
+    options: _Options,
+    choose_joins: Callable[[Sequence[ScanChain]], Sequence[int]],
 ) -> TranslatedQuery:
     rewriter = SparqlTextRewriter(parsed)
     expand_select_star(parsed, rewriter)
     for node in walk(parsed.syntax_tree):
         if isinstance(node, FunctionCall) and node.name == "NOW":
-            rewriter.replace_expression(node, _NOW_PLACEHOLDER)
+            rewriter.replace_expression(node, NOW_PLACEHOLDER)
     nodes = list(walk(parsed.syntax_tree, services=False))  # another endpoint evaluates those, and needs no workarounds
     copier = OperandCopier(rewriter)
     columns = SelectAliasInliner(parsed, rewriter, copier)
@@ -227,8 +274,11 @@ def _rewrite(
     # With FROM or FROM NAMED, Oxigraph goes through the listed graphs anyway.
     marks_scans = any(isinstance(name, str) for name in parsed.graph_names) and not parsed.syntax_tree.dataset_clauses
     scanned_storage = options.storage if marks_scans else None
+    group_plans = joins.plan(figures, marks_scans=scanned_storage is not None)
+    large_rankings, chains = _list_large_parts(parsed.syntax_tree, joins, group_plans, figures, options)
+    hash_joins = {chain.group_offset: count for chain, count in zip(chains, choose_joins(chains), strict=False)}
     plans = PlanWriter(
-        parsed, joins.plan(figures, marks_scans=scanned_storage is not None), rewriter, patterns, scanned_storage
+        parsed, group_plans, rewriter, patterns, scanned_storage=scanned_storage, hash_join_counts=hash_joins
     )
     if options.merges_graphs:
         patterns.plan_merged_default_graph()
@@ -256,7 +306,21 @@ def _rewrite(
             blank_nodes.bind_seed_of_columns(node)
             plans.write_group(node)  # last, because it moves the elements away from their offsets
     if joins.can_start_from_given:
-        rewriter.enclose_content(parsed.syntax_tree.written_where, f"{_VALUES_PLACEHOLDER} LATERAL {{", "}")
+        rewriter.enclose_content(parsed.syntax_tree.written_where, f"{VALUES_PLACEHOLDER} LATERAL {{", "}")
     elif parsed.syntax_tree.where_body_start_offset:
-        rewriter.insert_after(parsed.syntax_tree.where_body_start_offset - 1, _VALUES_PLACEHOLDER)
-    return TranslatedQuery(rewriter.text(), joins.accepts_values_block())
+        rewriter.insert_after(parsed.syntax_tree.where_body_start_offset - 1, VALUES_PLACEHOLDER)
+    return TranslatedQuery(rewriter.text(), joins.accepts_values_block(), large_rankings, chains)
+
+
+def _list_large_parts(
+    query: Select,
+    joins: QueryJoins,
+    plans: Sequence[GroupPlan],
+    figures: Mapping[PatternKey, Figures] | None,
+    options: _Options,
+) -> tuple[tuple[LargeRanking, ...], tuple[ScanChain, ...]]:
+    """Return the `large_rankings` and the `scan_chains` of a planned query."""
+    if figures is None or options.storage is None or not options.lists_large_parts:
+        return (), ()
+    chains = find_scan_chains(query, plans, figures) if options.storage is Storage.DISK else ()
+    return joins.list_large_rankings(plans, options.storage), chains

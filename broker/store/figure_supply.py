@@ -237,7 +237,7 @@ def _list_probes(options: Mapping[str, Any], request: FigureRequest, *, is_on_di
             if named_graphs.names is not None:
                 names &= named_graphs.names  # a graph outside the query's dataset must count as empty
             graphs = GraphSet(names)
-        probes.append(Probe(graphs, subject, predicate, object_, is_on_disk))
+        probes.append(Probe(graphs, subject, predicate, object_, is_on_disk, request.count_limit))
     return probes
 
 

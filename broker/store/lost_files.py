@@ -30,7 +30,7 @@ def retry_after_rebuild(
 ) -> None:
     """Call `write_results`. If it fails without output while the store's files are lost, retry once they are back."""
     rebuild_count = disk_store.rebuild_count
-    observed_sink = _ObservedSink(sink)
+    observed_sink = ObservedSink(sink)
     try:
         write_results(observed_sink)
     except (StoreError, RequestError):  # Oxigraph reports half-built files like a mistake in the query
@@ -46,15 +46,17 @@ def retry_after_rebuild(
 
 
 @dataclass(slots=True)
-class _ObservedSink:
+class ObservedSink:
     """A sink that passes results on to another, and records whether they have begun."""
 
     sink: SerializedResultSink
     has_started: bool = False
 
     def start(self, form: QueryForm, format_: ResponseFormat) -> None:
+        """Record the start of the results, and pass it on."""
         self.has_started = True
         self.sink.start(form, format_)
 
     def write(self, data: bytes) -> int:
+        """Pass a chunk of the results on."""
         return self.sink.write(data)

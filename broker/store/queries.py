@@ -17,6 +17,7 @@ import pyoxigraph
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Bindings, QuadDelta, Query, QueryForm, Row, SnapshotPurpose, VariableValues
 from triplewire.broker.readers.child import detect_query_form
 from triplewire.broker.readers.dump import write_dump
@@ -28,7 +29,7 @@ from triplewire.broker.wire.serializers import write_results
 
 from .evaluator import PointInTimeDatasetView, TimeLimitedQueryEvaluator
 from .figure_supply import FigureSupply, Prober
-from .lost_files import retry_after_rebuild
+from .lost_files import ObservedSink, retry_after_rebuild
 from .protocol import CancelableResultSink
 from .query_check import try_check_query
 from .query_preparer import QueryPreparer
@@ -85,12 +86,12 @@ class QueryRunner:
 
     def evaluate_without_time_limit(self, query: Query, given: Sequence[VariableValues] | None) -> Bindings:
         """Evaluate a query like `evaluate`, but always on the calling thread, where nothing can stop it."""
-        validated = self._preparer.prepare(query, given)
+        validated = self._preparer.prepare(query, given).for_changing_store()
         return evaluate_with_variable_values(validated, given, self._evaluate_on_this_thread)
 
     def scan_query(self, query: Query, take_rows: Callable[[list[Row]], object]) -> None:
         """Evaluate a SELECT on the calling thread without any limit, and pass its rows to `take_rows` in batches."""
-        validated = self._preparer.prepare(query)
+        validated = self._preparer.prepare(query).for_changing_store()
         with translate_query_errors(validated):
             solutions = run_translated_query(self._dataset.store, validated.text, validated.build_oxigraph_options())
             assert isinstance(solutions, pyoxigraph.QuerySolutions)
@@ -157,7 +158,7 @@ class QueryRunner:
                 else:
                     validated = ValidatedQuery("", dump=dump)
                 with translate_query_errors(validated):
-                    pool.run_query(validated, choose_format, destination, sink.raise_if_canceled)
+                    _run_with_fallback(pool, validated, choose_format, destination, sink.raise_if_canceled)
 
             if (disk_store := self._dataset.disk_store_manager) is None:
                 run_in_reader_process(sink)
@@ -170,7 +171,7 @@ class QueryRunner:
             with translate_query_errors(ValidatedQuery("", dump=dump)):
                 write_dump(self._dataset.store, dump.graphs, sink)
             return
-        validated = self._preparer.prepare(query)
+        validated = self._preparer.prepare(query).for_changing_store()
         with translate_query_errors(validated):
             result = run_translated_query(self._dataset.store, validated.text, validated.build_oxigraph_options())
             if validated.expected_keys:
@@ -182,3 +183,23 @@ class QueryRunner:
         sink.start(form, format_)
         with translate_query_errors(validated):
             write_results(result, sink, format_.oxigraph_format, validated.prefixes)
+
+
+def _run_with_fallback(
+    pool: ReaderProcessPool,
+    query: ValidatedQuery,
+    choose_format: ResultFormatChooser,
+    sink: SerializedResultSink,
+    check_canceled: CancelCheck,
+) -> None:
+    """Run a query in a reader process. If its hash joins leave too little memory for the rest, retry without them."""
+    if query.fallback is None:
+        pool.run_query(query, choose_format, sink, check_canceled)
+        return
+    observed_sink = ObservedSink(sink)
+    try:
+        pool.run_query(query, choose_format, observed_sink, check_canceled)
+    except RequestError as error:
+        if error.code != "query_failed" or observed_sink.has_started:
+            raise
+        pool.run_query(query.fallback, choose_format, sink, check_canceled)

@@ -21,12 +21,14 @@ from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.tables import fill_in_tables
 from triplewire.broker.sparql.texts import read_dataset_clauses
-from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.sparql.top_rows import Translator, plan_top_rows
+from triplewire.broker.sparql.translation import TranslatedQuery, translate_query_for_oxigraph
 from triplewire.broker.update.validation import parse_absolute_iri
 
 from .figure_supply import FigureReader, FigureSupply, Prober
 
 _MAX_CACHED_QUERY_CHARS = 4096
+_HASH_JOIN_MEMORY_SHARE = 0.5  # of `limits.query_bytes`, or of its default if there is no limit
 
 
 @dataclass(slots=True)
@@ -49,7 +51,8 @@ class QueryPreparer:
         self._config = config
         self._limits = limits
         self._supply = supply
-        self._storage = Storage(supply.is_on_disk, limits.query_bytes)
+        self._storage = Storage.DISK if supply.is_on_disk else Storage.MEMORY
+        self._hash_join_bytes = int(_HASH_JOIN_MEMORY_SHARE * (limits.query_bytes or LimitsConfig().query_bytes))
         self._default_prologue = Prologue.get_cached(config.base_iri, config.prefixes)
         # `lru_cache` cannot replace a value, so it holds slots whose content changes with the statistics.
         self._get_slot = lru_cache(maxsize=1024)(lambda _query, _given: _CacheSlot())
@@ -97,6 +100,8 @@ class QueryPreparer:
             text=fill_in_tables(validated.text, tables.rows),
             oxigraph_translation=None,
             marked_text=None,
+            top_rows=None,
+            fallback=None,
             original_text=query.original_sparql,
             expected_keys=expected_keys,
         )
@@ -153,13 +158,36 @@ class QueryPreparer:
             raise
         text = translated.build_text()
         restrict_remote_access(text, config)
-        return replace(
+        validated = replace(
             validated,
             text=text,
             query_fingerprint=query_fingerprint(text),
             oxigraph_translation=translated,
             marked_text=translated.build_marked_text(),
             incomplete_patterns=() if figure_reader is None else figure_reader.incomplete_patterns,
+        )
+        if translated.large_rankings or translated.scan_chains:
+            return self._plan_for_large_data(validated, rewritten.sparql, translated, translate)
+        return validated
+
+    def _plan_for_large_data(
+        self, validated: ValidatedQuery, sparql: str, translated: TranslatedQuery, translate: Translator
+    ) -> ValidatedQuery:
+        """Return a query with a plan for its large rankings, or else with hash joins, where those pay."""
+        with_hash_joins = partial(translate, hash_join_bytes=self._hash_join_bytes)
+        if translated.large_rankings:
+            top_rows = plan_top_rows(sparql, self._default_prologue, translated.large_rankings, with_hash_joins)
+            if top_rows is not None:
+                return replace(validated, top_rows=top_rows, fallback=validated if translated.scan_chains else None)
+        hashed = with_hash_joins(sparql) if translated.scan_chains else translated
+        if hashed == translated:
+            return validated
+        return replace(
+            validated,
+            text=hashed.build_text(),
+            oxigraph_translation=hashed,
+            marked_text=hashed.build_marked_text(),
+            fallback=validated,
         )
 
     def _find_requested_graphs(self, query: Query) -> list[list[str]]:

@@ -4,6 +4,8 @@ Theory of operation. A *probe* is a bounded read of the store that measures figu
 first needs it, and only in the graphs that the pattern reads. So a figure never counts a quad that the query may not
 see. A constant subject or object gets a probe of its own if the predicate is skewed, which means that some of its
 subjects or objects have many quads, or if that is not known yet. Otherwise the typical figure is close enough.
+Before a hash join of large patterns, the planner asks for their exact *sizes*, which are kept until the next probe of
+the predicate.
 
 The cache counts the written quads of each predicate. Figures become *stale* when their predicate has doubled or halved,
 or when much of it has been rewritten. Stale figures are probed again, and stay in use until the new ones arrive. After
@@ -80,6 +82,7 @@ class _Entry:
         key: The predicate and the graphs.
         measurement: The result of the predicate's last probe, or None if there is no usable one.
         counts: The number of quads of each probed constant. A key is `(subject, None)` or `(None, object)`.
+        sizes: The results of the probes with a `count_limit`, each with that limit. The keys are as in `counts`.
         changes: The numbers of quads that have been written since the entry was created.
         changes_at_probe: The value of `changes` when the last probe began.
         probed_at: The time at which the last probe ended.
@@ -91,6 +94,7 @@ class _Entry:
     key: _EntryKey
     measurement: Measurement | None = None
     counts: dict[tuple[str | None, str | None], float] = field(default_factory=dict)
+    sizes: dict[tuple[str | None, str | None], tuple[float, int]] = field(default_factory=dict)
     changes: _WriteCounts = field(default_factory=_WriteCounts)
     changes_at_probe: _WriteCounts = field(default_factory=_WriteCounts)
     probed_at: float = 0
@@ -155,9 +159,15 @@ class Statistics:
                 if entry is not None:
                     self._entries.move_to_end(entry.key)
                 if entry is None or entry.measurement is None or entry.is_stale:
-                    due_probes[pattern._replace(subject=None, object=None)] = None
+                    due_probes[pattern._replace(subject=None, object=None, count_limit=0)] = None
                 if entry is None or entry.measurement is None:
                     is_complete = False
+                elif pattern.count_limit:
+                    size = _find_size(entry, pattern)
+                    figures.append(Figures(size or 0))
+                    is_complete &= size is not None
+                    if size is None and not entry.is_stale:
+                        due_probes[pattern] = None
                 elif pattern.subject is None and pattern.object is None:
                     figures.append(entry.measurement.figures)
                 else:
@@ -177,6 +187,7 @@ class Statistics:
                     copied = copy._get_or_create_entry(pattern)
                     copied.measurement = entry.measurement
                     copied.counts = dict(entry.counts)
+                    copied.sizes = dict(entry.sizes)
                     copied.is_stale = entry.is_stale
         return copy
 
@@ -199,7 +210,9 @@ class Statistics:
         measurements = run_probes(probes)  # without the lock, which the core thread needs for its writes
         with self._lock:
             for probe, entry, changes_at_probe, measurement in zip(probes, entries, changes, measurements, strict=True):
-                if probe.subject is None and probe.object is None:
+                if probe.count_limit:
+                    _store_size(entry, probe, measurement.figures.size)
+                elif probe.subject is None and probe.object is None:
                     self._store_measurement(entry, measurement, changes_at_probe)
                 else:
                     _store_count(entry, probe, measurement.figures.size)
@@ -213,6 +226,7 @@ class Statistics:
         entry.is_confirmed = entry.measurement is not None and entry.measurement.figures == figures
         entry.measurement = measurement._replace(figures=figures)
         entry.counts = {}
+        entry.sizes = {}
         entry.changes_at_probe = changes_at_probe
         entry.probed_at = self._clock()
         entry.is_stale = False
@@ -250,7 +264,7 @@ class Statistics:
         if self._entries.get(entry.key) is not entry:  # it was removed while its probe ran
             return
         predicate, graphs = entry.key
-        terms = [predicate, *(subject or object_ for subject, object_ in entry.counts)]
+        terms = [predicate, *(subject or object_ for subject, object_ in (*entry.counts, *entry.sizes))]
         size_bytes = _BYTES_PER_ENTRY + _estimate_bytes(terms) + _estimate_bytes_of_graphs(graphs)
         self._size_bytes += size_bytes - entry.size_bytes
         entry.size_bytes = size_bytes
@@ -340,6 +354,21 @@ def _store_count(entry: _Entry, probe: Probe, count: float) -> None:
     if count < MAX_TERM_COUNT:  # the limit itself stays exact, so that `extrapolate_count` recognizes it
         count = _round_to_power(count, base=4)
     entry.counts[probe.subject, probe.object] = count
+
+
+def _store_size(entry: _Entry, probe: Probe, size: float) -> None:
+    """Store the result of a probe with a `count_limit`."""
+    if len(entry.sizes) >= _MAX_CONSTANTS_PER_ENTRY:
+        del entry.sizes[next(iter(entry.sizes))]
+    entry.sizes[probe.subject, probe.object] = size, probe.count_limit
+
+
+def _find_size(entry: _Entry, pattern: Probe) -> float | None:
+    """Return a pattern's size up to its `count_limit`, or None if it is unknown or may have grown."""
+    size, limit = entry.sizes.get((pattern.subject, pattern.object), (0, 0))
+    if entry.is_stale or limit <= size < pattern.count_limit:
+        return None
+    return min(size, pattern.count_limit)
 
 
 def _estimate_constant(

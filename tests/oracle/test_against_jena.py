@@ -30,23 +30,39 @@ WITHHOLD_FIGURES = """
 from triplewire.broker.store.figure_supply import FigureReader
 FigureReader.read = lambda *arguments: None
 """
+PLAN_AS_IF_LARGE = """
+from triplewire.broker.sparql import top_rows
+from triplewire.broker.sparql.joins import query, scan_chains
+query._MIN_RANKED_ROWS = dict.fromkeys(query._MIN_RANKED_ROWS, 0)
+scan_chains._MIN_ROWS = top_rows._MIN_ROWS_PER_TOP_ROW = 0
+top_rows._SAMPLED_SHARE, top_rows._MIN_SAMPLED_ROWS_WITHIN_BOUND = 0.3, 1
+"""
 
 
 @pytest.fixture(scope="module")
 def broker(request, tmp_path_factory):
-    """A broker. With the parameter "without figures", it leaves the order of joins to Oxigraph."""
+    """A broker. With the parameter "without figures", it leaves the order of joins to Oxigraph.
+
+    With "as if large", it has the disk engine, and plans rankings and hash joins as it would for a large dataset.
+    """
     folder = tmp_path_factory.mktemp("hook")
+    options = []
     if getattr(request, "param", "") == "without figures":
         (folder / "sitecustomize.py").write_text(WITHHOLD_FIGURES)
+    elif getattr(request, "param", "") == "as if large":
+        (folder / "sitecustomize.py").write_text(PLAN_AS_IF_LARGE)
+        options = ["--data", str(tmp_path_factory.mktemp("data")), "--set", "store.engine=disk"]
     # On a busy machine, the default would move ordinary subscriptions to the background.
-    running = RunningBroker.start("--set", "scheduler.evaluation_s=10", env={"PYTHONPATH": str(folder)})
+    running = RunningBroker.start(
+        "--set", "scheduler.evaluation_s=10", *options, env={"PYTHONPATH": str(folder)}, memory=not options
+    )
     yield running
     assert running.stop() == 0
 
 
 @pytest.mark.hypothesis
 @pytest.mark.timeout(3600)
-@pytest.mark.parametrize("broker", ["with figures", "without figures"], indirect=True)
+@pytest.mark.parametrize("broker", ["with figures", "without figures", "as if large"], indirect=True)
 def test_generated_requests_give_jenas_results(broker, jena):
     seed = int(os.environ.get(SEED_VARIABLE) or (0 if settings.default.derandomize else secrets.randbelow(10**9)))
     reports = []
@@ -65,6 +81,21 @@ def test_generated_requests_give_jenas_results(broker, jena):
     if cases >= 1000:  # the generator has not degenerated into requests that prove nothing
         assert counts["undetermined"] < cases / 20
         assert counts["results with rows"] > counts["results"] / 2
+
+
+@pytest.mark.parametrize("broker", ["as if large"], indirect=True)
+def test_generated_rankings_give_jenas_results(broker, jena):
+    random = Random(0)
+    queries = (draw_select(random) for _ in range(100_000))
+    with closing(Comparison(broker, jena)) as comparison:
+        comparison.load(draw_dataset(random))
+        for number, query in enumerate(islice((query for query in queries if "LIMIT" in query.text), 300)):
+            comparison.query(query)
+            if number % 10 == 0:
+                comparison.subscribe(query)
+        comparison.update("DELETE WHERE { ?observation :by :sensor0 ; ?p ?o }")
+    assert not comparison.differences, "\n\n".join(comparison.differences)
+    assert comparison.counts["results with rows"] > 150
 
 
 @pytest.mark.parametrize("form", [r"HAVING[^{}]*\?(integer|decimal)\d", "afn:", r'\+ "-" \+|"#" \+'])

@@ -28,7 +28,7 @@ The package uses these terms:
 3. `planner` and `search` find a cheap order for each run, with the row counts from `estimates` and `conditions`.
    `lookahead` lets a run start from an operand of a later run. `scopes` says where lookups would change the results,
    and `negation` where they can stop at their first match.
-4. `writer` rewrites each group in that order.
+4. `writer` rewrites each group in that order. On disk, `scan_chains` first replaces some lookups with hash joins.
 
 A plan needs the figures of all its predicates, because a mixture of figures and guesses can be far worse than either.
 Without figures, Oxigraph orders the joins. The exceptions are EXISTS and queries with given variables, which Oxigraph

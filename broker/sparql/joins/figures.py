@@ -33,16 +33,11 @@ class Figures(NamedTuple):
     per_graph: float = 1
 
 
-class Storage(NamedTuple):
-    """The store for which a query is planned.
+class Storage(Enum):
+    """The engine of the store for which a query is planned."""
 
-    Attributes:
-        is_on_disk: Whether the store uses the disk engine, where a lookup costs far more than reading the next quad.
-        query_bytes: The memory that one query may use, or 0 for any.
-    """
-
-    is_on_disk: bool
-    query_bytes: int = 0
+    MEMORY = auto()
+    DISK = auto()
 
 
 class UnnamedGraph(Enum):
@@ -71,11 +66,15 @@ class PatternText(NamedTuple):
 
 
 class FigureRequest(NamedTuple):
-    """A request for the figures of one query's patterns, with the graphs of its FROM and FROM NAMED clauses."""
+    """A request for the figures of one query's patterns, with the graphs of its FROM and FROM NAMED clauses.
+
+    With a `count_limit`, the request is only for the sizes, which are then exact up to that limit.
+    """
 
     patterns: list[PatternText]
     default_graphs: list[str]
     named_graphs: list[str]
+    count_limit: int = 0
 
 
 # Returns the figures of each pattern of a request, or None if they are not all known.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -62,3 +62,23 @@ class GroupPlan(NamedTuple):
     estimate: Estimate
     moved_values: Values | None = None
     is_joined_with_values: bool = False
+
+
+def index_plans(plans: Iterable[GroupPlan]) -> dict[int, GroupPlan]:
+    """Return some plans and all plans inside them, by the offset of each one's group."""
+    plan_by_offset: dict[int, GroupPlan] = {}
+
+    def add_plans(plans: Iterable[GroupPlan]) -> None:
+        for plan in plans:
+            plan_by_offset[plan.group.start_offset] = plan
+            add_plans(plan.inner_plans)
+            add_plans_of_steps(plan.steps)
+
+    def add_plans_of_steps(steps: Iterable[Step]) -> None:
+        for step in steps:
+            add_plans(step.inner_plans)
+            if isinstance(step.operand, list):
+                add_plans_of_steps(step.operand)
+
+    add_plans(plans)
+    return plan_by_offset

@@ -254,7 +254,8 @@ class JoinPlanner:
         lookup = self._plan_operand(operand, plan.bindings, plan)
         work = plan.estimate_work_of_lookups(lookup.estimate)
         step = Step(operand, JoinMethod.LOOKUPS, lookup.inner_plans, known_variables=plan.bindings)
-        # Each lookup of a plain pattern reads only the quads that it returns, so a hash join cannot save much.
+        # Each lookup of a plain pattern reads only the quads that it returns. So a hash join saves time only on disk,
+        # where `scan_chains` decides by exact counts.
         if not (isinstance(operand, Pattern) and tree.is_plain_triple_pattern(operand.triple)):
             standalone = self._plan_operand(operand, plan.given, plan)
             if plan.prefers_hash_join(standalone.estimate, work):
@@ -336,18 +337,35 @@ def _estimate_union(branches: list[Estimate], variables: Iterable[str]) -> Estim
     return Estimate(sum(branch.work for branch in branches), rows, bindings, applied)
 
 
+def estimate_ranked_rows(select: Select, where: Estimate) -> float:
+    """Estimate among how many rows the first key of an ORDER BY selects, from the estimate of the WHERE clause.
+
+    Those are the groups if the key needs their aggregates, and otherwise the solutions.
+    """
+    keys = select.group_by_variables
+    if (
+        select.has_grouping
+        and len(keys) == len(select.group_by)
+        and not select.order_by[0].expression.is_function_of(keys)
+    ):
+        return count_combinations(keys, where)
+    return where.rows
+
+
+def count_combinations(names: Iterable[str], where: Estimate) -> float:
+    """Estimate how many different values some variables have together in the rows of a WHERE clause."""
+    domains = (where.bindings[name].domain if name in where.bindings else where.rows for name in names)
+    return min(where.rows, math.prod(domains))
+
+
 def _estimate_select(select: Select, where: Estimate) -> Estimate:
     """Estimate a SELECT from the estimate of its WHERE clause. GROUP BY, DISTINCT and LIMIT reduce the rows."""
-
-    def count_combinations(names: Iterable[str]) -> float:
-        return math.prod(where.bindings[name].domain if name in where.bindings else where.rows for name in names)
-
     columns = tree.variables_in_scope(select)
     rows = where.rows
     if select.has_grouping and len(select.group_by_variables) == len(select.group_by):
-        rows = min(rows, count_combinations(select.group_by_variables))
+        rows = count_combinations(select.group_by_variables, where)
     elif select.distinct:
-        rows = min(rows, count_combinations(columns))
+        rows = count_combinations(columns, where)
     if select.limit is not None:
         rows = min(rows, _ASSUMED_LIMIT)
     unknown = Binding(max(rows, 1), is_always_bound=False)

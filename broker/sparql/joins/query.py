@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from collections.abc import Set as AbstractSet
+from typing import NamedTuple
 
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.parser import ParsedSparql
@@ -11,14 +12,32 @@ from triplewire.broker.sparql.tree import GroupGraphPattern, Select, SyntaxExten
 from triplewire.broker.sparql.workarounds.paths import may_match_absent_constant
 from triplewire.broker.sparql.workarounds.patterns import find_group_contexts, reuses_blank_node_label
 
-from .figures import Figures, NeededFigures, PatternKey, list_pattern_keys
-from .plan import GroupPlan
-from .planner import CannotPlan, JoinPlanner
+from .figures import Figures, NeededFigures, PatternKey, Storage, list_pattern_keys
+from .plan import GroupPlan, index_plans
+from .planner import CannotPlan, JoinPlanner, count_combinations, estimate_ranked_rows
 from .seeds import list_equalities
 
 # Oxigraph's time to optimize nested LATERALs grows faster than their number, and the complexity limits of `guard` have
 # been checked only for the original text.
 _MAX_OPERANDS = 200
+# Sorting fewer rows takes little longer than planning helper queries, unless their keys are texts on disk.
+_MIN_RANKED_ROWS = {Storage.MEMORY: 20_000, Storage.DISK: 5000}
+
+
+class LargeRanking(NamedTuple):
+    """A SELECT with ORDER BY and LIMIT.
+
+    Attributes:
+        position: Its position among the query's SELECTs, in the order of `tree.walk`.
+        rows: The estimated number of the rows among which it selects.
+        key_count: The estimated number of the values of its first key.
+        has_join: Whether the query has more than one operand.
+    """
+
+    position: int
+    rows: float
+    key_count: float
+    has_join: bool
 
 
 class QueryJoins:
@@ -47,9 +66,13 @@ class QueryJoins:
             or reuses_blank_node_label(query)  # Oxigraph must see that, and refuse the query
         )
 
-    def list_needed_figures(self) -> NeededFigures | None:
-        """List the figures that the plan depends on, or return None if the query has no join that can be planned."""
-        if not (self._can_rewrite and self._has_join() and _can_plan(self._query, is_in_exists=False)):
+    def list_needed_figures(self, *, for_rankings: bool = False) -> NeededFigures | None:
+        """List the figures that the plan depends on, or return None if the query has no join that can be planned.
+
+        With `for_rankings`, a query without a join also needs figures if `list_large_rankings` needs them.
+        """
+        needs_figures = self._has_join() or (for_rankings and any(map(_is_ranking, self._nodes)))
+        if not (self._can_rewrite and needs_figures and _can_plan(self._query, is_in_exists=False)):
             return None
         query = self._query
         keys = list_pattern_keys(query, self.contexts)
@@ -92,6 +115,17 @@ class QueryJoins:
                 return []
             return self.plan(None)  # the patterns of EXISTS alone may still have a plan
 
+    def list_large_rankings(self, plans: Iterable[GroupPlan], storage: Storage) -> tuple[LargeRanking, ...]:
+        """List each SELECT with ORDER BY and LIMIT that may sort many rows."""
+        plan_by_offset = index_plans(plans)
+        rankings = []
+        for position, select in enumerate(node for node in self._nodes if isinstance(node, Select)):
+            plan = plan_by_offset.get(select.written_where.start_offset) if _is_ranking(select) else None
+            if plan is not None and (rows := estimate_ranked_rows(select, plan.estimate)) >= _MIN_RANKED_ROWS[storage]:
+                key_count = count_combinations(select.order_by[0].expression.variables, plan.estimate)
+                rankings.append(LargeRanking(position, rows, key_count, self._has_join()))
+        return tuple(rankings)
+
     @property
     def can_start_from_given(self) -> bool:
         """Whether the query has given variables, and its WHERE clause can be wrapped in a LATERAL that sees them."""
@@ -118,6 +152,10 @@ class QueryJoins:
                     if may_match_absent_constant(triple, graph_nodes):  # the workaround for that adds a VALUES block
                         assigned_variables |= tree.variables_of_triple(triple)
         return assigned_variables.isdisjoint(self._given)
+
+
+def _is_ranking(node: TreeNode) -> bool:
+    return isinstance(node, Select) and bool(node.order_by) and node.limit is not None
 
 
 def _list_own_triples(group: GroupGraphPattern) -> Iterator[tree.Triple]:

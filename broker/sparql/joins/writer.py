@@ -8,7 +8,7 @@ again for each row of the other. It never does that with a side that has a MINUS
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
 from triplewire.broker.sparql import tree
@@ -21,7 +21,7 @@ from triplewire.broker.sparql.workarounds.datasets import BasicGraphPatternRewri
 from .conditions import Conditions, list_selective_tests
 from .figures import Storage
 from .operands import Element, Operand, Pattern
-from .plan import GroupPlan, JoinMethod, Step
+from .plan import GroupPlan, JoinMethod, Step, index_plans
 from .scopes import find_barriers
 from .seeds import FilterSeed
 
@@ -37,6 +37,7 @@ class PlanWriter:
         rewriter: The editor of the query's text.
         pattern_rewriter: The formatter of triple patterns, which applies the workarounds for Oxigraph's bugs.
         scanned_storage: The store, if patterns in `GRAPH ?g` are to be marked for `graph_scans`.
+        hash_join_counts: For the offset of each scan chain's group, how many of its lookups become hash joins.
     """
 
     def __init__(
@@ -45,13 +46,15 @@ class PlanWriter:
         plans: Iterable[GroupPlan],
         rewriter: SparqlTextRewriter,
         pattern_rewriter: BasicGraphPatternRewriter,
-        scanned_storage: Storage | None = None,
+        *,
+        scanned_storage: Storage | None,
+        hash_join_counts: Mapping[int, int],
     ) -> None:
+        self._hash_join_counts = hash_join_counts
         self._scanned_storage = scanned_storage
         self._rewriter = rewriter
         self._pattern_rewriter = pattern_rewriter
-        self._plan_by_offset: dict[int, GroupPlan] = {}
-        self._add_plans(plans)
+        self._plan_by_offset = index_plans(plans)
         self._barrier_positions_by_offset: dict[int, set[int]] = defaultdict(set)
         self._add_barriers(parsed.syntax_tree)
         # Each LATERAL starts a new group, and two groups cannot share a blank node. So blank nodes become variables.
@@ -59,18 +62,6 @@ class PlanWriter:
         self._variable_by_blank_node: dict[str, str] = defaultdict(lambda: f"?{next(names)}")
         if self._plan_by_offset:
             self._expand_inner_stars(parsed.syntax_tree)
-
-    def _add_plans(self, plans: Iterable[GroupPlan]) -> None:
-        for plan in plans:
-            self._plan_by_offset[plan.group.start_offset] = plan
-            self._add_plans(plan.inner_plans)
-            self._add_plans_of_steps(plan.steps)
-
-    def _add_plans_of_steps(self, steps: Iterable[Step]) -> None:
-        for step in steps:
-            self._add_plans(step.inner_plans)
-            if isinstance(step.operand, list):
-                self._add_plans_of_steps(step.operand)
 
     def _add_barriers(self, query: Select) -> None:
         for node in tree.walk(query, services=False):
@@ -104,7 +95,11 @@ class PlanWriter:
     def _write_plan(self, plan: GroupPlan) -> None:
         group = plan.group
         parts: list[str] = []
-        for step in plan.steps:
+        steps = plan.steps
+        if join_count := self._hash_join_counts.get(group.start_offset):
+            parts.append(self._format_scan_chain(steps[: 1 + join_count]))
+            steps = steps[1 + join_count :]
+        for step in steps:
             parts.append(self._format_step(step))
             if step.early_conditions:
                 parts = ["{", *parts, *self._format_early_filters(group, step.early_conditions), "}"]
@@ -115,6 +110,14 @@ class PlanWriter:
         if (block := plan.moved_values) is not None:
             # A block with one empty row changes no result.
             self._rewriter.replace(block.start_offset, block.end_offset, "VALUES ( ) { ( ) }")
+
+    def _format_scan_chain(self, steps: Sequence[Step]) -> str:
+        """Write hash joins of triple patterns, in a sub-SELECT so that their rows need no room for other variables."""
+        hashed = [step._replace(method=JoinMethod.HASH_JOIN, known_variables=()) for step in steps[1:]]
+        text = " ".join(map(self._format_step, [steps[0], *hashed]))
+        names = sorted({name for step in steps if isinstance(step.operand, Pattern) for name in step.operand.variables})
+        columns = [self._variable_by_blank_node[name] if name.startswith("_:") else f"?{name}" for name in names]
+        return f"{{ SELECT {' '.join(columns)} {{ {text} }} }}"
 
     def _format_early_filters(self, group: GroupGraphPattern, conditions: Conditions) -> Iterator[str]:
         for test in list_selective_tests(group):
@@ -165,7 +168,7 @@ class PlanWriter:
         if name in known_variables or not isinstance(subject, str) or subject in known_variables:
             return text
         has_constant = not (isinstance(path.predicate, str) and isinstance(object_, str))
-        repeats_work = bool(known_variables) or (has_constant and not self._scanned_storage.is_on_disk)
+        repeats_work = bool(known_variables) or (has_constant and self._scanned_storage is Storage.MEMORY)
         return GraphScan(text, name, repeats_work).format_marked()
 
     def _get_text(self, element: Element) -> str:

@@ -41,7 +41,7 @@ from .paths import format_triples, may_match_absent_constant, needs_path_workaro
 from .patterns import GroupContext, list_basic_graph_patterns, replace_basic_graph_pattern, reuses_blank_node_label
 
 # Oxigraph moves filters into a DISTINCT, where a random one would give each copy a chance. It does not pass a LIMIT.
-_FILTER_BARRIER = f"LIMIT {2**63 - 1}"
+FILTER_BARRIER = f"LIMIT {2**63 - 1}"
 
 
 class BasicGraphPatternRewriter:
@@ -71,7 +71,7 @@ class BasicGraphPatternRewriter:
             return  # the first has no place for it, and Oxigraph must refuse the second
         for node in walk(self._query, services=False):
             if isinstance(node, Filter) and calls_volatile_function(node):
-                self._distinct_modifier = _FILTER_BARRIER
+                self._distinct_modifier = FILTER_BARRIER
             elif isinstance(node, Select) and node.where_end_offset:
                 groups = list(_find_joined_groups(node.written_where))
                 merged = {

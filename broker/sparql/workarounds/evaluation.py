@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any
 
 from pyoxigraph import NamedNode, QueryBoolean, QuerySolutions, QueryTriples, Store
@@ -42,6 +43,8 @@ WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
 EXPECTED_KEYS_OPTION = "expected_keys"
 # An option whose `MarkedText` takes the place of the query's text.
 MARKED_TEXT_OPTION = "marked_text"
+# An option whose `TopRowsPlan` evaluates the query.
+TOP_ROWS_OPTION = "top_rows"
 # This error is recognized by its message, because a reader process passes on only the message of an exception.
 KEYS_CHANGED_MESSAGE = "the query needs keys that its tables lack"
 _COMMON_IRI_PREFIX = "<urn:x-triplewire:"
@@ -65,9 +68,17 @@ def run_translated_query(
 
     With `EXPECTED_KEYS_OPTION`, also raise `ValueError` if a keys query has an unexpected result.
     """
+    if options is not None and TOP_ROWS_OPTION in options:
+        options = dict(options)
+        plan = options.pop(TOP_ROWS_OPTION)
+        with suppress(SyntaxError):  # the query itself decides whether it is valid
+            results: QuerySolutions | QueryBoolean | QueryTriples = plan.run(
+                store, {name: value for name, value in options.items() if name != MARKED_TEXT_OPTION}
+            )
+            return results
     if options is not None and MARKED_TEXT_OPTION in options:
         options = dict(options)
-        text = options.pop(MARKED_TEXT_OPTION).choose_text(store)
+        text = options.pop(MARKED_TEXT_OPTION).choose_text(store, options)
     if options is not None and EXPECTED_KEYS_OPTION in options:
         options = dict(options)
         for keys_query, keys in options.pop(EXPECTED_KEYS_OPTION).items():

@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from operator import itemgetter
 
 from triplewire.broker.model import Row
@@ -95,7 +96,12 @@ class RankingOperator(Operator):
         query = rows_query.build(f"ORDER BY {order} LIMIT {limit}")
         if self._spec.is_distinct:
             columns = format_variables(dict.fromkeys((*source.columns, *sort_columns)))
-            counted = rows_query.select_from(f"{columns} (COUNT(*) AS ?{next(new_names)})")
+            projection = f"{columns} (COUNT(*) AS ?{next(new_names)})"
+            # Without a sub-SELECT, the store can find the top rows from the pattern of the first key.
+            if source.has_only_variables:
+                counted = replace(rows_query, projection=projection)
+            else:
+                counted = rows_query.select_from(projection)
             query = counted.build(f"GROUP BY {columns} ORDER BY {order} LIMIT {limit}")
         results = inputs.dataset.evaluate(query)
         positions = list(map(results.vars.index, (*source.columns, *sort_columns)))

@@ -113,6 +113,13 @@ class SelectSource:
     columns: tuple[str, ...] = ()
     grouping: Grouping | None = None
 
+    @property
+    def has_only_variables(self) -> bool:
+        """Whether all columns and sort keys are variables of the WHERE clause, whose solutions are not grouped."""
+        select = self.select
+        has_plain_keys = all(isinstance(key.expression, Variable) for key in select.order_by)
+        return has_plain_keys and not select.is_aggregate and not any(item.expression for item in select.columns)
+
     def create_names(self) -> Iterator[str]:
         """Yield names of variables that the query does not use."""
         return unused_variable_names("column", self.parsed.variable_names())

@@ -55,7 +55,7 @@ def translate(where, find_figures=None, *, is_on_disk):
         f"{PREFIX} SELECT * {{ {where} }}",
         Prologue.get_cached(),
         find_figures=find_figures,
-        storage=Storage(is_on_disk),
+        storage=Storage.DISK if is_on_disk else Storage.MEMORY,
     )
 
 
@@ -90,4 +90,4 @@ def test_results_equal_those_without_the_rewrite(tmp_path, graph_count, is_on_di
 def test_graphs_are_listed_only_if_that_is_cheaper(where, default_count, graph_count, is_on_disk, lists_graphs):
     store = fill(Store(), default_count, graph_count, random.Random(1))
     translated = translate(where, measure(create_supply(store)), is_on_disk=is_on_disk)
-    assert (translated.build_marked_text().choose_text(store) != translated.build_text()) == lists_graphs
+    assert (translated.build_marked_text().choose_text(store, {}) != translated.build_text()) == lists_graphs
