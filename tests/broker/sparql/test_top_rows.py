@@ -35,7 +35,7 @@ PATTERNS = [
     "?s :key ?k FILTER NOT EXISTS { ?s :extra 1 }",
     "?s :key ?k FILTER(!isNumeric(?k) && !isBlank(?k))",
     "?s :key ?k MINUS { ?s :extra 1 }",
-    "?s :key ?k { ?s :extra ?x FILTER(!BOUND(?k)) }",
+    "?s :key ?k { ?s :extra ?x FILTER(?x > 1 || BOUND(?k)) }",
     "?s :key ?k ; :extra ?y BIND(?y * 2 AS ?x)",
     "?s :key ?k ; :extra ?x VALUES ?x { 1 2 2 }",
     "?s :next/:key ?k",
@@ -116,6 +116,12 @@ def encode_rows(solutions, is_ordered=True):
     return solutions.variables, rows if is_ordered else sorted(rows)
 
 
+def propose_tight_bounds(ranking, sample):
+    """Return bounds that too few rows reach, as an unlucky sample would."""
+    keys = [row[ranking.key_positions[0]] for row in sample]
+    return [key for key in keys[:40:13] if key is not None]
+
+
 def compare_with_full_sort(store, rng, query_count, storage):
     fill(store, rng)
     planned_count = 0
@@ -127,7 +133,10 @@ def compare_with_full_sort(store, rng, query_count, storage):
         naive = translate_without_plan(unambiguous, merges_graphs="FROM" in text)
         options = {"base_iri": "http://base/"}
         expected = encode_rows(run_translated_query(store, naive, options), is_ordered)
-        with mock.patch.multiple(top_rows, _SAMPLED_SHARE=rng.choice([0.2, 0.4]), _SKIPPED_ROWS_PER_CHUNK=4):
+        share, propose_bounds = rng.choice([(0.3, top_rows._propose_bounds), (1, propose_tight_bounds)])
+        with mock.patch.multiple(
+            top_rows, _SAMPLED_SHARE=share, _SKIPPED_ROWS_PER_CHUNK=4, _propose_bounds=propose_bounds
+        ):
             assert encode_rows(planned.run(store, options), is_ordered) == expected, text
     assert planned_count > query_count / 2
 
@@ -189,6 +198,13 @@ def test_filter_that_removes_the_top_candidates_keeps_the_rows(readings):
     where = "?o :at ?t ; :note ?note FILTER(?t < 50 || ?t = 1199)"
     text = f"{PREFIX} SELECT ?o ?t {{ {where} }} ORDER BY DESC(?t) ?o LIMIT 15"
     assert encode_rows(plan(text).run(readings, {})) == encode_rows(readings.query(text))
+
+
+def test_rows_beyond_a_tight_bound_do_not_fill_the_limit(readings):
+    # The key of the first readings is an error, which sorts last but passes the quick test of any bound.
+    text = f"{PREFIX} SELECT ?o ?t {{ ?o :at ?t }} ORDER BY DESC(?t + 0 / ?t) ?o LIMIT 15"
+    with mock.patch.object(top_rows, "_propose_bounds", return_value=[Literal(1199)]):
+        assert encode_rows(plan(text).run(readings, {})) == encode_rows(readings.query(text))
 
 
 def test_pages_fit_together_although_rows_tie(readings):
