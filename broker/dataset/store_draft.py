@@ -25,8 +25,8 @@ from .store_files import make_store_error, open_store, replay_journal_records
 
 DRAFT_PREFIX = "draft-"
 _MAX_IN_MEMORY_SNAPSHOT_BYTES = 16 * 1024 * 1024
-# Each call of the bulk loader leaves files that RocksDB must merge, and needs about five times its input in memory.
-_BULK_LOAD_BYTES = 96 * 1024 * 1024
+# Each call of the bulk loader leaves files that RocksDB must merge, and needs about ten times its input in memory.
+_BULK_LOAD_BYTES = 64 * 1024 * 1024
 
 
 class StoreDraft:

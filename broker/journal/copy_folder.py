@@ -27,8 +27,8 @@ def check_is_not_copy(directory: Path) -> None:
     """Raise `StoreError` if a data directory belongs to a follower or a broker on Kafka."""
     if is_copy(directory):
         raise StoreError(
-            f"{directory} has only the copy that a follower or a broker on Kafka keeps: "
-            "give that broker's follow.url or journal.kafka, or name another directory"
+            f"{directory} has no journal, but only the copy that a follower (follow.url) or a broker on Kafka "
+            "(journal.kafka) keeps"
         )
 
 

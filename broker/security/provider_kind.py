@@ -50,7 +50,7 @@ def find_provider_kind(config: Config) -> ProviderKind:
     if config.follow.url:
         is_leader = security.provider.rstrip("/") == config.follow.url.rstrip("/")
         return ProviderKind.BROKER if is_leader else ProviderKind.EXTERNAL
-    has_own_clients = security.directory or config.store.data or security.cluster_key
+    has_own_clients = security.directory or config.has_own_journal or security.cluster_key
     return ProviderKind.EXTERNAL if has_own_clients else ProviderKind.ONLY_ISSUER
 
 

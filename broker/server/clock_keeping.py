@@ -22,6 +22,7 @@ from triplewire.broker.runtime.deletion_clock import (
 )
 from triplewire.broker.runtime.files import set_aside
 from triplewire.broker.runtime.supervisor import Supervisor
+from triplewire.gates.stream.stream import STREAMS_FOLDER
 
 if TYPE_CHECKING:
     from .cluster import KafkaCluster
@@ -47,12 +48,16 @@ def resume_clock(
         return cluster.replica.writer_role.run_while_writer(supervisor, "sharing the clock", share)
     if config.has_own_journal:  # opening a data directory has resumed the clock
         return save_in_directory(clock, Path(store.data), supervisor)
-    if store.data or has_histories:
-        from triplewire.broker.history.storage.schema import FILE_SUFFIX
+    if has_histories:
+        from triplewire.broker.history.storage.schema import FILE_SUFFIX, HISTORY_FOLDER
 
-        directory = Path(store.data or store.history_directory)
-        resume_from_directory(clock, directory, f"*/*{FILE_SUFFIX}" if store.data else f"*{FILE_SUFFIX}")
+        directory = Path(store.history_directory or store.data)
+        pattern = f"*{FILE_SUFFIX}" if store.history_directory else f"{HISTORY_FOLDER}/*{FILE_SUFFIX}"
+        resume_from_directory(clock, directory, pattern)
         return save_in_directory(clock, directory, supervisor)
+    if store.data:  # a follower's, which can have the replay buffers of streams
+        resume_from_directory(clock, Path(store.data), f"{STREAMS_FOLDER}/*")
+        return save_in_directory(clock, Path(store.data), supervisor)
     return contextlib.nullcontext()
 
 

@@ -120,9 +120,8 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
         access_control = replace(
             access_control, token_authority=ClusterAuthority(authority, cluster), cluster_security=cluster
         )
-    # A follower's directory for its copy must not move the registration of clients away from the leader.
-    has_directory = security.directory or (config.store.data and not accepts_leader_tokens(config))
-    if security.provider and not has_directory:
+    # The directory of a copy does not count, because the choice of the engine must not change who can register.
+    if security.provider and not (security.directory or config.has_own_journal):
         if accepts_leader_tokens(config):
             access_control = _add_follower_routes(config, access_control)
         return add_passwords(config, access_control, authority)

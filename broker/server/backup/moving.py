@@ -115,6 +115,7 @@ def move_to_topics(config: Config, source: Path, at: PointInTime | None, *, part
     """
     with _create_scratch_directory(config.store.data) as folder:
         directory = Path(folder)
+        ages_directory = config.store.history_directory or config.store.data
         config = name_state_folders(config)
         with create_restored_copy(source, directory, at, partial=partial) as report:
             files = list_side_files(directory)
@@ -131,7 +132,7 @@ def move_to_topics(config: Config, source: Path, at: PointInTime | None, *, part
             asyncio.run(fill_unused_topics(config.journal, store, state.content, records))
         notes = [*report.notes, *place_outside_state(directory, config), *_describe_omissions(files, config)]
         if config.store.history_directory and Path(config.store.history_directory).is_dir():
-            notes += asyncio.run(AgesInFile(config.store.history_directory).save(history_ages))
+            notes += asyncio.run(AgesInFile(ages_directory).save(history_ages))
     return replace(report, notes=notes)
 
 

@@ -59,7 +59,7 @@ class HistoryChange(Change):
         self._definitions = dict(definitions)
         self._transition = transition
         self._is_start = transition.reason is Reason.START
-        self._ages = AgesInFile(context.config.store.data or context.config.store.history_directory)
+        self._ages = AgesInFile(context.config.store.history_directory or context.config.store.data)
         self._names_with_held_age: set[str] = set()
         self._warnings_of_no_rows: dict[str, str] = {}  # by history
         self._loop = asyncio.get_running_loop()

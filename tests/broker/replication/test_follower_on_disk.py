@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
 import secrets
+import time
 
 import httpx
 import pytest
 from support.disk_copies import assert_continued, assert_rebuilt, list_disk_options, pretend_reboot
 from support.faults import fill_disk, small_disk
-from support.following import PREFIX, dataset, following, journal, update, wait_until_caught_up
+from support.following import PREFIX, dataset, following, journal, rows, update, wait_until_caught_up
 from support.running import RunningBroker
 from support.sharing import FailoverSubscription, wait_for_same_dataset
 from support.value_histories import VALUES, read_points, set_value
@@ -72,6 +74,29 @@ def test_follower_drops_a_record_after_its_checkpoint_that_the_restored_leader_l
     update(pair.leader, "INSERT DATA { :new :p 1 }")
 
     assert_rebuilt(pair.follow(*list_disk_options(copy)), "restored", pair.leader)
+
+
+def test_follower_that_is_killed_within_a_large_record_completes_it_before_it_serves(pair, copy):
+    follower = start_follower_and_write(pair, copy)
+    numbers = " ".join(map(str, range(200)))
+    update(pair.leader, f"INSERT {{ [] :large ?a }} WHERE {{ VALUES ?a {{ {numbers} }} VALUES ?b {{ {numbers} }} }}")
+
+    def has_begun():
+        """Return whether RocksDB's log has some batches. On a busy machine, the write may already be complete."""
+        with contextlib.suppress(FileNotFoundError):
+            if any(log.stat().st_size > 500_000 for log in copy.glob("journal-copy/store/*.log")):
+                return True
+        return time.monotonic() > deadline
+
+    deadline = time.monotonic() + 10
+    wait_until(has_begun)
+    follower.kill()
+
+    follower = pair.follow(*list_disk_options(copy))
+
+    assert_continued(follower)
+    assert rows(follower, "SELECT (COUNT(*) AS ?n) { ?s :large ?o }") == ["40000"]
+    assert read_health(follower)["dataset"]["quads"] == read_health(pair.leader)["dataset"]["quads"]
 
 
 def test_follower_of_another_leader_rebuilds_its_files(pair, copy, tmp_path):
@@ -185,6 +210,27 @@ def test_histories_and_logins_are_in_the_data_directory(pair, copy):
 
     pair.follow(*list_disk_options(copy), "--set=security.enabled=true")
     assert (copy / "clients.db").exists()
+
+
+def test_engine_does_not_change_where_clients_register(pair, copy):
+    secured = "--set=security.enabled=true", f"--set=security.provider={pair.leader.http}"
+    followers = pair.follow(*secured), pair.follow(*secured, *list_disk_options(copy))
+    with_own_clients = pair.follow(*secured, f"--set=security.directory={copy.parent / 'logins'}")
+    issues_tokens = [
+        httpx.get(f"{follower.http}/oauth/jwks", timeout=30).is_success for follower in (*followers, with_own_clients)
+    ]
+    assert issues_tokens == [False, False, True]
+
+
+def test_stream_with_keep_survives_a_restart_of_a_follower(pair, copy):
+    options = *list_disk_options(copy), "--set=streams.events.keep=true"
+    event = copy.with_name("event.ttl")
+    event.write_text("<urn:kept> <urn:p> 1 .")
+    follower = pair.follow(*options)
+    assert cli.run(["publish", f"{follower.streams}/events", str(event), "--source=a", "--syntax=text/turtle"]) == 0
+    follower.stop()
+    follower = pair.follow(*options)
+    assert "urn:kept" in httpx.get(f"{follower.streams}/events/long-polling?past-events-limit=5", timeout=30).text
 
 
 def test_follower_has_no_routes_that_write_to_its_own_copy(pair, copy):
