@@ -35,7 +35,7 @@ from .copy_files import CopyFiles
 from .copying import copy_store
 from .dataset import Dataset
 from .disk_engine import DiskStoreManager
-from .epochs import JournalEpochHistory, read_sequence_at_last_opening
+from .epochs import JournalEpochHistory, forget_epochs, read_sequence_at_last_opening
 from .own_files import check_no_foreign_files, remove_store, remove_temporary_files
 from .persistence import PersistentStorage
 from .quad_count import find_quad_count
@@ -92,6 +92,9 @@ def open_dataset(
                 directory / "store",
             )
         is_state_certain = not is_on_disk or _is_disk_store_within_journal(directory, journal)
+        position = read_journal_position(directory) if is_on_disk else None
+        if position is not None and not position.is_consistent_with_journal:
+            forget_epochs(directory)  # The store may keep deltas whose records are lost, which no follower would get.
         if is_on_disk and allows_full_disk:
             store, is_read_only = _restore_or_read_disk_store(directory, journal, journal_config, clock.read_s())
         else:

@@ -168,9 +168,8 @@ class LocalCopy:
         outcomes = await asyncio.gather(*futures, self._enqueue(end_of_rollback), return_exceptions=True)
         self.needs_reload |= any(isinstance(outcome, BaseException) for outcome in outcomes)
         if writes and not self.needs_reload:
-            with contextlib.suppress(
-                StoreError
-            ):  # The old mark still covers the writes, and the next one revokes them.
+            # After a failure, the old mark still covers the writes, and the next mark revokes the checkpoints.
+            with contextlib.suppress(StoreError):
                 self.keeper.start_revision(self.position.sequence, self.position.witness)
         for _ in writes:
             self.journal_queue.discard_rolled_back_write()

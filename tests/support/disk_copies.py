@@ -18,9 +18,9 @@ def read_marked_sequence(directory):
     return CopyMark.decode((directory / "journal-copy/mark").read_bytes()).sequence
 
 
-def pretend_reboot(directory):
+def pretend_reboot(directory, position_file="journal-copy/store.json"):
     """Make the files of a stopped broker look as if the system had been restarted since."""
-    path = directory / "journal-copy/store.json"
+    path = directory / position_file
     path.write_text(json.dumps(json.loads(path.read_text()) | {"boot": "an earlier boot"}))
 
 

@@ -8,6 +8,7 @@ import time
 
 import httpx
 import pytest
+from pyoxigraph import Store
 from support.disk_copies import assert_continued, assert_rebuilt, list_disk_options, pretend_reboot
 from support.faults import fill_disk, small_disk
 from support.following import PREFIX, dataset, following, journal, rows, update, wait_until_caught_up
@@ -140,6 +141,19 @@ def test_files_survive_a_power_loss_unless_the_leader_has_restarted_too(pair, co
     pretend_reboot(copy)
     restart_leader(pair)
     assert_rebuilt(pair.follow(*list_disk_options(copy)), "went down", pair.leader)
+
+
+def test_follower_gets_a_delta_that_a_power_loss_has_left_only_in_the_store_of_its_leader(pair, copy):
+    restart_leader(pair, "--set=store.engine=disk")
+    start_follower_and_write(pair, copy).stop()
+    pair.leader.kill()
+    Store(str(pair.directory / "store")).update("INSERT DATA { <urn:only> <urn:in> <urn:store> }")
+    pretend_reboot(pair.directory, "store.json")
+    leader = pair.lead("--set=store.engine=disk")
+
+    follower = pair.follow(*list_disk_options(copy), url=leader.http)
+
+    assert rows(follower, "SELECT ?o { <urn:only> ?p ?o }") == ["urn:store"]
 
 
 def test_running_follower_adopts_another_journal_and_then_continues_from_it(pair, copy, tmp_path):
