@@ -282,6 +282,8 @@ class TermTooLong(RequestTooLarge):
 class NotEnoughMemory(RequestTooLarge):
     """The request needs more memory than the broker may still use."""
 
+    code = "not_enough_memory"
+
 
 def explain_memory_error(error: MemoryError) -> RequestTooLarge:
     """Return the cause of a `MemoryError`, which Oxigraph's parsers also raise for a term that exceeds their buffer."""

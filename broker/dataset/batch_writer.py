@@ -51,12 +51,12 @@ class BatchWriter:
         for block in blocks:
             # `Store.remove` would release the GIL for each quad, and then wait for it behind any busy thread.
             write_delta(self._store, QuadDelta(frozenset(), frozenset(parse_quads(block))))
-            self._buffer_limiter.count(len(block))
+            self._buffer_limiter.record_write(len(block))
 
     def _insert(self, blocks: Iterable[bytes]) -> None:
         for block in blocks:
             load_nquads(self._store, block)
-            self._buffer_limiter.count(len(block))
+            self._buffer_limiter.record_write(len(block))
 
     def _change_graphs(
         self, dropped: Iterable[NamedNode | BlankNode], created: Iterable[NamedNode | BlankNode]

@@ -116,6 +116,11 @@ class DeletedQuadTracker:
                 self.deletions_by_object.add(quad.object)
                 self.wasted_lookup_time_s += self._deletions_by_quad.add(quad) * _SECONDS_PER_VERSION_OF_REWRITTEN_QUAD
 
+    def record_reverted_insertion(self, delta: QuadDelta) -> None:
+        """Count the quads that a delta inserts as dead, because its write has stopped halfway and was reverted."""
+        self.deleted_quad_count += len(delta.inserted)
+        self.deleted_weight += delta.weigh_inserted()
+
     def record_skipped_quads(self, count: int) -> None:
         """Count the time that a lookup in memory took to skip `count` dead quads."""
         self.wasted_lookup_time_s += count * _SECONDS_TO_SKIP_DELETED_QUAD

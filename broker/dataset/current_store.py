@@ -17,12 +17,12 @@ from pathlib import Path
 import pyoxigraph
 from pyoxigraph import RdfFormat
 
-from triplewire.broker.errors import StoreError
+from triplewire.broker.errors import NotEnoughMemory, StoreError
 from triplewire.broker.journal.snapshot_writer import SnapshotDraft, write_snapshot_draft
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers.forking import INHERITED_FILE_FD, run_job_in_forked_process
 from triplewire.broker.readers.store_copies import StoreCopier
-from triplewire.broker.runtime.memory import require_memory
+from triplewire.broker.runtime.memory import MAX_UNCHECKED_QUADS, require_memory
 from triplewire.broker.runtime.threads import FairLock
 
 from . import write_costs
@@ -90,19 +90,21 @@ class OxigraphStoreHolder:
 
     def check_memory(self, delta: QuadDelta) -> None:
         """Raise `NotEnoughMemory` if `apply_delta` cannot write a delta with the memory that is left."""
+        is_growing = self.has_forked_reader_processes and delta.weigh_inserted() > write_costs.MAX_UNCHECKED_GROWTH
+        if not is_growing and delta.weigh() <= MAX_UNCHECKED_QUADS:
+            return
+        tracker = self._deleted_quad_tracker
         if self.has_forked_reader_processes:
-            if len(delta.inserted) + len(delta.deleted) > write_costs.MAX_UNCHECKED_WEIGHT:
-                require_memory(write_costs.estimate_memory_in_place(delta, self._deleted_quad_tracker))
+            require_memory(write_costs.estimate_memory_in_place(delta, tracker))
         elif self.needs_batches(delta):
             require_memory(write_costs.estimate_memory_in_batches(delta))
-        elif delta.weigh() > write_costs.MAX_UNCHECKED_WEIGHT:
-            is_on_disk = self._deleted_quad_tracker.is_on_disk
-            require_memory(write_costs.estimate_memory_in_one_transaction(delta, is_on_disk=is_on_disk))
+        else:
+            require_memory(write_costs.estimate_memory_in_one_transaction(delta, is_on_disk=tracker.is_on_disk))
 
     def apply_delta(self, delta: QuadDelta) -> None:
         """Write a delta so that queries see all of it or none. The caller holds `write_lock`.
 
-        If the delta `needs_batches`, the caller must also be within `StoreCopier.hide_write`.
+        If the delta `needs_batches`, the caller must also be within `StoreCopier.serve_checkpoint`.
         """
         write = write_delta
         if self.has_forked_reader_processes:
@@ -114,9 +116,11 @@ class OxigraphStoreHolder:
             write(self.require_store(), delta)
             if cache is not None:
                 cache.apply_delta(delta)
-        except BaseException:
+        except BaseException as error:
             if cache is not None:
                 cache.clear()
+            if isinstance(error, NotEnoughMemory):
+                self._deleted_quad_tracker.record_reverted_insertion(delta)
             raise
 
     def replace_store(self, store: pyoxigraph.Store | None) -> None:
@@ -133,7 +137,7 @@ class OxigraphStoreHolder:
     def write_snapshot_draft(self, directory: Path, store: pyoxigraph.Store, sequence: int) -> SnapshotDraft:
         """Write the data files of a snapshot of `store`, without the manifest. Do not call this on the core thread."""
         if not self.has_forked_reader_processes:
-            return self._check_draft(write_snapshot_draft(directory, store, sequence), store)
+            return self._discard_if_write_failed(write_snapshot_draft(directory, store, sequence), store)
         job = partial(_write_and_pickle_snapshot_draft, directory, store, sequence)
         # A compaction may be waiting for the same thread, so a busy machine must not starve this fork.
         pickled_draft = run_job_in_forked_process(self.store_lock, job, self.raise_if_closing, has_low_priority=False)
@@ -141,7 +145,7 @@ class OxigraphStoreHolder:
         assert isinstance(draft, SnapshotDraft)
         return draft
 
-    def _check_draft(self, draft: SnapshotDraft, store: pyoxigraph.Store) -> SnapshotDraft:
+    def _discard_if_write_failed(self, draft: SnapshotDraft, store: pyoxigraph.Store) -> SnapshotDraft:
         """Return a draft once a write of which it may have a part has ended. Raise `StoreError` if that has failed."""
         if self.store_copier is not None:
             with self.write_lock:

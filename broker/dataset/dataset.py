@@ -267,6 +267,7 @@ class Dataset:
         Unless `allow_gap` is set, `sequence` must be the next sequence number.
 
         Raises:
+            NotEnoughMemory: The write does not fit into memory. Nothing has changed.
             StoreError: The record is out of order, or can't be written. Nothing has changed.
         """
         assert self.persistent_storage is None
@@ -287,17 +288,17 @@ class Dataset:
                 if holder.store_copier is None:
                     write()
                 else:
-                    self._write_beside_copies(holder.store_copier, delta, write)
+                    self._write_isolated_from_readers(holder.store_copier, delta, write)
                 self._compactor.record_write(delta)
             for listener in self._write_listeners:
                 listener(delta)
 
-    def _write_beside_copies(self, copier: StoreCopier, delta: QuadDelta, write: Callable[[], None]) -> None:
+    def _write_isolated_from_readers(self, copier: StoreCopier, delta: QuadDelta, write: Callable[[], None]) -> None:
         """Call `write` so that the reader processes of an on-disk store see all of a delta or none of it."""
         if self._store_holder.needs_batches(delta):
             # A write that fills the disk halfway cannot be undone, and the store cannot be read until it is.
             check_disk_space(copier.store_path, delta)
-            with copier.hide_write():
+            with copier.serve_checkpoint():
                 write()
         else:
             write()

@@ -89,7 +89,7 @@ class DurableWriter:
         """Write a delta to the journal and the store, and return its sequence number. The caller holds `write_lock`.
 
         Raises:
-            MalformedRequest, StoreError: The delta can't be written. Nothing has changed.
+            MalformedRequest, RequestTooLarge, StoreError: The delta can't be written. Nothing has changed.
         """
         journal = self._journal
         try:

@@ -1,89 +1,114 @@
 """The memory and the disk space that writing a delta takes, which are checked before anything changes.
 
-The delta itself is in memory by then. The figures are measured with Oxigraph 0.5, and count by weight (`weigh_quads`).
+The delta itself is in memory by then. The figures are measured with Oxigraph 0.5. They count a fixed amount for each
+quad, and the *long text*, which is the text beyond that of ordinary quads (`weigh_quads`).
 """
 
 from __future__ import annotations
 
 import contextlib
 import shutil
+from collections.abc import Collection
 from pathlib import Path
 
 from pyoxigraph import DefaultGraph
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.model import QuadDelta
+from triplewire.broker.journal.line_sets import LINES_PER_BATCH, QuadLines
+from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.model.quad_sets import BYTES_PER_QUAD, count_by_graph
 
 from .churn import DeletedQuadTracker
 from .delta_writer import needs_sparql
 
-# The reserve of `broker/runtime/memory.py` covers a lighter write.
-MAX_UNCHECKED_WEIGHT = 1000
 # A heavier write of an on-disk store is divided into batches.
 MAX_WEIGHT_IN_ONE_TRANSACTION = 20_000
-
-_QUADS_PER_BATCH = 256
-# The memory of a transaction for each quad, and for each byte by which the quads' text exceeds the ordinary length.
-_INSERTION_BYTES = 950, 4
-_SPARQL_UPDATE_BYTES = 2300, 7
-_BYTES_PER_QUAD_OF_NAMED_GRAPH_ON_DISK = 900  # for three further indexes
-# The readers of a large delta group it by predicate, after the write.
-_GROUPING_BYTES_PER_QUAD = 12
+# An in-memory store keeps what is inserted, so a stream of such writes would use up the reserve.
+MAX_UNCHECKED_GROWTH = 1000
 # A quad whose terms the store has already takes this much. So this refuses only what certainly does not fit, and the
 # write checks the rest as it goes.
 MIN_STORED_BYTES_PER_QUAD = 280
+
+# The memory of a transaction for each quad, and for each byte of long text.
+_INSERTION_BYTES = 950, 4
+_SPARQL_UPDATE_BYTES = 2300, 7
+_BYTES_PER_QUAD_OF_NAMED_GRAPH_ON_DISK = 900  # for three further indexes, or for clearing such a graph
+_COPIES_OF_SERIALIZED_TEXT = 3  # for the record of quads that are not text yet
+# The readers of a large delta group it by predicate and graph, after the write. In a small graph, most groups are tiny.
+_GROUPING_BYTES_PER_QUAD, _GROUPING_BYTES_PER_QUAD_OF_SMALL_GRAPH = 12, 200
+_MAX_QUADS_OF_SMALL_GRAPH = 300
 _DISK_BYTES_PER_QUAD = 170
 
 
 def estimate_memory_in_place(delta: QuadDelta, tracker: DeletedQuadTracker) -> float:
     """Return the least memory that `write_delta_without_isolation` takes in an in-memory store."""
     new_count = max(len(delta.inserted) - tracker.deleted_quad_count, 0)  # a dead quad is reused
-    return new_count * MIN_STORED_BYTES_PER_QUAD + _count_quads(delta) * _GROUPING_BYTES_PER_QUAD
+    long_bytes = _measure_long_insertions(delta)
+    _, bytes_per_text_byte = _INSERTION_BYTES
+    batch_bytes = long_bytes * bytes_per_text_byte * _compute_share_of_batch(len(delta.inserted))
+    return new_count * MIN_STORED_BYTES_PER_QUAD + long_bytes + batch_bytes + _estimate_other_steps(delta)
 
 
 def estimate_memory_in_batches(delta: QuadDelta) -> float:
     """Return the memory that a `BatchWriter` takes."""
     count = _count_quads(delta)
-    batch_bytes = _estimate_transaction(count, delta.weigh(), _SPARQL_UPDATE_BYTES) * min(_QUADS_PER_BATCH / count, 1)
-    return batch_bytes + count * _GROUPING_BYTES_PER_QUAD
+    bytes_per_quad, bytes_per_text_byte = _SPARQL_UPDATE_BYTES
+    transaction_bytes = count * bytes_per_quad + _measure_long_text(delta) * bytes_per_text_byte
+    return transaction_bytes * _compute_share_of_batch(count) + _estimate_other_steps(delta)
 
 
 def estimate_memory_in_one_transaction(delta: QuadDelta, *, is_on_disk: bool) -> float:
     """Return the memory that `write_delta` takes."""
-    count, weight = _measure_written_quads(delta)
-    needed_bytes = _estimate_transaction(
-        count, weight, _SPARQL_UPDATE_BYTES if needs_sparql(delta) else _INSERTION_BYTES
-    )
+    cleared_graphs = delta.emptied_graphs | delta.dropped_graphs  # their quads are not written out
+    deleted_count = _count_deleted_outside(delta, cleared_graphs)
+    long_bytes = _measure_long_text(delta) if deleted_count else _measure_long_insertions(delta)
+    bytes_per_quad, bytes_per_text_byte = _SPARQL_UPDATE_BYTES if needs_sparql(delta) else _INSERTION_BYTES
+    needed_bytes = (len(delta.inserted) + deleted_count) * bytes_per_quad + long_bytes * bytes_per_text_byte
     if is_on_disk:
         default_count = sum(count_by_graph(quads).get(DefaultGraph(), 0) for quads in (delta.inserted, delta.deleted))
         needed_bytes += (_count_quads(delta) - default_count) * _BYTES_PER_QUAD_OF_NAMED_GRAPH_ON_DISK
-    return needed_bytes
+    return needed_bytes + _estimate_other_steps(delta)
 
 
 def check_disk_space(store_path: Path, delta: QuadDelta) -> None:
-    """Raise `StoreError` if the disk certainly lacks the space that the store needs for a delta."""
-    count, weight = _measure_written_quads(delta)
-    needed_bytes = count * _DISK_BYTES_PER_QUAD + (weight - count) * BYTES_PER_QUAD
+    """Raise `StoreError` if the disk lacks the space that the store's log takes for a delta."""
+    count = len(delta.inserted) + _count_deleted_outside(delta, delta.emptied_graphs & {DefaultGraph()})
+    needed_bytes = count * _DISK_BYTES_PER_QUAD + _measure_long_insertions(delta)
     with contextlib.suppress(OSError):  # a lost folder is for the write to handle
         if shutil.disk_usage(store_path).free < needed_bytes:
             raise StoreError(
-                f"No space left on device: this write takes at least {needed_bytes / 1e6:.0f} MB in {store_path}; "
+                f"No space left on device: this write takes about {needed_bytes / 1e6:.0f} MB in {store_path}; "
                 "nothing has changed"
             )
 
 
-def _estimate_transaction(count: int, weight: int, costs: tuple[int, int]) -> int:
-    bytes_per_quad, bytes_per_text_byte = costs
-    return count * bytes_per_quad + (weight - count) * BYTES_PER_QUAD * bytes_per_text_byte
+def _estimate_other_steps(delta: QuadDelta) -> float:
+    """Return the memory for a delta's record and its groups, which is the same however the store is written."""
+    needed_bytes = 0
+    for quads, weight in ((delta.inserted, delta.weigh_inserted()), (delta.deleted, delta.weigh_deleted())):
+        if isinstance(quads, QuadLines):
+            for count in quads.count_by_graph().values():
+                small_count = min(count, _MAX_QUADS_OF_SMALL_GRAPH)
+                needed_bytes += count * _GROUPING_BYTES_PER_QUAD + small_count * _GROUPING_BYTES_PER_QUAD_OF_SMALL_GRAPH
+        else:
+            needed_bytes += (weight - len(quads)) * BYTES_PER_QUAD * _COPIES_OF_SERIALIZED_TEXT
+    return needed_bytes
 
 
-def _measure_written_quads(delta: QuadDelta) -> tuple[int, int]:
-    """Return the number and the weight of a delta's quads, without those that clearing the default graph removes."""
-    if DefaultGraph() not in delta.emptied_graphs:
-        return _count_quads(delta), delta.weigh()
-    other_count = len(delta.deleted) - count_by_graph(delta.deleted).get(DefaultGraph(), 0)
-    return len(delta.inserted) + other_count, delta.weigh_inserted() + other_count
+def _compute_share_of_batch(count: int) -> float:
+    return LINES_PER_BATCH / max(count, LINES_PER_BATCH)
+
+
+def _measure_long_text(delta: QuadDelta) -> int:
+    return (delta.weigh() - _count_quads(delta)) * BYTES_PER_QUAD
+
+
+def _measure_long_insertions(delta: QuadDelta) -> int:
+    return (delta.weigh_inserted() - len(delta.inserted)) * BYTES_PER_QUAD
+
+
+def _count_deleted_outside(delta: QuadDelta, graphs: Collection[GraphName]) -> int:
+    return sum(count for graph, count in count_by_graph(delta.deleted).items() if graph not in graphs)
 
 
 def _count_quads(delta: QuadDelta) -> int:

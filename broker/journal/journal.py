@@ -152,6 +152,7 @@ class Journal:
 
         Raises:
             MalformedRequest: A term cannot be written as N-Quads. The journal is unchanged.
+            RequestTooLarge: The record does not fit into memory or into the format. The journal is unchanged.
             StoreError: The write failed. The journal is unchanged, and the next append may succeed.
         """
         sequence = self._last_sequence_number + 1

@@ -32,13 +32,13 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.model import GraphName
 from triplewire.broker.model.quad_sets import CountedQuads, LargeQuadSet
-from triplewire.broker.runtime.memory import has_memory, require_memory
+from triplewire.broker.runtime.memory import MAX_UNCHECKED_QUADS, MAX_UNCHECKED_TEXT_BYTES, has_memory, require_memory
 
 from .long_nquads import BYTES_PER_BLOCK, NQuads, iter_blocks
 from .quad_lines import parse_quads, serialize_quads
 
 LINE_END = b" .\n"
-_LINES_PER_BATCH = 256
+LINES_PER_BATCH = 256
 _MAX_CACHED_QUADS = 500_000
 _BYTES_PER_CACHED_QUAD = 500
 _FREE_MEMORY_TO_CACHE_RATIO = 4  # a cache must leave room for what its readers build from the quads
@@ -63,6 +63,8 @@ class DumpedLines(Collection[bytes]):
     Attributes:
         size: The number of bytes of the N-Triples.
     """
+
+    __slots__ = ("_compressed_blocks", "_count", "_last_block", "size")
 
     def __init__(self) -> None:
         self.size = 0
@@ -120,6 +122,8 @@ class QuadLines(LargeQuadSet):
         """
         earlier_count = len(self.get_lines(graph))
         if isinstance(lines, DumpedLines) and not earlier_count:
+            if self._count > MAX_UNCHECKED_QUADS:  # many small graphs are not compressed
+                require_memory()
             self._lines_by_graph[graph] = lines
         elif isinstance(lines, dict):  # from `get_lines`; a copy needs no lookups, and takes 30 ms for a million lines
             _require_memory_for_index(earlier_count + len(lines))
@@ -152,7 +156,7 @@ class QuadLines(LargeQuadSet):
         lines = self._lines_by_graph.get(graph, ())
         if isinstance(lines, dict):
             return lines
-        if isinstance(lines, DumpedLines) and len(lines) > _MAX_QUADS_PARSED_AT_ONCE:
+        if isinstance(lines, DumpedLines) and len(lines) > MAX_UNCHECKED_QUADS:
             require_memory(lines.size + len(lines) * _BYTES_PER_INDEXED_LINE)
         index = self._lines_by_graph[graph] = dict.fromkeys(lines)
         return index
@@ -175,7 +179,10 @@ class QuadLines(LargeQuadSet):
             for quad in batch:
                 quads_by_graph[quad.graph_name].append(quad)
             for graph, group in quads_by_graph.items():
-                self.add_lines(graph, serialize_quads(group).split(_format_line_end(graph))[:-1])
+                text = serialize_quads(group)
+                if len(text) > MAX_UNCHECKED_TEXT_BYTES:
+                    require_memory(2 * len(text))  # for its lines, and for the next batch
+                self.add_lines(graph, text.split(_format_line_end(graph))[:-1])
 
     def difference_update(self, quads: Iterable[Quad]) -> None:
         """Remove quads from the set, and ignore those that it does not contain."""
@@ -293,11 +300,11 @@ class _PredicateGroup(CountedQuads):
         collections: list[Collection[Any]] = [*self._quads_by_block.values(), *self._lines_by_graph.values()]
         for items in collections:
             while isinstance(items, list) and items:
-                del items[-_LINES_PER_BATCH:]
+                del items[-LINES_PER_BATCH:]
 
 
 def _require_memory_for_index(line_count: int) -> None:
-    if line_count > _MAX_QUADS_PARSED_AT_ONCE:
+    if line_count > MAX_UNCHECKED_QUADS:
         require_memory(line_count * _BYTES_PER_LINE_TO_GROW_INDEX)
 
 
@@ -414,7 +421,7 @@ def exclude_graphs(quads: AbstractSet[Quad], graphs: Container[GraphName]) -> Ab
 def split_into_batches(items: Iterable[_T]) -> Iterator[list[_T]]:
     """Yield lines or quads in lists that are small enough for one call that holds the GIL."""
     remaining = iter(items)
-    while batch := list(islice(remaining, _LINES_PER_BATCH)):
+    while batch := list(islice(remaining, LINES_PER_BATCH)):
         yield batch
 
 

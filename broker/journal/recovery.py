@@ -230,7 +230,7 @@ def _load_in_transactions(store: pyoxigraph.Store, chunks: Iterator[bytes]) -> N
     for plain, labeled in _prefetch_chunks_on_thread(map(partition_lines_by_blank_nodes, chunks)):
         load_without_blank_nodes(store, plain)
         load_with_blank_nodes(store, labeled)
-        buffer_limiter.count(len(plain) + len(labeled))
+        buffer_limiter.record_write(len(plain) + len(labeled))
 
 
 def _load_in_bulk(store: pyoxigraph.Store, chunks: Iterator[bytes], portion_bytes: float) -> None:

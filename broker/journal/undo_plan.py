@@ -31,7 +31,7 @@ from typing import NamedTuple
 from triplewire.broker.errors import Conflict, RequestTooLarge
 from triplewire.broker.model import GraphName
 from triplewire.broker.model.derived_graphs import is_derived_graph
-from triplewire.broker.runtime.memory import require_memory
+from triplewire.broker.runtime.memory import MAX_UNCHECKED_QUADS, require_memory
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.wire.records import ConflictRule
 
@@ -334,4 +334,5 @@ def _check_can_be_undone(record: JournalRecord) -> None:
             f"{MAX_UNDONE_QUADS:,}: load them from `triplewire journal export --at {record.sequence_number - 1}`, "
             "or use `triplewire restore`"
         )
-    require_memory(quad_count * _BYTES_PER_PLANNED_QUAD + len(record.deleted_nquads) + len(record.inserted_nquads))
+    if quad_count > MAX_UNCHECKED_QUADS:
+        require_memory(quad_count * _BYTES_PER_PLANNED_QUAD + len(record.deleted_nquads) + len(record.inserted_nquads))

@@ -22,8 +22,8 @@ class WriteBufferLimiter:
         self._unflushed_bytes = 0
         self._next_check_bytes = _TEXT_BYTES_PER_CHECK
 
-    def count(self, text_bytes: int) -> None:
-        """Count the text of some quads that were inserted or deleted.
+    def record_write(self, text_bytes: int) -> None:
+        """Count the text of some quads that were inserted or deleted, and flush the store if necessary.
 
         Raises:
             OSError: The flush failed.

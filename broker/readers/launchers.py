@@ -148,7 +148,7 @@ class DiskStoreReaderProcessLauncher:
         check_canceled: CancelCheck | None,
     ) -> None:
         """Start a reader process and register it. The process opens the files in the background."""
-        folder = self._copier.name_copy()
+        folder = self._copier.make_copy_path()
         try:
             parent_socket, child_socket = socket.socketpair()
         except OSError as error:

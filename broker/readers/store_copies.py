@@ -9,7 +9,7 @@ A large write holds that lock for long, and the store has only a part of it mean
 *checkpoint*, which is one more copy. Until the write has ended, new processes copy that instead.
 
 Without space for a copy, a process opens the broker's own files. A lock on their folder keeps it from doing that during
-a large write.
+a large write, and after a failed one until the store is repaired.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ import secrets
 import shutil
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pyoxigraph
@@ -54,8 +54,9 @@ class StoreCopier:
         self._get_store = get_store
         self._checkpoint: Path | None = None
         self._checkpoint_lock = threading.Lock()
+        self._folder_lock = ExitStack()
 
-    def name_copy(self) -> Path:
+    def make_copy_path(self) -> Path:
         """Return the path for a new copy."""
         return self.store_path.with_name(READER_STORE_COPIES_FOLDER) / secrets.token_hex(8)
 
@@ -86,22 +87,31 @@ class StoreCopier:
             listener(delta)
 
     @contextmanager
-    def hide_write(self) -> Iterator[None]:
+    def serve_checkpoint(self) -> Iterator[None]:
         """Let the processes that start during the block see the store as it is now. The caller holds the write lock."""
-        checkpoint = self.name_copy()
+        checkpoint = self.make_copy_path()
         with suppress(StoreError):  # the write then fails too, or rebuilds the store
             if self._try_back_up(checkpoint):
                 self._checkpoint = checkpoint
+        self._folder_lock.close()
+        self._folder_lock.enter_context(lock_store_folder(self.store_path, fcntl.LOCK_EX))
         try:
-            with lock_store_folder(self.store_path, fcntl.LOCK_EX):
-                yield
+            yield
         finally:
+            with suppress(StoreError):
+                self._require_intact_store()
             with self._checkpoint_lock:
                 self._checkpoint = None
             shutil.rmtree(checkpoint, ignore_errors=True)
 
-    def _try_back_up(self, folder: Path) -> bool:
+    def _require_intact_store(self) -> pyoxigraph.Store:
+        """Return the store, and unlock its folder. A store that has a part of a failed write raises `StoreError`."""
         store = self._get_store()
+        self._folder_lock.close()
+        return store
+
+    def _try_back_up(self, folder: Path) -> bool:
+        store = self._require_intact_store()
         try:
             folder.parent.mkdir(exist_ok=True)
             store.backup(str(folder))

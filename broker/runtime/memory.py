@@ -3,7 +3,7 @@
 Theory of operation. Running out of memory cannot be handled afterward: Oxigraph aborts the process if an allocation
 fails, and the kernel kills a process that exceeds the limit of its control group. So code whose memory grows with the
 size of a request calls `require_memory` as it goes, and stops while a reserve is left. That measures instead of
-predicting, so only work that really does not fit is refused.
+predicting. Only the last step of a write, which cannot stop halfway, is estimated (`broker/dataset/write_costs.py`).
 
 A measurement reads several files. It is therefore reused for as long as the process cannot have filled the memory that
 was free then.
@@ -27,10 +27,13 @@ _T = TypeVar("_T")
 
 # For the allocations between two checks, for RocksDB's threads, and for the other clients.
 RESERVE_BYTES = 48 * 1024 * 1024
+# A write of less text, or of so many quads, takes a part of that reserve instead of being refused.
+MAX_UNCHECKED_TEXT_BYTES = 2_000_000
+MAX_UNCHECKED_QUADS = 5000
 _MAX_GROWTH_BYTES_PER_S = 4 * 1024 * 1024 * 1024
+_MAX_TRUSTED_FREE_BYTES = 1024 * 1024 * 1024  # other processes and the limits can change too
 _MAX_BUFFER_BYTES = 512 * 1024 * 1024
 _FREE_TO_BUFFER_RATIO = 8
-_ITEMS_PER_CHECK = 2048
 _BYTES_TO_GROW_CONTAINER_PER_ITEM = 16
 _PROC = Path("/proc")
 _CGROUPS = Path("/sys/fs/cgroup")
@@ -76,7 +79,7 @@ def has_memory(needed_bytes: float = 0) -> bool:
     free_bytes, measured_at = _last_measurement
     if free_bytes - (now - measured_at) * _MAX_GROWTH_BYTES_PER_S < needed_bytes + RESERVE_BYTES:
         free_bytes = _find_least_headroom(with_swap=True).free_bytes
-        _last_measurement = _Measurement(free_bytes, now)
+        _last_measurement = _Measurement(min(free_bytes, _MAX_TRUSTED_FREE_BYTES), now)
     return free_bytes >= needed_bytes + RESERVE_BYTES
 
 
@@ -92,17 +95,17 @@ def require_memory(needed_bytes: float = 0, purpose: Purpose = Purpose.WRITE) ->
     free_bytes, limit_name = _find_least_headroom(with_swap=True)
     if free_bytes < needed_bytes + RESERVE_BYTES:
         subject, remedy = purpose.value
-        needed_mb = (needed_bytes + RESERVE_BYTES) / 1e6
         raise NotEnoughMemory(
-            f"there is not enough memory for {subject}: it needs at least {needed_mb:.0f} MB more, but only "
-            f"{max(free_bytes, 0) / 1e6:.0f} MB are left of {limit_name}; increase that, or {remedy}"
+            f"there is not enough memory for {subject}: only {max(free_bytes, 0) / 1e6:.0f} MB are left of "
+            f"{limit_name}, and {(needed_bytes + RESERVE_BYTES) / 1e6:.0f} MB must be free to continue; "
+            f"increase that, or {remedy}"
         )
 
 
 def check_memory_during(items: Iterable[_T], purpose: Purpose = Purpose.WRITE) -> Iterator[_T]:
     """Yield items of which the caller keeps something, and call `require_memory` at intervals if there are many."""
     for count, item in enumerate(items, 1):
-        if not count % _ITEMS_PER_CHECK:
+        if not count % MAX_UNCHECKED_QUADS:
             require_memory(count * _BYTES_TO_GROW_CONTAINER_PER_ITEM, purpose)
         yield item
 

@@ -26,7 +26,7 @@ from pyoxigraph import (
 from triplewire.broker.errors import EvaluationTooSlow, RequestTooLarge
 from triplewire.broker.model import Bindings, QueryForm, Row, Term, VariableValues
 from triplewire.broker.readers.query import ValidatedQuery
-from triplewire.broker.runtime.memory import Purpose, require_memory
+from triplewire.broker.runtime.memory import MAX_UNCHECKED_TEXT_BYTES, Purpose, require_memory
 from triplewire.broker.wire.media import N_TRIPLES, TSV_RESULTS_FORMAT, ResponseFormat
 
 QueryRunner: TypeAlias = Callable[[ValidatedQuery], Bindings]
@@ -38,7 +38,6 @@ _ROWS_PER_MEMORY_CHECK = 8192
 _BYTES_PER_PARSED_BLOCK = 64 * 1024  # other threads can run between two blocks
 # The limits are for results as subscribers get them in JSON, where each term takes this much more than in TSV.
 _JSON_BYTES_PER_TERM = 24
-_MAX_UNCHECKED_BYTES = 1024 * 1024  # the reserve of `broker/runtime/memory.py` covers the rows of a shorter text
 _UNPICKLED_BYTES_PER_BYTE = 8
 _BYTES_TO_COMPARE_ROW = 100  # the caller counts the rows in a dictionary next
 _MAX_SHARED_TERMS_OF_STREAM = 20_000
@@ -152,7 +151,7 @@ class ResultRowCollector:
 
     def write(self, data: bytes) -> int:
         """Buffer a chunk of output. Raise `RequestTooLarge` if the total exceeds the byte limit or the memory."""
-        if self._buffer.tell() > _MAX_UNCHECKED_BYTES:
+        if self._buffer.tell() > MAX_UNCHECKED_TEXT_BYTES:
             require_memory(self._buffer.tell() // 8, self._purpose)  # the buffer grows by an eighth
         self._buffer.write(data)
         term_count = 0 if self._is_graph_result else data.count(b"\t") + data.count(b"\n")
@@ -164,7 +163,7 @@ class ResultRowCollector:
     def parse_dry_run_rows(self) -> list[Row]:
         """Return the WHERE solutions that the reader process recorded while it ran an update and rolled it back."""
         data = self._take_output()
-        if len(data) > _MAX_UNCHECKED_BYTES:
+        if len(data) > MAX_UNCHECKED_TEXT_BYTES:
             require_memory(len(data) * _UNPICKLED_BYTES_PER_BYTE, self._purpose)
         return list(pickle.loads(data))  # noqa: S301 - from our own reader process
 
@@ -205,7 +204,7 @@ def _parse_table(data: bytes, purpose: Purpose) -> Bindings:
     rows: list[Row] = []
     for block in _parse_blocks(file, len(variables), math.inf):
         rows += block
-        if file.tell() > _MAX_UNCHECKED_BYTES:
+        if file.tell() > MAX_UNCHECKED_TEXT_BYTES:
             require_memory(len(rows) * _BYTES_TO_COMPARE_ROW, purpose)
     return Bindings(variables, tuple(rows))
 

@@ -24,7 +24,7 @@ from triplewire.broker.journal.long_nquads import BYTES_PER_BLOCK
 from triplewire.broker.journal.quad_lines import DAMAGED_IRI_MESSAGE
 from triplewire.broker.model import GraphName
 from triplewire.broker.model.derived_graphs import DerivedKind
-from triplewire.broker.runtime.memory import require_memory
+from triplewire.broker.runtime.memory import MAX_UNCHECKED_TEXT_BYTES, require_memory
 
 # Matches a line that has three terms, if it also has no backslash and no line feed. A literal must have no `>`, which
 # could be the end of a damaged IRI.
@@ -113,13 +113,14 @@ def _read_blocks(
     Raises:
         MalformedRequest: A triple of the graph can't be written as N-Triples.
     """
-    line_count = 0
+    line_count = size = 0
 
     def check_block(block: bytes) -> None:
-        nonlocal line_count
+        nonlocal line_count, size
         if b"\\" in block or not _PLAIN_BLOCK_REGEX.fullmatch(block):
             _check_lines_are_stored(store, graph, filterfalse(_INTACT_LINE_REGEX.fullmatch, split_ntriples(block)))
-        if line_count:
+        size += len(block)
+        if size > MAX_UNCHECKED_TEXT_BYTES:
             require_memory()
         line_count += block.count(b"\n")
         take_block(block)

@@ -16,9 +16,9 @@ from triplewire.broker.errors import Forbidden
 from triplewire.broker.journal.line_sets import QuadLines, parse_if_small, parse_lines, split_into_batches
 from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.model.derived_graphs import refuse_derived_graphs
-from triplewire.broker.model.quad_sets import list_graphs
+from triplewire.broker.model.quad_sets import BYTES_PER_QUAD, list_graphs
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
-from triplewire.broker.runtime.memory import check_memory_during, require_memory
+from triplewire.broker.runtime.memory import MAX_UNCHECKED_TEXT_BYTES, check_memory_during, require_memory
 
 from .canonical import canonicalize_quads
 from .effects import Effect
@@ -26,6 +26,8 @@ from .graph_lines import dump_graph, is_unchanged_small_graph, read_asserted_lin
 from .templates import GraphRef
 
 _QUADS_PER_BATCH = 1024
+_BYTES_PER_BATCH = 1024 * 1024
+_COPIES_OF_BATCH = 4  # to normalize and to serialize it
 _MAX_QUADS_IN_BUILTIN_SET = 50_000  # these take 25 MB
 _MAX_GRAPH_SIZE_READ_AS_QUADS = 2000
 
@@ -46,6 +48,7 @@ class PendingQuadChanges:
     ) -> None:
         self.effect: Effect | None = None
         self._store = store
+        self._batched_bytes = 0
         self._rights = rights
         self._yield_gil = yield_gil or (lambda: None)
         self._inserted_quads: set[Quad] | QuadLines = set()
@@ -218,17 +221,22 @@ class PendingQuadChanges:
         return lines
 
     def _split_into_batches(self, quads: Iterable[Quad]) -> Iterator[list[Quad]]:
-        """Yield the quads in batches.
-
-        The inner generator lets other threads take the GIL, which `list` alone would not.
-        """
-        remaining = (quad for quad in quads)
-        while batch := list(islice(remaining, _QUADS_PER_BATCH)):
+        """Yield the quads in batches of limited number and length, and check the memory once there are many."""
+        batch: list[Quad] = []
+        batch_bytes = 0
+        for quad in quads:  # unlike `list`, a loop lets other threads take the GIL
+            batch.append(quad)
+            batch_bytes += len(str(quad))
+            if len(batch) == _QUADS_PER_BATCH or batch_bytes > _BYTES_PER_BATCH:
+                self._batched_bytes += max(batch_bytes, len(batch) * BYTES_PER_QUAD)
+                if self._batched_bytes > MAX_UNCHECKED_TEXT_BYTES:
+                    require_memory(batch_bytes * _COPIES_OF_BATCH)
+                yield batch
+                self._yield_gil()
+                batch = []
+                batch_bytes = 0
+        if batch:
             yield batch
-            if len(batch) < _QUADS_PER_BATCH:
-                return
-            require_memory()
-            self._yield_gil()
 
     def has_graph(self, graph: GraphRef) -> bool:
         """Return whether a graph exists after the staged changes. The default graph always exists."""

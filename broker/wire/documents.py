@@ -15,7 +15,7 @@ from pyoxigraph import BlankNode, DefaultGraph, Quad, RdfFormat, Triple
 from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, explain_memory_error
 from triplewire.broker.model.derived_graphs import DERIVED_NAME_PREFIXES
 from triplewire.broker.rdf_files.uploads import UploadUnpacker
-from triplewire.broker.runtime.memory import require_memory
+from triplewire.broker.runtime.memory import MAX_UNCHECKED_TEXT_BYTES, require_memory
 from triplewire.broker.sparql.long_texts import join_in_chunks
 
 from .dumps import DumpMarkers
@@ -25,7 +25,6 @@ from .parse_errors import describe_parse_error
 from .parsing import open_parser
 from .plain_json import NO_RDF_IN_JSON, is_plain_json
 
-_MAX_UNCHECKED_TEXT_BYTES = 1024 * 1024
 _MAX_MULTIPART_FORM_PARTS = 100_000
 _FORMATS_WITHOUT_GRAPHS = (RdfFormat.N_TRIPLES, RdfFormat.TURTLE)
 _BLANK_LINE = re.compile(rb"\r?\n\r?\n")
@@ -151,7 +150,7 @@ def _serialize_in_chunks(statements: Iterator[Triple] | Iterator[Quad], format_:
     size = 0
     while data := pyoxigraph.serialize(islice(statements, 250), format=format_):  # type: ignore[arg-type]  # all of one type
         size += len(data)
-        if size > _MAX_UNCHECKED_TEXT_BYTES:
+        if size > MAX_UNCHECKED_TEXT_BYTES:
             require_memory(size)  # the lines that the text becomes take more than that
         yield data.decode()
 

@@ -33,6 +33,7 @@ from triplewire.broker.errors import (
     GraphNotFound,
     MalformedRequest,
     MethodNotAllowed,
+    NotEnoughMemory,
     RequestTooLarge,
     UnsupportedOperation,
 )
@@ -424,7 +425,10 @@ async def _has_asserted_inferred_triples(delta: QuadDelta | None, rights: Rights
                 return True
         return False
 
-    return bool(source_by_marker_graph) and await asyncio.to_thread(has_kept_triple)
+    try:
+        return bool(source_by_marker_graph) and await asyncio.to_thread(has_kept_triple)
+    except NotEnoughMemory:  # the write has been applied, so only its warning may be missing
+        return False
 
 
 def _format_graph_for_error(graph: str | None) -> str:

@@ -204,7 +204,6 @@ class Network:
         changed_paths: dict[PathTable, None] = {}
         is_huge = False
         if delta.is_large:
-            self.budget.on_check = partial(require_memory, 0, Purpose.RESULTS)
             quad_count = len(delta.inserted) + len(delta.deleted)
             is_huge = quad_count > _MAX_STORED_CHANGES or not has_memory(quad_count * _FREE_BYTES_TO_STORE_CHANGE)
         quads_by_predicate = self._group_by_predicate(delta)
@@ -218,6 +217,8 @@ class Network:
         for path_table in changed_paths:
             path_table.open()
         self.changed_tables = (*changed_quads, *changed_paths)
+        if delta.is_large:  # Only now, because the store has the write: a rule may fail, but this method must not.
+            self.budget.on_check = partial(require_memory, 0, Purpose.RESULTS)
 
     def _group_by_predicate(self, delta: QuadDelta) -> Mapping[str, _QuadChanges]:
         """Return the changed quads with their weights, for each predicate that has a table."""

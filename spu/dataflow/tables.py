@@ -201,16 +201,16 @@ class QuadTable:
     def _merge_changes(self, changes: Iterable[tuple[tuple[Any, ...], int]]) -> WeightedRows:
         """Return the changes of the merged graphs: the triples that no graph had before, or that none has now."""
         net_weights: Counter[tuple[Any, ...]] = Counter()
+        merged = []
         try:
             for row, weight in check_memory_during(changes, Purpose.RESULTS):
                 net_weights[row] += weight
+            for row, weight in check_memory_during(net_weights.items(), Purpose.RESULTS):
+                graph_count = sum(1 for _ in self.match_quads(dict(zip(self.fields, row, strict=True))))
+                if change := (graph_count > 0) - (graph_count > weight):
+                    merged.append((row, change))
         except NotEnoughMemory as error:  # the store has the write, so only the plans that read this table may fail
             return _UnavailableRows(error.description)
-        merged = []
-        for row, weight in net_weights.items():
-            graph_count = sum(1 for _ in self.match_quads(dict(zip(self.fields, row, strict=True))))
-            if change := (graph_count > 0) - (graph_count > weight):
-                merged.append((row, change))
         return merged
 
     def match_quads(self, terms: dict[str, Any]) -> Iterable[Quad]:

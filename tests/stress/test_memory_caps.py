@@ -71,7 +71,7 @@ def write_under_cap(directory, engine, write, count, free_bytes):
         except httpx.TransportError:
             pytest.fail(broker.log)
         if not response.is_success:
-            assert response.json()["error"] in ("too_large", "query_failed"), response.text
+            assert response.json()["error"] in ("not_enough_memory", "query_failed"), response.text
             assert "memory" in response.json()["error_description"]
         totals = compute_totals(count, write.places if response.is_success else BEFORE)
         assert read_totals(broker) == totals
@@ -138,6 +138,27 @@ def test_renaming_is_refused_only_if_it_does_not_fit(copy_dataset, tmp_path, eng
     """In one transaction, this write would take more than any of these caps leaves."""
     directory = copy_dataset(engine, 60_000, tmp_path / "data")
     assert write_under_cap(directory, engine, WRITES["rename"], 60_000, free_megabytes * MEGABYTE) == is_applied
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("engine", ENGINES)
+@pytest.mark.parametrize(
+    "update",
+    [
+        "INSERT { ?s :long ?long } WHERE { ?s :old ?o . :a :text ?text BIND(CONCAT(?text, STR(?o)) AS ?long) }",
+        f"INSERT {{ ?s :long '{'x' * 200_000}' }} WHERE {{ ?s :old ?o }}",
+    ],
+    ids=["computed", "constant"],
+)
+def test_few_long_literals_are_refused_too(copy_dataset, tmp_path, engine, update):
+    broker = start_broker(copy_dataset(engine, 900, tmp_path / "data"), engine)
+    try:
+        assert send_update(f"INSERT DATA {{ :a :text '{'x' * 100_000}' }}", broker.http, 0).is_success
+        cap_memory(broker, 200 * MEGABYTE)
+        assert send_update(update, broker.http, 0).json()["error"] == "not_enough_memory"
+        assert read_rows(broker, "SELECT * { ?s <urn:x:long> ?o }") == []
+    finally:
+        broker.kill()
 
 
 def count_records(directory):

@@ -32,7 +32,7 @@ def use_lines_for_few_quads(monkeypatch):
         (line_sets, "_MAX_QUADS_PARSED_AT_ONCE", 1),
         (line_sets, "_MAX_BYTES_PARSED_AT_ONCE", 100),
         (line_sets, "_MAX_CACHED_QUADS", 12),
-        (line_sets, "_LINES_PER_BATCH", 3),
+        (line_sets, "LINES_PER_BATCH", 3),
         (graph_lines, "BYTES_PER_BLOCK", 100),
     ]:
         monkeypatch.setattr(module, name, value)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import resource
 import shlex
 import sys
+import time
 from collections import Counter
 from collections.abc import Callable
 from functools import partial
@@ -107,6 +108,7 @@ def cap_memory(broker, free_bytes):
     process = psutil.Process(broker.process.pid)
     cap_bytes = process.memory_info().data + free_bytes
     process.rlimit(resource.RLIMIT_DATA, (cap_bytes, resource.RLIM_INFINITY))
+    time.sleep(0.3)  # until the broker's last measurement has expired
     return cap_bytes
 
 

@@ -16,6 +16,7 @@ from triplewire.broker.errors import (
     EndpointError,
     EndpointRefusedUpdate,
     Forbidden,
+    NotEnoughMemory,
     Overloaded,
     RequestError,
     RequestTooLarge,
@@ -35,6 +36,7 @@ _STATUSES_OF_BROKER_TROUBLE = {
     HTTPStatus.REQUEST_TIMEOUT,
     HTTPStatus.BAD_GATEWAY,
 }
+_CODES_OF_BROKER_TROUBLE = {StoreError.code, NotEnoughMemory.code}
 _ALWAYS_LOGGED_REFUSALS = 5
 _LOG_INTERVAL_S = 60.0
 
@@ -49,7 +51,7 @@ def is_broker_trouble(error: Exception) -> bool:
         return False
     return isinstance(error, Overloaded | StoreError | EndpointError) or (
         isinstance(error, BrokerError)
-        and (error.status in _STATUSES_OF_BROKER_TROUBLE or error.code == StoreError.code)
+        and (error.status in _STATUSES_OF_BROKER_TROUBLE or error.code in _CODES_OF_BROKER_TROUBLE)
     )
 
 

@@ -24,7 +24,7 @@ def test_deltas_lead_to_the_states_of_the_model(history, make_set):
     for delta, world in zip(history.deltas, history.worlds[1:], strict=True):
         emptied_graphs = frozenset({DefaultGraph()} - {quad.graph_name for quad in world.quads})
         sets = {"inserted": make_set(delta.inserted), "deleted": make_set(delta.deleted)}
-        with mock.patch.object(line_sets, "_LINES_PER_BATCH", 2):
+        with mock.patch.object(line_sets, "LINES_PER_BATCH", 2):
             BatchWriter(store).write_delta(replace(delta, emptied_graphs=emptied_graphs, **sets))
         assert ModelDataset.of(store) == world
 

@@ -42,7 +42,7 @@ ROOMS = [f":s{number} :in :room{number % 3}" for number in range(12)]
 def _treat_small_writes_as_large(monkeypatch):
     monkeypatch.setattr(deltas, "_MAX_SMALL_DELTA_QUADS", 4)
     monkeypatch.setattr(network, "_MAX_STORED_CHANGES", 12)
-    monkeypatch.setattr(line_sets, "_LINES_PER_BATCH", 3)
+    monkeypatch.setattr(line_sets, "LINES_PER_BATCH", 3)
     monkeypatch.setattr(reevaluation, "_MIN_CHANGED_QUADS", 5)
 
 

@@ -77,3 +77,12 @@ def test_refusal_names_the_limit_that_is_closest(write_system_files):
     write_system_files({"proc/self/limits": LIMITS.format(6000, "unlimited"), "proc/self/status": "VmData: 2 kB\n"})
     with pytest.raises(NotEnoughMemory, match="ulimit -d"):
         memory.require_memory()
+
+
+def test_failed_measurement_is_not_trusted_for_good(write_system_files, tmp_path):
+    (tmp_path / "proc/meminfo").rename(tmp_path / "meminfo")
+    (tmp_path / "proc/meminfo").mkdir()  # reading it fails, as it does without a free file descriptor
+    assert memory.has_memory(10**15)
+    (tmp_path / "proc/meminfo").rmdir()
+    (tmp_path / "meminfo").rename(tmp_path / "proc/meminfo")
+    assert not memory.has_memory(10**15)

@@ -144,7 +144,7 @@ def test_medium_writes_replace_processes_only_while_clients_query(monkeypatch):
 @pytest.fixture
 def call_between_batches(monkeypatch):
     """Return a function that sets what happens after each batch of ten inserted quads."""
-    monkeypatch.setattr(line_sets, "_LINES_PER_BATCH", 10)
+    monkeypatch.setattr(line_sets, "LINES_PER_BATCH", 10)
     insert = BatchWriter._insert
 
     def set_action(action):
@@ -208,3 +208,27 @@ def test_write_that_fails_between_two_batches_leaves_nothing(open_with_engine, c
     assert store.last_sequence_number == 0
     store.close()
     assert not open_with_engine("disk").dataset.store
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_process_without_a_copy_never_sees_a_part_of_a_failed_write(
+    open_with_engine, client, call_between_batches, monkeypatch
+):
+    store, queries = open_with_engine("disk"), []
+    monkeypatch.setattr("triplewire.broker.readers.store_copies._try_link_files", lambda *_: False)
+
+    def start_query_and_fail():
+        if not queries:
+            queries.append(client.submit(count_quads, store))
+        wait_until(lambda: queries[0].done() or "-> FLOCK" in Path("/proc/locks").read_text())
+        raise OSError("No space left on device")
+
+    call_between_batches(start_query_and_fail)
+    with store.store_lock, pytest.raises(StoreError):
+        update(store)
+    with pytest.raises(TimeoutError):
+        queries[0].result(1)
+    call_between_batches(lambda: None)
+    wait_until(lambda: store.run_maintenance() or not store.dataset.health_problems())
+    assert count_quads(store) == queries[0].result(30) == 0
