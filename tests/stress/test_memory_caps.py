@@ -8,7 +8,9 @@ from __future__ import annotations
 import contextlib
 import math
 import shutil
+import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import httpx
@@ -29,7 +31,12 @@ from support.memory_caps import (
 )
 from support.waiting import wait_until
 
+from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.journal.journal import Journal
+from triplewire.broker.journal.line_sets import read_quad_set
 from triplewire.broker.journal.reader import JournalReader
+from triplewire.broker.model import QuadDelta
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces the limit")]
 
@@ -191,3 +198,30 @@ def test_start_completes_a_write_that_a_kill_has_interrupted(copy_dataset, tmp_p
     assert read_totals_after_start(directory, engine, write, cap_bytes) == compute_totals(count, write.places)
     (directory / "store.json").unlink(missing_ok=True)  # The store is then rebuilt from the journal.
     assert read_totals_after_start(directory, engine, write, cap_bytes) == compute_totals(count, write.places)
+
+
+# A broker's threads reserve their stacks only after this, so a cap on a whole broker would leave the replay much room.
+OPEN_UNDER_CAP = """
+import resource, sys, psutil
+from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.runtime.gc import tune_allocator
+
+tune_allocator()
+resource.setrlimit(resource.RLIMIT_DATA, (psutil.Process().memory_info().data + 150 * 2**20, resource.RLIM_INFINITY))
+dataset = open_dataset(StoreConfig(data=sys.argv[1], engine="disk"), JournalConfig())
+print(len(dataset.store))
+dataset.close()
+"""
+
+
+@pytest.mark.promise
+def test_replay_takes_less_memory_than_the_record_would_as_one_transaction(tmp_path):
+    dataset = open_dataset(StoreConfig(data=str(tmp_path), engine="disk"), JournalConfig())
+    old, new = (read_quad_set(format_items(*items).encode()) for items in ((1, "old"), (100_000, "new")))
+    dataset.write_delta(QuadDelta(old, frozenset()))
+    dataset.close()
+    with contextlib.closing(Journal.open(tmp_path, JournalConfig())) as journal:  # as after an abort
+        journal.append(QuadDelta(new, old), "", time.time())
+    output = subprocess.check_output([sys.executable, "-P", "-c", OPEN_UNDER_CAP, tmp_path], text=True)
+    assert int(output) == 100_000
