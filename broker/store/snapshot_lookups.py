@@ -14,7 +14,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from functools import lru_cache
 from itertools import islice
 from typing import Any, TypeAlias
 
@@ -55,7 +54,7 @@ class SnapshotLookups:
         self._announced_quad_count = 0
         self._changed_quads: set[Quad] = set()
         self._deleted_quads_by_term: dict[Term | None, list[Quad]] = {}  # the key None has all
-        self._read_cached_page = lru_cache(maxsize=_MAX_CACHED_PAGES)(self._read_page)
+        self._cached_pages: dict[tuple[_Pattern, int], tuple[list[Quad], bool]] = {}
         dataset.pre_write_listeners.add(self._announce)
         if undo is not None:
             self._announce(undo)
@@ -63,7 +62,6 @@ class SnapshotLookups:
     def close(self) -> None:
         """Stop following the writes."""
         self._dataset.pre_write_listeners.discard(self._announce)
-        self._read_cached_page.cache_clear()
 
     def _announce(self, delta: QuadDelta) -> None:
         self._announced_quad_count += len(delta.inserted) + len(delta.deleted)
@@ -83,12 +81,20 @@ class SnapshotLookups:
     def _read_pages(self, pattern: _Pattern) -> Iterator[Quad]:
         seen: set[Quad] = set()
         for limit in _PAGE_ENDS:
-            is_short = limit is not None and limit <= _MAX_CACHED_PAGE_END
-            quads, is_complete = (self._read_cached_page if is_short else self._read_page)(pattern, limit)
+            quads, is_complete = self._read_cached_page(pattern, limit)
             yield from [quad for quad in quads if quad not in seen]
             if is_complete:
                 return
             seen.update(quads)
+
+    def _read_cached_page(self, pattern: _Pattern, limit: int | None) -> tuple[list[Quad], bool]:
+        if limit is None or limit > _MAX_CACHED_PAGE_END:
+            return self._read_page(pattern, limit)
+        page = self._cached_pages.pop((pattern, limit), None) or self._read_page(pattern, limit)
+        self._cached_pages[pattern, limit] = page  # the least recently used page is the first
+        if len(self._cached_pages) > _MAX_CACHED_PAGES:
+            del self._cached_pages[next(iter(self._cached_pages))]
+        return page
 
     def _read_page(self, pattern: _Pattern, limit: int | None) -> tuple[list[Quad], bool]:
         """Return about `limit` of the snapshot's matching quads, and whether those are all."""
