@@ -21,12 +21,14 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import Any, NamedTuple
 
-from pyoxigraph import Store
+from pyoxigraph import DefaultGraph, NamedNode, Store
 
 from .placeholders import IRI_NAMESPACE
 
 _MARK = f"<{IRI_NAMESPACE}graph-scan>"
 _MARKED_PATTERN = re.compile(rf"{_MARK} (\S+) ([01]) (.*?) {_MARK}", re.DOTALL)
+_ABSOLUTE_IRI = re.compile(r"<([A-Za-z][A-Za-z0-9+.-]*:.*)>")
+_BASE_DECLARATION = re.compile(r"BASE <([^>]*)>")
 _MIN_SKIPPED_QUADS = 256  # reading fewer costs no more than the choice
 _QUADS_PER_GRAPH_LOOKUP = 8  # a lookup in a graph takes about as long as skipping this many quads
 _LIMIT_GROWTH = 8
@@ -49,17 +51,26 @@ class GraphScan(NamedTuple):
         """Write the pattern with its mark. The result is not SPARQL until the mark is removed."""
         return f"{_MARK} {self.graph_variable} {self.repeats_work:d} {self.pattern} {_MARK}"
 
-    def choose_text(self, store: Store) -> str:
-        """Return the spelling of the pattern that is cheaper in this store. Raise the errors of `Store.query`."""
-        if self._should_list_graphs(store):
+    def choose_text(self, store: Store, base_iri: str | None = None) -> str:
+        """Return the spelling of the pattern that is cheaper in this store. Raise `OSError` if the store fails."""
+        try:
+            lists_graphs = self._should_list_graphs(store, base_iri)
+        except (SyntaxError, ValueError):  # an invalid term, which the evaluation of the query will report
+            lists_graphs = False
+        if lists_graphs:
             return f"GRAPH ?{self.graph_variable} {{ }} LATERAL {{ {self.pattern} }}"
         return self.pattern
 
-    def _should_list_graphs(self, store: Store) -> bool:
+    def _should_list_graphs(self, store: Store, base_iri: str | None) -> bool:
         if self.repeats_work:
             return len(list(islice(store.named_graphs(), 2))) < 2
+        # Many datasets have nothing to skip, and a lookup finds that out sooner than a query.
+        verb = _ABSOLUTE_IRI.fullmatch(self.pattern.split(maxsplit=2)[1])
+        predicate = None if verb is None else NamedNode(verb[1])
+        if next(store.quads_for_pattern(None, predicate, None, DefaultGraph()), None) is None:
+            return False
         quad_count = _MIN_SKIPPED_QUADS
-        while _has_solutions(store, self.pattern, quad_count):
+        while _has_solutions(store, self.pattern, quad_count, base_iri):
             if not _has_solutions(store, "GRAPH ?g { }", quad_count // _QUADS_PER_GRAPH_LOOKUP):
                 return True
             quad_count *= _LIMIT_GROWTH
@@ -85,7 +96,9 @@ class MarkedText(NamedTuple):
         """Return the query with the cheaper spelling of each pattern. Options and errors are those of `Store.query`."""
         if "named_graphs" in options:  # Oxigraph goes through those anyway
             return "".join([part if isinstance(part, str) else part.pattern for part in self.parts])
-        return "".join([part if isinstance(part, str) else part.choose_text(store) for part in self.parts])
+        declaration = _BASE_DECLARATION.match(str(self.parts[0]))
+        base_iri = options.get("base_iri") if declaration is None else declaration[1]
+        return "".join([part if isinstance(part, str) else part.choose_text(store, base_iri) for part in self.parts])
 
 
 def has_marks(text: str) -> bool:
@@ -98,6 +111,6 @@ def remove_marks(text: str) -> str:
     return _MARKED_PATTERN.sub(r"\3", text) if _MARK in text else text
 
 
-def _has_solutions(store: Store, pattern: str, count: int) -> bool:
+def _has_solutions(store: Store, pattern: str, count: int, base_iri: str | None = None) -> bool:
     """Check whether a pattern has at least `count` solutions, without reading any further ones."""
-    return bool(store.query(f"ASK {{ SELECT * {{ {pattern} }} OFFSET {count - 1} LIMIT 1 }}"))
+    return bool(store.query(f"ASK {{ SELECT * {{ {pattern} }} OFFSET {count - 1} LIMIT 1 }}", base_iri=base_iri))

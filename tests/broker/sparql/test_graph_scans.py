@@ -91,3 +91,17 @@ def test_graphs_are_listed_only_if_that_is_cheaper(where, default_count, graph_c
     store = fill(Store(), default_count, graph_count, random.Random(1))
     translated = translate(where, measure(create_supply(store)), is_on_disk=is_on_disk)
     assert (translated.build_marked_text().choose_text(store, {}) != translated.build_text()) == lists_graphs
+
+
+@pytest.mark.parametrize("prologue", ["BASE <urn:x/>", ""])
+@pytest.mark.parametrize("pattern", ["?s <p> <o>", "?s a <o>", "?s <p> 'a b'^^<t>", "?s ?p <o>"])
+def test_pattern_may_have_relative_iris(prologue, pattern):
+    store = Store()
+    store.update("BASE <urn:x/> INSERT DATA { <s> <p> <o>; a <o> GRAPH <g> { <s> <p> <o>, 'a b'^^<t>; a <o> } }")
+    store.extend(Quad(NamedNode(f"urn:s{number}"), NamedNode("urn:x/p"), NamedNode("urn:x/o")) for number in range(300))
+    query = f"{prologue} SELECT DISTINCT ?g {{ GRAPH ?g {{ {pattern} }} }}"
+    translated = translate_query_for_oxigraph(query, Prologue.get_cached("urn:x/"), storage=Storage.DISK)
+    options = {MARKED_TEXT_OPTION: translated.build_marked_text(), "base_iri": "urn:x/"}
+    assert [row["g"].value for row in run_translated_query(store, translated.build_text(), options)] == ["urn:x/g"]
+    if "<p> <o>" in pattern:
+        assert options[MARKED_TEXT_OPTION].choose_text(store, options) != translated.build_text()
