@@ -223,5 +223,6 @@ def test_replay_takes_less_memory_than_the_record_would_as_one_transaction(tmp_p
     dataset.close()
     with contextlib.closing(Journal.open(tmp_path, JournalConfig())) as journal:  # as after an abort
         journal.append(QuadDelta(new, old), "", time.time())
-    output = subprocess.check_output([sys.executable, "-P", "-c", OPEN_UNDER_CAP, tmp_path], text=True)
+    small_stacks = ["sh", "-c", 'ulimit -s 1024 && exec "$@"', "sh"]  # the cap also counts those of RocksDB's threads
+    output = subprocess.check_output([*small_stacks, sys.executable, "-P", "-c", OPEN_UNDER_CAP, tmp_path], text=True)
     assert int(output) == 100_000
