@@ -122,7 +122,7 @@ class Histories:
             if HISTORIES[point.history].has_time and not self.sender.may_write(HISTORIES[point.history].graph)
         }
         self.sender = OPERATOR
-        candidates = [[point for point in _list_points(views, times_ms) if point[:3] not in fixed_points]]
+        candidates = [[point for point in _list_points(views, times_ms, state.points) if point[:3] not in fixed_points]]
         if self.state is None:  # the history starts after the record of the start's inference, if there is one
             candidates = [_list_points([View(()), *views[n:]], [None, *times_ms[n:]]) for n in (0, 1)]
         points, has_missing_period = _read_points(leader)
@@ -156,7 +156,7 @@ class Histories:
         self._snapshot_count = snapshot_count
 
 
-def _list_points(views, times_ms):
+def _list_points(views, times_ms, earlier_points=()):
     """Return the points for a series of states of the dataset, in their order."""
     points = []
     for before, after, time_ms in zip(views, views[1:], times_ms, strict=False):
@@ -169,6 +169,12 @@ def _list_points(views, times_ms):
             if not history.has_time:
                 gone_keys = {row[0] for row in old_rows} - {row[0] for row in new_rows}
                 values |= {(key, time_ms): UNBOUND for key in gone_keys}
+                for key in {row[0] for row in old_rows - new_rows} - {key for key, _ in values}:
+                    recorded = [point.value for point in (*earlier_points, *points) if point[:2] == (name, key)]
+                    remaining = sorted((row[2] for row in new_rows if row[0] == key), key=int)
+                    if recorded[-1] not in remaining:  # the newest of the competing rows takes over
+                        newest_first = (value for value in reversed(recorded) if value in remaining)
+                        values[key, time_ms] = next(newest_first, remaining[-1])
             points += [Point(name, *key_and_time, value) for key_and_time, value in values.items()]
     return points
 

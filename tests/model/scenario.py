@@ -91,13 +91,14 @@ class Scenario:
         self._backups = []
         self._asserted_by_sequence = {}  # the settled states that the current journal has
 
-    def run(self, step_count):
+    def run(self, step_count, *, restarts_follower=False):
+        """Take random steps. With `restarts_follower`, a follower on disk is restarted after each of them."""
         self._start_leader()
-        if self._rng.random() < 0.25:
+        if restarts_follower or self._rng.random() < 0.25:
             print("start a follower")
             settings = self._build_settings() | {"follow": {"url": self._url(self._leader)}}
             settings["inference"] = {"hide_derived": self._inference.hides_derived}
-            if self._rng.random() < 0.6:
+            if restarts_follower or self._rng.random() < 0.6:
                 flush_s = self._rng.choice([0.01, 30])
                 settings["store"] = {"data": str(self._name_path("copy")), "engine": "disk", "flush_s": flush_s}
             else:
@@ -111,6 +112,9 @@ class Scenario:
             print(f"--- {method.__name__}")
             method(self)
             self.check()
+            if restarts_follower:
+                self.restart_follower_on_disk()
+                self.check()
 
     def check(self):
         """Let the brokers and the model finish their work, and compare their datasets and subscriptions."""
@@ -277,6 +281,7 @@ class Scenario:
         assert report["result"] == "refused"
         assert all(section in error for error in report["errors"])
         self._was_reload_refused = True
+        self._build_feature_settings(self._model.features)  # a later reload must not find the edited files
 
     @step(6)
     def rename_property_of_input(self):

@@ -43,10 +43,21 @@ def port():
 @pytest.mark.parametrize("seed", range(examples(250)))
 @pytest.mark.hypothesis
 def test_brokers_equal_the_naive_model_after_each_step(seed, brokers, port, tmp_path):
+    run_scenario(seed, brokers, port, tmp_path, STEP_COUNTS[seed % len(STEP_COUNTS)])
+
+
+@pytest.mark.promise_cases(3)
+@pytest.mark.parametrize("seed", range(examples(100)))
+@pytest.mark.hypothesis
+def test_follower_on_disk_equals_the_naive_model_after_each_restart(seed, brokers, port, tmp_path):
+    run_scenario(seed, brokers, port, tmp_path, 4, restarts_follower=True)
+
+
+def run_scenario(seed, brokers, port, tmp_path, step_count, **options):
     leader, follower = brokers
     try:
         scenario = Scenario(Random(seed), tmp_path, leader, follower, port, hides_derived=seed % 3 == 1)
-        scenario.run(STEP_COUNTS[seed % len(STEP_COUNTS)])
+        scenario.run(step_count, **options)
         follower.stop()
         leader.stop()
     except BaseException:
