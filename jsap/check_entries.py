@@ -280,7 +280,7 @@ def _make_sample_binding_value(name: str, binding: ForcedBinding, namespaces: Ma
         datatype = expand_iri(binding.datatype or "xsd:string", namespaces)
     except ValueError:
         datatype = ""  # `format_term` reports the invalid datatype
-    return _SAMPLE_LITERAL_BY_DATATYPE.get(datatype, "sample")
+    return _SAMPLE_LITERAL_BY_DATATYPE.get(datatype, "mix")  # also valid as the flags of REGEX
 
 
 class SyntaxErrorDetails(NamedTuple):

@@ -38,6 +38,7 @@ from triplewire.broker.runtime.memory import check_memory_during
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.joins.figures import FigureRequest, Figures
 from triplewire.broker.sparql.long_values import LargeValuesBlock
+from triplewire.broker.sparql.pattern_mistakes import raise_if_replace_is_invalid
 from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
@@ -227,6 +228,8 @@ class UpdateDeltaBuilder:
     def _simulate_delete_insert_where(self, index: int, operation: ModifyOperation) -> None:
         default_graph = operation.with_graph or DefaultGraph()
         delete, insert = operation.delete_template, operation.insert_template
+        if delete is not None and insert is not None:
+            raise_if_replace_is_invalid(operation.where_text)
         find_solutions = self._find_where_solutions(index, operation)
         if delete is not None:
             self._pending_changes.delete(fill_template(delete, find_solutions(), default_graph))

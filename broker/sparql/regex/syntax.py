@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from .blocks import find_block_ranges
 
+FLAGS = "imsxq"
 MAX_PATTERN_CHARS = 100_000
 _MAX_NESTING = 250  # as in Rust
 
@@ -52,6 +53,10 @@ class UnsupportedPatternError(PatternError):
     """The pattern is valid in XPath, but cannot be matched in linear time and bounded memory."""
 
 
+class LookaroundError(PatternError):
+    """The pattern has a lookahead or a lookbehind, which XPath does not define."""
+
+
 class Kind(Enum):
     """The kind of a token."""
 
@@ -89,7 +94,7 @@ def read_tokens(expression: str, flags: str) -> list[Token]:
     Raises:
         PatternError: The pattern or the flags are invalid or unsupported.
     """
-    if unknown := set(flags) - set("imsxq"):
+    if unknown := set(flags) - set(FLAGS):
         raise PatternError(f"{min(unknown)!r} is not one of the flags i, m, s, x and q")
     if len(expression) > MAX_PATTERN_CHARS:
         raise UnsupportedPatternError(f"it is longer than {MAX_PATTERN_CHARS:,} characters")
@@ -190,8 +195,10 @@ class _Reader:
             return Token(Kind.CAPTURE, "(", self._flags)
         self._skip_space()
         change = self._take_match(_INLINE_FLAGS_PATTERN)
+        if self._text.startswith(("=", "!", "<=", "<!"), self._position) and change is None:
+            raise LookaroundError(f"there is no lookahead or lookbehind, at character {self._position}")
         if change is None or change[0] == ")":
-            raise self._error("(? starts neither a group nor flags (there is no lookahead or lookbehind)")
+            raise self._error("(? starts neither a group nor flags")
         added, removed = set(change[1]), set(change[2] or "")
         if "x" in removed:
             removed.add("X")

@@ -135,10 +135,11 @@ def rewrite_regex(expression: Expression, copier: OperandCopier) -> None:
 def _translate_constant(expression_text: str, flags_text: str, *, is_replace: bool = False) -> str | None:
     """Return the SPARQL string that Oxigraph needs in place of a pattern, or None if Oxigraph cannot match it.
 
-    An invalid pattern is an error of the expression, not of the query. So None is returned for that too.
+    An invalid pattern is an error of the expression, not of the query. So None is returned for that too, and
+    `pattern_mistakes` has the warning.
     """
     try:
-        expression, flags = _parse_string(expression_text), _parse_string(flags_text)
+        expression, flags = parse_literal(expression_text).value, parse_literal(flags_text).value
     except SyntaxError:
         return expression_text  # Oxigraph refuses the query
     try:
@@ -163,10 +164,11 @@ def _join_tokens(tokens: Sequence[Token], expression: str, flags: str) -> str | 
     return None if "x" in flags else expression  # Oxigraph would drop the spaces
 
 
-def _parse_string(text: str) -> str:
+def parse_literal(text: str) -> Literal:
+    """Parse a literal in its normal spelling. Raise `SyntaxError` if it is invalid."""
     (quad,) = parse(f"<x:s> <x:p> {text} .", format=RdfFormat.TURTLE)
     assert isinstance(quad.object, Literal)
-    return quad.object.value
+    return quad.object
 
 
 def _is_certainly_small(tokens: Sequence[Token]) -> bool:

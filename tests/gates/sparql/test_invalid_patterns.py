@@ -1,0 +1,119 @@
+"""Constant patterns and flags that can never work: the warning, and the refusal of an update that would lose values."""
+
+from urllib.parse import unquote
+
+import httpx
+import pytest
+from support.automation import AutomatedBroker
+from support.running import RunningBroker
+
+TAGS = 'INSERT DATA { <urn:a> <urn:tag> "AHU-1" . <urn:b> <urn:tag> "TMP-2" }'
+LOOKBEHIND = '"(?<=[A-Z])-", "_"'
+
+
+def rename(arguments, more=""):
+    where = f"?s <urn:tag> ?t {more} BIND(REPLACE(?t, {arguments}) AS ?n)"
+    return f"DELETE {{ ?s <urn:tag> ?t }} INSERT {{ ?s <urn:tag> ?n }} WHERE {{ {where} }}"
+
+
+@pytest.fixture
+def client(empty_broker):
+    with httpx.Client(base_url=empty_broker.http) as client:
+        client.post("/update", data={"update": TAGS}).raise_for_status()
+        yield client
+
+
+def list_tags(client):
+    response = client.get("/query", params={"query": "SELECT ?t { ?s <urn:tag> ?t } ORDER BY ?t"})
+    return [row["t"]["value"] for row in response.json()["results"]["bindings"]]
+
+
+def get_warning(response):
+    assert response.status_code == 200, response.text
+    return unquote(response.headers.get("triplewire-warning", ""))
+
+
+@pytest.mark.parametrize(
+    ("call", "advice"),
+    [
+        ('REGEX(?t, "^(?!TMP)")', "!REGEX"),
+        (f"REPLACE(?t, {LOOKBEHIND})", "put it back with $1"),
+        ('REPLACE(?t, "-", "_", "g")', "REPLACE always replaces every match"),
+        ('REGEX(?t, STR(?s), "u")', "'u' is not a flag"),
+        ('REGEX(?t, "(a")', "a ( is not closed"),
+        ('REGEX(?t, "*a"^^<http://www.w3.org/2001/XMLSchema#string>)', "nothing to repeat"),
+        (r'REGEX(?t, "\\p{javaLowerCase}")', "unknown class javaLowerCase"),
+        ('REGEX(?t, "a"@en)', "not a plain string"),
+    ],
+)
+def test_call_that_never_has_a_value_gets_a_warning(client, call, advice):
+    query = f"SELECT ?x {{ ?s <urn:tag> ?t BIND({call} AS ?x) }}"
+    response = client.get("/query", params={"query": query})
+    assert response.json()["results"]["bindings"] == [{}, {}]
+    assert advice in get_warning(response)
+    assert "invalid_pattern" in client.get("/explain", params={"query": query}).text
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        'REGEX(?t, "^(?:A|T)", "i")',
+        'REGEX(?t, "(?!", "q")',
+        'REGEX(?t, "(?!", LCASE("Q"))',
+        r'REGEX(?t, "\\p{Lu}\\P{IsGreek}(?<name>[(?=]?)")',
+        'REPLACE(?t, "-", "(?<=")',
+    ],
+)
+def test_call_with_a_value_gets_no_warning(client, call):
+    response = client.get("/query", params={"query": f"SELECT ?x {{ ?s <urn:tag> ?t BIND({call} AS ?x) }}"})
+    assert all(response.json()["results"]["bindings"])
+    assert get_warning(response) == ""
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    "update",
+    [
+        rename(LOOKBEHIND),
+        rename('"-", "_", "g"'),
+        f'INSERT DATA {{ <urn:c> <urn:tag> "new" }} ; {rename(LOOKBEHIND)}',
+        rename(LOOKBEHIND, f'FILTER(?t != "{"x" * 70_000}")'),
+        rename(LOOKBEHIND, f"VALUES ?s {{ <urn:a> {' '.join(f'<urn:{n}>' for n in range(30_000))} }}"),
+    ],
+    ids=["lookbehind", "flag", "second operation", "long text", "long VALUES"],
+)
+def test_update_that_would_lose_values_is_refused_even_after_a_correct_one_of_its_shape(client, update):
+    assert get_warning(client.post("/update", data={"update": rename('"2", "3"')})) == ""
+    response = client.post("/update", data={"update": update})
+    assert response.status_code == 400
+    assert "would delete values" in response.text
+    assert list_tags(client) == ["AHU-1", "TMP-3"]
+
+
+def test_update_that_only_inserts_gets_the_warning_even_after_a_correct_one_of_its_shape(client):
+    template = "INSERT {{ ?s <urn:new> ?n }} WHERE {{ ?s <urn:tag> ?t BIND(REPLACE(?t, {}) AS ?n) }}"
+    assert get_warning(client.post("/update", data={"update": template.format('"-", "_"')})) == ""
+    assert "lookbehind" in get_warning(client.post("/update", data={"update": template.format(LOOKBEHIND)}))
+
+
+def test_trigger_that_would_lose_values_changes_nothing():
+    with AutomatedBroker(triggers={"t": {"update": rename(LOOKBEHIND)}}) as broker:
+        broker.update(TAGS)
+        assert sorted(quad.object.value for quad in broker.store.dataset.store) == ["AHU-1", "TMP-2"]
+
+
+@pytest.mark.slow
+def test_settings_start_with_warnings_and_lose_nothing(tmp_path):
+    settings = tmp_path / "broker.toml"
+    update = rename(LOOKBEHIND)
+    settings.write_text(f"[triggers.t]\nupdate = '{update}'\n[updates.u]\nupdate = '{update}'\n")
+    broker = RunningBroker.start("--config", str(settings))
+    try:
+        with httpx.Client(base_url=broker.http) as client:
+            client.post("/update", data={"update": TAGS}).raise_for_status()
+            assert "would delete values" in client.post("/updates/u", json={}).text
+            assert list_tags(client) == ["AHU-1", "TMP-2"]
+        for section in "triggers.t", "updates.u":
+            assert f"{section}: REPLACE never has a value" in broker.log
+    finally:
+        broker.kill()
