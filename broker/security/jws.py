@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, NoReturn
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
-from jwt import Key, PyJWTError
+from jwt import InvalidKeyError, InvalidSignatureError, Key, PyJWTError
 from jwt.api_jws import PyJWS
 from jwt.utils import base64url_decode
 
@@ -104,14 +104,19 @@ class Jws:
         """Verify the token's signature with `key`.
 
         Raises:
-            Unauthorized: The header names an algorithm other than `algorithm`, or the signature is wrong.
+            Unauthorized: The header names an algorithm other than `algorithm`, the key is too weak or of another
+                type, or the signature is wrong.
         """
         if self.algorithm != algorithm:
             raise invalid_token_error("the token's alg does not match the algorithm of its signing key")
         try:
             _JWS_VERIFIER.decode(self.token, Key.load(key, algorithm), algorithms=[algorithm])
-        except PyJWTError as error:
+        except InvalidSignatureError as error:
             raise invalid_token_error("the token's signature is wrong") from error
+        except InvalidKeyError as error:  # its message is about the key alone
+            raise invalid_token_error(f"the key of the token's signature is refused: {error}") from error
+        except PyJWTError as error:
+            raise invalid_token_error("the token's header or signature is malformed") from error
 
 
 def _decode_json_object(segment: str, name: str) -> dict[str, Any]:

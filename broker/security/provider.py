@@ -87,7 +87,7 @@ class IdentityProvider:
         self._validate_claims(jws.claims)  # reject most invalid tokens before fetching a key
         key = await self._public_key_cache.find(jws.kid, jws.algorithm, jws.header.get("x5t"))
         if key is None:
-            raise invalid_token_error("the token's signing key is not among the identity provider's keys")
+            raise invalid_token_error("the token's signing key is not among the identity provider's usable keys")
         jws.verify(key.key, jws.algorithm)
         return self._validate_claims(jws.claims)
 
@@ -162,6 +162,7 @@ class IdentityProviderKeyCache:
         # Created once, since that takes longer than a fetch.
         self._ssl_context = _create_tls_context(config.provider_ca)
         self._keys: list[dict[str, Any]] = []
+        self._reported_reasons: set[tuple[str | None, str]] = set()
         self._last_successful_fetch_at = self._last_fetch_attempt_at = self._last_refetch_at = -math.inf
         self._fetch_task: asyncio.Task[None] | None = None
 
@@ -185,19 +186,36 @@ class IdentityProviderKeyCache:
             raise Overloaded("the identity provider that issued this token can't be reached")
         return self._find_cached(kid, algorithm, thumbprint)
 
-    def _find_cached(self, kid: str | None, algorithm: str, thumbprint: object) -> PyJWK | None:
+    def _list_candidates(self, kid: str | None, algorithm: str, thumbprint: object) -> list[dict[str, Any]]:
+        """List the different keys that fit a token's header. A provider may list one key twice."""
         candidates = [
             jwk for jwk in self._keys if kid in {None, jwk.get("kid")} and _is_key_for_algorithm(jwk, algorithm)
         ]
-        if len(candidates) > 1 and thumbprint:
+        if len(set(map(_get_key_numbers, candidates))) > 1 and thumbprint:
             candidates = [jwk for jwk in candidates if jwk.get("x5t") == thumbprint]
-        if len(candidates) != 1:  # an ambiguous key ID matches no key
-            return None
-        try:
-            return PyJWK(candidates[0], algorithm)
-        except (PyJWTError, ValueError):
-            _log.warning("a key of the identity provider is malformed")
-            return None
+        return list({_get_key_numbers(jwk): jwk for jwk in candidates}.values())
+
+    def _find_cached(self, kid: str | None, algorithm: str, thumbprint: object) -> PyJWK | None:
+        candidates = self._list_candidates(kid, algorithm, thumbprint)
+        if len(candidates) == 1:
+            try:
+                return PyJWK(candidates[0], algorithm)
+            except (PyJWTError, ValueError):
+                self._report_unusable_key(kid, "it is malformed")
+        elif candidates:
+            self._report_unusable_key(kid, f"{len(candidates)} different keys fit the token's header")
+        elif named := [jwk for jwk in self._keys if kid is not None and jwk.get("kid") == kid]:
+            if any("d" in jwk for jwk in named):
+                self._report_unusable_key(kid, "its private part is published")
+            elif not any(_is_key_for_algorithm(jwk, algorithm) for jwk in named):
+                self._report_unusable_key(kid, f"it is not listed for signatures with {algorithm}")
+        return None
+
+    def _report_unusable_key(self, kid: str | None, reason: str) -> None:
+        """Log why a listed key is refused, once for each fetch."""
+        if (kid, reason) not in self._reported_reasons:
+            self._reported_reasons.add((kid, reason))
+            _log.warning("the identity provider's key (ID %s) is refused, because %s", quote_public_value(kid), reason)
 
     def _start_fetch(self, *, for_unknown_key: bool = False) -> asyncio.Task[None] | None:
         """Return the task that downloads the provider's keys, starting one if needed, or None if it is too soon.
@@ -228,6 +246,7 @@ class IdentityProviderKeyCache:
             self._last_fetch_attempt_at = self._clock()
         else:
             self._keys = keys
+            self._reported_reasons.clear()
             self._last_successful_fetch_at = self._last_fetch_attempt_at = started_at
         finally:
             self._fetch_task = None
@@ -275,7 +294,7 @@ async def _fetch_json(http: AsyncHttpClient, url: str, *, optional: bool = False
         _InvalidProviderResponse, httpx.HTTPError: The response is unusable, or the request failed.
     """
     # Refuse compression, since the content could expand to a thousand times the size limit.
-    headers = {"accept": "application/json", "accept-encoding": "identity"}
+    headers = {"accept": "application/json, application/jwk-set+json", "accept-encoding": "identity"}
     async with http.stream("GET", url, headers=headers, follow_redirects=False) as response:
         if optional and response.status_code == 404:
             return {}
@@ -310,6 +329,11 @@ def _is_secure_url(url_text: str) -> bool:
     except httpx.InvalidURL:
         return False
     return (url.scheme == "https" and bool(url.host)) or (url.scheme == "http" and url.host in _LOOPBACK_HOSTS)
+
+
+def _get_key_numbers(jwk: dict[str, Any]) -> tuple[str, ...]:
+    """Return the members that make up a public key (RFC 7638, 3.2), besides its type and its curve."""
+    return tuple(str(jwk.get(name)) for name in ("n", "e", "x", "y"))
 
 
 def _is_key_for_algorithm(jwk: dict[str, Any], algorithm: str) -> bool:

@@ -51,6 +51,8 @@ def extract_strings(claims: Mapping[str, Any], claim: str) -> tuple[str, ...]:
         return tuple(value.split()) if claim in _SCOPE_CLAIMS else (value,)
     if isinstance(value, list) and all(isinstance(part, str) for part in value):
         return tuple(value)
+    if isinstance(value, dict) and claim not in _SCOPE_CLAIMS:  # as in ZITADEL's roles
+        return tuple(name for name, member in value.items() if member not in (None, False))
     raise invalid_token_error(f"the token's claim {claim} must be a string or a list of strings")
 
 

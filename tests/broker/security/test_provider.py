@@ -379,6 +379,8 @@ async def test_missing_or_mistyped_client_claim_is_rejected(judge, settings, cla
         ({"provider_groups_claim": "roles"}, {"groups": ["a"], "roles": ["r"]}, ("r",)),
         ({"provider_groups_claim": "realm_access.roles"}, {"realm_access": {"roles": ["r"]}}, ("r",)),
         ({"provider_groups_claim": ""}, {"groups": ["a"]}, ()),
+        ({"provider_groups_claim": "urn:org:roles"}, {"urn:org:roles": {"a": {"20": "x"}, "b": {}}}, ("a", "b")),
+        ({}, {"groups": {"a": True, "b": False, "c": None}}, ("a",)),
     ],
 )
 async def test_string_is_one_group_unless_the_claim_holds_scopes(judge, settings, claims, groups):
@@ -406,7 +408,7 @@ async def test_token_scopes_are_read_from_the_scope_or_scp_claim(judge, claims, 
     [
         {"groups": 5},
         {"groups": [5]},
-        {"groups": {"a": 1}},
+        {"scope": {"query": {}}},
         {"scope": 5},
         {"scp": [None]},
         {"jti": 5},

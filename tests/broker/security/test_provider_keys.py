@@ -24,7 +24,7 @@ from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import ConfigError, Overloaded, Unauthorized
 from triplewire.broker.security.jws import Jws
 from triplewire.broker.security.keys import SigningKey
-from triplewire.broker.security.provider import IdentityProviderKeyCache, _metadata_urls
+from triplewire.broker.security.provider import IdentityProvider, IdentityProviderKeyCache, _metadata_urls
 
 EC, RSA = SigningKey.generate("ES256", 0), SigningKey.generate("RS256", 0)
 
@@ -417,3 +417,51 @@ def test_unreadable_provider_ca_raises_config_error(tmp_path, content):
         path.write_text(content)
     with pytest.raises(ConfigError, match=r"security\.provider_ca.*ca\.pem"):
         IdentityProviderKeyCache(SecurityConfig(provider="https://x", provider_ca=str(path)))
+
+
+async def verify_with_listed_keys(stub, clock, private_key, change_keys):
+    """Verify a token that an RSA key has signed, with the keys that a function makes of that key's JWK."""
+    jwk = RSAAlgorithm.to_jwk(private_key.public_key(), as_dict=True) | {"kid": "one"}
+    claims = {"iss": "https://x.example", "aud": "triplewire", "exp": clock() + 60, "sub": "user"}
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # PyJWT warns of a short key
+        token = jwt.encode(claims, private_key, "RS256", headers={"kid": "one"})
+    config = SecurityConfig(provider="https://x.example", provider_jwks=stub.url)
+    provider = IdentityProvider(config, clock, keys_from_stub(stub, change_keys(jwk), clock))
+    return await provider.verify_jws(Jws.parse(token))
+
+
+async def test_key_that_is_listed_twice_is_one_key(stub, clock):
+    key = rsa.generate_private_key(65537, 2048)
+    claims = await verify_with_listed_keys(stub, clock, key, lambda jwk: [jwk, jwk | {"use": "sig"}])
+    assert claims.client_id == "user"
+
+
+@pytest.mark.parametrize(
+    ("bits", "change_keys", "reason"),
+    [
+        (1024, lambda jwk: [jwk], "is refused: The RSA key is 1024 bits"),
+        (2048, lambda jwk: [jwk, RSA.jwk() | {"kid": "one"}], "2 different keys"),
+        (2048, lambda jwk: [jwk | {"use": "enc"}], "not listed for signatures with RS256"),
+        (2048, lambda jwk: [jwk | {"d": "AQAB"}], "private part is published"),
+        (2048, lambda jwk: [jwk | {"n": ""}], "it is malformed"),
+        (2048, lambda jwk: [jwk | {"kid": "two"}], "not among the identity provider's usable keys"),
+        (2048, lambda _: [RSA.jwk() | {"kid": "one"}], "signature is wrong"),
+    ],
+)
+async def test_refused_key_gets_its_true_reason(stub, clock, caplog, *, bits, change_keys, reason):
+    with pytest.raises(Unauthorized) as refusal:
+        await verify_with_listed_keys(stub, clock, rsa.generate_private_key(65537, bits), change_keys)
+    assert reason in f"{caplog.text} {refusal.value}"  # a gate logs the refusal
+
+
+async def test_keys_are_fetched_from_a_server_that_has_only_their_own_media_type(stub, clock):
+    keys = keys_from_stub(stub, [], clock)
+    media_type, text = "application/jwk-set+json", json.dumps({"keys": [EC.jwk()]})
+
+    def answer(_):
+        headers = {name.lower(): value for name, value in stub.asked[-1][2].items()}
+        return (200, media_type, text) if media_type in headers["accept"] else (406, "text/plain", "")
+
+    stub.answer = answer
+    assert await keys.find(EC.kid, "ES256") is not None
