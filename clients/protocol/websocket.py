@@ -90,7 +90,8 @@ class ClientWebSocket:
         except (OSError, WebSocketException, EOFError) as error:
             if isinstance(error, InvalidStatus) and (refusal := await _find_login_refusal(url, error, settings)):
                 raise LoginRefused(url, refusal) from error
-            raise ConnectionLost(f"can't connect to {url}: {format_reason(error)}") from error.with_traceback(None)
+            reason = format_reason(error) + (_quote_response(error) if isinstance(error, InvalidStatus) else "")
+            raise ConnectionLost(f"can't connect to {url}: {reason}") from error.with_traceback(None)
         assert isinstance(connection, _TimedConnection)
         return cls(connection, settings)
 
@@ -162,6 +163,15 @@ def _connect_options(settings: ClientSettings) -> dict[str, Any]:
         "logger": _websockets_logger,
         "create_connection": _TimedConnection,
     }
+
+
+def _quote_response(error: InvalidStatus) -> str:
+    """Return the server's own explanation for a failed handshake after a colon, unless it is a web page or absent."""
+    body = bytes(error.response.body).strip()
+    if not body or body.startswith(b"<"):
+        return ""
+    description = parse_error_response(HttpReply(error.response.status_code, body=body)).description
+    return ": " + " ".join("".join(char if char.isprintable() else " " for char in description).split())
 
 
 async def _find_login_refusal(url: str, error: InvalidStatus, settings: ClientSettings) -> BrokerRefused | None:

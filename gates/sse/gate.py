@@ -34,6 +34,7 @@ from triplewire.gates.event_source import EVENT_STREAM_MEDIA_TYPE
 from triplewire.gates.http.asgi import CHUNK_WRITER_EXTENSION, choose_authority, get_extension
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
+from triplewire.gates.http.upgrades import DROPPED_UPGRADE_MESSAGE
 from triplewire.gates.sparql.query import read_query
 from triplewire.gates.subscribers.connections import SubscriberConnection, SubscriberConnections
 from triplewire.gates.subscribers.leases import SubscriptionTokenGuard, create_send_queue
@@ -79,8 +80,10 @@ class ServerSentEventsGate:
         """
         if request.method not in METHODS:
             raise MethodNotAllowed(f"{request.method} is not allowed for a subscription", allowed_methods=METHODS)
+        if request.header("sec-websocket-key") is not None:
+            raise NotAcceptable(DROPPED_UPGRADE_MESSAGE)
         accept = request.header("accept") or ""
-        # A bare request for the path most likely comes from a person, or from a proxy that has dropped Upgrade.
+        # A bare request for the path most likely comes from a person.
         is_bare = request.method == "GET" and not request.scope["query_string"]
         is_accepted = names_media_type if is_bare else accepts_media_type
         if not is_accepted(accept, EVENT_STREAM_MEDIA_TYPE):

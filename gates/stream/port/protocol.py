@@ -16,6 +16,7 @@ import httptools
 
 from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.errors import BrokerError, MalformedRequest, RequestTooLarge
+from triplewire.gates.http.upgrades import DROPPED_UPGRADE_MESSAGE
 from triplewire.gates.stream.accounts import StreamQuotaReservation
 from triplewire.gates.stream.requests import StreamingBody, StreamRequest
 from triplewire.gates.stream.responses import CONTINUE_RESPONSE, build_error_response, half_close
@@ -226,6 +227,8 @@ class StreamPortConnection(asyncio.Protocol):
             url = httptools.parse_url(self._url)
         except httptools.HttpParserInvalidURLError as error:
             raise MalformedRequest("the request's target is not a URL") from error
+        if "sec-websocket-key" in headers and not self._is_upgrading_to_websocket and parser.get_method() == b"GET":
+            raise MalformedRequest(DROPPED_UPGRADE_MESSAGE)
         # RFC 9112, 3.2 requires Host in HTTP/1.1, but devices that write their requests by hand omit it.
         return StreamRequest(
             method=parser.get_method().decode("latin-1"),
