@@ -9,6 +9,8 @@ from __future__ import annotations
 import contextlib
 import difflib
 import math
+import re
+import tomllib
 from collections.abc import Callable, Collection
 from dataclasses import fields, is_dataclass
 from typing import Annotated, Any, Literal, NamedTuple, TypeVar, get_args, get_origin
@@ -30,6 +32,8 @@ _TYPE_DESCRIPTIONS = {
     BoolOrAuto: 'true, false or "auto"',
     str: "a string",
 }
+# A list whose quotes a shell has removed, or that is not closed. An IPv6 address also has brackets.
+_BROKEN_LIST_PATTERN = re.compile(r"""\[\s*["'].*|\[(?![0-9A-Fa-f]*:[0-9A-Fa-f:.]*(?:%\w+)?\])[^\]]*\]""", re.DOTALL)
 _BOOLEANS_BY_TEXT = {"true": True, "false": False}
 
 
@@ -171,7 +175,16 @@ def _convert_scalar(field_type: Any, value: Any, path: str) -> Any:
     raise ConfigError(f"{path} must be {_TYPE_DESCRIPTIONS[field_type]}, not {value!r:.200}")
 
 
+def _read_toml_value(value: Any) -> Any:
+    """Read a text from `--set` or the environment that spells a list or a table as TOML does. Keep any other value."""
+    if isinstance(value, str) and value.lstrip().startswith(("[", "{")):
+        with contextlib.suppress(tomllib.TOMLDecodeError):  # such as the address [::1]
+            return tomllib.loads(f"value = {value}")["value"]
+    return value
+
+
 def _convert_range(value: Any, path: str) -> NumberRange:
+    value = _read_toml_value(value)
     if isinstance(value, list | tuple):
         bounds = tuple(_convert_scalar(float, bound, path) for bound in value)
         if not bounds or (len(bounds) == 2 and bounds[0] <= bounds[1]):
@@ -180,7 +193,10 @@ def _convert_range(value: Any, path: str) -> NumberRange:
 
 
 def _convert_string_list(value: Any, path: str) -> tuple[str, ...]:
+    value = _read_toml_value(value)
     if isinstance(value, str):
+        if _BROKEN_LIST_PATTERN.fullmatch(value.strip()):
+            raise ConfigError(f"""{path} is not a list as TOML spells it; write '["a", "b"]' with all quotes, or a,b""")
         return tuple(part.strip() for part in value.split(",") if part.strip())
     if isinstance(value, list | tuple) and all(isinstance(part, str) for part in value):
         return tuple(value)
@@ -188,6 +204,7 @@ def _convert_string_list(value: Any, path: str) -> tuple[str, ...]:
 
 
 def _convert_string_table(value: Any, path: str) -> dict[str, str]:
+    value = _read_toml_value(value)
     if isinstance(value, str):
         pairs = [part.partition("=") for part in value.split(",") if part.strip()]
         value = {name.strip(): text.strip() for name, _, text in pairs}

@@ -36,6 +36,8 @@ _INTRODUCTION = """# Settings
 4. the environment: `TRIPLEWIRE_SCHEDULER__QUEUE_SIZE=10`
 5. the command line: `--set scheduler.queue_size=10`
 
+In a variable and after `--set`, write a list as `a,b`, or as in TOML: `--set 'sparql.load_hosts=["a", "b"]'`.
+
 `triplewire config --config FILE --effective` prints the values in effect. It masks the logins and query values in
 URLs, the paths and headers of feeds and webhooks, and a secret in place of its file's name. Read the result before you
 share it: a key in SPARQL or in a webhook's `body` is printed as it is.
