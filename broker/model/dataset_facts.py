@@ -10,6 +10,8 @@ from pyoxigraph import NamedNode
 EMBEDDED_DATASET: Final = NamedNode("urn:triplewire:EmbeddedDataset")
 """The class of a dataset in the broker's own store. Only for that does a missing feature mean that it is off."""
 IDENTIFIER: Final = NamedNode("http://purl.org/dc/terms/identifier")
+QUERY_FEATURE: Final = NamedNode("urn:triplewire:queryFeature")
+"""Like `sd:feature`, for a service that also takes updates, of a feature that only its queries have."""
 UNION_DEFAULT_GRAPH: Final = NamedNode("http://www.w3.org/ns/sparql-service-description#UnionDefaultGraph")
 
 

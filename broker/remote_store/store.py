@@ -67,7 +67,7 @@ from triplewire.broker.store.protocol import (
     never_cancel,
 )
 from triplewire.broker.update.possible_changes import NO_CHANGES, ChangePrediction, ChangePredictor
-from triplewire.broker.update.validation import parse_absolute_iri
+from triplewire.broker.update.validation import parse_absolute_iri, parse_graph_parameter
 from triplewire.broker.values.graph_names import expand_graph_name
 
 from .background import EndpointWriter, RetryingEndpointView
@@ -247,10 +247,8 @@ class EndpointStore:
         if update.refusals:
             raise UnsupportedOperation("a remote endpoint cannot check the refusals of an update as it applies it")
         check_update_limits(update.sparql, self._limits)
-        dataset_parameters = [("using-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_graphs]
-        dataset_parameters += [
-            ("using-named-graph-uri", parse_absolute_iri(graph).value) for graph in update.using_named_graphs
-        ]
+        dataset_parameters = _list_graph_parameters("using-graph-uri", update.using_graphs)
+        dataset_parameters += _list_graph_parameters("using-named-graph-uri", update.using_named_graphs)
         text = restrict_remote_access(update.sparql, self.sparql_config)
         if not is_update(text):
             raise MalformedRequest("an update is expected here", code="parsing failed")
@@ -436,8 +434,8 @@ class EndpointStore:
         """Return the text and the dataset parameters to send to the endpoint for a query."""
         if query.readable_graphs is not None:
             raise _make_graph_rights_error()
-        dataset_parameters = [("default-graph-uri", parse_absolute_iri(graph).value) for graph in query.default_graphs]
-        dataset_parameters += [("named-graph-uri", parse_absolute_iri(graph).value) for graph in query.named_graphs]
+        dataset_parameters = _list_graph_parameters("default-graph-uri", query.default_graphs)
+        dataset_parameters += _list_graph_parameters("named-graph-uri", query.named_graphs)
         text = restrict_remote_access(query.sparql, self.sparql_config)
         return self._prologue + text, dataset_parameters or self._default_dataset_parameters(text)
 
@@ -526,3 +524,7 @@ def _find_dataset_and_graph_clauses(sparql: str) -> tuple[bool, list[str | Const
         ), update.graph_names
     query = parse_query(sparql)
     return bool(query.syntax_tree.default_graphs or query.syntax_tree.named_graphs), query.graph_names
+
+
+def _list_graph_parameters(name: str, graphs: Sequence[str]) -> list[tuple[str, str]]:
+    return [(name, parse_graph_parameter(name, graph).value) for graph in graphs]

@@ -219,11 +219,19 @@ class QueryParser(ExpressionParser):
         if self.accept("*"):
             select.star_text_span = (self.previous_token.start_offset, self.previous_token.end_offset)
             return
+        plain_names = set[str]()
         while self.lookahead in {"variable", "("}:
             start = self.token.start_offset
             expression, name = (
                 self._read_expression_as_variable() if self.lookahead == "(" else (None, self.read_variable())
             )
+            if expression is None:
+                if (
+                    name in plain_names
+                ):  # they form a set (SPARQL 1.1 Query, 18.2.4.4), but Oxigraph refuses a repetition
+                    self.normalized_token_texts[-1] = ""
+                    continue
+                plain_names.add(name)
             select.columns.append(Column(name, expression, start, self.previous_token.end_offset))
         if self.lookahead == ",":
             self.raise_syntax_error(self.token.start_offset, "columns are separated by spaces, not commas")

@@ -23,7 +23,7 @@ from triplewire.broker.sparql.tables import fill_in_tables
 from triplewire.broker.sparql.texts import read_dataset_clauses
 from triplewire.broker.sparql.top_rows import Translator, plan_top_rows
 from triplewire.broker.sparql.translation import TranslatedQuery, translate_query_for_oxigraph
-from triplewire.broker.update.validation import parse_absolute_iri
+from triplewire.broker.update.validation import parse_graph_parameter
 
 from .figure_supply import FigureReader, FigureSupply, Prober
 
@@ -206,10 +206,12 @@ class QueryPreparer:
         # A query with restricted graphs may list the default graph among named ones, as the validation of data does.
         # The default graph's name is not an IRI.
         special_names = () if query.readable_graphs is None else (DEFAULT_GRAPH,)
-        return [
-            [graph if graph in special_names else parse_absolute_iri(graph).value for graph in dict.fromkeys(graphs)]
-            for graphs in requested
-        ]
+        is_from_parameters = bool(query.default_graphs or query.named_graphs)
+        for parameter, graphs in zip(("default-graph-uri", "named-graph-uri"), requested, strict=True):
+            for graph in graphs:
+                if graph not in special_names:
+                    parse_graph_parameter(parameter if is_from_parameters else "FROM", graph)
+        return [list(dict.fromkeys(graphs)) for graphs in requested]
 
     def _resolve_dataset(
         self, query: Query, requested: list[list[str]]

@@ -25,9 +25,19 @@ def validate_update(sparql: str, update: Update, limits: LimitsConfig, prologue:
         RequestError: The text is too complex or uses Jena's extensions, or a graph name is invalid.
     """
     check_update_limits(sparql, limits, prologue)
-    for graph in (*update.using_graphs, *update.using_named_graphs):
-        parse_absolute_iri(graph)
+    for graph in update.using_graphs:
+        parse_graph_parameter("using-graph-uri", graph)
+    for graph in update.using_named_graphs:
+        parse_graph_parameter("using-named-graph-uri", graph)
     reject_jena_extensions(sparql)
+
+
+def parse_graph_parameter(parameter: str, iri: str) -> NamedNode:
+    """Convert a value of a parameter such as `default-graph-uri` like `parse_absolute_iri`, naming it in the error."""
+    try:
+        return parse_absolute_iri(iri)
+    except MalformedRequest as error:
+        raise MalformedRequest(f"{parameter}: {error}") from error
 
 
 def parse_absolute_iri(iri: str) -> NamedNode:

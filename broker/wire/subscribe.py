@@ -265,7 +265,7 @@ def _decode_graph_iris(body: dict[str, Any], field_name: str, alias: str | None)
     if isinstance(value, str):
         return (value,)
     if isinstance(value, list) and all(isinstance(graph, str) for graph in value):
-        return tuple(value)
+        return tuple(filter(None, value))
     raise InvalidClientMessageError("Exception", f"subscribe.{field_name} must be an IRI or an array of IRIs", alias)
 
 

@@ -66,6 +66,10 @@ class UrlParameters:
         """Return all values of the parameter `name`."""
         return tuple(value for key, value in self.pairs if key == name) if self.pairs else ()
 
+    def get_nonempty(self, name: str) -> tuple[str, ...]:
+        """Return the values of the parameter `name` without the empty ones, which a form sends for a blank field."""
+        return tuple(value for key, value in self.pairs if key == name and value) if self.pairs else ()
+
     def get_single(self, name: str) -> str | None:
         """Return the value of the parameter `name`, or None if it is absent.
 

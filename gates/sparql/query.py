@@ -370,4 +370,4 @@ def _build_query(sparql: str, parameters: UrlParameters, access: Access) -> Quer
 
 
 def _get_dataset_graphs(parameters: UrlParameters) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    return parameters.get_all("default-graph-uri"), parameters.get_all("named-graph-uri")
+    return parameters.get_nonempty("default-graph-uri"), parameters.get_nonempty("named-graph-uri")

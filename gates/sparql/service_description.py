@@ -10,7 +10,13 @@ from urllib.parse import quote
 from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.config import DatasetConfig
-from triplewire.broker.model.dataset_facts import EMBEDDED_DATASET, IDENTIFIER, UNION_DEFAULT_GRAPH, DatasetFacts
+from triplewire.broker.model.dataset_facts import (
+    EMBEDDED_DATASET,
+    IDENTIFIER,
+    QUERY_FEATURE,
+    UNION_DEFAULT_GRAPH,
+    DatasetFacts,
+)
 from triplewire.broker.rights import NO_GRAPHS
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES
 from triplewire.broker.values.namespaces import RDF
@@ -71,7 +77,9 @@ def build_service_description(
     if facts.has_union is not None:
         triples.append(Triple(dataset, _RDF_TYPE, EMBEDDED_DATASET))
     if facts.has_union:
-        triples.append(Triple(service, _service_description_iri("feature"), UNION_DEFAULT_GRAPH))
+        # As an `sd:feature`, it would also apply to updates (3.4.5), whose WHERE clauses do not see the union.
+        feature = QUERY_FEATURE if "SPARQL11Update" in languages else _service_description_iri("feature")
+        triples.append(Triple(service, feature, UNION_DEFAULT_GRAPH))
     if facts.id:
         triples.append(Triple(dataset, IDENTIFIER, Literal(facts.id)))
     for name in _ADVERTISED_RESULT_FORMATS:

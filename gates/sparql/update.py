@@ -417,4 +417,4 @@ def _build_update(sparql: str, parameters: UrlParameters, access: Access) -> Upd
 
 
 def _get_using_graphs(parameters: UrlParameters) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    return parameters.get_all("using-graph-uri"), parameters.get_all("using-named-graph-uri")
+    return parameters.get_nonempty("using-graph-uri"), parameters.get_nonempty("using-named-graph-uri")

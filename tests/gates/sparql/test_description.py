@@ -111,5 +111,11 @@ def test_description_says_whether_the_default_graph_is_a_union():
             assert ("UnionDefaultGraph" in httpx.get(f"{broker.http}/query").text) == has_union
             with SparqlClient(broker.http) as client:
                 assert client.dataset_facts().has_union is has_union
+            for path in "/query", "/sparql":
+                text = httpx.get(broker.http + path, headers={"Accept": "application/n-triples"}).text
+                is_stated = "#feature> <http://www.w3.org/ns/sparql-service-description#UnionDefaultGraph>" in text
+                assert is_stated == (has_union and path == "/query")
+                with SparqlClient(broker.http + path) as client:
+                    assert client.dataset_facts().has_union is has_union
         finally:
             broker.kill()
