@@ -59,6 +59,8 @@ _MIN_ROWS_PER_TOP_ROW = 32  # a row of the table costs about as much as sorting 
 _MAX_TIES_WITHOUT_JOIN = 1000  # Oxigraph sorts by one key with few values about as fast as it reads that key
 _MAX_INLINE_CHARS = 15  # Oxigraph has no need to look up such a text
 _SKIPPED_ROWS_PER_CHUNK = 64
+# Python reads some rows before a page, because they may tie with its first row.
+_MIN_ROWS_BEFORE_PAGE, _MAX_ROWS_BEFORE_PAGE = 256, 10_000
 _MAX_DIGITS = 12  # of LIMIT and OFFSET
 # The joins start from the key's pattern if its first matches give this many rows. With fewer, the planner's own order
 # of joins is likely to be quicker than reading that pattern twice.
@@ -121,6 +123,8 @@ class _Ranking(NamedTuple):
         is_distinct: Whether equal rows take one position.
         all_candidates: The query for the sorted candidates, if all rows are joined.
         key_pattern: The pattern from which the joins can start instead.
+        skipped_count: The number of candidates that Oxigraph can skip, as they are unlikely to tie with a wanted row.
+        later_candidates: `all_candidates` without those.
     """
 
     columns: tuple[str, ...]
@@ -133,6 +137,8 @@ class _Ranking(NamedTuple):
     is_distinct: bool
     all_candidates: MarkedText
     key_pattern: _KeyPattern | None
+    skipped_count: int
+    later_candidates: MarkedText
 
     def encode_first_key(self, key: Term | None) -> bytes:
         """Return bytes that sort like a value of the first key."""
@@ -213,8 +219,8 @@ def _find_rankings(
     for child in tree.children_of(node):
         planners += _find_rankings(parsed, child, inner_parent, graph, estimates_by_id)
     if not planners and isinstance(node, Select) and id(node) in estimates_by_id:
-        planner = _RankingPlanner(parsed, node, parent, graph)
-        if planner.is_possible() and planner.is_worthwhile(estimates_by_id[id(node)]):
+        planner = _RankingPlanner(parsed, node, parent, graph, estimates_by_id[id(node)])
+        if planner.is_possible() and planner.is_worthwhile():
             planners.append(planner)
     return planners
 
@@ -223,9 +229,15 @@ class _RankingPlanner:
     """A planner of one ranking. `parent` is the group around a sub-SELECT, and `graph` the name after its GRAPH."""
 
     def __init__(
-        self, parsed: ParsedSparql[Select], select: Select, parent: GroupGraphPattern | None, graph: Constant | None
+        self,
+        parsed: ParsedSparql[Select],
+        select: Select,
+        parent: GroupGraphPattern | None,
+        graph: Constant | None,
+        estimate: LargeRanking,
     ) -> None:
         self.select = select
+        self._estimate = estimate
         self._parsed = parsed
         self._parent = parent
         self._graph = graph
@@ -258,9 +270,9 @@ class _RankingPlanner:
         # The helper queries have the GRAPH only around their WHERE clause.
         return self._graph is None or not any(each.exists_patterns for each in select.expressions_outside_where)
 
-    def is_worthwhile(self, estimate: LargeRanking) -> bool:
+    def is_worthwhile(self) -> bool:
         """Check that Oxigraph's own sort may be slow. OFFSET has no say, so that all pages have the same order."""
-        select = self.select
+        select, estimate = self.select, self._estimate
         limit = 0 if select.limit is None else int(select.limit.text)
         if not limit or limit * _MIN_ROWS_PER_TOP_ROW > estimate.rows:
             return False
@@ -297,11 +309,16 @@ class _RankingPlanner:
         key_pattern = self._plan_key_pattern(columns_text, order, translate)
         # The counts for hash joins would take about as long as the evaluation from the key's pattern.
         options = {} if key_pattern is None else {"hash_join_bytes": 0}
-        all_candidates = translate(self._format_query(_format_variables(projection), body), **options)
+        text = self._format_query(_format_variables(projection), body)
+        all_candidates = _to_marked_text(translate(text, **options))
+        start = 0 if select.offset is None else int(select.offset.text)
+        skipped_count = self._count_skipped_candidates(start)
+        later_candidates = (
+            _to_marked_text(translate(f"{text} OFFSET {skipped_count}", **options)) if skipped_count else all_candidates
+        )
         row_number = next(self._new_names)
         placeholder = format_placeholder(number, [row_number, *self._columns])
         self._replace_with(f"{{ {placeholder} }} ORDER BY ?{row_number}", query_rewriter)
-        start = 0 if select.offset is None else int(select.offset.text)
         assert select.limit is not None
         return _Ranking(
             tuple(self._columns),
@@ -312,9 +329,17 @@ class _RankingPlanner:
             start=start,
             end=start + int(select.limit.text),
             is_distinct=select.distinct or select.reduced,
-            all_candidates=_to_marked_text(all_candidates),
+            all_candidates=all_candidates,
             key_pattern=key_pattern,
+            skipped_count=skipped_count,
+            later_candidates=later_candidates,
         )
+
+    def _count_skipped_candidates(self, start: int) -> int:
+        if self.select.distinct or self.select.reduced:
+            return 0  # several candidates can take one position
+        margin = _MIN_ROWS_BEFORE_PAGE + 2 * self._estimate.rows / max(self._estimate.key_count, 1)
+        return max(start - int(margin), 0) if margin <= _MAX_ROWS_BEFORE_PAGE else 0
 
     def _replace_with(self, body: str, query_rewriter: SparqlTextRewriter) -> None:
         select = self.select
@@ -571,15 +596,21 @@ def _find_rows_among_all(ranking: _Ranking, runner: _HelperRunner, *, must_order
                 cutoff = best_keys[-1]
         return True
 
-    candidates = runner.select(ranking.all_candidates, keeps=may_be_wanted)
-    candidates = chain(list(islice(candidates, 1)), candidates)  # the filter has seen all rows once the first is there
-    if must_order_ties or best_keys:
-        return _take_window(ranking, candidates, None)
+    candidates = runner.select(ranking.later_candidates, keeps=may_be_wanted)
+    page = ranking._replace(start=ranking.start - ranking.skipped_count, end=ranking.end - ranking.skipped_count)
+    first_rows = list(islice(candidates, page.start + 1 if ranking.skipped_count else 1))
+    candidates = chain(first_rows, candidates)
+    if must_order_ties or best_keys:  # the filter has seen all rows by now
+        if ranking.skipped_count and len(list(_group_ties(ranking, first_rows[:1] + first_rows[-1:]))) == 1:
+            # A skipped row may tie with a wanted one.
+            unskipped = ranking._replace(skipped_count=0, later_candidates=ranking.all_candidates)
+            return _find_rows_among_all(unskipped, runner, must_order_ties=must_order_ties)
+        return _take_window(page, candidates, None)
     # Oxigraph has sorted all rows, and so orders ties in the same way for each page.
     width = len(ranking.columns)
     if ranking.is_distinct:
         candidates = _drop_seen_rows(candidates, width, set())
-    return [row[:width] for row in islice(candidates, ranking.start, ranking.end)]
+    return [row[:width] for row in islice(candidates, page.start, page.end)]
 
 
 def _group_ties(ranking: _Ranking, candidates: Iterable[Row]) -> Iterator[tuple[bytes, Iterator[Row]]]:

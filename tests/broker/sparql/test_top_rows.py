@@ -215,6 +215,15 @@ def test_pages_fit_together_although_rows_tie(readings):
     assert [row for offset in range(0, 28, 7) for row in read_page(7, offset)] == read_page(12_000, 0)[:28]
 
 
+@pytest.mark.parametrize("order", ["?t ?o", "DESC(?t / 100 > 50) ?o", "?note", "FLOOR(?t / 30) DESC(?note)"])
+@pytest.mark.parametrize("offset", [200, 9000, 11_995, 12_100, 13_000])
+def test_late_page_is_right_whether_or_not_the_skipped_rows_tie_with_it(readings, order, offset):
+    text = f"{PREFIX} SELECT ?o ?t {{ ?o :at ?t ; :note ?note }} ORDER BY {order} LIMIT 9 OFFSET {offset}"
+    planned = plan(text)
+    assert bool(planned.rankings[0].skipped_count) == (offset > 200)
+    assert encode_rows(planned.run(readings, {})) == encode_rows(readings.query(text))
+
+
 def test_invalid_iri_in_a_top_row_is_returned_as_it_is():
     store = Store()
     store.add(Quad(NamedNode("urn:s"), NamedNode("urn:key"), odd_iri()))
