@@ -132,6 +132,12 @@ def find_units(history_name: str, config: Config) -> dict[str, str]:
     return units
 
 
+def list_quantities(history_name: str, config: Config) -> list[str]:
+    """Return the IRIs of the properties that the inputs of a history name."""
+    inputs = _select_recorded_inputs(history_name, config).values()
+    return sorted({get_base(input_, config) + encode_iri_part(name) for input_ in inputs for name in input_.values})
+
+
 def describe_equal_histories(config: Config) -> list[str]:
     """Return a warning for each history that gets the same readings as an earlier one."""
     first_by_base: dict[str, str] = {}

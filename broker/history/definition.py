@@ -9,7 +9,7 @@ from functools import partial
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import translate_setting_errors
-from triplewire.broker.config.short_form import find_units, find_value_ranges
+from triplewire.broker.config.short_form import find_units, find_value_ranges, list_quantities
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.sparql.guard import check_query_limits
@@ -38,6 +38,7 @@ class HistoryDefinition:
     Attributes:
         key_indexes: The positions of the key variables in a row of the query.
         key_columns: The names of the key's columns in responses.
+        quantities: The IRIs of the properties that the inputs name.
         units: The unit in which the inputs record each quantity, by the IRI of its property.
         restarts: Whether the meters start again from zero, or None if their readings must show it.
         graphs: The graphs that the query reads, or None if it may read any.
@@ -74,6 +75,7 @@ class HistoryDefinition:
         self.key_columns = list_key_columns(self.key_variables)
         self.max_age_us = self._parse_duration("max_age", settings.max_age)
         self.value_ranges = find_value_ranges(name, config)
+        self.quantities = list_quantities(name, config)
         self.units = find_units(name, config)
         self.max_hold_us = self._parse_duration("max_hold", settings.max_hold)
         if settings.max_hold and not settings.time:

@@ -69,6 +69,7 @@ class History:
         last: The time of the newest point, or None.
         missing: The periods whose points this broker lacks.
         units: The unit that the history's inputs state for each quantity, by the IRI of its property.
+        quantities: The IRIs of the properties that the history's inputs name.
     """
 
     name: str
@@ -80,6 +81,7 @@ class History:
     last: datetime | None
     missing: tuple[Period, ...]
     units: Mapping[str, str] = field(default_factory=dict, hash=False)
+    quantities: tuple[str, ...] = ()
 
 
 class PointOptions(TypedDict, total=False):
@@ -93,6 +95,7 @@ class PointOptions(TypedDict, total=False):
     every: timedelta | str | None
     timezone: tzinfo | str | None
     align: str | None
+    closed: str | None
     aggregates: Iterable[str] | str | None
     fill: str | None
     max_hold: timedelta | str | None
@@ -229,7 +232,7 @@ def _format_aggregation_options(options: Mapping[str, Any]) -> Iterator[tuple[st
         yield "aggregates", aggregates if isinstance(aggregates, str) else ",".join(aggregates)
     if (restarts := options.get("restarts")) is not None:
         yield "restarts", str(restarts).lower()
-    for name in ("align", "fill", "keys", "combine", "order"):
+    for name in ("align", "closed", "fill", "keys", "combine", "order"):
         if options.get(name) is not None:
             yield name, options[name]
 
@@ -274,6 +277,7 @@ def _decode_history(member: Any) -> History:
         last=_parse_time(member["last"]),
         missing=tuple(_parse_period(period["from"], period["to"]) for period in member["missing"]),
         units=dict(member.get("units", {})),
+        quantities=tuple(member.get("quantities", ())),
     )
 
 

@@ -33,6 +33,7 @@ def describe_history(history: History, terms: Sequence[KeyTerm], deadline: ReadD
         "max_hold": definition.settings.max_hold or None,
         "max_hold_s": definition.max_hold_us and definition.max_hold_us / 10**6,
         "restarts": definition.restarts,
+        "quantities": definition.quantities,
         "units": definition.units,
     }
     with open_snapshot(history, deadline) as snapshot:

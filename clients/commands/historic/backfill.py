@@ -17,7 +17,11 @@ import click
 from triplewire.broker.errors import BrokerRefused
 from triplewire.clients.commands.common import format_count
 from triplewire.clients.historic.loading.backfill import PointUploader, Span, find_history, read_chunk
-from triplewire.clients.historic.loading.history_keys import find_differently_padded_keys, find_disjoint_keys
+from triplewire.clients.historic.loading.history_keys import (
+    find_differently_padded_keys,
+    find_disjoint_keys,
+    has_known_sensor,
+)
 from triplewire.clients.historic.loading.history_units import (
     describe_mixed_units,
     describe_unchecked_units,
@@ -168,6 +172,8 @@ class HistoryDestination:
                     "mapping"
                 )
             elif examples := find_disjoint_keys(client, self.name, read_lines()):
+                if has_known_sensor(client, find_history(client, self.name), read_lines()):
+                    return
                 print_warning(
                     f"this import shares no key with the history {self.name}, so it starts new series. "
                     f"The import has keys such as {examples.backfill_key:.300}, "

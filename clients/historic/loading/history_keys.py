@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from itertools import chain, groupby
+from itertools import chain, groupby, islice
 from typing import Final, NamedTuple
 from urllib.parse import unquote
 
 from triplewire.broker.values.ids import PADDING
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
+from triplewire.clients.historic.register import IN_REGISTER
 from triplewire.clients.historic.short_mapping.live_series import LiveSeries
 from triplewire.clients.protocol.histories import History
 from triplewire.clients.sparql import SparqlClient
 
 # Without an end, a read of the last points would leave out keys that only have forecasts.
 _END_OF_TIME: Final = "9999-01-01"
+_SENSORS_PER_QUERY: Final = 500
 
 
 class KeyExamples(NamedTuple):
@@ -46,6 +48,40 @@ def find_disjoint_keys(client: SparqlClient, history_name: str, lines: Iterator[
     if history_example is None or not {first_key, *keys}.isdisjoint(chain([history_example], history_keys)):
         return None
     return KeyExamples(_format_key(first_key), _format_key(history_example))
+
+
+def has_known_sensor(client: SparqlClient, history: History, lines: Iterator[bytes]) -> bool:
+    """Check whether a backfill has only known quantities, and a sensor that is registered or in the history.
+
+    Its mapping then names things as the broker does, even if all its series are new. A quantity is known if an input
+    names it, or the history has it. `lines` are the backfill's rows in TSV.
+
+    Raises:
+        ClientError: The history or the dataset cannot be read.
+    """
+    terms = _collect_terms(history, map(_get_key, lines))
+    known_terms = _collect_terms(history, read_keys(client, history.name))
+    quantities = {f"<{iri}>" for iri in history.quantities}.union(known_terms.get("property", ()))
+    if not quantities.issuperset(terms.get("property", ())):
+        return False
+    sensors = terms.get("sensor", set())
+    if not sensors.isdisjoint(known_terms.get("sensor", ())):
+        return True
+    pattern = f"?sensor <{IN_REGISTER}> ?register"
+    iris = (sensor for sensor in sorted(sensors) if sensor.startswith("<"))
+    while values := " ".join(islice(iris, _SENSORS_PER_QUERY)):
+        if client.ask(f"ASK {{ VALUES ?sensor {{ {values} }} {{ {pattern} }} UNION {{ GRAPH ?g {{ {pattern} }} }} }}"):
+            return True
+    return False
+
+
+def _collect_terms(history: History, keys: Iterator[bytes]) -> dict[str, set[str]]:
+    """Return the terms that some keys have for each variable."""
+    terms: dict[str, set[str]] = {variable: set() for variable in history.key}
+    for key, _ in groupby(keys):
+        for variable, term in zip(history.key, key.decode().split("\t"), strict=True):
+            terms[variable].add(term)
+    return terms
 
 
 def find_differently_padded_keys(client: SparqlClient, history_name: str, lines: Iterator[bytes]) -> KeyExamples | None:

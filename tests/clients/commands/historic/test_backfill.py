@@ -13,6 +13,7 @@ from support.spark import shared_session
 
 from triplewire.clients import ConnectionLost, HistoryEditor, SparqlClient, cli
 from triplewire.clients.historic.loading.import_log import ImportRecord
+from triplewire.clients.historic.register import IN_REGISTER
 from triplewire.clients.notebook import points
 
 pytestmark = pytest.mark.timeout(600)
@@ -181,6 +182,34 @@ def test_import_that_shares_no_key_with_its_history_warns(url, run, tmp_path, ca
     assert not read_warning("A", "north", "z")
     with SparqlClient(url) as client:
         assert client.edit_history("keys").delete(start="2000-01-01").deleted == 4
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_first_file_of_a_known_sensor_with_known_quantities_gets_no_warning(tmp_path, capsys, monkeypatch, request):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    settings = '[inputs.gauges]\nreceive = true\nsensor = "id"\nvalues = ["level", "rain"]\nhistory = "readings"'
+    (tmp_path / "broker.toml").write_text(settings)
+    broker = RunningBroker.start(f"--config={tmp_path}/broker.toml", f"--data={tmp_path}/data", memory=False)
+    request.addfinalizer(broker.kill)
+    with SparqlClient(broker.http) as client:
+        for name in ("b", "c", "d"):
+            client.update(f"INSERT DATA {{ <http://example.org/sensor/{name}> <{IN_REGISTER}> <urn:stations> }}")
+
+    def read_warning(station, quantity):
+        (tmp_path / "data.csv").write_text(f"station,time,t,note\n{station},2020-01-01,1,{quantity}\n")
+        observation = f'observation = [{{ property = "{quantity}", value = "t" }}]'
+        (tmp_path / "mapping.toml").write_text(MAPPING.partition("observation")[0] + observation)
+        options = ["--mapping", str(tmp_path / "mapping.toml"), "--url", broker.http, "--history", "readings"]
+        assert cli.run(["import", *options, "--no-spark"]) == 0
+        return capsys.readouterr().err.partition("WARNING")[2]
+
+    assert not read_warning("a", "level")  # the history is empty
+    assert not read_warning("b", "level")
+    assert not read_warning("c", "rain")  # only the input knows this quantity
+    assert not read_warning("a", "rain")  # only the history knows this sensor
+    assert read_warning("d", "Level")
+    assert read_warning("D", "level")
 
 
 @pytest.mark.slow
