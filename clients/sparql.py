@@ -201,7 +201,8 @@ class SparqlClient(Closing):
         Keyword Args:
             key (object): A key, or a list of keys. A plain string matches an IRI or a literal's text. If the key has
                 several variables, pass a dict with a key or a list for any of them.
-            start (datetime | date | str): The start of the period, inclusive.
+            start (datetime | date | str): The start of the period, inclusive. `"newest-1h"` counts from each key's
+                newest point.
             end (datetime | date | str): The end of the period, exclusive.
             last (int): Read only this many of each key's newest points.
             at (datetime | date | str): Read only each key's last point at or before this time.
@@ -209,6 +210,7 @@ class SparqlClient(Closing):
                 `"P1M"`.
             timezone (ZoneInfo | str): The zone in which days start, and of times that have none. The default is UTC.
             align (str): `"calendar"` starts weeks on Monday, and intervals of less than a day at local midnight.
+            closed (str): `"end"` counts a point for the interval that it ends, as suits an amount of rain.
             aggregates (list[str]): The aggregates to compute, such as `["sum", "increase"]`. Without `every`, they
                 cover the whole period.
             fill (str): `"previous"` carries the last earlier value into each interval, or into the period.

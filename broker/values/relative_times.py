@@ -12,15 +12,18 @@ from datetime import UTC, datetime, time, timedelta
 
 # In a URL, a + that is not escaped stands for a space.
 _STEP_PATTERN = re.compile(r"([-+ ][0-9]{1,9}|/)([smhdwMy])")
-_RELATIVE_TIME_PATTERN = re.compile(f"now(?:{_STEP_PATTERN.pattern}){{0,8}}")
+_STEPS_PATTERN = re.compile(f"(?:{_STEP_PATTERN.pattern}){{0,8}}")
 _SECONDS_BY_UNIT = {"s": 1, "m": 60, "h": 3600}
 _DAYS_BY_UNIT = {"d": 1, "w": 7}
 _MONTHS_BY_UNIT = {"M": 1, "y": 12}
 
 
-def parse_relative_time(text: str, now: datetime) -> datetime | None:
-    """Resolve a relative time in the zone of `now`. Return None for other text, or a year outside 1 to 9999."""
-    if not _RELATIVE_TIME_PATTERN.fullmatch(text):
+def parse_relative_time(text: str, now: datetime, origin: str = "now") -> datetime | None:
+    """Resolve a relative time in the zone of `now`. Return None for other text, or a year outside 1 to 9999.
+
+    `origin` is the word that stands for `now` in the text.
+    """
+    if not text.startswith(origin) or not _STEPS_PATTERN.fullmatch(text, len(origin)):
         return None
     moment = now
     try:

@@ -17,7 +17,7 @@ from triplewire.broker.errors import HistoryIncomplete
 from triplewire.broker.values.durations import Duration, parse_duration
 from triplewire.broker.values.relative_times import parse_relative_time
 from triplewire.broker.values.zones import parse_zone
-from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES, RESTARTS
+from triplewire.broker.wire.aggregates import AGGREGATES, CLOSED_ENDS, COMBINATIONS, DEFAULT_AGGREGATES, RESTARTS
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.broker.wire.results import encode_rows
 from triplewire.broker.wire.serializers import write_results
@@ -88,6 +88,11 @@ def _parse_interval(context: click.Context, parameter: click.Parameter, text: st
     help="Start weeks on Monday, and intervals of less than a day at local midnight.",
 )
 @click.option(
+    "--closed",
+    type=click.Choice(CLOSED_ENDS),
+    help="With end, a point counts for the interval that it ends, as suits an amount of rain.  [start]",
+)
+@click.option(
     "--aggregates",
     metavar="NAME,...",
     help=f"Any of {', '.join(AGGREGATES)}. Without --every, of the whole period.  [{','.join(DEFAULT_AGGREGATES)}]",
@@ -128,7 +133,7 @@ def points(
     """Print points of the history NAME, which a running broker records. Without NAME, list the histories.
 
     A TIME is a date, a time such as 2026-05-04T10:00:00Z, or a relative time such as `now`, `now-15m` or `now-1d/d`
-    (the start of yesterday).
+    (the start of yesterday). `newest-1h` counts from each key's newest point.
 
     A terminal shows a table of up to 1,000 rows. A pipe or file gets all rows as TSV; --format chooses another format.
     If the broker lacks a part of the period, the command prints the other points, names that part, and exits with 1.

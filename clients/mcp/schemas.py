@@ -15,7 +15,7 @@ from mcp.types import Tool, ToolAnnotations
 
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.values.xsd import INTEGER_DATATYPES
-from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES
+from triplewire.broker.wire.aggregates import AGGREGATES, CLOSED_ENDS, COMBINATIONS, DEFAULT_AGGREGATES
 from triplewire.jsap.entries import Entry
 from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import ForcedBinding
@@ -203,7 +203,7 @@ def _define_history_tools(limits: McpLimits) -> list[Tool]:
                 ),
                 "from": _string_schema(
                     "The start, inclusive: a date, or a time such as 2026-05-04T10:00:00Z, now-15m, or now-1d/d for "
-                    "the start of yesterday."
+                    "the start of yesterday. newest-1h counts from each key's newest point."
                 ),
                 "to": _string_schema("The end, exclusive."),
                 "at": _string_schema("Read only each key's last point at or before this time."),
@@ -211,6 +211,9 @@ def _define_history_tools(limits: McpLimits) -> list[Tool]:
                 "every": _string_schema("Aggregate over intervals such as 15m, 1d, 1w, or P1M for months."),
                 "timezone": _string_schema("The zone of days and of times without an offset, such as Europe/Rome."),
                 "align": _string_schema("Start weeks on Monday, and hours at local midnight.", enum=["calendar"]),
+                "closed": _string_schema(
+                    "With end, a point counts for the interval that it ends, as suits rain.", enum=list(CLOSED_ENDS)
+                ),
                 "aggregates": {
                     "type": "array",
                     "items": {"type": "string", "enum": list(AGGREGATES)},

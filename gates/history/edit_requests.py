@@ -40,6 +40,8 @@ def plan_deletion(history: History, parameters: UrlParameters, deadline: ReadDea
     if above is not None and below is not None and above >= below:
         raise MalformedRequest("no value is both above and below these numbers; send one deletion for each")
     selection = parse_selection(parameters, history.definition.key_variables)
+    if selection.newest_range is not None:
+        raise MalformedRequest("the range of a deletion cannot count from the newest points; give its times")
     keys = _find_keys(history, selection.key_terms, deadline) if any(selection.key_terms) else None
     return {"keys": keys, "from": selection.start_us, "to": selection.end_us, "above": above, "below": below}
 

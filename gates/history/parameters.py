@@ -28,12 +28,13 @@ from triplewire.broker.history.read.intervals import (
     PartsOfDays,
 )
 from triplewire.broker.history.read.meter_summaries import METER_AGGREGATES
+from triplewire.broker.history.read.newest_ranges import NEWEST, NewestRange
 from triplewire.broker.history.read.reading import MAX_ROWS, KeyTerm, PageStart, Selection
 from triplewire.broker.values.durations import Duration, parse_duration, parse_duration_ns
 from triplewire.broker.values.relative_times import parse_relative_time
 from triplewire.broker.values.times import MAX_CLOCK_SKEW, parse_time_option
 from triplewire.broker.values.zones import ZONE_DESCRIPTION, parse_zone
-from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, DEFAULT_AGGREGATES, RESTARTS
+from triplewire.broker.wire.aggregates import AGGREGATES, CLOSED_ENDS, COMBINATIONS, DEFAULT_AGGREGATES, RESTARTS
 from triplewire.broker.wire.media import RESULTS_FORMATS, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.parameters import UrlParameters
 
@@ -87,7 +88,9 @@ def parse_selection(
     page_start = _parse_page_start(parameters.get_single("page"))
     if page_start is not None:
         now_us = page_start.now_us
-    is_relative = any(text.startswith("now") for name, text in parameters.pairs if name in {"from", "to", "at"})
+    is_relative = any(
+        text.startswith(("now", NEWEST)) for name, text in parameters.pairs if name in {"from", "to", "at"}
+    )
     now = datetime.now(zone) if now_us is None else to_datetime(now_us).astimezone(zone)
     start_us = _parse_time(parameters, "from", now, MIN_TIME_US)
     end_us = _parse_time(parameters, "to", now, MAX_TIME_US)
@@ -97,7 +100,7 @@ def parse_selection(
         _check_rounded_range(parameters)
     last_count = _parse_count(parameters, "last", _MAX_LAST_COUNT)
     if "at" in parameters:
-        end_us = _parse_time(parameters, "at", now, MAX_TIME_US) + 1
+        end_us = _parse_time(parameters, "at", now, MAX_TIME_US - 1) + 1
         last_count = 1
     intervals = _parse_intervals(parameters, zone)
     if (choice := parse_choice(parameters, "restarts", list(RESTARTS))) is not None:
@@ -120,12 +123,53 @@ def parse_selection(
         page_start=page_start,
         cursor=parameters.get_single("after"),
     )
+    selection = _choose_ends(parameters, selection, now)
     _check_selection(selection)
     is_until_now = (parameters.get_single("from") or "").startswith("now") and "to" not in parameters
     if is_until_now and selection.aggregates and intervals is None and start_us <= to_microseconds(now):
         # Otherwise one point from a wrong clock would be part of "the last 15 minutes" until its time has come.
         return replace(selection, end_us=to_microseconds(now + MAX_CLOCK_SKEW))
     return selection
+
+
+def _choose_ends(parameters: UrlParameters, selection: Selection, now: datetime) -> Selection:
+    """Apply the parameter `closed`, and the times that count from each key's newest point."""
+    start, end, at = (_get_newest_time(parameters, name) for name in ("from", "to", "at"))
+    is_one_interval = selection.intervals is None
+    # An hour up to the newest point has four readings of a quarter of an hour, and not five.
+    closed = parse_choice(parameters, "closed", CLOSED_ENDS) or ("end" if start and is_one_interval else "start")
+    includes_end = closed == "end" and bool(selection.aggregates)
+    end_offset_us = 0
+    if includes_end and is_one_interval and "from" not in parameters:
+        # The interval starts at its oldest point, which it must not exclude.
+        includes_end = False
+        end_offset_us = 1
+    selection = replace(selection, includes_end=includes_end)
+    if not (start or end or at):
+        return replace(selection, end_us=min(selection.end_us + end_offset_us, MAX_TIME_US))
+    if start and end and _parse_newest_time("from", start, now) > _parse_newest_time("to", end, now):
+        raise MalformedRequest("the parameter from is later than to")
+    end = at or end or NEWEST
+    if at or (end == NEWEST and not includes_end):
+        end_offset_us = 1
+    # The history's own `max_hold` does not apply, or late readings would silently give no rows.
+    search_start_us = MIN_TIME_US
+    if "max_hold" in parameters and selection.max_hold_us is not None:
+        search_start_us = min(selection.end_us, to_microseconds(now)) - selection.max_hold_us
+    search_end_us = min(selection.end_us + includes_end, to_microseconds(now + MAX_CLOCK_SKEW))
+    return replace(selection, newest_range=NewestRange(start, end, end_offset_us, search_start_us, search_end_us))
+
+
+def _get_newest_time(parameters: UrlParameters, name: str) -> str | None:
+    text = parameters.get_single(name)
+    return text if text and text.startswith(NEWEST) else None
+
+
+def _parse_newest_time(name: str, text: str, newest: datetime) -> datetime:
+    moment = parse_relative_time(text, newest, NEWEST)
+    if moment is None:
+        raise _invalid(name, text, f"a time such as {NEWEST} or {NEWEST}-1h")
+    return moment
 
 
 def _check_rounded_range(parameters: UrlParameters) -> None:
@@ -149,13 +193,14 @@ def _check_selection(selection: Selection) -> None:
         raise MalformedRequest("order=time excludes the parameters limit and page, because pages are ordered by key")
     if selection.cursor is not None and (
         selection.fill
+        or selection.newest_range
         or selection.combination
         or _LOOKING_BACK_AGGREGATES.intersection(selection.aggregates)
         or (selection.aggregates and selection.intervals is None)
     ):
         raise MalformedRequest(
-            "the parameter after excludes fill, combine, increase, difference, resets, ignored, weighted_mean, and "
-            "aggregates without every; repeat the request with the start of the last interval as from"
+            "the parameter after excludes fill, combine, increase, difference, rate, resets, ignored, weighted_mean, "
+            "newest, and aggregates without every; repeat the request with the start of the last interval as from"
         )
 
 
@@ -213,6 +258,9 @@ def _parse_zone(name: str | None) -> tzinfo:
 def _parse_time(parameters: UrlParameters, name: str, now: datetime, default_us: int) -> int:
     text = parameters.get_single(name)
     if text is None:
+        return default_us
+    if text.startswith(NEWEST):  # this is resolved for each key
+        _parse_newest_time(name, text, now)
         return default_us
     zone = now.tzinfo or UTC
     time_us = parse_time(_remove_spaces(text), zone)  # XSD's forms, which include a date with an offset

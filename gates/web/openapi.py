@@ -18,7 +18,7 @@ from fastapi.routing import APIRoute
 
 from triplewire.broker.config import PathsConfig
 from triplewire.broker.config.connectors import INPUTS_URL_PATH
-from triplewire.broker.wire.aggregates import AGGREGATES, COMBINATIONS, RESTARTS
+from triplewire.broker.wire.aggregates import AGGREGATES, CLOSED_ENDS, COMBINATIONS, RESTARTS
 from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE
 from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS
 from triplewire.broker.wire.named_updates import NAMED_UPDATES_URL_PATH
@@ -348,6 +348,7 @@ def _describe_histories() -> OpenApiObject:
     choices = {
         "format": ["json", "xml", "csv", "tsv"],
         "align": ["calendar"],
+        "closed": list(CLOSED_ENDS),
         "fill": ["previous"],
         "restarts": list(RESTARTS),
         "combine": list(COMBINATIONS),

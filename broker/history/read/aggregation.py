@@ -3,23 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, lru_cache
 
-from triplewire.broker.history.points import DAY_US, MICROSECOND, MIN_TIME_US
+from triplewire.broker.history.points import DAY_US, MAX_TIME_US, MICROSECOND, MIN_TIME_US
 from triplewire.broker.values.times import MAX_CLOCK_SKEW
 
 from .day_summaries import find_intervals_with_points, has_useful_totals, summarize_from_days
-from .intervals import Intervals
+from .intervals import Intervals, ShiftedIntervals
 from .meter_spans import Spans, read_judged_spans, read_plain_spans
 from .meter_summaries import METER_AGGREGATES, merge_summaries, summarize_spans
+from .newest_ranges import measure_rate
 from .reading import HistorySnapshot, Selection
 from .sql_summaries import SQL_AGGREGATES, summarize_in_sql
-from .summaries import KnownTime, SeriesScan, Summary
+from .summaries import KnownTime, SeriesScan, Summary, compute_rate
 
 _MAX_CLOCK_SKEW_US = MAX_CLOCK_SKEW // MICROSECOND
 _CACHED_INTERVAL_COUNT = 10_000
-_JUDGED_AGGREGATES = METER_AGGREGATES - {"difference"}
+_JUDGED_AGGREGATES = METER_AGGREGATES - {"difference", "rate"}
 _END_AGGREGATES = frozenset({"first", "last"})
 # For shorter intervals, or fewer points in one, the further statements cost more than they save.
 _MIN_INTERVAL_FOR_TOTALS_US = 7 * DAY_US
@@ -44,11 +45,22 @@ class Aggregation:
         _, start_us, end_us = series_range
         # Sharing a span that a wrong clock ends in the far future would give a row to each interval until then.
         shared_until_us = self.now_us if selection.fill else MIN_TIME_US
-        return merge_summaries(
+        rows = merge_summaries(
             summarize_spans(self._read_spans(series_range), self._find_interval, start_us, end_us, shared_until_us),
             self._summarize_beside_spans(series_range),
             assumes_no_use=not selection.fill or selection.max_hold_us is None,
         )
+        return self._add_rates(rows, series_range) if "rate" in selection.aggregates else rows
+
+    def _add_rates(
+        self, rows: Iterator[tuple[int, Summary]], series_range: tuple[int, int, int]
+    ) -> Iterator[tuple[int, Summary]]:
+        for time_us, summary in rows:
+            if self.selection.has_windows:
+                summary.rate = measure_rate(self.snapshot.numbers, *series_range)
+            elif summary.elapsed_us and summary.difference is not None:
+                summary.rate = compute_rate(summary.difference, summary.elapsed_us)
+            yield time_us, summary
 
     @cached_property
     def _find_interval(self) -> Callable[[int], tuple[int, int]]:
@@ -90,6 +102,10 @@ class Aggregation:
         names = set(self.selection.aggregates)
         if self.selection.fill or names - SQL_AGGREGATES - METER_AGGREGATES - _END_AGGREGATES:
             return self._scan(series_range)
+        if self.selection.includes_end:
+            series_id, start_us, end_us = series_range
+            rows = self._shifted._summarize_values((series_id, start_us + 1, min(end_us + 1, MAX_TIME_US)))  # noqa: SLF001
+            return ((time_us - 1, summary) for time_us, summary in rows)
         if names.isdisjoint(_END_AGGREGATES):
             return self._summarize_totals(series_range)
         if not self._has_long_intervals and not self._is_dense(*series_range):
@@ -98,6 +114,16 @@ class Aggregation:
             return self._add_ends(self._summarize_totals(series_range), *series_range)
         intervals = find_intervals_with_points(self.snapshot, series_range, self.intervals)
         return self._add_ends(((start_us, Summary()) for start_us, _ in intervals), *series_range)
+
+    @cached_property
+    def _needs_sums(self) -> bool:
+        return "sum" in self.selection.aggregates or "mean" in self.selection.aggregates
+
+    @cached_property
+    def _shifted(self) -> Aggregation:
+        """The aggregation whose intervals exclude their ends, but have the same points as those of this one."""
+        selection = replace(self.selection, includes_end=False)
+        return replace(self, selection=selection, intervals=ShiftedIntervals(self.intervals))
 
     @cached_property
     def _has_long_intervals(self) -> bool:
@@ -118,7 +144,7 @@ class Aggregation:
         selected_range = (series_range[0], self.selection.start_us, self.selection.end_us)
         if self._has_long_intervals and has_useful_totals(self.snapshot, *selected_range):
             return summarize_from_days(self.snapshot, series_range, self.intervals, self._scan)
-        return summarize_in_sql(self.snapshot, series_range, self.intervals, self._scan)
+        return summarize_in_sql(self.snapshot, series_range, self.intervals, self._scan, needs_sums=self._needs_sums)
 
     def _add_ends(
         self, rows: Iterator[tuple[int, Summary]], series_id: int, start_us: int, end_us: int
@@ -131,6 +157,14 @@ class Aggregation:
             yield time_us, summary
 
     def _scan(self, series_range: tuple[int, int, int]) -> Iterator[tuple[int, Summary]]:
-        fill, max_hold_us = self.selection.fill, self.selection.max_hold_us
-        scan = SeriesScan(self.snapshot.points, self.known_time, series_range, fill=fill, max_hold_us=max_hold_us)
+        selection = self.selection
+        scan = SeriesScan(
+            self.snapshot.points,
+            self.known_time,
+            series_range,
+            fill=selection.fill,
+            max_hold_us=selection.max_hold_us,
+            includes_end=selection.includes_end,
+            needs_sums=self._needs_sums,
+        )
         return scan.summarize(self.intervals)

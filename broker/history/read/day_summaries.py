@@ -19,18 +19,20 @@ from triplewire.broker.history.storage.day_totals import STALE_POINTS_SQL, TOTAL
 from triplewire.broker.history.storage.packed_points import Point
 from triplewire.broker.history.storage.point_reader import IN_RANGE_SQL
 
+from .exact_sums import compute_sum_and_mean
 from .intervals import Intervals
 from .reading import HistorySnapshot
 from .summaries import Summary
 
 # Reading a day's totals costs as much as reading several points.
 _SAMPLE_POINT_COUNT, _MAX_SAMPLE_DAY_COUNT = 100, 12
+_MAX_ESTIMATED_SPAN_US = 10_000 * DAY_US
 _DAY_COUNT_SQL = f"SELECT count(DISTINCT (time - ?) / {DAY_US}) {IN_RANGE_SQL}"
 _IN_WHOLE_DAYS_SQL = "series = :series AND day >= :days_start AND day < :days_end"
 _OF_SERIES_SQL = "FROM merged_points WHERE series = :series"
 _RANGE_SQL = f"""
 SELECT coalesce(sum(value_count), 0), sum(number_count), min(minimum), max(maximum), total(total),
-    max(may_have_quoted_number)
+    max(may_have_quoted_number), max(number_count)
 FROM (
     SELECT * FROM day_totals WHERE {_IN_WHOLE_DAYS_SQL}
         AND day NOT IN (SELECT day FROM stale_days WHERE {_IN_WHOLE_DAYS_SQL})
@@ -52,6 +54,7 @@ class _Totals:
     maximum: float = -math.inf
     total: float = 0.0
     may_have_quoted_number: bool = False
+    max_day_number_count: int = 0
 
     def add_points(self, points: Iterable[Point]) -> None:
         for _, code, number, _ in points:
@@ -64,7 +67,8 @@ class _Totals:
                 self.maximum = max(self.maximum, number)
                 self.total += number
 
-    def add_totals(self, other: _Totals) -> None:
+    def add_day(self, other: _Totals) -> None:
+        self.max_day_number_count = max(self.max_day_number_count, other.number_count)
         self.value_count += other.value_count
         self.number_count += other.number_count
         self.minimum = min(self.minimum, other.minimum)
@@ -72,10 +76,12 @@ class _Totals:
         self.total += other.total
         self.may_have_quoted_number |= other.may_have_quoted_number
 
-    def summarize(self) -> Summary:
+    def summarize(self, day_count: int) -> Summary:
         if not self.number_count:
             return Summary(self.value_count)
-        return Summary(self.value_count, self.minimum, self.maximum, self.total / self.number_count, self.total)
+        addition_count = min(self.max_day_number_count + day_count, self.number_count)
+        total, mean = compute_sum_and_mean(self.total, self.number_count, self.minimum, self.maximum, addition_count)
+        return Summary(self.value_count, self.minimum, self.maximum, mean, total)
 
 
 def has_useful_totals(snapshot: HistorySnapshot, series_id: int, start_us: int, end_us: int) -> bool:
@@ -109,7 +115,7 @@ def summarize_from_days(
         if has_other_values and totals.may_have_quoted_number and snapshot.numbers.has_quoted_number(*bounds):
             yield from scan(bounds)
         else:
-            yield start_us, totals.summarize()
+            yield start_us, totals.summarize(day_count=_count_days(snapshot, *bounds))
 
 
 def find_intervals_with_points(
@@ -126,6 +132,15 @@ def find_intervals_with_points(
         position_us = next_us
 
 
+def _count_days(snapshot: HistorySnapshot, series_id: int, start_us: int, end_us: int) -> int:
+    """Return at least the number of days in which a range has points."""
+    if end_us - start_us > _MAX_ESTIMATED_SPAN_US:  # such as a range without a start or an end
+        first_us, last_us = snapshot.points.find_time_span(series_id) or (start_us, end_us)
+        start_us = max(start_us, first_us)
+        end_us = min(end_us, last_us)
+    return (end_us - start_us) // DAY_US + 2
+
+
 def _read_totals(snapshot: HistorySnapshot, series_id: int, start_us: int, end_us: int) -> _Totals:
     unmerged = snapshot.points.list_unmerged(series_id, start_us, end_us)
     if not unmerged:
@@ -136,7 +151,7 @@ def _read_totals(snapshot: HistorySnapshot, series_id: int, start_us: int, end_u
     day = _read_merged_totals(snapshot.connection, series_id, shared_day_us, end_us)
     for _, points in groupby(unmerged, lambda point: point[0] // DAY_US):
         day.add_points(points)
-        totals.add_totals(day)
+        totals.add_day(day)
         day = _Totals()
     return totals
 
@@ -144,7 +159,7 @@ def _read_totals(snapshot: HistorySnapshot, series_id: int, start_us: int, end_u
 def _read_merged_totals(connection: sqlite3.Connection, series_id: int, start_us: int, end_us: int) -> _Totals:
     days_start_us = min(start_us + -start_us % DAY_US, end_us)
     days_end_us = max(end_us - end_us % DAY_US, days_start_us)
-    value_count, number_count, minimum, maximum, total, may_have_quoted_number = connection.execute(
+    value_count, number_count, minimum, maximum, total, may_have_quoted_number, max_day_count = connection.execute(
         _RANGE_SQL,
         {"series": series_id, "start": start_us, "days_start": days_start_us, "days_end": days_end_us, "end": end_us},
     ).fetchone()
@@ -152,4 +167,4 @@ def _read_merged_totals(connection: sqlite3.Connection, series_id: int, start_us
         return _Totals(value_count, may_have_quoted_number=bool(may_have_quoted_number))
     if total is None:  # SQLite's spelling of NaN, after opposite overflows
         total = math.nan
-    return _Totals(value_count, number_count, minimum, maximum, total, bool(may_have_quoted_number))
+    return _Totals(value_count, number_count, minimum, maximum, total, bool(may_have_quoted_number), max_day_count)

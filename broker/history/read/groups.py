@@ -7,9 +7,8 @@ choose the series. All other columns are *labels*, such as a sensor's room. The 
 
 from __future__ import annotations
 
-import operator
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 
 from pyoxigraph import QueryResultsFormat, QuerySolutions, Triple, parse_query_results
@@ -18,17 +17,14 @@ from triplewire.broker.errors import MalformedRequest, RequestTooLarge
 from triplewire.broker.history.definition import HistoryDefinition
 from triplewire.broker.wire.aggregates import RESERVED_COLUMNS
 
-from .meter_summaries import METER_AGGREGATES, round_use
+from .exact_sums import compute_sum_and_mean, round_use
+from .meter_summaries import METER_AGGREGATES
 from .reading import MAX_ROWS, HistorySnapshot, KeyTerm, Series
 
 # The cells of TSV results in the columns of the labels.
 Labels = tuple[str, ...]
-_REDUCERS: dict[str, Callable[[float, float], float]] = {
-    "sum": operator.add,
-    "mean": operator.add,
-    "min": min,
-    "max": max,
-}
+# The sum, the count, the minimum and the maximum of some values.
+_Totals = tuple[float, int, float, float]
 
 
 class KeyTable:
@@ -92,13 +88,11 @@ class CombinedRows:
     """The rows of one group. Each column combines the series that have a value in that column."""
 
     def __init__(self, combination: str, aggregates: Sequence[str]) -> None:
+        self._combination = combination
         self._aggregates = aggregates
-        self._reduce = _REDUCERS[combination]
-        self._is_mean = combination == "mean"
         self._series_counts: dict[int, int] = {}
-        # By column, and then by the start of the interval. The garbage collector does not visit dicts of numbers.
-        self._totals: dict[int, dict[int, float]] = defaultdict(dict)
-        self._value_counts: dict[int, dict[int, int]] = defaultdict(dict)
+        # By column, and then by the start of the interval. The garbage collector soon ignores tuples of numbers.
+        self._totals: list[dict[int, _Totals]] = [{} for _ in aggregates]
 
     def __len__(self) -> int:
         return len(self._series_counts)
@@ -107,18 +101,41 @@ class CombinedRows:
         """Add the aggregates of one series in the interval that starts at `time_us`."""
         self._series_counts[time_us] = self._series_counts.get(time_us, 0) + 1
         for column, value in enumerate(values):
-            totals, value_counts = self._totals[column], self._value_counts[column]
-            if value is not None:
-                totals[time_us] = self._reduce(totals[time_us], value) if time_us in totals else value
-                value_counts[time_us] = value_counts.get(time_us, 0) + 1
+            if value is None:
+                continue
+            totals = self._totals[column]
+            if time_us not in totals:
+                totals[time_us] = (value, 1, value, value)
+                continue
+            total, count, minimum, maximum = totals[time_us]
+            if value < minimum:
+                minimum = value
+            elif value > maximum:
+                maximum = value
+            totals[time_us] = (total + value, count + 1, minimum, maximum)
 
-    def __iter__(self) -> Iterator[tuple[int, list[float | None]]]:
+    def __iter__(self) -> Iterator[tuple[int, Sequence[float | None]]]:
         """Yield the start of each interval, with the number of its series followed by the combined aggregates."""
-        for time_us in sorted(self._series_counts):
-            values: list[float | None] = [self._series_counts[time_us]]
-            for column, totals in self._totals.items():
-                total = totals.get(time_us)
-                if total is not None and self._is_mean:
-                    total /= self._value_counts[column][time_us]
-                values.append(round_use(total) if total and self._aggregates[column] in METER_AGGREGATES else total)
-            yield time_us, values
+        times = sorted(self._series_counts)
+        columns: list[Sequence[float | None]] = [[self._series_counts[time_us] for time_us in times]]
+        for aggregate, totals in zip(self._aggregates, self._totals, strict=True):
+            values = self._combine(totals)
+            if aggregate in METER_AGGREGATES:
+                values = {time_us: value and round_use(value) for time_us, value in values.items()}
+            columns.append(list(map(values.get, times)))
+        return zip(times, zip(*columns, strict=True), strict=True)
+
+    def _combine(self, totals: dict[int, _Totals]) -> Mapping[int, float | None]:
+        """Return the combined value of one column in each interval."""
+        if self._combination == "min":
+            return {time_us: minimum for time_us, (_, _, minimum, _) in totals.items()}
+        if self._combination == "max":
+            return {time_us: maximum for time_us, (_, _, _, maximum) in totals.items()}
+        is_mean = self._combination == "mean"
+        values: dict[int, float | None] = {}
+        for time_us, (total, count, minimum, maximum) in totals.items():
+            if isinstance(total, int):
+                values[time_us] = total / count if is_mean else total
+            else:
+                values[time_us] = compute_sum_and_mean(total, count, minimum, maximum, count)[is_mean]
+        return values

@@ -45,7 +45,10 @@ class FixedIntervals:
         day_count, remainder = divmod(self.length_us, DAY_US)
         if remainder or self.zone is UTC:
             start_us = time_us - (time_us - self.origin_day * DAY_US) % self.length_us
-            return max(start_us, MIN_TIME_US), min(start_us + self.length_us, MAX_TIME_US)
+            end_us = start_us + self.length_us
+            if start_us >= MIN_TIME_US and end_us <= MAX_TIME_US:  # the usual case, which saves two calls
+                return start_us, end_us
+            return max(start_us, MIN_TIME_US), min(end_us, MAX_TIME_US)
         day = to_datetime(time_us).astimezone(self.zone).toordinal() - _EPOCH_ORDINAL
         first_day = day - (day - self.origin_day) % day_count
         # Where clocks go back just after midnight, a date returns for an hour. That hour belongs to the later day.
@@ -106,6 +109,23 @@ class WholeRange:
     def find_interval(self, time_us: int) -> tuple[int, int]:
         """Return the start and the end of the interval that contains a time."""
         return (MIN_TIME_US, self.start_us) if time_us < self.start_us else (self.start_us, MAX_TIME_US)
+
+
+@dataclass(frozen=True, slots=True)
+class ShiftedIntervals:
+    """Intervals that are one microsecond later than `original`, and so have the points at the ends of those."""
+
+    original: Intervals
+
+    @property
+    def length_us(self) -> int:
+        """The usual length of an interval."""
+        return self.original.length_us
+
+    def find_interval(self, time_us: int) -> tuple[int, int]:
+        """Return the start and the end of the interval that contains a time."""
+        start_us, end_us = self.original.find_interval(time_us - 1)
+        return start_us + 1, min(end_us + 1, MAX_TIME_US)
 
 
 @lru_cache(maxsize=4096)  # each midnight ends one interval and starts another, for every key

@@ -8,15 +8,14 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator
-from math import floor, log10
 
 from triplewire.broker.history.points import MAX_TIME_US
 
+from .exact_sums import round_use
 from .meter_spans import Spans
 from .summaries import Summary
 
-METER_AGGREGATES = frozenset({"increase", "difference", "resets", "ignored"})
-_SIGNIFICANT_DIGITS = 14
+METER_AGGREGATES = frozenset({"increase", "difference", "rate", "resets", "ignored"})
 _NO_ROW = (MAX_TIME_US, Summary())
 
 
@@ -74,22 +73,14 @@ def _add_spans(row: Summary, spans: Spans, first: int, bounds: tuple[int, int], 
         row.difference = row.increase
     else:
         row.difference = round_use(sum(differences[first:end], row.difference or 0.0), reading)
+    if first < end:
+        row.elapsed_us += times[end - 1] - times[first - 1]
     for index in cut_spans:
         overlap_us = min(times[index], end_us) - max(times[index - 1], start_us)
         duration_us = times[index] - times[index - 1]
+        row.elapsed_us += overlap_us
         row.increase += increases[index] * overlap_us / duration_us
         row.difference += differences[index] * overlap_us / duration_us
-
-
-def round_use(use: float, reading: float = 0.0) -> float:
-    """Remove the floating-point error from a meter's use, as in 50766.376 - 50000 = 766.3759999999966.
-
-    That error grows with the readings, so the precision is relative to `reading`. Whole digits are never rounded.
-    """
-    if not use % 1 > 0:  # also for infinity and NaN
-        return use
-    whole_digits = floor(log10(max(abs(use), reading))) + 1
-    return round(use, max(0, _SIGNIFICANT_DIGITS - whole_digits)) + 0.0  # The addition turns -0.0 into 0.0.
 
 
 def merge_summaries(
@@ -97,7 +88,7 @@ def merge_summaries(
 ) -> Iterator[tuple[int, Summary]]:
     """Join a meter's aggregates with the other aggregates of the same intervals.
 
-    With `assumes_no_use`, the meter's aggregates are 0 in an interval that has a number but no span.
+    With `assumes_no_use`, the meter's use and counts are 0 in an interval that has a number but no span.
     """
     meter_us, meter = next(meter_rows, _NO_ROW)
     other_us, other = next(other_rows, _NO_ROW)
@@ -106,6 +97,7 @@ def merge_summaries(
         if meter_us == other_us:
             row.increase = meter.increase
             row.difference = meter.difference
+            row.elapsed_us = meter.elapsed_us
             row.resets = meter.resets
             row.ignored = meter.ignored
         if row.resets is None and assumes_no_use and (meter_us == time_us or row.sum is not None):

@@ -7,7 +7,9 @@ import time
 import zlib
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
 from functools import lru_cache
+from operator import attrgetter
 from typing import NamedTuple
 
 from triplewire.broker.errors import Gone, RequestTooLarge
@@ -38,6 +40,7 @@ _MAX_LAST_POINT_AHEAD_S = 86_400
 _CACHED_TIME_COUNT = 10_000
 # An interval can be longer than usual, as a day of 25 hours or a month of 31 days is.
 _MAX_INTERVAL_STRETCH = 1.1
+_DOUBLE_SUFFIX = f'"^^<{XSD}double>'
 _NO_LABELS: list[Labels] = [()]
 
 
@@ -123,8 +126,11 @@ class PageReader:
         selection = self._selection
         start_us = selection.start_us
         # If each key has enough points after a missing period, its last ones do not depend on that period.
-        if selection.last_count is not None and self._earliest_start_us is not None:
+        # The same holds for ranges that count from the newest points.
+        if self._earliest_start_us is not None:
             start_us = self._earliest_start_us
+        elif selection.newest_range:  # no key has a range, unless its newest point is missing
+            start_us = max(start_us, selection.newest_range.search_start_us)
         return [
             period
             for period in self._snapshot.missing_periods
@@ -144,10 +150,29 @@ class PageReader:
             return selection.intervals
         if not selection.aggregates:
             return FixedIntervals(1)  # a microsecond has at most one point
-        if selection.start_us != MIN_TIME_US:
+        if selection.start_us != MIN_TIME_US or selection.has_windows:
             return WholeRange(selection.start_us)
         spans = filter(None, map(self._snapshot.find_time_span, self._list_series()))
         return WholeRange(min((first_us for first_us, _ in spans), default=MIN_TIME_US))
+
+    def _find_range(self, series: Series) -> tuple[int, int] | None:
+        """Return the start and the end of a series' range, or None if the series has none."""
+        selection, newest_range = self._selection, self._selection.newest_range
+        if newest_range is None:
+            return selection.start_us, selection.end_us
+        point = self._points.find_last(series.id, newest_range.search_end_us)
+        if point is None or point[0] < newest_range.search_start_us:
+            return None
+        start_us, end_us = newest_range.resolve(point[0], selection.start_us, selection.zone)
+        if start_us >= end_us:
+            return None
+        if selection.last_count is None:
+            self._note_start(start_us)
+        return start_us, end_us
+
+    def _note_start(self, start_us: int) -> None:
+        if self._earliest_start_us is None or start_us < self._earliest_start_us:
+            self._earliest_start_us = start_us
 
     def _list_ranges(self) -> Iterator[tuple[Series, int, int]]:
         """Yield each selected series with the start and the end of the times to read."""
@@ -160,12 +185,14 @@ class PageReader:
             first_key = first_series.key
         present_us = self._find_end_of_present()
         for series in self._list_series(first_key):
-            start_us, end_us = selection.start_us, selection.end_us
+            if (bounds := self._find_range(series)) is None:
+                continue
+            start_us, end_us = bounds
             if present_us is not None:
                 first_us = self._points.find_first_time(series.id, start_us, present_us)
                 end_us = end_us if first_us is None else present_us
-            if page_start is not None and series.id == page_start.series_id:
-                start_us = page_start.time_us
+            if page_start is not None and series.id == page_start.series_id and not selection.has_windows:
+                start_us = max(start_us, page_start.time_us)
             elif selection.last_count is not None:
                 first_us = self._points.find_nth_last_time(series.id, start_us, end_us, selection.last_count)
                 start_us = start_us if first_us is None else first_us
@@ -180,13 +207,17 @@ class PageReader:
         history, selection = self._history, self._selection
         if selection.last_count is None or selection.end_us != MAX_TIME_US or history.definition.time_index is None:
             return None
+        if selection.newest_range is not None:  # which has its own limit
+            return None
         return int((history.clock.read_latest_s() + _MAX_LAST_POINT_AHEAD_S) * 10**6)
 
     def _list_changed_ranges(self, cursor: str) -> list[tuple[Series, int, int]]:
         """Return the range of each selected point or interval that has been written since the cursor."""
         series_by_id: dict[int, Series | None] = {series.id: series for series in self._matches or ()}
         ranges = set()
-        for series_id, time_us in self._history.file.recent_points.list_points(cursor, self._snapshot.commit_count):
+        offset_us = int(self._selection.includes_end)
+        for series_id, point_us in self._history.file.recent_points.list_points(cursor, self._snapshot.commit_count):
+            time_us = point_us - offset_us
             if self._matches is None and series_id not in series_by_id:
                 series_by_id[series_id] = self._snapshot.find_series_by_id(series_id)
             series = series_by_id.get(series_id)
@@ -205,23 +236,23 @@ class PageReader:
         ranges = self._list_ranges() if selection.cursor is None else self._list_changed_ranges(selection.cursor)
         for series, start_us, end_us in ranges:
             self._snapshot.check_deadline()
-            if self._earliest_start_us is None or start_us < self._earliest_start_us:
-                self._earliest_start_us = start_us
+            if selection.last_count is not None:
+                self._note_start(start_us)
             prefixes = ["\t".join([series.key, *labels, ""]) for labels in self._labels.get(series, _NO_LABELS)]
             series_range = (series.id, max(start_us, selection.start_us), min(end_us, selection.end_us))
             if selection.aggregates:
                 for time_us, values in self._aggregate(series_range):
                     yield series, time_us, prefixes, _format_aggregates(values)
                 continue
-            if selection.fill and start_us <= selection.start_us:  # and not on a later page of the series
-                for time_us, cells in self._read_held_point(series):
+            # A later page of the series starts after the start of its range.
+            if selection.fill and (bounds := self._find_range(series)) and start_us <= bounds[0]:
+                for time_us, cells in self._read_held_point(series, bounds[0]):
                     yield series, time_us, prefixes, cells
             for time_us, code, number, text in self._points.read(*series_range):
                 yield series, time_us, prefixes, format_value(code, number, text)
 
-    def _read_held_point(self, series: Series) -> Iterator[tuple[int, str]]:
+    def _read_held_point(self, series: Series, start_us: int) -> Iterator[tuple[int, str]]:
         """Yield the point before the range whose value still holds at the start of the range, if there is one."""
-        start_us = self._selection.start_us
         point = self._points.find_last(series.id, start_us + 1)
         if point is not None and point[0] < start_us < self._find_end_of_hold(point):
             yield point[0], format_value(*point[1:])
@@ -242,27 +273,34 @@ class PageReader:
                 members[labels].append(series)
         for labels in sorted(members):
             rows = CombinedRows(selection.combination, selection.aggregates)
-            for series in members[labels]:
-                for time_us, values in self._aggregate((series.id, selection.start_us, selection.end_us)):
-                    rows.add(time_us, values)
+            ranges = [(series.id, *bounds) for series in members[labels] if (bounds := self._find_range(series))]
+            shared_start_us = min(start_us for _, start_us, _ in ranges) if ranges and selection.has_windows else None
+            for series_range in ranges:
+                for time_us, values in self._aggregate(series_range):
+                    rows.add(time_us if shared_start_us is None else shared_start_us, values)
                     if len(rows) > MAX_ROWS:
                         raise self._build_size_error(has_too_many_rows=True)
             prefixes = ["\t".join([*labels, ""])]
             for time_us, values in rows:
                 yield None, time_us, prefixes, _format_aggregates(values)
 
-    def _aggregate(self, series_range: tuple[int, int, int]) -> Iterator[tuple[int, list[float | None]]]:
+    def _aggregate(self, series_range: tuple[int, int, int]) -> Iterator[tuple[int, Sequence[float | None]]]:
         """Yield the start and the selected aggregates of each interval of one series."""
         names, fill = self._selection.aggregates, self._selection.fill
         self._snapshot.check_deadline()
         if fill:
             self._check_filled_interval_count(series_range)
+        get_values = attrgetter(*names) if len(names) > 1 else lambda summary: (getattr(summary, names[0]),)
         is_explained = bool(self._warning)  # one lookup for each series is enough
-        for time_us, summary in self._aggregation.summarize(series_range):
+        aggregation = self._aggregation
+        if self._selection.has_windows:
+            selection = replace(self._selection, start_us=series_range[1], end_us=series_range[2])
+            aggregation = replace(aggregation, selection=selection, intervals=WholeRange(selection.start_us))
+        for time_us, summary in aggregation.summarize(series_range):
             self._snapshot.check_deadline()
-            values = [getattr(summary, name) for name in names]
+            values = get_values(summary)
             if not is_explained and None in values:
-                end_us = min(self._intervals.find_interval(time_us)[1], series_range[2])
+                end_us = min(self._intervals.find_interval(time_us)[1], series_range[2]) + self._selection.includes_end
                 if (point := self._points.find_last(series_range[0], end_us)) is not None:
                     is_explained = True
                     self._warning = describe_text_point(point, names[values.index(None)])
@@ -351,10 +389,12 @@ def _format_aggregates(values: Iterable[float | None]) -> str:
     """Write counts as integers and the other aggregates as doubles. Opposite overflows give NaN, which stays empty."""
     cells = []
     for value in values:
-        if value is None or math.isnan(value):
-            cells.append("")
+        if value is not None and value % 1 > 0:  # a finite fraction, for which `format_double` would change nothing
+            cells.append(f'"{value!r}{_DOUBLE_SUFFIX}')
         elif isinstance(value, int):
             cells.append(str(value))
+        elif value is None or math.isnan(value):
+            cells.append("")
         else:
             cells.append(format_double(value))
     return "\t".join(cells)

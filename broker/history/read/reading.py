@@ -21,6 +21,7 @@ from triplewire.broker.history.storage.schema import connect_for_reading
 from triplewire.broker.runtime.sqlite import is_database_damage, translate_sqlite_errors
 
 from .intervals import Intervals
+from .newest_ranges import NewestRange
 from .number_reader import NumberReader
 
 MAX_ROWS = 100_000
@@ -56,6 +57,8 @@ class Selection:
 
     Attributes:
         key_terms: For each column of the key, the terms that it may have. An empty tuple allows any term.
+        newest_range: The ends of the range that differ for each key, in place of `start_us` and `end_us`.
+        includes_end: Aggregate the point at the end of each interval and of the range, instead of that at the start.
         relative_to_us: The time from which relative times were counted, or None if there were none.
         zone: The time zone of the read.
         last_count: The number of newest points to take from each key's range.
@@ -74,6 +77,8 @@ class Selection:
     key_terms: tuple[tuple[KeyTerm, ...], ...]
     start_us: int = MIN_TIME_US
     end_us: int = MAX_TIME_US
+    newest_range: NewestRange | None = None
+    includes_end: bool = False
     relative_to_us: int | None = None
     zone: tzinfo = UTC
     last_count: int | None = None
@@ -87,6 +92,11 @@ class Selection:
     limit: int | None = None
     page_start: PageStart | None = None
     cursor: str | None = None
+
+    @property
+    def has_windows(self) -> bool:
+        """Whether each key's aggregates cover one interval, whose start counts from that key's newest point."""
+        return bool(self.newest_range and self.newest_range.start and self.aggregates and self.intervals is None)
 
 
 class ReadDeadline:

@@ -12,6 +12,7 @@ from typing import Any
 from triplewire.broker.history.points import NO_VALUE_TYPE
 from triplewire.broker.history.storage.point_reader import IN_RANGE_SQL
 
+from .exact_sums import compute_sum_and_mean
 from .intervals import Intervals
 from .reading import HistorySnapshot
 from .summaries import Summary
@@ -31,10 +32,13 @@ def summarize_in_sql(
     series_range: tuple[int, int, int],
     intervals: Intervals,
     scan: Callable[[tuple[int, int, int]], Iterator[tuple[int, Summary]]],
+    *,
+    needs_sums: bool = True,
 ) -> Iterator[tuple[int, Summary]]:
     """Yield the start and the `SQL_AGGREGATES` of each interval in which a series has points.
 
-    If strings count as numbers, which SQLite does not see, `scan` summarizes the rest of the range.
+    If strings count as numbers, which SQLite does not see, `scan` summarizes the rest of the range. Without
+    `needs_sums`, `sum` and `mean` are not valid.
     """
     series_id, _, end_us = series_range
     points = snapshot.points
@@ -46,7 +50,7 @@ def summarize_in_sql(
     has_merged_points = True
     while next_us is not None:
         interval_start_us, interval_end_us = intervals.find_interval(next_us)
-        bounds = (series_id, next_us, min(interval_end_us, end_us))
+        bounds = (series_id, next_us, interval_end_us if interval_end_us < end_us else end_us)  # noqa: FURB136 - faster
         count, number_count, minimum, maximum, total, next_us = (
             cursor.execute(sql, (series_id, interval_end_us, end_us, *bounds)).fetchone()
             if has_merged_points
@@ -72,5 +76,7 @@ def summarize_in_sql(
                 yield from scan(rest)
                 return
             may_have_quoted_numbers = False
-        summary = Summary(count, minimum, maximum, total / number_count, total) if number_count else Summary(count)
-        yield interval_start_us, summary
+        mean = total
+        if needs_sums and number_count > 1:
+            total, mean = compute_sum_and_mean(total, number_count, minimum, maximum, number_count)
+        yield interval_start_us, Summary(count, minimum, maximum, mean, total) if number_count else Summary(count)

@@ -18,16 +18,21 @@ from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, NO_VALUE_
 from triplewire.broker.history.storage.packed_points import Point
 from triplewire.broker.history.storage.point_reader import PointReader
 
+from .exact_sums import compute_sum_and_mean, round_use
 from .intervals import Intervals
 from .number_reader import parse_quoted_number, read_number
 
+_HOUR_US = 3600 * 10**6
 _BOOLEAN_LEVELS: dict[str | None, float] = {"true": 1.0, "false": 0.0}
 _NO_POINT: Point = (MAX_TIME_US, NO_VALUE_TYPE, None, None)
 
 
 @dataclass(slots=True)
 class Summary:
-    """The aggregates of one interval. It has an attribute for each name in `AGGREGATES`."""
+    """The aggregates of one interval. It has an attribute for each name in `AGGREGATES`.
+
+    `elapsed_us` is the time in which a meter has changed by `difference`.
+    """
 
     count: int = 0
     min: float | None = None
@@ -41,6 +46,13 @@ class Summary:
     difference: float | None = None
     resets: int | None = None
     ignored: int | None = None
+    elapsed_us: int = 0
+    rate: float | None = None
+
+
+def compute_rate(change: float, elapsed_us: int) -> float:
+    """Return a change per hour."""
+    return round_use(change * (_HOUR_US / elapsed_us))
 
 
 def describe_text_point(point: Point, aggregate: str) -> str:
@@ -90,7 +102,8 @@ class SeriesScan:
 
     With `fill`, each interval in which a value holds has a summary, and the value that is carried into an interval
     counts for its `min`, `max`, `first` and `last`. Otherwise only the intervals with points have one. The aggregates
-    of meters are left to `meter_summaries`.
+    of meters are left to `meter_summaries`. With `includes_end`, the range and each interval have the point at their
+    end instead of that at their start. Without `needs_sums`, `sum` and `mean` are not valid.
     """
 
     def __init__(
@@ -101,21 +114,25 @@ class SeriesScan:
         *,
         fill: bool,
         max_hold_us: int | None,
+        includes_end: bool = False,
+        needs_sums: bool = True,
     ) -> None:
         series_id, self._start_us, self._end_us = series_range
         self._known_time = known_time
         self._fill = fill
+        self._needs_sums = needs_sums
         self._max_hold_us = max_hold_us or MAX_TIME_US - MIN_TIME_US
         self._is_hold_limited = max_hold_us is not None
-        self._held_point = points.find_last(series_id, self._start_us) or _NO_POINT
-        self._points = points.read(*series_range)
+        self._offset_us = offset_us = int(includes_end)
+        self._held_point = points.find_last(series_id, self._start_us + offset_us) or _NO_POINT
+        self._points = points.read(series_id, self._start_us + offset_us, self._end_us + offset_us)
         self._next_point = next(self._points, _NO_POINT)
 
     def summarize(self, intervals: Intervals) -> Iterator[tuple[int, Summary]]:
         """Yield the start and the summary of each interval."""
         position_us = self._start_us
         while True:
-            time_us = self._next_point[0]
+            time_us = MAX_TIME_US if self._next_point is _NO_POINT else self._next_point[0] - self._offset_us
             if self._fill and self._held_point[1] != NO_VALUE_TYPE:
                 known_us = self._known_time.find_next(position_us)
                 if known_us < time_us and known_us < self._held_point[0] + self._max_hold_us:
@@ -140,9 +157,10 @@ class SeriesScan:
         total = weighted_total = 0.0
         base = None  # Weighing the differences from the first level keeps the mean of a constant value exact.
         since_us = start_us
+        limit_us = end_us + self._offset_us if end_us < MAX_TIME_US else end_us
         for point in chain((self._next_point,), self._points, (_NO_POINT,)):
             until_us, code, number, text = point
-            if is_past_end := until_us >= end_us:
+            if is_past_end := until_us >= limit_us:
                 until_us = end_us
             weight = until_us - since_us if is_all_held else self._measure_hold(held_point, since_us, until_us)
             if level is not None and weight:
@@ -173,9 +191,11 @@ class SeriesScan:
         self._held_point = held_point
         count = number_count + other_count
         weighted_mean = None if base is None else base + weighted_total / total_weight
-        if first is None:
+        if minimum is None or maximum is None:
             return Summary(count, weighted_mean=weighted_mean)
-        mean = total / number_count if number_count else None
+        mean = total if number_count else None
+        if self._needs_sums and number_count > 1:
+            total, mean = compute_sum_and_mean(total, number_count, minimum, maximum, number_count)
         return Summary(count, minimum, maximum, mean, total, first, last, weighted_mean)
 
     def _measure_hold(self, point: Point, start_us: int, end_us: int) -> int:

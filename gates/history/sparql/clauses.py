@@ -26,7 +26,20 @@ from .narrowing import KeysQueryBuilder
 from .shifted_times import mark_shifted_times
 
 # The other parameters of a read are not offered: they would truncate the table, or duplicate features of SPARQL.
-_PARAMETERS = ("from", "to", "at", "last", "every", "align", "fill", "max_hold", "restarts", "timezone", "combine")
+_PARAMETERS = (
+    "from",
+    "to",
+    "at",
+    "last",
+    "every",
+    "align",
+    "closed",
+    "fill",
+    "max_hold",
+    "restarts",
+    "timezone",
+    "combine",
+)
 _MAX_CLAUSES = 64
 _FORM_ADVICE = 'a history is read with the properties of one blank node, such as [] h:key ?key ; h:from "now-1d"'
 

@@ -40,7 +40,8 @@ class Read(NamedTuple):
         """Return the keys queries that may narrow the read, by the position of their column in the key."""
         selection = self.selection
         is_whole_history = selection.aggregates and selection.intervals is None and selection.start_us == MIN_TIME_US
-        if is_whole_history and self.clause.time_variables:
+        has_own_times = selection.has_windows and not selection.combination
+        if is_whole_history and not has_own_times and self.clause.time_variables:
             return {}  # `time` is then the earliest time among the keys that are read, so narrowing would change it
         return {
             position: self.clause.keys_queries[column]

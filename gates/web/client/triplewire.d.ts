@@ -191,7 +191,7 @@ export type Keys = Value | Term | readonly (Value | Term)[] | ReadonlySet<Value 
 export interface PointOptions {
   /** If the key has several variables, an object with the keys for any of them. */
   key?: Keys | Record<string, Keys>;
-  /** The start of the period, inclusive. */
+  /** The start of the period, inclusive. "newest-1h" counts from each key's newest point. */
   from?: Date | string;
   /** The end of the period, exclusive. */
   to?: Date | string;
@@ -205,6 +205,8 @@ export interface PointOptions {
   timezone?: string;
   /** Start weeks on Monday, and intervals of less than a day at local midnight. */
   align?: "calendar";
+  /** With "end", a point counts for the interval that it ends, as suits an amount of rain. */
+  closed?: "start" | "end";
   /** The aggregates to compute, such as `["sum", "increase"]`. Without `every`, they cover the whole period. */
   aggregates?: readonly string[];
   /** Carry the last earlier value into each interval, or into the period. */

@@ -13,6 +13,7 @@ const POINT_OPTIONS = [
   "every",
   "timezone",
   "align",
+  "closed",
   "aggregates",
   "fill",
   "maxHold",

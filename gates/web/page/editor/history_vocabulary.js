@@ -5,9 +5,11 @@ import { COMMON_PREFIXES } from "../rdf/common_vocabularies.js";
 
 const NAMESPACE = COMMON_PREFIXES.get("h");
 const TIMEOUT_MS = 3000;
-const PARAMETERS = "from to at last every align fill max_hold restarts timezone combine".split(" ");
+const PARAMETERS = "from to at last every align closed fill max_hold restarts timezone combine".split(" ");
 const COLUMNS =
-  "time value count min max mean sum first last increase difference resets ignored weighted_mean series".split(" ");
+  "time value count min max mean sum first last increase difference rate resets ignored weighted_mean series".split(
+    " ",
+  );
 
 export const isHistoryIri = iri => Boolean(iri?.startsWith(NAMESPACE));
 

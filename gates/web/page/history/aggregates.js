@@ -9,6 +9,7 @@ export const AGGREGATES = new Map([
   ["sum", "Sum"],
   ["increase", "Increase"],
   ["difference", "Difference"],
+  ["rate", "Hourly rate of change"],
   ["resets", "Number of resets"],
   ["ignored", "Number of ignored readings"],
   ["count", "Number of points"],
@@ -31,11 +32,11 @@ export const HELD_AGGREGATES = ["weighted_mean", "last"];
 /** The aggregates that depend on whether a meter restarts. */
 export const JUDGED_AGGREGATES = ["increase", "resets", "ignored"];
 /** The aggregates that compare a meter's successive readings. */
-export const METER_AGGREGATES = ["difference", ...JUDGED_AGGREGATES];
+export const METER_AGGREGATES = ["difference", "rate", ...JUDGED_AGGREGATES];
 /** The aggregates that count points, and so do not have the unit of the values. */
 export const COUNTING_AGGREGATES = ["count", "resets", "ignored"];
 /** The aggregates that grow with the length of their interval. */
-export const ADDITIVE_AGGREGATES = ["sum", "count", ...METER_AGGREGATES];
+export const ADDITIVE_AGGREGATES = ["sum", "count", "difference", ...JUDGED_AGGREGATES];
 
 /** Return the combination that usually suits an aggregate. */
 export function suggestCombination(aggregate) {
@@ -44,5 +45,5 @@ export function suggestCombination(aggregate) {
 }
 
 /** Return whether a tile on a history draws aggregates of its own choice, and not the points with their ranges. */
-export const isAggregating = ({ history: { aggregate, every, combine }, view, options }) =>
-  Boolean(aggregate || every || combine) || view === "number" || options.type === "bar";
+export const isAggregating = ({ history: { aggregate, every, combine, closed }, view, options }) =>
+  Boolean(aggregate || every || combine || closed === "end") || view === "number" || options.type === "bar";

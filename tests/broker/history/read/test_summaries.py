@@ -2,7 +2,7 @@
 
 All times are multiples of a quarter of an hour. So pandas can expand each series to a row for each quarter, in which a
 mean by time is a plain mean. `test_meter_spans.py` covers the aggregates that judge falls, and are summed like
-`difference`.
+`difference`. `tests/gates/history/test_range_ends.py` covers `rate`.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ INTERVALS = [None, "45m", "PT1H", "7h", "1d", "P2D", "P1W", "P14D", "P1M", "P3M"
 FLOORS = {"meter": [1], "reading": [1, 2], "switch": [2], "mixed": [2, 3], "sparse": [3]}
 KEYS_QUERY = f"SELECT ?s ?floor {{ ?s <{EX}in> ?zone ; <{EX}floor> ?floor ; <{EX}tag> ?tag VALUES ?zone {{ '%s' }} }}"
 REMOVED = None
-NAMES = [name for name in AGGREGATES if name not in {"increase", "resets", "ignored"}]
+NAMES = [name for name in AGGREGATES if name not in {"increase", "rate", "resets", "ignored"}]
 
 
 @cache
