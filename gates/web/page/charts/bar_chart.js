@@ -14,16 +14,18 @@ export class BarChart {
     this.element = el("ul", { class: "bar-chart" });
   }
 
-  /** Replace the data with [{ name, iri, value }, ...]. */
+  /** Replace the data with [{ name, iri, value }, ...]. A bar can have a `format` with its own limits and unit. */
   show(bars) {
     const { format } = this;
+    const formats = bars.map(bar => bar.format ?? format);
     const values = bars.map(({ value }) => value);
     const [min, max] = findExtent([0, ...values]);
     const toPercent = length => `${(100 * length) / (max - min || 1)}%`;
     const decimals = chooseDecimals(values);
-    const valueTexts = values.map(value => format.appendUnit(format.formatNumber(value, decimals)));
-    const visibleLimits = format.limits.filter(({ value }) => value > min && value < max);
-    this.note = visibleLimits.map(({ amount }) => `Limit: ${amount}.`).join(" ");
+    const valueTexts = values.map((value, index) => formats[index].appendUnit(format.formatNumber(value, decimals)));
+    const visibleLimits = formats.map(({ limits }) => limits.filter(({ value }) => value > min && value < max));
+    const notes = new Set(visibleLimits.map(limits => limits.map(({ amount }) => `Limit: ${amount}.`).join(" ")));
+    this.note = notes.size > 1 ? "Dashed lines are the limits of their bars." : ([...notes][0] ?? "");
     const renderLimitLine = ({ id, value, text }) => {
       const line = el("span", { class: `limit-line ${id}`, title: text });
       line.style.left = toPercent(value - min);
@@ -31,7 +33,7 @@ export class BarChart {
     };
     const measureColumn = texts =>
       `${Math.ceil(Math.max(...texts.map(text => measureText(text.replace(/\d/g, "0"))))) + 6}px`;
-    const signSpace = format.limits.length ? "00 " : "";
+    const signSpace = formats.some(({ limits }) => limits.length) ? "00 " : "";
     this.element.ariaLabel = `${this.label}: ${pluralize(bars.length, "bar")}`;
     this.element.style.setProperty("--name-width", measureColumn(bars.map(({ name }) => name)));
     this.element.style.setProperty("--value-width", measureColumn(valueTexts.map(text => signSpace + text)));
@@ -44,7 +46,7 @@ export class BarChart {
           width: toPercent(Math.abs(bar.value)),
         });
         const name = renderName(this.isCompact ? { name: bar.name } : bar); // compact rows are too close together to tap
-        const limit = format.findExceededLimit(bar.value);
+        const limit = formats[index].findExceededLimit(bar.value);
         return el(
           "li",
           { class: limit?.id },
@@ -55,7 +57,7 @@ export class BarChart {
             limit && renderLimitSign(limit),
             valueTexts[index],
           ),
-          el("span", { class: "track" }, fill, ...visibleLimits.map(renderLimitLine)),
+          el("span", { class: "track" }, fill, ...visibleLimits[index].map(renderLimitLine)),
         );
       }),
     );

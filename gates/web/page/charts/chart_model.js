@@ -11,7 +11,7 @@
 
 import { shortName } from "../rdf/term_view.js";
 import { rowKey, termToNumber, termToTimestamp } from "../rdf/terms.js";
-import { classifyColumns, lastWord } from "./columns.js";
+import { COUNT_WORDS, classifyColumns, countDistinct, lastWord } from "./columns.js";
 import { findGaps, findPeriod, hasWholeNumbers, isCountVariable } from "./counts.js";
 import { findYearVariable, isRanking, readYear } from "./years.js";
 
@@ -30,6 +30,7 @@ const MIN_LOG_INTERVAL_MS = 60_000;
 const THING_WORDS =
   /^(sensor|device|meter|point|station|probe|logger|room|zone|floor|building|site|place|city|equipment|machine|vehicle)$/;
 const PART_OF_YEAR_WORDS = /^(quarter|month|week|day)$/;
+const QUANTITY_WORDS = /^(property|quantity)$/;
 const RECORD_WORDS = /^(obs|observation|reading|measurement|sample|event|record|row)s?$/;
 
 const PLOT_TIME = Symbol("plot time"); // cached in a term, because live results are drawn again with mostly the same terms
@@ -40,7 +41,8 @@ const PLOT_TIME = Symbol("plot time"); // cached in a term, because live results
  * @param options The user's choices of `type`, `value` and `series`. Choices that do not apply are ignored.
  * @param sparql The query, which helps to recognize years.
  * @returns `panels`, each { id, variable, unit, hasOwnUnit, items }, where an item is a bar { row, value } or a series
- *   { id, row, points }; the `type`, `columns` and `keys` in use; `itemCount`, which includes items beyond the limits;
+ *   { id, row, latestRow, points };
+ *   the `type`, `columns` and `keys` in use; `itemCount`, which includes items beyond the limits;
  *   `incompleteRowCount`, the number of rows that lack a number or a time; `hasTime`, whether a time axis is possible;
  *   and `hasYears`, whether the times of the points are years instead of milliseconds. A panel of counts also has
  *   their `period`, and its series have a point with the value null wherever a line must be interrupted.
@@ -91,6 +93,13 @@ export function planChart(variables, rows, options = {}, sparql = "") {
     itemCount: panels.reduce((sum, { items }) => sum + items.length, 0),
     incompleteRowCount: rows.length - plottableRows.length,
   };
+}
+
+/** Return whether a panel has readings of several quantities, without a unit that shows them to be comparable. */
+export function mixesQuantities({ unit, variable, items }, { keys }) {
+  if (unit || COUNT_WORDS.test(lastWord(variable))) return false;
+  const rows = items.map(({ row }) => row);
+  return keys.some(name => QUANTITY_WORDS.test(lastWord(name)) && countDistinct(rows, [name]) > 1);
 }
 
 /**
@@ -152,6 +161,7 @@ function buildSeries(rows, keys, timeOf, variable) {
   return groupRows(rows, keys).map(([id, seriesRows]) => ({
     id,
     row: seriesRows[0],
+    latestRow: seriesRows.reduce((latest, row) => (timeOf(row) > timeOf(latest) ? row : latest)),
     points: seriesRows.map(row => [timeOf(row), termToNumber(row[variable])]),
   }));
 }

@@ -2,11 +2,11 @@
 
 import { el, pluralize } from "../ui/dom.js";
 import { BarChart } from "./bar_chart.js";
-import { CHART_TYPES, planChart } from "./chart_model.js";
+import { CHART_TYPES, mixesQuantities, planChart } from "./chart_model.js";
 import { DrawingView, describeLimit, variableChoices } from "./drawing_view.js";
 import { nameRows, nameUnboundRow } from "./row_names.js";
 import { TimeChart } from "./time_chart.js";
-import { ValueFormat } from "./value_format.js";
+import { MIXED_QUANTITIES_NOTE, ValueFormat } from "./value_format.js";
 
 const NAME_ORDER = new Intl.Collator("en", { numeric: true });
 
@@ -27,10 +27,8 @@ export class ChartView extends DrawingView {
       ["value", "Value", variableChoices(columns.numbers)],
       ["series", "Series", variableChoices([...columns.keys, ...(columns.values.length > 1 ? columns.values : [])])],
     );
-    this.prepareCharts(
-      plan,
-      panels.map(panel => this.describePanel(panel, panels)),
-    );
+    const descriptions = panels.map(panel => this.describePanel(panel, panels));
+    this.prepareCharts(plan, descriptions);
     panels.forEach(({ items, variable, period }, panelIndex) => {
       const nameColumns = { keys, time: hasBars && columns.time };
       const names = nameRows(
@@ -38,8 +36,10 @@ export class ChartView extends DrawingView {
         nameColumns,
         this.textOf,
       );
+      const { format } = descriptions[panelIndex];
       const namedItems = items.map((item, index) => ({
         ...item,
+        format: variable === panels[0].variable ? format.withLimitsOf([item.latestRow ?? item.row]) : format,
         iri: names[index].iri,
         name: names[index].name || nameUnboundRow(item.row, nameColumns) || variable,
       }));
@@ -53,6 +53,7 @@ export class ChartView extends DrawingView {
       ...this.charts.map(({ note }, index) =>
         note && panels.length > 1 ? `${panels[index].variable}: ${note}` : note,
       ),
+      panels.some(panel => mixesQuantities(panel, columns)) && MIXED_QUANTITIES_NOTE,
       limit,
       limit && !this.isCompact && "Search or filter the rows to see the others.",
       incompleteRowCount &&

@@ -3,11 +3,12 @@
 import { rowKey, termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { findUnitVariable } from "../rdf/units.js";
 import { isCoordinateVariable, isShapeLiteral } from "./coordinates.js";
+import { isLimitVariable } from "./value_format.js";
 
 const SAMPLE_SIZE = 200;
 const IDENTIFIER_WORDS = /^(id|floor|room|zone|sensor|device|channel|year|month|week|day|hour)$/;
 const VALUE_WORDS = /^(value|result|reading)$/;
-const COUNT_WORDS = /^(n|count)$/;
+export const COUNT_WORDS = /^(n|count)$/;
 
 /** Return the words of a name in lowercase. */
 export const listWords = name => (name.match(/[A-Z]?[a-z]+|[A-Z]+(?![a-z])/g) ?? []).map(word => word.toLowerCase());
@@ -39,13 +40,15 @@ export function classifyColumns(variables, rows, yearVariable = null) {
     name => name !== yearVariable && holdsMostly(name, term => termToNumber(term) !== null),
   );
   const units = candidates.filter(name => !numbers.includes(name) && findUnitVariable([name], samples.get(name)));
-  const measurements = numbers.filter(
+  const limits = numbers.every(isLimitVariable) ? [] : numbers.filter(isLimitVariable);
+  const otherNumbers = numbers.filter(name => !limits.includes(name));
+  const measurements = otherNumbers.filter(
     name =>
       !IDENTIFIER_WORDS.test(lastWord(name)) ||
       !samples.get(name).every(row => Number.isInteger(termToNumber(row[name]))),
   );
-  const values = measurements.length ? measurements : numbers.slice(-1);
-  const keys = candidates.filter(name => ![...times, ...values, ...units].includes(name));
+  const values = measurements.length ? measurements : otherNumbers.slice(-1);
+  const keys = candidates.filter(name => ![...times, ...values, ...units, ...limits].includes(name));
   // In a table of numbers only, such as a histogram, the first column names the rows.
   if (!keys.length && !times.length && !units.length && values.length > 1 && rows.length > 1) keys.push(values.shift());
   const unitsByValue = matchUnits(variables, values, units);

@@ -40,7 +40,7 @@ export class NumberView extends DrawingView {
     if (variable === ROW_COUNT) figures = [this.describeCount(rows.length)];
     else if (summary) figures = this.summarize(rows, columns, variable, summary);
     else figures = this.readFigures(rows.slice(0, MAX_TILES), columns, variable);
-    const hasLimits = new ValueFormat(this.options).limits.length > 0;
+    const hasLimits = new ValueFormat(this.options, "", rows.slice(0, 1)).limits.length > 0;
     patchChildren(this.body, [renderFigures(figures, hasLimits, "No rows")]);
     this.showNotes(
       variable !== ROW_COUNT && !summary && describeLimit(figures.length, rows.length, "rows"),
@@ -83,7 +83,7 @@ export class NumberView extends DrawingView {
     const decimals = rows.length > 1 ? chooseDecimals(rows.map(row => termToNumber(row[variable]) ?? 0)) : null;
     return rows.map((row, index) => {
       const number = termToNumber(row[variable]);
-      const format = new ValueFormat(this.options, this.textOf(row[unitsByValue.get(variable)]));
+      const format = new ValueFormat(this.options, this.textOf(row[unitsByValue.get(variable)]), [row]);
       return {
         iri: names[index].iri,
         name: names[index].name || nameUnboundRow(row, nameColumns) || (values.length > 1 ? variable : ""),

@@ -2,6 +2,9 @@
 
 import { LABEL_FONT } from "./text.js";
 
+const EXCESS_OPACITY = 0.35;
+const EXCESS_PIXELS = 8;
+const LIMIT_LABEL_PIXELS = 13;
 const LIMIT_AREA_OPACITY = 0.07;
 const PARTIAL_BAR_OPACITY = 0.3;
 // In CSS pixels.
@@ -161,24 +164,48 @@ export function drawLimits(plot, limits, haloColor) {
   const { left, top, width, height } = plot.bbox;
   const { ctx: context } = plot;
   const scale = devicePixelRatio;
-  for (const { value, direction, color, sign, text } of limits) {
+  const labels = [];
+  for (const { value, direction, color, sign, text, owners } of limits) {
     const exactY = plot.valToPos(value, "y", true);
     const y = Math.max(top, Math.min(top + height, exactY));
     const areaHeight = direction > 0 ? y - top : top + height - y;
     if (areaHeight === 0 && y !== exactY) continue;
     context.save();
     Object.assign(context, { fillStyle: color, strokeStyle: color, lineWidth: scale, globalAlpha: LIMIT_AREA_OPACITY });
-    context.fillRect(left, direction > 0 ? top : y, width, areaHeight);
+    if (!owners) context.fillRect(left, direction > 0 ? top : y, width, areaHeight);
     context.globalAlpha = 1;
     context.setLineDash([4 * scale, 4 * scale]);
     if (y === exactY) context.stroke(new Path2D(`M${left} ${y}h${width}`));
     context.setLineDash([]);
     const hasRoomBeyond = areaHeight > 18 * scale;
-    const label = [`${sign} ${text}`, left + 6 * scale, y - (hasRoomBeyond ? 1 : -1) * direction * 10 * scale];
+    const labelY = y - (hasRoomBeyond ? 1 : -1) * direction * 10 * scale;
+    // The labels of limits that are close together stand side by side.
+    const neighbors = labels.filter(other => Math.abs(other.y - labelY) < LIMIT_LABEL_PIXELS * scale);
+    const labelX = Math.max(left, ...neighbors.map(({ right }) => right)) + 6 * scale;
+    const label = [`${sign} ${text}`, labelX, labelY];
     context.font = LABEL_FONT.replace(/\d+/, size => size * scale);
     Object.assign(context, { textAlign: "left", textBaseline: "middle", strokeStyle: haloColor, lineWidth: 3 * scale });
-    context.strokeText(...label);
-    context.fillText(...label);
+    const right = labelX + context.measureText(label[0]).width;
+    if (neighbors.length === 0 || right <= left + width) {
+      context.strokeText(...label);
+      context.fillText(...label);
+      labels.push({ y: labelY, right });
+    }
     context.restore();
   }
+}
+
+/** Highlight the part of a series' path that is beyond a limit. Bars are filled, and a line gets a halo. */
+export function drawExcess(plot, path, { value, direction }, color, isFilled) {
+  const { left, top, width, height } = plot.bbox;
+  const y = Math.max(top, Math.min(top + height, plot.valToPos(value, "y", true)));
+  const area = new Path2D();
+  area.rect(left, direction > 0 ? top : y, width, direction > 0 ? y - top : top + height - y);
+  drawClipped(plot, devicePixelRatio, context => {
+    context.clip(area);
+    Object.assign(context, { fillStyle: color, strokeStyle: color, lineCap: "round", lineJoin: "round" });
+    if (isFilled) return void context.fill(path);
+    Object.assign(context, { globalAlpha: EXCESS_OPACITY, lineWidth: EXCESS_PIXELS * devicePixelRatio });
+    context.stroke(path);
+  });
 }

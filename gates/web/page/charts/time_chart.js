@@ -8,8 +8,17 @@ import { YEAR_TICKS, createAxes, createBarTicks } from "./axes.js";
 import { createSwatch, fadeColor, onThemeChange, resolveColor } from "./colors.js";
 import { createLaneAxis, drawLanes, findState, listStates } from "./lanes.js";
 import { Legend } from "./legend.js";
-import { buildBars, buildPaths, drawLimits, drawPartialBars, drawPartialLine, shadePeriods } from "./paths.js";
+import {
+  buildBars,
+  buildPaths,
+  drawExcess,
+  drawLimits,
+  drawPartialBars,
+  drawPartialLine,
+  shadePeriods,
+} from "./paths.js";
 import { downloadChartAsPng } from "./png_export.js";
+import { collectLimits } from "./series_limits.js";
 import { alignSeries, findExtent, findNearestPoint, findValueExtent, formatQuantity } from "./values.js";
 import { createZoomTools } from "./viewport.js";
 
@@ -23,6 +32,8 @@ const HATCH_OPACITY_PERCENT = 60;
 const buildPlainPaths = uPlot.paths.linear(); // much faster than `buildPaths` for more points than pixels
 
 const isGap = ([, value]) => value === null;
+
+const isolatePoints = points => points.flatMap(point => [point, point, [point[0], null]]);
 
 /** Return the points of a series that are partial, or those that are not, with gaps in place of the others. */
 const selectPoints = ({ pointsAndGaps, partialTimes }, arePartial) =>
@@ -83,7 +94,8 @@ export class TimeChart {
    *
    * A point is [milliseconds, value], or [milliseconds, mean, min, max]. The value null interrupts the line. With
    * `isStepped`, a value holds until the next point. A series can also have `partialTimes`, the set of the times whose
-   * points are drawn as incomplete, and `describeTime`, which returns the readout's heading for the time of a point.
+   * points are drawn as incomplete, and `describeTime`, which returns the readout's heading for the time of a point. Its
+   * `format` is a ValueFormat whose limits and unit take the place of the chart's.
    *
    * @param details All are optional. `timeRange` is the [start, end] of the time axis, if the points are only those of
    *   the visible part. `levels` are the texts for the values 0, 1, 2..., with which several series each get a lane.
@@ -102,7 +114,9 @@ export class TimeChart {
         isStepped = false,
         partialTimes = new Set(),
         describeTime = this.timeUnit.format,
+        format,
       }) => ({
+        format,
         partialTimes,
         describeTime,
         id,
@@ -139,7 +153,9 @@ export class TimeChart {
       ...series,
       points: series.points.filter(point => !isGap(point)),
       pointsAndGaps: series.points,
+      limits: levels ? [] : (series.format?.limits ?? this.limits),
     }));
+    this.visibleLimits = collectLimits(this.visibleSeries);
     const points = [].concat(...this.visibleSeries.map(series => series.points));
     this.dataRange = timeRange ?? (points.length ? findExtent(points.map(([x]) => x)) : [0, 0]);
     this.valueRange = findValueExtent(points);
@@ -160,7 +176,7 @@ export class TimeChart {
     }
     // The plot is reused while its colors and axes stay the same, so that new data does not interrupt a drag.
     const colors = [getComputedStyle(this.element).color, ...legendEntries.map(({ color }) => color)];
-    const styleKey = JSON.stringify([colors, this.unit, this.limits, levels, this.hasBars, this.visibleSeries.length]);
+    const styleKey = JSON.stringify([colors, this.unit, levels, this.hasBars, this.visibleSeries.length]);
     if (styleKey !== this.styleKey) this.removePlot();
     this.styleKey = styleKey;
     const data = alignSeries(this.visibleSeries);
@@ -172,7 +188,7 @@ export class TimeChart {
   describe(points) {
     const [min, max] = this.valueRange;
     const values = this.details.levels?.join(" or ") ?? `${formatNumber(min)} to ${formatQuantity(max, this.unit)}`;
-    const exceededLimits = this.limits.filter(({ value, direction }) => (direction > 0 ? max > value : min < value));
+    const exceededLimits = this.visibleLimits.filter(({ isExceeded }) => isExceeded);
     const partialCount = this.visibleSeries.reduce((count, { partialTimes }) => count + partialTimes.size, 0);
     const formatRange = range => range.map(this.timeUnit.format).join(" to ");
     return (
@@ -207,7 +223,6 @@ export class TimeChart {
       };
     });
     const shadeColor = resolveColor(fadeColor("var(--edge)", HATCH_OPACITY_PERCENT));
-    const limits = this.limits.map(limit => ({ ...limit, color: resolveColor(limit.color) }));
     const haloColor = resolveColor("var(--page)");
     const findValueRange = (_, ...visibleRange) => {
       const { timeRange, levels } = this.details;
@@ -215,7 +230,7 @@ export class TimeChart {
       const [low, high] = timeRange ? this.valueRange : visibleRange;
       // The axis includes a limit only if that does not flatten the lines.
       const isNear = value => Math.max(low - value, value - high) <= high - low;
-      const [min, max] = findExtent([low, high, ...this.limits.map(({ value }) => value).filter(isNear)]);
+      const [min, max] = findExtent([low, high, ...this.visibleLimits.map(({ value }) => value).filter(isNear)]);
       if (!min && !max) return [0, 1];
       return uPlot.rangeNum(this.startAtZero ? Math.min(0, min) : min, hasBars ? Math.max(0, max) : max, 0.1, true);
     };
@@ -239,7 +254,7 @@ export class TimeChart {
         draw: [
           plot => drawnStates && drawLanes(plot, this.visibleSeries, drawnStates),
           plot => this.drawPartialPoints(plot, haloColor),
-          plot => drawLimits(plot, limits, haloColor),
+          plot => this.drawVisibleLimits(plot, haloColor),
         ],
         setCursor: [plot => this.showReadout(plot)],
         setSelect: [plot => this.zoomToSelection(plot)],
@@ -267,6 +282,25 @@ export class TimeChart {
     const { barEnds, barWidth } = this.details;
     const findInterval = time => (barEnds ? [time, barEnds.get(time)] : [time - barWidth / 2, time + barWidth / 2]);
     return buildBars(plot, points, findInterval, seriesIndex, this.visibleSeries.length);
+  }
+
+  /** Draw the limits. An area would seem to apply to all series, so a series is highlighted beyond its own limit. */
+  drawVisibleLimits(plot, haloColor) {
+    for (const limit of this.visibleLimits.filter(({ isExceeded }) => isExceeded)) {
+      for (const series of limit.owners ?? []) {
+        const { pointsAndGaps, isStepped } = series;
+        const index = this.visibleSeries.indexOf(series);
+        const path = this.hasBars
+          ? this.buildSeriesBars(plot, pointsAndGaps, index).fill
+          : buildPaths(plot, this.isScatter ? isolatePoints(series.points) : pointsAndGaps, isStepped).stroke;
+        drawExcess(plot, path, limit, resolveColor(limit.color), this.hasBars);
+      }
+    }
+    const limits = this.visibleLimits.map(limit => ({
+      ...limit,
+      color: resolveColor(limit.owners?.[0].color ?? limit.color),
+    }));
+    drawLimits(plot, limits, haloColor);
   }
 
   drawPartialPoints(plot, backgroundColor) {
@@ -380,15 +414,15 @@ export class TimeChart {
             { class: entry === nearest && "nearest" },
             createSwatch(entry.color),
             el("span", { class: "name" }, entry.name),
-            this.formatPoint(entry.point),
+            this.formatPoint(entry.point, entry.format?.unit ?? this.unit),
           ),
         ),
     ];
   }
 
-  formatPoint([, value, min, max]) {
+  formatPoint([, value, min, max], unit) {
     const range = min < max ? ` (${formatNumber(min)} to ${formatNumber(max)})` : "";
-    return this.details.levels?.[value] ?? formatQuantity(value, this.unit) + range;
+    return this.details.levels?.[value] ?? formatQuantity(value, unit) + range;
   }
 
   removePlot() {

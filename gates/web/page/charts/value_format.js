@@ -1,9 +1,11 @@
 // The unit, decimal places and limits with which a view shows the numbers of one column.
 
+import { termToNumber } from "../rdf/terms.js";
 import { el } from "../ui/dom.js";
 import { formatNumber, limitText } from "../ui/format.js";
 import { findExtent } from "./values.js";
 
+export const MIXED_QUANTITIES_NOTE = "Different quantities share this axis, and their units may differ.";
 const USUAL_MAX_DECIMALS = 3;
 const MAX_DECIMALS = 20;
 const UNROUNDED = new Intl.NumberFormat("en-US", { maximumFractionDigits: MAX_DECIMALS });
@@ -13,17 +15,29 @@ const LIMIT_SIDES = [
   { option: "warnBelow", id: "low", word: "Below", sign: "▼", color: "var(--variable)", direction: -1 },
 ];
 
+/** Return whether a column gives each row a limit: ?warnAbove, ?warnBelow, or a further one such as ?warnAbove2. */
+export const isLimitVariable = name => LIMIT_SIDES.some(({ option }) => name.startsWith(option));
+
 /** Format of numbers, from the options `unit`, `decimals`, `warnAbove` and `warnBelow` of a view. */
 export class ValueFormat {
-  /** @param dataUnit The unit that the data states, which the option overrides. */
-  constructor(options = {}, dataUnit = "") {
+  /**
+   * @param dataUnit The unit that the data states, which the option overrides.
+   * @param rows Those that describe one series. Their limits take the place of the option for the same side.
+   */
+  constructor(options = {}, dataUnit = "", rows = []) {
+    Object.assign(this, { options, dataUnit });
     this.unit = limitText(options.unit || dataUnit);
     this.decimals = /^\d$/.test(options.decimals) ? Number(options.decimals) : null;
-    // A dashboard warns of a limit such as "20 °C", and reads the number at its start.
-    this.limits = LIMIT_SIDES.map(side => ({ ...side, value: parseFloat(options[side.option]) }))
+    this.limits = LIMIT_SIDES.flatMap(side => readLimits(side, options, rows).map(value => ({ ...side, value })))
       .filter(({ value }) => Number.isFinite(value))
       .map(limit => ({ ...limit, amount: this.appendUnit(UNROUNDED.format(limit.value)) }))
       .map(limit => ({ ...limit, text: `${limit.word} ${limit.amount}` }));
+  }
+
+  /** Return the format for the series that some rows describe. */
+  withLimitsOf(rows) {
+    const hasLimits = rows.some(row => Object.keys(row).some(isLimitVariable));
+    return hasLimits ? new ValueFormat(this.options, this.dataUnit, rows) : this;
   }
 
   /** Format a number without its unit. `columnDecimals` applies unless the options fix the decimal places. */
@@ -41,6 +55,14 @@ export class ValueFormat {
   findExceededLimit(number) {
     return this.limits.find(({ value, direction }) => number !== null && direction * (number - value) > 0);
   }
+}
+
+/** Return the limits of one side, the outermost first. */
+function readLimits({ option, direction }, options, rows) {
+  const terms = rows.flatMap(row => Object.keys(row).flatMap(name => (name.startsWith(option) ? [row[name]] : [])));
+  const values = new Set(terms.map(termToNumber).filter(Number.isFinite));
+  // A dashboard warns of a limit such as "20 °C", and reads the number at its start.
+  return values.size ? [...values].sort((a, b) => direction * (b - a)) : [parseFloat(options[option])];
 }
 
 /** Return the decimal places with which all numbers of a column are shown. */

@@ -15,8 +15,12 @@ const METERS = [
   ["true", "Restarts from zero"],
   ["false", "Lifetime total"],
 ];
+const CLOSED_ENDS = [
+  ["", "The interval it starts"],
+  ["end", "The interval it ends"],
+];
 
-/** Fields for a tile's view, and for the members `aggregate`, `every`, `combine` and `restarts` of its history. */
+/** Fields for a tile's view, and for the members of its history that choose the aggregate. */
 export class AggregateFields {
   /** @param onCombine Called when the user chooses a way to combine the keys. */
   constructor({ history = {}, view, options }, onCombine) {
@@ -34,17 +38,21 @@ export class AggregateFields {
     this.drawingField = field("Draw as", this.drawing);
     this.restarts = dropdown(METERS, history.restarts?.toString());
     this.meterField = field("Meter", this.restarts);
-    this.aggregate.addEventListener("change", () => this.showMeterField());
-    this.showMeterField();
+    this.closed = dropdown(CLOSED_ENDS, history.closed === "end" ? "end" : "");
+    this.closedField = field("A point counts for", this.closed);
+    this.aggregate.addEventListener("change", () => this.showOptionalFields());
+    this.showOptionalFields();
     this.fields = [
       field("Aggregate", this.aggregate),
       field("Interval", this.every),
       field("Combine keys", this.combine),
       this.meterField,
+      this.closedField,
     ];
   }
 
-  showMeterField() {
+  showOptionalFields() {
+    this.closedField.hidden = this.aggregate.value !== "sum" && !this.closed.value;
     this.meterField.hidden = !JUDGED_AGGREGATES.includes(this.aggregate.value);
   }
 
@@ -59,7 +67,7 @@ export class AggregateFields {
     const [aggregate, every, combine] = [this.aggregate, this.every, this.combine].map(({ value }) => value || null);
     const restarts = this.meterField.hidden || !this.restarts.value ? null : this.restarts.value === "true";
     return {
-      history: { aggregate, every, combine, restarts },
+      history: { aggregate, every, combine, restarts, closed: this.closed.value || null },
       view: this.drawing.value === "number" ? "number" : "chart",
       options: this.drawing.value === "bar" ? { type: "bar" } : {},
     };

@@ -4,8 +4,8 @@
 //     "tiles": [{ "title", "sparql", "view", "options", "action": { "title", "update" or "run" }, "width", "height" }, ...] }
 //
 // In place of "sparql", a chart or a number can have "history": { "name", "keys": { variable: [term, ...] },
-// "keyQuery", "range", "aggregate", "every", "combine", "restarts" }, with terms in N-Triples, and a range as in
-// history/time_ranges.js. dashboard_check.js checks the members.
+// "keyQuery", "range", "aggregate", "every", "combine", "restarts", "closed" }, with terms in N-Triples, and a range
+// as in history/time_ranges.js. dashboard_check.js checks the members.
 //
 // Tiles flow in their order through a grid of GRID_COLUMNS columns. A link holds the JSON, compressed and in base64url.
 

@@ -6,12 +6,13 @@
 // - `state`, `error` and `isEmpty`, which change before `onChange()` is called.
 // - `toCsv()`, `restart()` and `stop()`.
 
+import { isLimitVariable } from "../charts/value_format.js";
 import { WHOLE_RANGE, isAggregating } from "../history/aggregates.js";
 import { Aggregation } from "../history/aggregation.js";
 import { AggregationChart, TotalBars, TrendNumbers } from "../history/aggregation_display.js";
 import { HistoryDisplay } from "../history/history_display.js";
 import { HistoryResults } from "../history/history_results.js";
-import { watchUnit } from "../history/reading_unit.js";
+import { watchUnits } from "../history/reading_unit.js";
 import { plainValue, serializeTerm } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
@@ -95,9 +96,12 @@ class HistoryContent {
     Object.assign(this, { history, results, display, onChange, isEmpty: false });
     this.retrier = new Retrier(() => this.restart()).observe(this.results);
     this.results.addEventListener("state", onChange);
-    if (!display.options.unit) watchUnit(results, unit => display.setUnit(unit));
+    watchUnits(results, units => display.setUnits(units));
     this.keyQuery = history.keyQuery && new BoundQuery(history.keyQuery, () => this.load());
-    this.keyQuery?.results.addEventListener("rows", () => this.load());
+    this.keyQuery?.results.addEventListener("rows", () => {
+      this.load();
+      if (this.keyQuery.results.variables.some(isLimitVariable)) display.setLimitRows(this.keyQuery.results.rows());
+    });
   }
 
   get error() {
@@ -173,7 +177,8 @@ class PointsContent extends HistoryContent {
   readQueriedKeys() {
     if (!this.keyQuery) return {};
     const rows = this.keyQuery.results.rows();
-    const columns = this.keyQuery.results.variables.map(name => {
+    const variables = this.keyQuery.results.variables.filter(name => !isLimitVariable(name));
+    const columns = variables.map(name => {
       const terms = rows.map(row => row[name]).filter(isNameable);
       return [name, [...new Set(terms.map(serializeTerm))].sort()];
     });

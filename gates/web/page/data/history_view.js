@@ -70,7 +70,7 @@ export class HistoryView {
 
   createForm() {
     const { historyFields, aggregateFields } = this;
-    const [aggregateField, intervalField, combineField, meterField] = aggregateFields.fields;
+    const [aggregateField, intervalField, combineField, meterField, closedField] = aggregateFields.fields;
     const openDialog = () => choosePeriod(historyFields.range.value, range => this.showRange(range));
     return el(
       "div",
@@ -82,6 +82,7 @@ export class HistoryView {
         el("div", { class: "range-choice" }, historyFields.rangeField, button("Period…", openDialog)),
         aggregateField,
         meterField,
+        closedField,
         intervalField,
         field("Group by", this.groupSelect),
         combineField,

@@ -1,6 +1,7 @@
 // One aggregate of a history for each interval, of single keys or of groups that a query forms. The broker computes it.
 
 import { fetchHistories, fetchHistoryRows, parseTime } from "../api/histories.js";
+import { isLimitVariable } from "../charts/value_format.js";
 import { findExtent } from "../charts/values.js";
 import { rowKey, termToNumber } from "../rdf/terms.js";
 import { LOCAL_TIME_ZONE, formatNumber } from "../ui/format.js";
@@ -29,8 +30,9 @@ export class Aggregation {
   /**
    * Load the aggregates. Errors are thrown as in api/broker.js.
    *
-   * @param selection As for an Excerpt, with a tile's optional `aggregate`, `every` and `combine`. `keysSparql` is the
-   *   query that selects and labels the series. A chart sets `intervalPixels`, the least width of an automatic interval.
+   * @param selection As for an Excerpt, with a tile's optional `aggregate`, `every`, `combine` and `closed`.
+   *   `keysSparql` is the query that selects and labels the series. A chart sets `intervalPixels`, the least width
+   *   of an automatic interval.
    * @param period As for an Excerpt.
    */
   static async load(selection, period, signal) {
@@ -146,6 +148,7 @@ export class Aggregation {
       fill: isFilled ? "previous" : null,
       max_hold: this.isMeter && history.time ? METER_MAX_HOLD : null,
       combine: selection.combine,
+      closed: selection.closed,
       restarts: selection.restarts?.toString(),
     };
     this.recency = new Recency(history, keyParameters, this.limits[1], this.isMeter);
@@ -196,7 +199,9 @@ export class Aggregation {
       if (error.status !== BAD_REQUEST) throw error;
       return load(formatLocalOffset()); // the broker may not know the browser's name for the zone
     });
-    this.labelColumns = variables.slice(0, variables.indexOf("time"));
+    this.labelColumns = variables
+      .slice(0, variables.indexOf("time"))
+      .filter(name => this.selection.combine || !isLimitVariable(name));
     this.addRows(rows);
     this.initialCount = this.countIntervals();
   }

@@ -6,7 +6,7 @@ import { patchChildren } from "../charts/patch.js";
 import { nameRows } from "../charts/row_names.js";
 import { TimeChart } from "../charts/time_chart.js";
 import { renderTrendLine } from "../charts/trend_line.js";
-import { ValueFormat } from "../charts/value_format.js";
+import { isLimitVariable } from "../charts/value_format.js";
 import { findExtent } from "../charts/values.js";
 import { el, pluralize, setText } from "../ui/dom.js";
 import { formatAge, formatDateTime, formatNumber } from "../ui/format.js";
@@ -22,12 +22,6 @@ const MAX_ROW_DELAY_MS = 60_000; // by which the present interval may arrive lat
 
 /** Base class for views of a HistoryResults that loads an Aggregation. A subclass implements `drawSeries`. */
 class AggregationDisplay extends HistoryDrawing {
-  /** Show the unit of the data, unless the tile's options have a unit. */
-  setUnit(unit) {
-    this.format = new ValueFormat(this.options, unit);
-    this.redraw();
-  }
-
   redraw() {
     const { excerpt: aggregation, timeRange, zoomRange } = this.history;
     if (!aggregation) return;
@@ -37,6 +31,7 @@ class AggregationDisplay extends HistoryDrawing {
     const series = allSeries.map(({ points, ...details }, index) => ({
       ...details,
       ...names[index],
+      format: this.findFormat(details.row),
       points: points.filter(point => point.end > start && point.time <= end),
     }));
     const missingPeriods = aggregation.missingPeriods.filter(period => period[0] < end && period[1] > start);
@@ -46,9 +41,15 @@ class AggregationDisplay extends HistoryDrawing {
     this.showNotes(
       describeSilence(silence, this.history.isPast),
       describeMissingPeriods(missingPeriods),
+      this.describeUnits(),
       aggregation.hasMoreKeys && `Showing the first ${series.length} series.`,
       aggregation.reader.warning && `Warning: ${aggregation.reader.warning}`,
     );
+  }
+
+  /** Return the note on series whose units differ, if there is one. */
+  describeUnits() {
+    return this.units?.note;
   }
 }
 
@@ -82,9 +83,10 @@ export class AggregationChart extends AggregationDisplay {
     Object.assign(this.chart, { zoomRange, unit: this.format.unit, limits: this.format.limits });
     this.chart.startAtZero = this.hasBars || ADDITIVE_AGGREGATES.includes(aggregation.aggregate);
     this.chart.show(
-      series.map(({ id, name, points }) => ({
+      series.map(({ id, name, row, format, points }) => ({
         id,
-        name: name || this.label,
+        format,
+        name: this.appendOwnUnit(name || this.label, row),
         points: toLine(points, isFilled),
         partialTimes: new Set(points.filter(({ isPartial }) => isPartial).map(({ time }) => time)),
         describeTime: time => describeCoverage(points.find(point => point.time === time)),
@@ -119,15 +121,20 @@ export class TrendNumbers extends AggregationDisplay {
     this.enableScrolling();
   }
 
+  /** Return no note, because numbers share no axis. */
+  describeUnits() {
+    return "";
+  }
+
   drawSeries(series, aggregation) {
-    const { format, history } = this;
+    const { history } = this;
     const isPresentValue = aggregation.aggregate === "last";
     const finalPoints = series.map(item => findFinalPoint(item, aggregation, history.timeRange));
     const spans = finalPoints.map(point => (point && !isPresentValue ? describeSpan(point.span) : ""));
     const sharedSpan = new Set(spans).size === 1 && spans[0];
     const title = isPresentValue ? "" : aggregation.title;
     const isAlone = series.length === 1;
-    const figures = series.map(({ name, iri, points, silence: { silentSince } }, index) => {
+    const figures = series.map(({ name, iri, format, points, silence: { silentSince } }, index) => {
       const number = finalPoints[index]?.value ?? null;
       const isOld = silentSince !== null;
       // The unfinished sum of an interval would look like a collapse.
@@ -145,7 +152,7 @@ export class TrendNumbers extends AggregationDisplay {
     const caption = series.length > 1 && [title, sharedSpan].filter(Boolean).join(" · ");
     patchChildren(this.body, [
       ...(caption ? [el("p", { class: "history-caption" }, caption)] : []),
-      renderFigures(figures, format.limits.length > 0, EMPTY_TEXT),
+      renderFigures(figures, (series[0] ?? this).format.limits.length > 0, EMPTY_TEXT),
     ]);
   }
 }
@@ -162,7 +169,11 @@ export class TotalBars extends AggregationDisplay {
 
   drawSeries(series, aggregation) {
     const bars = series
-      .map(item => ({ name: item.name || this.label, ...findFinalPoint(item, aggregation, this.history.timeRange) }))
+      .map(item => ({
+        name: item.name || this.label,
+        format: item.format,
+        ...findFinalPoint(item, aggregation, this.history.timeRange),
+      }))
       .filter(({ value }) => Number.isFinite(value));
     const span = bars.length ? describeSpan(findExtent(bars.flatMap(bar => bar.span))) : EMPTY_TEXT;
     setText(this.caption, `${describeAggregation(aggregation.title, aggregation)} · ${span}`);
@@ -190,15 +201,17 @@ function describeSilence({ keyCount, silentCount, silentSince }, isPast) {
 
 /** Return { name, iri } for each series. The name is empty if all keys are combined into one series. */
 function nameSeries(series, { labelColumns }, textOf) {
+  const keys = labelColumns.filter(name => !isLimitVariable(name));
   const rows = series.map(({ row }) => row);
-  const names = nameRows(rows, { keys: labelColumns }, textOf);
-  return names.map(({ name, iri }) => ({ name: name || (labelColumns.length ? "(none)" : ""), iri }));
+  const names = nameRows(rows, { keys }, textOf);
+  return names.map(({ name, iri }) => ({ name: name || (keys.length ? "(none)" : ""), iri }));
 }
 
 /** Return a caption such as "Mean per hour, sum for each area". */
 function describeAggregation(description, { labelColumns, selection: { combine } }) {
   if (!combine) return description;
-  const scope = labelColumns.length ? `for each ${labelColumns.join(" and ")}` : "of all series";
+  const labels = labelColumns.filter(name => !isLimitVariable(name));
+  const scope = labels.length ? `for each ${labels.join(" and ")}` : "of all series";
   return `${description}, ${COMBINATIONS.get(combine).toLowerCase()} ${scope}`;
 }
 

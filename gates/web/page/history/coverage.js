@@ -12,13 +12,15 @@ import { summarizeRecency } from "./recency.js";
  *
  * @param keys The `keys` of the Recency that belong to the series.
  */
-export function markCoverage(points, keys, { history, isMeter, isFilled, limits, recency }) {
+export function markCoverage(points, keys, { history, isMeter, isFilled, limits, recency, selection }) {
   const { silentSince, reportedUntil } = summarizeRecency(keys);
   const [earliest, latest] = limits;
   const { spacingMs } = recency;
-  const firstTime = history.first ? Date.parse(history.first) : -Infinity;
-  // A meter's use is known up to its last reading. Any other reading stands for the time until the next is due.
-  const knownUntil = isMeter ? reportedUntil : (silentSince ?? Infinity) + spacingMs;
+  // A meter's use is known up to its last reading. Any other reading stands for the time until the next is due,
+  // unless it counts for the interval that it ends.
+  const looksBack = selection?.closed === "end" && !isFilled;
+  const knownUntil = isMeter ? reportedUntil : (silentSince ?? Infinity) + (looksBack ? 0 : spacingMs);
+  const firstTime = history.first ? Date.parse(history.first) - (looksBack ? spacingMs : 0) : -Infinity;
   const stoppedMeters = isMeter ? keys.filter(({ isSilent, time }) => isSilent && time >= points[0]?.time) : [];
   let maxKeyCount = 0;
   return points.map(({ time, end, value, keyCount }) => {

@@ -4,7 +4,8 @@ import { DrawingView } from "../charts/drawing_view.js";
 import { patchChildren } from "../charts/patch.js";
 import { nameRows } from "../charts/row_names.js";
 import { TimeChart } from "../charts/time_chart.js";
-import { ValueFormat } from "../charts/value_format.js";
+import { ValueFormat, isLimitVariable } from "../charts/value_format.js";
+import { rowKey } from "../rdf/terms.js";
 import { el, pluralize } from "../ui/dom.js";
 import { formatDateTime } from "../ui/format.js";
 import { labeledButton } from "../ui/icons.js";
@@ -18,13 +19,57 @@ const MAX_DESCRIBED_PERIODS = 2;
 export class HistoryDrawing extends DrawingView {
   constructor(history, label, options) {
     super(label, { isCompact: true, options });
-    Object.assign(this, { history, format: new ValueFormat(options) });
+    Object.assign(this, { history, format: new ValueFormat(options), units: null, limitRows: [] });
     this.element.classList.add("results-display", "history-display");
     history.addEventListener("points", () => this.redraw());
     this.resizeObserver = new ResizeObserver(
       ([{ contentRect }]) => contentRect.width && history.setWidth(contentRect.width),
     );
     this.resizeObserver.observe(this.element);
+  }
+
+  /** Show the unit of the data, unless the tile's options have a unit. */
+  setUnit(unit) {
+    const format = new ValueFormat(this.options, unit);
+    if (format.unit === this.format.unit) return;
+    this.format = format;
+    this.redraw();
+  }
+
+  /** Show the KeyUnits of the series. */
+  setUnits(units) {
+    this.units = units;
+    this.format = new ValueFormat(this.options, units.shared);
+    this.redraw();
+  }
+
+  /** Take the limits of the series from the rows of a tile's key query. */
+  setLimitRows(rows) {
+    this.limitRows = rows;
+    this.redraw();
+  }
+
+  /** Return the format of the series with a row, which has the series' own limits, and its own unit if units differ. */
+  findFormat(row) {
+    const { key, key_columns: columns } = this.history.excerpt.history;
+    const terms = { ...row, ...Object.fromEntries(key.map((name, index) => [name, row[columns[index]]])) };
+    const rows = this.limitRows.filter(limitRow => {
+      const names = Object.keys(limitRow).filter(name => terms[name] && !isLimitVariable(name));
+      return rowKey(limitRow, names) === rowKey(terms, names);
+    });
+    const unit = this.findOwnUnit(row);
+    return unit ? new ValueFormat({ ...this.options, unit }, "", rows) : this.format.withLimitsOf(rows);
+  }
+
+  /** Return the unit of the series with a row if the series do not share one, or else "". */
+  findOwnUnit(row) {
+    return this.units?.note ? this.units.find(row) : "";
+  }
+
+  /** Return the name of a series for a legend, with its unit if the series do not share one. */
+  appendOwnUnit(name, row) {
+    const unit = this.findOwnUnit(row);
+    return unit ? `${name} (${unit})` : name;
   }
 
   /** Draw again, as a ResultsDisplay does. */
@@ -56,14 +101,6 @@ export class HistoryDisplay extends HistoryDrawing {
     this.redraw();
   }
 
-  /** Show the unit of the data, unless the tile's options have a unit. */
-  setUnit(unit) {
-    const format = new ValueFormat(this.options, unit);
-    if (format.unit === this.format.unit) return;
-    this.format = format;
-    this.redraw();
-  }
-
   redraw() {
     const { excerpt, timeRange, zoomRange } = this.history;
     if (!excerpt || !timeRange) return this.drawNothing(excerpt);
@@ -74,7 +111,11 @@ export class HistoryDisplay extends HistoryDrawing {
       { keys: excerpt.history.key_columns },
       this.textOf,
     );
-    const series = plan.series.map((item, index) => ({ ...item, name: names[index].name }));
+    const series = plan.series.map((item, index) => ({
+      ...item,
+      name: this.appendOwnUnit(names[index].name, item.row),
+      format: this.findFormat(item.row),
+    }));
     const overlaps = ([start, end]) => start < period[1] && end > period[0];
     // The axis of a whole history starts at its first point, so it may not show a missing period.
     const missingPeriods = excerpt.missingPeriods.filter(missing => excerpt.spanMs === Infinity || overlaps(missing));
@@ -87,6 +128,7 @@ export class HistoryDisplay extends HistoryDrawing {
     this.showNotes(
       silentSince !== null && describeLastReading(silentSince),
       describeMissingPeriods(missingPeriods),
+      !plan.isTable && !plan.levels && this.units?.note,
       excerpt.hasMoreKeys && `Showing the first ${pluralize(series.length, "key")}.`,
       describeOmittedTerms(excerpt),
       plan.omittedCount && `Not drawn: ${pluralize(plan.omittedCount, "value")} without a number.`,
