@@ -17,6 +17,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.feed import SnapshotStreamHeader, load_snapshot
 from triplewire.broker.journal.quad_lines import parse_quads, partition_lines_by_blank_nodes
 from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.journal.write_buffers import MIN_BULK_PORTION_BYTES, measure_bulk_portion_bytes
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.progress import log_progress
 
@@ -25,8 +26,6 @@ from .store_files import make_store_error, open_store, replay_journal_records
 
 DRAFT_PREFIX = "draft-"
 _MAX_IN_MEMORY_SNAPSHOT_BYTES = 16 * 1024 * 1024
-# Each call of the bulk loader leaves files that RocksDB must merge, and needs about ten times its input in memory.
-_BULK_LOAD_BYTES = 64 * 1024 * 1024
 
 
 class StoreDraft:
@@ -94,11 +93,12 @@ class DiskStoreDraft(StoreDraft):
 
     def load_snapshot(self, file: IO[bytes]) -> SnapshotStreamHeader:
         """Load a snapshot with the bulk loader, in portions that bound its memory."""
+        portion_bytes = max(measure_bulk_portion_bytes(), MIN_BULK_PORTION_BYTES)
 
         def add_chunk(nquads: bytes) -> None:
             self._waiting_chunks.append(nquads)
             progress.count += nquads.count(b"\n")
-            if sum(map(len, self._waiting_chunks)) >= _BULK_LOAD_BYTES:
+            if sum(map(len, self._waiting_chunks)) >= portion_bytes:
                 self._load_waiting_chunks()
 
         with (

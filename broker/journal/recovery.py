@@ -24,7 +24,6 @@ from pathlib import Path
 import pyoxigraph
 
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.runtime.memory import measure_buffer_limit
 from triplewire.broker.runtime.progress import Progress, log_progress
 
 from .line_states import ABSENT, PRESENT, LineStates, Merge
@@ -41,15 +40,13 @@ from .reader import JournalReader
 from .record import JournalRecord
 from .segment import list_segment_start_sequences
 from .snapshot import SNAPSHOTS_FOLDER, Snapshot, list_snapshot_sequence_numbers
-from .write_buffers import WriteBufferLimiter
+from .write_buffers import MIN_BULK_PORTION_BYTES, WriteBufferLimiter, measure_bulk_portion_bytes
 
 log = logging.getLogger("triplewire.broker.journal.past")
 
 INCOMPLETE_BACKUP_FILE_NAME = "INCOMPLETE-BACKUP"
 # Each chunk is one transaction, which takes about ten times as much memory.
 _BYTES_PER_CHUNK = 1024 * 1024
-_BULK_LOADER_BYTES_PER_TEXT_BYTE = 10
-_MIN_BULK_PORTION_BYTES = 4 * 1024 * 1024  # smaller portions would leave too many files to merge
 
 
 class NetDatasetChange:
@@ -202,13 +199,13 @@ def recover(
     """
     with log_progress("reading the journal"):
         state = rebuild_dataset(directory, up_to)
-    portion_bytes = measure_buffer_limit() / _BULK_LOADER_BYTES_PER_TEXT_BYTE
+    portion_bytes = measure_bulk_portion_bytes()
     # The records after the snapshot make this only an estimate.
     estimate = "" if state.base_snapshot is None else f" of about {state.base_snapshot.manifest.quads:,}"
     try:
         with log_progress("filling the store from the journal", f"quads{estimate}") as progress:
             chunks = _count_lines(state.nquads_chunks(), progress)
-            if is_on_disk and portion_bytes >= _MIN_BULK_PORTION_BYTES:
+            if is_on_disk and portion_bytes >= MIN_BULK_PORTION_BYTES:
                 _load_in_bulk(store, chunks, portion_bytes)
             else:
                 _load_in_transactions(store, chunks)

@@ -9,6 +9,13 @@ from triplewire.broker.runtime.memory import measure_buffer_limit
 # RocksDB holds each quad once for each of its three or six indexes.
 _BUFFER_BYTES_PER_TEXT_BYTE = 5
 _TEXT_BYTES_PER_CHECK = 2 * 1024 * 1024
+_BULK_LOADER_BYTES_PER_TEXT_BYTE = 10
+MIN_BULK_PORTION_BYTES = 4 * 1024 * 1024  # smaller portions would leave too many files to merge
+
+
+def measure_bulk_portion_bytes() -> float:
+    """Return how much N-Quads text one call of Oxigraph's bulk loader may get with the memory that is free."""
+    return measure_buffer_limit() / _BULK_LOADER_BYTES_PER_TEXT_BYTE
 
 
 class WriteBufferLimiter:

@@ -109,8 +109,8 @@ def test_value_that_another_oxigraph_spelled_differently_stays_deleted(tmp_path,
 @pytest.mark.parametrize("portion_bytes", [1, 2000, 10**9])
 def test_bulk_loader_restores_the_same_store_in_portions_of_any_size(portion_bytes, tmp_path, monkeypatch):
     monkeypatch.setattr(recovery, "_BYTES_PER_CHUNK", 500)
-    monkeypatch.setattr(recovery, "_MIN_BULK_PORTION_BYTES", 0)
-    monkeypatch.setattr(recovery, "measure_buffer_limit", lambda: 10 * portion_bytes)
+    monkeypatch.setattr(recovery, "MIN_BULK_PORTION_BYTES", 0)
+    monkeypatch.setattr(recovery, "measure_bulk_portion_bytes", lambda: portion_bytes)
     quads = [Quad(BlankNode(f"b{n % 3}"), NamedNode(EX), Literal(n), NamedNode(f"{EX}g{n % 2}")) for n in range(60)]
     store = pyoxigraph.Store()
     journal = Journal.open(tmp_path / "data", CONFIG)
