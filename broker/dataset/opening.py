@@ -237,7 +237,7 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
         replay_journal_records(store, progress.track(reader))
     if not position.is_consistent_with_journal:
         # The machine lost power, so the store may have deltas that the journal lost. The store's content prevails.
-        take_snapshot(journal, store, config, now)
+        take_snapshot(journal, store, config, now, store_may_differ=True)
     return store
 
 

@@ -212,11 +212,14 @@ def take_snapshot(
     config: JournalConfig,
     now: float,
     create_draft: Callable[[Path, pyoxigraph.Store, int], SnapshotDraft] = write_snapshot_draft,
+    *,
+    store_may_differ: bool = False,
 ) -> Snapshot:
     """Write a snapshot, then delete the oldest snapshots and the segments that are no longer needed.
 
     Updates continue meanwhile. Run only one call at a time, on any thread except the writer's. `create_draft` is
-    `write_snapshot_draft` or an equivalent function.
+    `write_snapshot_draft` or an equivalent function. An intact snapshot of the last record is kept, unless the
+    `store_may_differ` from the journal.
 
     Raises:
         StoreError: The snapshot cannot be written. The existing snapshots and segments are unchanged.
@@ -224,7 +227,7 @@ def take_snapshot(
     appended_bytes = journal.appended_bytes
     sequence = journal.committed_sequence_number
     try:
-        snapshot = Snapshot.open_verified(journal.directory, sequence)
+        snapshot = None if store_may_differ else Snapshot.open_verified(journal.directory, sequence)
     except JournalDamaged:  # no intact snapshot with this number exists yet
         snapshot = None
     snapshot = snapshot or _publish_draft(journal, create_draft(journal.directory, store, sequence), now)

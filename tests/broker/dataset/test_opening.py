@@ -176,9 +176,10 @@ def test_disk_store_ahead_of_the_journal_starts_a_new_journal(tmp_path):
 
 @pytest.mark.slow
 @pytest.mark.promise
-def test_quads_in_the_disk_store_but_not_in_the_journal_are_kept_after_a_power_loss(tmp_path, monkeypatch):
-    """The store may have what the journal lost, so a snapshot records its content."""
-    write_and_crash(tmp_path, "disk", "dataset.flush(); dataset.store.add(BLANK_NODE_QUAD); dataset.store.flush()")
+@pytest.mark.parametrize("before", ["dataset.flush()", "dataset.flush(); dataset.write_snapshot()"])
+def test_quads_in_the_disk_store_but_not_in_the_journal_are_kept_after_a_power_loss(tmp_path, monkeypatch, before):
+    """The store may have what the journal lost, so a snapshot records its content, even if the last record has one."""
+    write_and_crash(tmp_path, "disk", f"{before}; dataset.store.add(BLANK_NODE_QUAD); dataset.store.flush()")
     monkeypatch.setattr(store_files, "read_boot_id", lambda: "another")
     reopened = open_directory(tmp_path, "disk")
     assert BLANK_NODE_QUAD in reopened.store
