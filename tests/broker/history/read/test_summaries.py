@@ -233,6 +233,15 @@ def test_aggregates_equal_those_of_pandas(broker, seed):
     compare_with_pandas(broker, seed)
 
 
+@pytest.mark.promise
+def test_range_from_the_newest_point_reports_only_the_missing_periods_after_its_start(broker):
+    zone = "Europe/Rome"  # its points are the latest, so the other zones' missing periods are earlier
+    parameters = {"key": EX + name_sensor(zone, "reading"), "aggregates": "rate"}
+    for start, is_missing in [("newest-1h", False), ("newest-20d", True)]:
+        response = HTTP.get(f"{broker.http}/history/observations", params=parameters | {"from": start})
+        assert ("Triplewire-Missing" in response.raise_for_status().headers) == is_missing
+
+
 @pytest.mark.hypothesis
 def test_aggregates_equal_those_of_pandas_for_many_requests(broker):
     for seed in range(100, 100 + 3 * examples(100)):
