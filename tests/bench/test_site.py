@@ -37,6 +37,7 @@ PHASES = {
 
 def read_site_settings():
     settings = read_settings("use/inputs.md", "use/alarms.md")
+    del settings["summaries"]["rise"], settings["alarms"]["fast_rise"]  # the site has no river gauges
     input_ = settings["inputs"]["sensors"] | {"each": "$body", "sensor": "sensor", "time": "time"}
     input_["values"]["temperature"]["path"] = "value"
     return settings | {"inputs": {"sensors": input_}}

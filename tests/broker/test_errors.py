@@ -98,6 +98,7 @@ CODES = {
     "EndpointRefusedUpdate": ("sparql11_endpoint", 502),
     "SubscriptionEvaluationFailed": ("subscription_failed", 500),
     "TermTooLong": ("too_large", 413),
+    "NotEnoughMemory": ("not_enough_memory", 413),
 }
 
 

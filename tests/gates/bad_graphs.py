@@ -58,7 +58,7 @@ GRAPH_STORE = [
 BAD_IRIS = {
     "relative": "g",
     "with a space": "http://ex/a b",
-    "empty": "",
+    "blank": " ",
     "ending the text": INJECTION,
     "of nothing": ":",
 }

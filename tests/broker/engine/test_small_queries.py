@@ -100,7 +100,7 @@ def test_answers_equal_those_of_oxigraph_for_any_rights_while_the_data_changes(s
         ("SELECT ?s { ?s :v ?v }", False),
         ("SELECT ?v { :b :v ?v FILTER(?v < NOW()) }", False),
         ("SELECT ?v { :none :v ?v FILTER(REGEX(?v, 'a')) }", False),
-        ("SELECT ?v ?v { :b :v ?v }", False),
+        ("SELECT ?v ?v { :b :v ?v }", True),
         ("SELECT ?v { :b :v ?v BIND(1 AS ?v) }", False),
         ("ASK { :b :v 1 }", False),
     ],

@@ -49,6 +49,7 @@ def build_settings(url, pager, silence="PT5M"):
     sensors = sections["inputs"]["sensors"]
     sensors |= {"url": url, "sensor": "id", "time": "time"}
     del sensors["history"]  # on Kafka, each broker would need a folder for it
+    del sections["summaries"]["rise"], sections["alarms"]["fast_rise"]  # they need that history
     sections["inputs"] = {"sensors": sensors}
     return sections
 

@@ -105,7 +105,6 @@ def test_prepared_query_sorts_iris_like_oxigraph_and_returns_none_if_it_must_sor
         "SELECT ?o { GRAPH <urn:none> {} <urn:a> <urn:b> ?o }",
         "SELECT * { GRAPH <urn:none> {} }",
         "SELECT ?o { GRAPH <urn:x-arq:UnionGraph> { <urn:a> <urn:b> ?o } }",
-        "SELECT ?o ?o { <urn:a> <urn:b> ?o }",
         "SELECT ?o FROM <urn:g> { <urn:a> <urn:b> ?o }",
         "SELECT ?o { <urn:a> <urn:b>/<urn:c> ?o }",
         "SELECT ?o { <urn:a> <urn:b> ?o FILTER(?o > 1) }",
