@@ -153,6 +153,7 @@ class _DatasetLoad:
         earlier = self._recorder.read_earlier_imports(graph, dataset_id)
         overlap = None
         try:
+            self._recorder.recognize_earlier_imports(lookup, dataset_id)
             overlap = _compare_and_warn(ImportedQuads(self._files.read_blocks, graph), lookup, earlier)
         except ConnectionLost:
             raise

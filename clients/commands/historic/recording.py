@@ -14,6 +14,7 @@ from typing import Final, Self
 
 from triplewire.broker.errors import BrokerRefused, ClientError, ConnectionLost
 from triplewire.clients.historic.loading.backfill import Span
+from triplewire.clients.historic.loading.copied_datasets import recognize_imports
 from triplewire.clients.historic.loading.corrections import Overlap
 from triplewire.clients.historic.loading.dataset_undo import has_unreplaced_readings, record_overlap
 from triplewire.clients.historic.loading.import_log import ImportLog, ImportOrigin, ImportRecord
@@ -49,6 +50,11 @@ class ImportRecorder:
         if self._record is None or self._unrecorded_edits:
             return None
         return self._format_undo_command(self._record)
+
+    def recognize_earlier_imports(self, lookup: QuadLookup, dataset_id: str) -> None:
+        """Record which imports a dataset has, if it is new to the log. Raises `ClientError`."""
+        with suppress(OSError, RuntimeError, ValueError):  # `start_load` reports a log that cannot be used.
+            recognize_imports(ImportLog(os.environ).list_records(), lookup, dataset_id, self._destination)
 
     def read_earlier_imports(self, graph: str | None, dataset_id: str) -> Iterator[ImportedQuads]:
         """Yield the quads of the logged imports with the same mapping that have reached a dataset."""

@@ -45,8 +45,8 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
     An archive keeps the readings that an import has put into the dataset, and archives their removal too. To leave
     them out, run `archive write` again, and give --as-of now to `archive query` and `archive rollup`.
 
-    After an interruption, run the same command again. If points remain in a history, the command describes them and
-    fails, and the import stays in the list.
+    After an interruption, run the same command again. If readings remain that may have to go, the command describes
+    them and fails, and the import stays in the list.
     """
     records = ImportLog(os.environ).list_records()
     if not ids:
@@ -65,7 +65,7 @@ def undo(ids: tuple[str, ...], url: str, access: CredentialAndTlsOptions) -> Non
             if record.id in ids:
                 with lock_target(record.history), show_spinner("removing"):
                     summary = _undo_import(record.id, destination, client)
-                print(f"the import {record.id} is undone: {summary}", file=sys.stderr)
+                print(summary, file=sys.stderr)
     if changes_dataset:
         print("note: if you keep an archive, read it with --as-of now to leave these readings out", file=sys.stderr)
 
@@ -81,21 +81,28 @@ def _undo_import(id_: str, destination: LoadDestination, client: SparqlClient) -
         counts = undo_import(record, records, lookup, url)
         if lookup.has_doubts:
             print_warning(UNKNOWN_UNION_WARNING)
-        if counts.undecided_observations:
-            print_warning(
-                f"the undo keeps {format_count(counts.undecided_observations, 'observation')} that later imports have "
-                f"stated too ({' '.join(counts.undecided_ids)}), because the log does not say whether those went into "
-                "this dataset. The import stays in the list: if you undo those, undo it again"
-            )
-        else:
-            record.remove()
         summary = f"{counts.removed_quads:,} quads removed"
         if counts.restored_results:
             summary += f", {format_count(counts.restored_results, 'result')} restored"
-        return summary
+        has_changes = counts.removed_quads or counts.restored_results
+        if counts.undecided_observations:
+            outcome = f"is only partly undone ({summary})" if has_changes else "is not undone, and nothing has changed"
+            raise click.ClickException(
+                f"the import {id_} {outcome}. Later imports ({' '.join(counts.undecided_ids)}) have also stated "
+                f"{format_count(counts.undecided_observations, 'observation')} of it, and the log does not say whether "
+                f"they went into this dataset. If they did not, delete their records in {record.folder.parent}, and "
+                "run this command again"
+            )
+        record.remove()
+        if not has_changes:
+            return (
+                f"nothing has changed: the readings of the import {id_} were there before it, are in other imports "
+                "too, or were replaced or deleted since. It is no longer in the list"
+            )
+        return f"the import {id_} is undone: {summary}"
     undo_backfills(record, records, client, url, _RETRY_TIMEOUT_S)
     record.remove()
-    return f"the history {record.history} is as without it"
+    return f"the import {id_} is undone: the history {record.history} is as without it"
 
 
 def _describe_import(record: ImportRecord) -> list[str]:

@@ -9,7 +9,8 @@ the dataset lacked that quad before the import. Undoing the import removes the q
 A result that the import has corrected is restored first (`previous_results.py`). Other subjects, such as the
 descriptions of sensors, are never removed. Large sets hold the hashes of lines in place of the lines.
 
-Only the log says which later imports have reached the dataset. Where it cannot, the shared observations stay whole.
+The log says which later imports have reached the dataset, or a copy of it (`copied_datasets.py`). Where it cannot,
+because the server or an older record has no ID of the dataset, the shared observations stay whole.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.short_mapping.names import QUDT
 
+from .copied_datasets import recognize_imports
 from .corrections import (
     HAS_RESULT,
     NUMERIC_VALUE,
@@ -55,7 +57,6 @@ from .stored_readings import (
     has_observations,
     has_stored_line,
     parse_lines,
-    read_readings,
     read_result_links,
     read_subjects,
     read_with_results,
@@ -85,16 +86,15 @@ def record_overlap(
     Raises:
         ClientError: The broker did not answer a query.
     """
-    has_run = record.knows_present_lines
+    if record.knows_present_lines:
+        recognize_imports(all_records, lookup, dataset_id, record.destination, record)
+    has_run = record.knows_present_lines and record.has_reached(dataset_id, record.destination)
     reached, undecided = _list_later_imports(record, all_records if has_run else (), dataset_id, record.destination)
-    # Another dataset can be a copy that has the earlier run, unless its readings can be from other imports.
-    if reached and not record.has_reached(dataset_id, record.destination):
-        has_run = False
-    for other in undecided:  # A copy has a later import if it has lines that only that import has added.
-        if other.knows_present_lines and has_stored_line(_read_owned_readings(other), lookup):
+    for other in undecided:
+        if other.knows_present_lines and has_stored_line(other.read_owned_readings(), lookup):
             reached.append(other)
     confirmed_results = _move_above_later_imports(record, overlap, reached, lookup) if has_run else {}
-    is_first_run = not has_run or not has_stored_line(_read_owned_readings(record), lookup)
+    is_first_run = not has_run or not has_stored_line(record.read_owned_readings(), lookup)
     if is_first_run and record.knows_present_lines:  # The dataset has nothing that an earlier run has added.
         record.created_ns = record.last_run_ns
         record.save()
@@ -136,9 +136,9 @@ def _move_above_later_imports(
     subjects = {str(subject).encode() for subject, _ in changed}
     if subjects:
         owned = _hash_lines(read_with_results(record.open_quads(), subjects))
-        owned &= _hash_lines(_read_owned_readings(record))
+        owned &= _hash_lines(record.read_owned_readings())
         for later in later_records:
-            _transfer_shared_lines(owned, later)
+            owned -= _transfer_shared_lines(owned, later)
     own = read_results(record.open_quads(), subjects) if changed - corrected else {}
     return {
         observation: PreviousResult(
@@ -157,7 +157,7 @@ def has_unreplaced_readings(earlier: ImportRecord, record: ImportRecord, overlap
     corrected = {
         f"{quad.subject} {quad.predicate}".encode() for each in overlap.corrections for quad in each.removed_quads
     }
-    unrepeated = _exclude_lines(_read_owned_readings(earlier), _hash_lines(_read_readings(record)))
+    unrepeated = _exclude_lines(earlier.read_owned_readings(), _hash_lines(record.read_readings()))
     remaining = (
         [line for line in lines if b" ".join(line.split(b" ", 2)[:2]) not in corrected] for lines in unrepeated
     )
@@ -175,17 +175,18 @@ def undo_import(
     """
     if not record.knows_present_lines:
         raise HistoryError(f"the import {record.id} could not query the broker, so what it has added is not known")
-    owned = _hash_lines(_read_owned_readings(record))
-    # Another dataset can be a restored backup, so it is refused only if there is nothing to undo.
-    is_known = record.has_reached(lookup.facts.id, url) or record.read_undo_url() == url
-    if owned and not is_known and not has_stored_line(_read_owned_readings(record), lookup):
+    owned = _hash_lines(record.read_owned_readings())
+    recognize_imports(all_records, lookup, lookup.facts.id, url, record)
+    has_reached = record.has_reached(lookup.facts.id, url) or record.read_undo_url() == url
+    # A server without an ID can have the import under another address.
+    if not has_reached and (lookup.facts.id or (owned and not has_stored_line(record.read_owned_readings(), lookup))):
         problem = f"this broker has no readings of the import {record.id}, which went to {record.destination}"
         raise HistoryError(f"{problem}. If a restore has removed them, delete its record {record.folder}")
     record.start_undo(url)
 
     later_records, undecided_records = _list_later_imports(record, all_records, lookup.facts.id, url)
     undecided_lines = set(chain.from_iterable(map(_hash_all_lines, undecided_records)))
-    observations = filter(has_observations, _read_readings(record) if undecided_records else ())
+    observations = filter(has_observations, record.read_readings() if undecided_records else ())
     undecided = {get_subject(lines) for lines in observations if not undecided_lines.isdisjoint(map(hash, lines))}
     if undecided_records:
         owned -= undecided_lines | _hash_lines(read_with_results(record.open_quads(), undecided))
@@ -212,14 +213,13 @@ def _list_later_imports(
         if other.last_run_ns > record.created_ns and other.content_key != record.content_key and not other.history
     ]
     own_ids = record.read_dataset_ids()
-    own_lines = _hash_lines(_read_readings(record)) if candidates else set()
+    own_lines = _hash_lines(record.read_readings()) if candidates else set()
     reached, undecided = [], []
     for other in candidates:
         if not own_lines.isdisjoint(_hash_all_lines(other)):
             if has_reached := other.has_reached(dataset_id or own_ids[-1], record.destination, url):
                 reached.append(other)
-            # A dataset that was restored or copied from that of `record` may or may not have the later imports.
-            elif has_reached is None or (dataset_id and own_ids != [dataset_id]):
+            elif has_reached is None:
                 undecided.append(other)
     return reached, undecided
 
@@ -248,11 +248,11 @@ class _Remover:
         result_hashes = {hash(result) for _, result in read_result_links(record.open_quads())}
         results = (
             lines
-            for lines in _read_readings(record)
+            for lines in record.read_readings()
             if hash(get_subject(lines)) in result_hashes and not has_observations(lines)
         )
         # The results come first, because an observation keeps its link to a result that someone has changed.
-        observations = filter(has_observations, _read_readings(record))
+        observations = filter(has_observations, record.read_readings())
         return sum(map(self._remove_batch, chain(batch_readings(results), batch_readings(observations))))
 
     def _remove_batch(self, batch: Sequence[list[bytes]]) -> int:
@@ -290,16 +290,8 @@ def _find_holders(store: Store, predicate: NamedNode) -> set[object]:
     return {(quad.subject, quad.graph_name) for quad in store.quads_for_pattern(None, predicate, None)}
 
 
-def _read_readings(record: ImportRecord) -> Iterator[list[bytes]]:
-    return read_readings(record.open_quads())
-
-
 def _hash_all_lines(record: ImportRecord) -> Iterator[int]:
     return map(hash, chain.from_iterable(read_subjects(record.open_quads(), bool)))
-
-
-def _read_owned_readings(record: ImportRecord) -> Iterator[list[bytes]]:
-    return _exclude_lines(_read_readings(record), set(map(hash, record.read_present_lines())))
 
 
 def _exclude_lines(readings: Iterable[list[bytes]], hashes: Container[int]) -> Iterator[list[bytes]]:

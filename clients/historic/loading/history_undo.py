@@ -72,7 +72,12 @@ def undo_backfills(
 
     if record.read_edits() or record.has_unanswered_request():
         dataset = record.read_dataset_ids()[-1], record.destination
-        others = [other for other in record_by_id.values() if other is not record and other.has_reached(*dataset)]
+        listed_edits = {edit.edit for edit in editor.iter_edits()}  # A copy of the dataset has another ID.
+        others = [
+            other
+            for other in record_by_id.values()
+            if other is not record and (other.has_reached(*dataset) or listed_edits & other.read_edits())
+        ]
         _refuse_remaining_points(record, find_stored_points(record, others, client, history))
 
 

@@ -41,7 +41,7 @@ from triplewire.clients.historic.sources.local_files import list_local_files
 
 from .backfill import Span
 from .resume import ensure_state_folder, forget_progress, short_hash
-from .stored_readings import ImportedQuads
+from .stored_readings import ImportedQuads, read_readings
 
 MAX_RECORDS: Final = 1000
 MAX_BYTES: Final = 1 << 30
@@ -146,6 +146,15 @@ class ImportRecord:
     def open_quads(self) -> ImportedQuads:
         """Open the quads of an import into the dataset. Raises `PartFilesError`."""
         return ImportedQuads(self.open_parts().read_blocks, self.graph)
+
+    def read_readings(self) -> Iterator[list[bytes]]:
+        """Yield the lines of each reading of an import into the dataset."""
+        return read_readings(self.open_quads())
+
+    def read_owned_readings(self) -> Iterator[list[bytes]]:
+        """Yield those lines of each reading that the dataset lacked before the import."""
+        present = set(map(hash, self.read_present_lines()))
+        return ([line for line in lines if hash(line) not in present] for lines in self.read_readings())
 
     def read_dataset_ids(self) -> list[str]:
         """Return the IDs of the datasets that the import has reached. An ID that is unknown is an empty string."""

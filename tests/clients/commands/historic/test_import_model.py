@@ -1,4 +1,4 @@
-"""Random imports, corrections, interruptions, undos and edits by hand give the result of a plain model.
+"""Random imports, corrections, interruptions, undos, edits by hand, moves and restores agree with a plain model.
 
 The model is a list of the rows that have been stated, in their order. An undo removes an import's rows from that list.
 The last row of an observation gives its value.
@@ -7,14 +7,14 @@ The last row of an observation gives its value.
 import logging
 from collections import defaultdict
 from contextlib import ExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
 import httpx
 import pytest
-from pyoxigraph import RdfFormat, Store
+from pyoxigraph import DefaultGraph, RdfFormat, Store
 from support.import_site import HISTORY, MAPPING, RML_MAPPING, TARGETS, Site
 from support.running import RunningBroker
 
@@ -72,6 +72,13 @@ def format_time(hour):
     return f"2024-07-01T{hour:02}:00:00Z"
 
 
+def format_quads(quads):
+    return " ".join(
+        f"{quad.triple} ." if quad.graph_name == DefaultGraph() else f"GRAPH {quad.graph_name} {{ {quad.triple} }}"
+        for quad in quads
+    )
+
+
 def write_rows(name, column, cells):
     rows = "".join(f"{room},{format_time(hour)},{cell}\n" for (room, hour), cell in cells)
     Path(name).write_text(f"room,time,{column}\n{rows}")
@@ -89,13 +96,15 @@ class ImportModel:
         self.rows = []
         self.sources = {}  # by path
         self.ids = {}  # of the sources that are in the log
+        self.lost_ids = {}  # of those that a restore has removed from the dataset
         self.unfinished = set()
         self.copies = set()
+        self.move_count = 0
 
-    def write_source(self, url):
+    def write_source(self, url, targets=()):
         path = f"source{len(self.sources)}.csv"
         names = [path]
-        target = self.rng.choice(self.targets)
+        target = self.rng.choice(targets or self.targets)
         mapping = self.rng.choice(["plain.toml"] if target == "history" else self.mappings)
         if mapping != "rml.yml" and self.rng.random() < 0.4:
             Path(path).mkdir()
@@ -123,19 +132,40 @@ class ImportModel:
         assert cli.run(self.build_command(path)) == 0
         self.sources[path] = None
 
+    def move(self):
+        """Give the datasets other IDs, which is all that a client can notice of a move."""
+        log.info("move")
+        self.move_count += 1
+
+    def restore_backup(self):
+        """Make a backup, import a source, and restore the backup. The log still has that import."""
+        backup, rows = self.export_readings(), list(self.rows)
+        path = self.write_source(self.site.url, [target for target in self.targets if target in GRAPHS])
+        self.run_import(path)
+        self.finish(path)
+        quads = self.export_readings()
+        for operation, changed in ("DELETE", quads - backup), ("INSERT", backup - quads):
+            self.site.client.update(f"{operation} DATA {{ {format_quads(changed)} }}")
+        self.move()
+        if quads != backup:
+            log.info("the restore has removed %s", path)
+            self.rows = rows
+            self.lost_ids[path] = self.ids.pop(path)
+
     def repeat_import(self):
         """Resume an import, or run one again that has finished or has been undone."""
-        paths = [path for path, source in self.sources.items() if source and not self.has_deleted_rows(path)]
+        paths = [path for path, source in self.sources.items() if source and not self.revives_shared_row(path)]
         if paths := paths + 3 * sorted(self.unfinished):
             self.run_import(self.rng.choice(paths))
 
-    def has_deleted_rows(self, path):
-        """Return whether a repetition would revive a row. Its undo would keep what other imports have stated there."""
+    def revives_shared_row(self, path):
+        """Return whether a repetition would revive a row that others have stated too, which its undo would keep."""
+        shared_keys = {row.key for row in self.rows if row.source != path and row.value is not None}
         keys = set()
         for row in self.rows:
             if row.source == path:
                 keys.add(row.key)
-            elif row.value is None and row.key in keys:
+            elif row.value is None and row.key in keys & shared_keys:
                 return True
         return False
 
@@ -161,11 +191,18 @@ class ImportModel:
             status = cli.run(self.build_command(path))
         assert status in (0, cli.EXIT_INTERRUPTED)
         log.info("import %s, status %s after %s requests: %s", path, status, len(sent), source)
-        if path not in self.ids:
+        if path in self.lost_ids:
+            self.ids[path] = self.lost_ids.pop(path)
+        elif path not in self.ids:
             (self.ids[path],) = set(self.site.list_ids()) - set(known_ids)
         values = sorted(source.values.items())
-        if status and is_history:
-            values = values[:2]
+        if is_history:  # A run states only the points that it sends.
+            lines = b"\n".join(sent).decode().splitlines()
+            values = [
+                (key, value)
+                for key, value in values
+                if any(key.room in line and format_time(key.hour) in line for line in lines)
+            ]
         self.rows += [Row(path, key, value, MAPPINGS[source.mapping][1]) for key, value in values]
         (self.unfinished.add if status else self.unfinished.discard)(path)
 
@@ -175,11 +212,20 @@ class ImportModel:
             log.info("undo %s", path)
             # What an unfinished import has replaced or taken over is certain only once it is finished.
             for other in sorted(self.unfinished - {path}):
-                if self.sources[other].target == self.sources[path].target != "history":
+                if self.have_shared_readings(path, other):
                     self.finish(other)
-            assert self.site.run("undo", self.ids.pop(path)) == 0
+            id_ = self.ids.pop(path)
+            if self.site.run("undo", id_) != 0:  # An import that has stored no observation has left no trace in a copy.
+                assert self.move_count
+                assert path in self.unfinished
+                self.lost_ids[path] = id_
             self.unfinished.discard(path)
             self.rows = [row for row in self.rows if row.source != path]
+
+    def have_shared_readings(self, *paths):
+        first, second = map(self.sources.get, paths)
+        share_quantities = first.mapping == second.mapping == "rml.yml"
+        return first.target == second.target != "history" and (share_quantities or first.values.keys() & second.values)
 
     def finish(self, path):
         while path in self.unfinished:
@@ -253,6 +299,9 @@ class ImportModel:
         store.load(httpx.get(f"{self.site.url}/rdf-graph-store?export").content, RdfFormat.N_QUADS)
         return store
 
+    def export_readings(self):
+        return {quad for quad in self.export_dataset() if str(quad.graph_name) in ("DEFAULT", "<urn:g>")}
+
     def select_copies(self, store):
         return {quad for quad in store if str(quad.graph_name) == "<urn:copies>"}
 
@@ -309,7 +358,7 @@ def broker_urls(tmp_path_factory, site_broker):
 @pytest.mark.promise_cases(6)
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", range(36))
-def test_imports_stops_undos_and_edits_by_hand_equal_the_model(site, broker_urls, seed):
+def test_imports_stops_undos_and_edits_by_hand_equal_the_model(site, broker_urls, monkeypatch, seed):
     for name, (text, _) in MAPPINGS.items():
         Path(name).write_text(text, encoding="utf-8")
     write_rows("flags.csv", "flag", [(place, flag) for place in PLACES for flag in ("late", "odd")])
@@ -324,8 +373,16 @@ def test_imports_stops_undos_and_edits_by_hand_equal_the_model(site, broker_urls
         for each in sites:
             each.clear()
         model = ImportModel(sites[seed % 2], sites[1 - seed % 2].url, targets, mappings, rng)
+        read_facts = SparqlClient.dataset_facts
+
+        def read_facts_of_copy(client):
+            facts = read_facts(client)
+            return replace(facts, id=f"{facts.id}-{model.move_count}")
+
+        monkeypatch.setattr(SparqlClient, "dataset_facts", read_facts_of_copy)
         steps = [model.import_new_source, model.repeat_import, model.undo] * 2
         steps += [model.replace_value, model.delete_observation, model.copy_values, model.import_into_another_broker]
+        steps += [model.move, model.restore_backup]
         for step in [model.import_new_source] * 2 + rng.choices(steps, k=20):
             step()
             model.check()

@@ -1,8 +1,10 @@
 """Tests of the warning about an earlier import, and of `triplewire import undo`."""
 
+import os
 import re
 import shutil
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from random import Random
 
@@ -14,7 +16,9 @@ from support.waiting import wait_until
 
 from triplewire.broker.model.dataset_facts import DatasetFacts
 from triplewire.clients import BrokerRefused, ConnectionLost, HistoryEditor, SparqlClient, cli
+from triplewire.clients.commands.historic.recording import ImportRecorder
 from triplewire.clients.commands.historic.turns import lock_parts, lock_target
+from triplewire.clients.historic.loading.import_log import ImportLog
 
 
 @pytest.mark.slow
@@ -124,14 +128,17 @@ def test_undo_keeps_the_readings_of_a_later_import_whose_own_reading_was_deleted
     Path("second.csv").write_text(f"{rows}115\n")
     site.import_file("first", "utc")
     Site(site.url if facts == "older log" else f"{site.url}/sparql", None, site.capsys).import_file("second", "utc")
-    site.client.update(f"{SOSA} DELETE WHERE {{ ?o sosa:hasSimpleResult 115e0 ; ?p ?x }}")
+    site.client.update(
+        f"{SOSA} DELETE WHERE {{ ?o sosa:hasSimpleResult 115e0 ; sosa:hasResult ?r ; ?p ?x . ?r ?q ?y }}"
+    )
     for path in Path("state").rglob("dataset.txt") if facts != "all" else ():
         path.unlink()
     first_id, second_id = site.list_ids()
 
-    assert site.run("undo", first_id) == 0
+    status = site.run("undo", first_id)
 
-    assert (second_id in site.capsys.readouterr().err) == ("address" in facts)
+    is_undecided = "address" in facts
+    assert (status, second_id in site.capsys.readouterr().err) == (int(is_undecided), is_undecided)
     query = "SELECT ?n { ?o sosa:resultTime ?t ; sosa:hasResult/<http://qudt.org/schema/qudt/numericValue> ?n }"
     assert sorted(row["n"] for row in site.client.rows(SOSA + query)) == [1, 2]
 
@@ -177,25 +184,33 @@ def test_undo_keeps_a_quantity_that_an_earlier_observation_shares(site):
     [
         ("+a copy +b copy -a", [2, 4, 33]),
         ("+a +b copy +b -b", [1, 2, 3]),
-        ("+a +b copy -a -b -a", []),
-        ("+a +b copy +a -a", [2, 3, 4]),
+        ("+a +b copy -a", [2, 4, 33]),
+        ("+a +b copy -a -b", []),
+        ("+a +b +c copy -a -c", [2, 4, 33]),
+        ("+a +part copy -a", [1, 2]),
+        ("+a +b copy +c copy -a -b", [44, 333]),
+        ("+a +b copy unsearched +a -a", [2, 4, 33]),
+        ("+a +b copy +a -a", [2, 4, 33]),
         ("+a +b copy +a -b -a", []),
-        ("+a +b copy +a -a -b -a", []),
+        ("+a +b copy +a -a -b", []),
     ],
 )
 def test_imports_can_be_undone_in_a_copy_of_the_dataset(site, monkeypatch, steps, values):
-    for name, readings in ("a", {1: 1, 2: 2, 3: 3}), ("b", {2: 2, 3: 33, 4: 4}):
+    files = {"a": {1: 1, 2: 2, 3: 3}, "b": {2: 2, 3: 33, 4: 4}, "c": {3: 333, 4: 44}, "part": {1: 1, 2: 2}}
+    for name, readings in files.items():
         rows = "".join(f"lab,2024-07-01 0{hour}:00,{value}\n" for hour, value in readings.items())
         Path(f"{name}.csv").write_text(f"room,time,t\n{rows}")
     ids = {}
     for number, step in enumerate(steps.split()):
         if step == "copy":
             monkeypatch.setattr(SparqlClient, "dataset_facts", lambda _, id_=str(number): DatasetFacts(id_, False))
+        elif step == "unsearched":  # as version 1.1.0 has recorded imports into a copy
+            monkeypatch.setattr(ImportRecorder, "recognize_earlier_imports", lambda *_: None)
         elif step[0] == "+":
-            site.import_file(step[1], "utc")
-            ids.setdefault(step[1], site.list_ids()[-1])
+            site.import_file(step[1:], "utc")
+            ids.setdefault(step[1:], site.list_ids()[-1])
         else:
-            assert site.run("undo", ids[step[1]]) == 0
+            assert site.run("undo", ids[step[1:]]) == 0
     rows = site.client.rows(f"{SOSA} SELECT ?v {{ ?o sosa:hasSimpleResult ?v }}")
     assert sorted(row["v"] for row in rows) == values
 
@@ -211,9 +226,62 @@ def test_undo_in_an_older_backup_says_how_to_forget_the_import_that_it_lacks(sit
     assert site.run("undo", second_id) == 1
     (folder,) = Path("state").absolute().rglob(second_id)
     assert str(folder) in site.capsys.readouterr().err
-    shutil.rmtree(folder)
     assert site.run("undo", first_id) == 0
     assert not site.client.rows(f"{SOSA} SELECT ?o {{ ?o a sosa:Observation }}")
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_undo_works_after_a_move_and_after_a_restore(site):
+    @contextmanager
+    def serve(folder):
+        broker = RunningBroker.start(f"--data={Path(folder).absolute()}", memory=False)
+        try:
+            with SparqlClient(broker.http) as client:
+                yield Site(broker.http, client, site.capsys)
+        finally:
+            broker.kill()
+
+    def load(site, *values):
+        rows = "".join(f"lab,2024-07-01 0{hour}:00,{value}\n" for hour, value in enumerate(values))
+        Path("levels.csv").write_text(f"room,time,t\n{rows}")
+        site.import_file("levels", "utc")
+        return site.list_ids()[-1]
+
+    def undo(site, id_):
+        assert site.run("undo", id_) == 0
+        return [row["v"] for row in site.client.rows(f"{SOSA} SELECT ?v {{ ?o sosa:hasSimpleResult ?v }} ORDER BY ?o")]
+
+    with serve("data") as old:
+        first_id = load(old, 1, 2, 3)
+        assert cli.run(["backup", "backup", "--data", "data"]) == 0
+        load(old, 1, 20, 3, 4)
+    shutil.copytree("data", "moved")
+    with serve("moved") as moved:
+        assert undo(moved, load(moved, 1, 2, 3)) == [1, 20, 3, 4]
+    assert cli.run(["restore", "backup", "--data", "restored"]) == 0
+    with serve("restored") as restored:
+        assert undo(restored, first_id) == []
+
+
+def test_interrupted_backfill_can_be_undone_in_a_copy_with_a_later_backfill(site, monkeypatch):
+    expected = site.compute_result([("a", "utc")], *TO_HISTORY)
+    site.clear()
+    site.import_file("c", "utc", *TO_HISTORY)
+    ImportLog(os.environ).list_records()[0].add_request()  # The import was interrupted before its next request.
+    monkeypatch.setattr(SparqlClient, "dataset_facts", lambda _: DatasetFacts("copy", has_union=False))
+    site.import_file("a", "utc", *TO_HISTORY)
+    assert site.run("undo", site.list_ids()[0]) == 0
+    assert site.read_all() == expected
+
+
+def test_undo_that_changes_nothing_is_not_called_undone(site):
+    site.import_file("a", "utc")
+    site.import_file("c", "utc")
+    assert site.run("undo", site.list_ids()[1]) == 0
+    assert "is undone" not in site.capsys.readouterr().err
+    assert site.run("undo", *site.list_ids()) == 0
+    assert "is undone" in site.capsys.readouterr().err
 
 
 def test_undo_ignores_a_later_import_that_the_broker_has_refused(site, monkeypatch):
