@@ -9,7 +9,7 @@ from typing import Final
 from urllib.parse import unquote
 
 from triplewire.clients.historic.plain.preview import ImportPreview, Reading
-from triplewire.clients.historic.short_mapping.units import QUDT_UNIT, SYMBOL_BY_UNIT_IRI
+from triplewire.clients.historic.units import QUDT_UNIT, SYMBOL_BY_UNIT_IRI
 
 READING_TABLE_HEADINGS: Final = ("sensor", "property", "time", "value", "unit")
 MAX_TABLE_READINGS: Final = 12

@@ -27,8 +27,8 @@ from triplewire.clients.historic.short_mapping.corrections import DraftCorrectio
 from triplewire.clients.historic.short_mapping.drafting import MappingDraft, draft_mapping
 from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft, draft_register
-from triplewire.clients.historic.short_mapping.units import SYMBOL_BY_UNIT_IRI
 from triplewire.clients.historic.sources.spreadsheets import list_filled_sheets
+from triplewire.clients.historic.units import SYMBOL_BY_UNIT_IRI
 
 from .errors import HistoryError
 from .reading_table import build_reading_table, describe_reading_count

@@ -19,7 +19,7 @@ from triplewire.clients.historic.plan import (
 )
 from triplewire.clients.historic.short_mapping.column_units import UNIT_BY_AMBIGUOUS_SYMBOL
 from triplewire.clients.historic.short_mapping.names import QUDT
-from triplewire.clients.historic.short_mapping.units import (
+from triplewire.clients.historic.units import (
     QUDT_UNIT,
     SYMBOL_BY_UNIT_IRI,
     UNIT_IRI_BY_SYMBOL,

@@ -6,9 +6,10 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
+from triplewire.clients.historic.units import ASCII_BY_FULL_WIDTH_CHARACTER, UNIT_IRI_BY_SYMBOL, normalize_unit_symbol
+
 from .roles import find_unit_suffix, is_missing_value_marker
 from .sheet import CsvSample
-from .units import ASCII_BY_FULL_WIDTH_CHARACTER, UNIT_IRI_BY_SYMBOL, normalize_unit_symbol
 
 # Symbols that are certainly units at the end of a column name, as in `Energy Wh` but not in `Phase A`.
 UNAMBIGUOUS_UNIT_SYMBOLS: Final = frozenset(

@@ -18,6 +18,7 @@ from triplewire.clients.historic.plain.terms import encode_template_value
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD, PercentEncoding
 from triplewire.clients.historic.sources.spreadsheets import SPREADSHEET_SUFFIXES
 from triplewire.clients.historic.sources.unpacked import open_unpacked_files
+from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL
 
 from . import home_assistant
 from .column_units import (
@@ -58,7 +59,6 @@ from .roles import (
 from .row_keys import RowKey, search_row_key
 from .sheet import NUMBER_REGEX, CsvSample
 from .transposed_tables import describe_times_in_header
-from .units import UNIT_IRI_BY_SYMBOL
 
 # In a header these more often mean minimum, horizontal or daily.
 _DURATION_SYMBOLS: Final = ("min", "h", "d")

@@ -20,13 +20,13 @@ from triplewire.broker.values.missing import parse_finite_number
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.csv_text import read_csv_lines
 from triplewire.clients.historic.sources.local_files import list_local_files
+from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL
 
 from .corrections import DraftCorrections
 from .draft_text import mark_guess, to_toml_string
 from .live_series import LiveSeries, match_entities
 from .mapping_file import find_format_by_suffix
 from .roles import is_missing_value_marker
-from .units import UNIT_IRI_BY_SYMBOL
 
 ENTITY_COLUMN: Final = "entity_id"
 STATE_COLUMN: Final = "state"

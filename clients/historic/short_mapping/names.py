@@ -37,9 +37,9 @@ from triplewire.clients.historic.plan import (
     TermType,
 )
 from triplewire.clients.historic.references import parse_json_path, parse_template
+from triplewire.clients.historic.units import QUDT_UNIT
 
 from .table import ConfigTable
-from .units import QUDT_UNIT
 
 QUDT = "http://qudt.org/schema/qudt/"
 OWL_TIME = "http://www.w3.org/2006/time#"

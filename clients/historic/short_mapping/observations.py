@@ -32,6 +32,7 @@ from triplewire.clients.historic.plan import (
     list_field_references,
 )
 from triplewire.clients.historic.references import parse_template
+from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL
 
 from .names import (
     OWL_TIME,
@@ -42,7 +43,6 @@ from .names import (
     ResourceIriSpec,
 )
 from .table import ConfigTable
-from .units import UNIT_IRI_BY_SYMBOL
 
 _MISSING_VALUE_POLICIES = ("skip", "reject")
 VALUE_DATATYPES = ("double", "decimal", "integer", "boolean", "string")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -18,6 +17,7 @@ from triplewire.clients.historic.sources.csv_layout import (
     MAX_PREAMBLE_LINES,
     count_header_matches,
     make_unique_column_names,
+    parse_filled_records,
 )
 from triplewire.clients.historic.sources.csv_text import read_csv_lines
 from triplewire.clients.historic.sources.unpacked import open_unpacked_files
@@ -83,11 +83,7 @@ def read_table_below_header(files: tuple[Path, ...], named_columns: Sequence[str
 
 
 def _parse_records(lines: Sequence[str], delimiter: str) -> list[tuple[str, ...]]:
-    try:
-        records = csv.reader(lines, delimiter=delimiter, skipinitialspace=True)
-        return [tuple(record) for record in records if any(map(str.strip, record))]
-    except csv.Error:
-        return []
+    return parse_filled_records(lines, delimiter, len(lines), skipinitialspace=True)
 
 
 def _find_width(lines: Sequence[str], delimiter: str) -> tuple[int, int]:

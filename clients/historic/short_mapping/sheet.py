@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import filterfalse, islice, pairwise, takewhile
+from itertools import filterfalse, islice, pairwise
 from pathlib import Path
 from typing import Final
 
@@ -18,21 +18,22 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.csv_layout import (
     CANDIDATE_DELIMITERS,
     MAX_PREAMBLE_LINES,
+    MAX_UNIT_ROWS_BELOW_HEADER,
     NOT_TEXT_PROBLEM,
     WHITESPACE_DELIMITER,
     count_header_matches,
     count_required_cells,
     create_csv_reader,
-    is_line_of_groups,
+    has_final_separator,
     make_unique_column_names,
+    parse_filled_records,
 )
 from triplewire.clients.historic.sources.csv_text import read_csv_lines
-from triplewire.clients.historic.sources.header_lines import MAX_HEADER_LINES, list_column_parts
+from triplewire.clients.historic.sources.header_lines import list_header_columns, select_needed_lines
 from triplewire.clients.historic.sources.spreadsheets import UNCALCULATED_FORMULA
 from triplewire.clients.historic.sources.stacked_tables import find_labeled_sensor_name
 from triplewire.clients.historic.sources.unpacked import open_source_file
-
-from .units import UNIT_IRI_BY_SYMBOL, normalize_unit_symbol
+from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL, measure_unit_fraction
 
 GROUPING_CHARACTERS: Final = " \u00a0\u202f'\u2019"
 """The thousands separators that cannot be decimal separators."""
@@ -52,6 +53,7 @@ _STARTS_WITH_TIMESTAMP_REGEX: Final = re.compile(
     r"\s*(?:[0-9]{1,4}[-./][0-9]{1,2}[-./][0-9]{1,4}|[0-9]{8}:[0-9]{4}|[0-9]{8,19}\s*$"
     r"|[12][0-9]{3}-[01][0-9]\s*$|[12][0-9]{9}\.[0-9]+\s*$|[0-9]{1,2}[\s/-][A-Za-z]{3}[\s/-][0-9]{2})"
 )
+_TIME_NAME_REGEX: Final = re.compile(r"\W*(?:time|date|zeit|datum)(?! ?zone)", re.IGNORECASE)
 _INFLUXDB_HEADER_REGEX: Final = re.compile(r"^,result,table,[^\r\n]*", re.MULTILINE)
 _INFLUXDB_ANNOTATION_REGEX: Final = re.compile(r"^#datatype,", re.MULTILINE)
 _YEAR_MONTH_DAY_CELLS_REGEX: Final = re.compile(r"(?:18|19|20)[0-9]{2} [01]?[0-9] [0-3]?[0-9]")
@@ -109,9 +111,9 @@ class CsvSample:
         return _guess_used_columns(self.column_names, self.first_data_rows)
 
     def pad_short_row(self, record: Sequence[str], names: Sequence[str]) -> Sequence[str]:
-        """Pad a short row with empty cells to the width of `names`, if the import would accept the row."""
+        """Pad a short row with empty cells to the width of `names`, or drop a final separator, as the import does."""
         if len(record) >= len(names):
-            return record
+            return record[:-1] if has_final_separator(record, len(names)) else record
         return _pad_row(record, len(names), count_required_cells(names, self._likely_used_columns, self.delimiter))
 
     @property
@@ -300,16 +302,13 @@ def _rebuild_header(sheet: CsvSample) -> CsvSample:
     names = next(create_csv_reader(lines[-1:], sheet.delimiter))
     if not sheet.has_header and len(names) == len(sheet.column_names) - 1 > 1:
         first_cells = sheet.column_cells(0)
-        if not any(sheet.column_cells(len(names))):  # Each row ends with a delimiter.
-            names.append("")
-        elif (
-            all(map(str.isdigit, first_cells))
-            and len(set(first_cells)) == len(first_cells)
-            and not _find_time_cells(first_cells[:1])
+        if (
+            not all(map(str.isdigit, first_cells))
+            or len(set(first_cells)) < len(first_cells)
+            or _find_time_cells(first_cells[:1])
         ):
-            names.insert(0, "row")  # R writes no name above the row names.
-        else:
             return sheet
+        names.insert(0, "row")  # R writes no name above the row names.
     elif (
         sheet.delimiter == WHITESPACE_DELIMITER
         and len(lines) > 1
@@ -350,13 +349,7 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str, named_column
     The data rows are those with the most common number of cells, after short rows have been padded. The header is the
     line above them with the most `named_columns`, or else with the most filled cells.
     """
-    try:
-        reader = create_csv_reader(text.splitlines(keepends=True), delimiter)
-        records = [
-            tuple(record) for record in islice(reader, _MAX_ROWS_FOR_LAYOUT_DETECTION) if any(map(str.strip, record))
-        ]
-    except csv.Error:
-        records = []
+    records = parse_filled_records(text.splitlines(keepends=True), delimiter, _MAX_ROWS_FOR_LAYOUT_DETECTION)
     data_row_widths = Counter(map(len, filter(_has_time_and_number, records)))
     if len(data_row_widths) > 1:
         records = _pad_rows_below_header(records, delimiter)
@@ -375,13 +368,10 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str, named_column
     header_candidates = [record for record in same_width[:first_row] if record not in comments] or comments[
         -2 if ends_with_units else -1 :
     ]
-    # Station metadata may form a separate table above the header.
-    numeric_positions = [
-        index for index, record in enumerate(header_candidates, start=1) if _count_numeric_cells(record)
-    ]
-    header_candidates = (
-        header_candidates[numeric_positions[-1] :] or header_candidates if numeric_positions else header_candidates
-    )
+    # Station metadata may form a separate table above the header. Numbers below the name of the time are totals.
+    end = max((at for at, line in enumerate(header_candidates) if _TIME_NAME_REGEX.match(line[0])), default=None)
+    start = max((at + 1 for at, line in enumerate(header_candidates[:end]) if _count_numeric_cells(line)), default=0)
+    header_candidates = header_candidates[start:] or header_candidates
     last_row = max(index for index, record in enumerate(same_width) if _may_be_data_row(record))
     rows = tuple(same_width[first_row : last_row + 1])  # Omits any footer.
     if not header_candidates:
@@ -397,8 +387,10 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str, named_column
     preamble = set(same_width[:first_row])  # Joined files repeat their headers.
     rows = tuple(row for row in rows if row not in preamble and row[0] != "#datatype")
     unit_rows = tuple(header_candidates[header_candidates.index(header) + 1 :])
-    above = [line for line in records[: records.index(header)][-1:] if is_line_of_groups(line, header)]
-    names = _name_columns(above, header, unit_rows, rows[0] if rows else header)
+    above = records[: records.index(header)]
+    names = _name_columns(
+        [*above, header, *unit_rows[:MAX_UNIT_ROWS_BELOW_HEADER]], len(above), rows[0] if rows else header
+    )
     return CsvSample(
         delimiter,
         encoding,
@@ -406,48 +398,26 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str, named_column
         unit_rows,
         rows,
         short_names=() if names == header else make_unique_column_names(header),
-        metadata_above_header=_parse_metadata_above_header(records[: records.index(header)]),
+        metadata_above_header=_parse_metadata_above_header(above),
     )
 
 
-def _name_columns(
-    above: Sequence[Sequence[str]], header: tuple[str, ...], below: Sequence[Sequence[str]], row: Sequence[str]
-) -> tuple[str, ...]:
-    """Return the header's cells, with the full name of each column that one line does not identify.
-
-    Those are all columns of values if further names follow the header, or if the line above tells equal names apart.
-    Otherwise they are those with a repeated name, because lines below the units only say how a value was computed.
-    """
-    time_indexes = _find_time_cells(row)
-    indexes = [
-        index
-        for index, cell in enumerate(row)
-        if index not in time_indexes and (not cell.strip() or _count_numeric_cells([cell]))
-    ]
-    counts = Counter(header[index] for index in indexes)
-    repeated_indexes = [index for index in indexes if header[index].strip() and counts[header[index]] > 1]
-    groups = above if repeated_indexes else []
-    name_lines = list(takewhile(_is_line_of_names, below))
-    lines = [*groups, header, *name_lines, *below[len(name_lines) :][:1]]
-    if not groups and not name_lines:
-        indexes, lines = repeated_indexes, [header, *below]
-    lines = lines[:MAX_HEADER_LINES]
-    has_units = lines[-1] is not header and _measure_unit_fraction(lines[-1]) > 0.25
-    columns = list_column_parts(lines)
-    names = list(header)
-    for index in indexes:
-        parts = list(columns[index])
-        if len(parts) > 1 and columns.count(parts) == 1:
-            if has_units and lines[-1][index].strip() and not parts[-1].endswith((")", "]")):
-                parts[-1] = f"({parts[-1]})"
-            names[index] = " ".join(parts)
+def _name_columns(lines: Sequence[Sequence[str]], main: int, row: Sequence[str]) -> tuple[str, ...]:
+    """Return the cells of the main line. If it does not tell the columns of values apart, they get full names."""
+    names = list(lines[main])
+    columns, main = list_header_columns(lines, main)
+    indexes = [index for index, cell in enumerate(row) if not cell.strip() or _count_numeric_cells([cell])]
+    values = {index: columns[index] for index in set(indexes).difference(_find_time_cells(row))}
+    if len({cells[main] for cells in values.values()}) < len(values):
+        needed_lines = select_needed_lines(list(values.values()), main)
+        parts = {index: tuple(filter(None, (cells[at] for at in needed_lines))) for index, cells in values.items()}
+        has_units = measure_unit_fraction([cells[needed_lines[-1]] for cells in columns]) > 0.25
+        counts = Counter(parts.values())
+        for index in (index for index in parts if len(parts[index]) > 1 and counts[parts[index]] == 1):
+            *upper, last = parts[index]
+            needs_brackets = has_units and values[index][needed_lines[-1]] and not last.endswith((")", "]"))
+            names[index] = " ".join([*upper, f"({last})" if needs_brackets else last])
     return tuple(names)
-
-
-def _is_line_of_names(record: Sequence[str]) -> bool:
-    """Return whether the filled cells after the first are words, and not units, widths such as `20d`, or rules."""
-    labels = [cell.strip() for cell in record[1:] if cell.strip()]
-    return bool(labels) and all(label[0].isalpha() for label in labels) and _measure_unit_fraction(record) <= 0.25
 
 
 def _pad_rows_below_header(records: list[tuple[str, ...]], delimiter: str) -> list[tuple[str, ...]]:
@@ -511,14 +481,14 @@ def _choose_header(candidates: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
     """Choose the header among the lines above the data. A line of units yields to a line of names above or below it."""
     candidates = [*filterfalse(_is_name_and_value, candidates[:-1]), candidates[-1]]
     best = max(candidates, key=_score_header_candidate)
-    if _measure_unit_fraction(best) <= 0.75:  # Names such as `pH` and `count` are units too.
+    if measure_unit_fraction(best) <= 0.75:  # Names such as `pH` and `count` are units too.
         return best
     unit_indexes = [index for index, cell in enumerate(best) if index and cell.strip()]
     position = candidates.index(best)
     name_lines = [line for line in candidates[:position] if all(line[index].strip() for index in unit_indexes)] or [
         line
         for line in candidates[position + 1 : position + 2]
-        if all(line[index].strip(" \t-=_*") for index in unit_indexes) and _measure_unit_fraction(line) < 0.5
+        if all(line[index].strip(" \t-=_*") for index in unit_indexes) and measure_unit_fraction(line) < 0.5
     ]
     return max(name_lines, key=_score_header_candidate, default=best)
 
@@ -531,26 +501,21 @@ def _is_name_and_value(record: Sequence[str]) -> bool:
 def _is_unit_line(record: Sequence[str]) -> bool:
     """Return whether a line has mostly units, which are not all single letters or digits as in `Station,A`."""
     has_distinct_symbol = any(len(cell) > 1 or not cell.isalnum() for cell in record[1:] if cell)
-    return has_distinct_symbol and _measure_unit_fraction(record) > 0.5
+    return has_distinct_symbol and measure_unit_fraction(record) > 0.5
 
 
-def _measure_unit_fraction(record: Sequence[str]) -> float:
-    """Return the fraction of the filled cells after the first that are known units, or are in brackets."""
-    labels = [cell.strip() for cell in record[1:] if cell.strip(" \t-")]
-    unit_count = sum(
-        normalize_unit_symbol(label) in UNIT_IRI_BY_SYMBOL or label[0] + label[-1] in ("[]", "()") for label in labels
-    )
-    return unit_count / max(1, len(labels))
-
-
-def _score_header_candidate(record: Sequence[str]) -> tuple[bool, int]:
+def _score_header_candidate(record: Sequence[str]) -> tuple[bool, int, bool]:
     """Return a sort key by which the CSV line that is most likely the header ranks highest.
 
     More filled cells rank higher. A rule of dashes, or one device name above every column, ranks below any other
-    line.
+    line. So does a caption with one status for all columns, among lines of equal length.
     """
     filled = [cell.strip() for cell in record if cell.strip(" \t-=_*")]
-    return len(set(filled)) > 1 or len(filled) == 1, len(filled)
+    return (
+        len(set(filled)) > 1 or len(filled) == 1,
+        len(filled),
+        len(set(filled)) > 2 or bool(_TIME_NAME_REGEX.match(record[0])),
+    )
 
 
 def _parse_metadata_above_header(records: Sequence[Sequence[str]]) -> tuple[tuple[str, str], ...]:

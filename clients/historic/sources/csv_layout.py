@@ -14,9 +14,9 @@ import csv
 import json
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
-from itertools import islice, zip_longest
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from triplewire.clients.historic.errors import SourceError
@@ -34,7 +34,14 @@ from triplewire.clients.historic.plan import (
     list_optional_fields,
 )
 
-from .header_lines import find_header_lines, list_column_parts, normalize_full_name
+from .header_lines import (
+    build_name_pattern,
+    find_full_names,
+    find_outdated_names,
+    list_header_columns,
+    normalize_full_name,
+    select_needed_lines,
+)
 
 if TYPE_CHECKING:
     from _csv import Reader
@@ -55,7 +62,7 @@ BINARY_ROW_HINT: Final = "the row has binary data"
 """The explanation for a row with a bad encoding and a control character. Messages show it in place of the row."""
 _BINARY_SIGNATURE_CHARS: Final = 64
 MAX_PREAMBLE_LINES: Final = 200
-_MAX_UNIT_ROWS_BELOW_HEADER: Final = 5
+MAX_UNIT_ROWS_BELOW_HEADER: Final = 5
 _MAX_KINDS_OF_CONTROL_CHARACTERS: Final = 3
 _DIGIT_REGEX: Final = re.compile(r"[0-9]")
 # Labels with digits below the name of a time column: a width and a type such as `20d` in files of the US Geological
@@ -76,6 +83,7 @@ class ExpectedColumns:
     time_column_names: frozenset[str] = frozenset()
     times: frozenset[tuple[SourceFieldReference, TimeFormat]] = frozenset()
     has_short_rows: bool = False
+    ordered_names: tuple[str, ...] = ()
 
     def count_required_cells(self, columns: Sequence[str], delimiter: str) -> int:
         """Return the fewest cells that a valid row can have."""
@@ -98,28 +106,22 @@ class CsvLayout:
     """The last of `preamble_cells`, which are below the header."""
     first_rows: tuple[tuple[str, ...], ...] = ()
     """The first data rows, split into cells."""
-    labels: tuple[str, ...] = ()
-    header_cells: tuple[str, ...] = ()
+    header_columns: Sequence[tuple[str, ...]] = ()
+    """Each column's cells in the lines of the header, of which `main_line` has the names."""
+    main_line: int = 0
     decisive_label_count: int = 0
     """The number of first columns on which the positions of the mapped columns depend."""
+
+    @property
+    def labels(self) -> tuple[str, ...]:
+        """The labels of those first columns."""
+        return tuple(" ".join(filter(None, cells)) for cells in self.header_columns[: self.decisive_label_count])
 
 
 @dataclass(frozen=True, slots=True)
 class _CsvRecord:
     cells: tuple[str, ...]
     last_line_number: int
-
-
-@dataclass(frozen=True, slots=True)
-class _Header:
-    """The `records` from `start` to before `end`, which give the columns the names in `cells`."""
-
-    delimiter: str
-    records: Sequence[_CsvRecord]
-    start: int
-    end: int
-    cells: tuple[str, ...]
-    match_count: int
 
 
 def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = ExpectedColumns()) -> CsvLayout:
@@ -139,68 +141,56 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
             tuple(skipped),
             cells,
             first_rows=tuple(rows),
-            labels=tuple(map(_normalize_whitespace, labels)),
+            header_columns=[(_normalize_whitespace(label),) for label in labels],
             decisive_label_count=len(labels),
         )
-    headers = [
-        header
-        for delimiter in dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS))
-        if (header := _find_header(lines, replace(source, delimiter=delimiter), expected.names)) is not None
-    ]
-    if not headers:
-        return CsvLayout((), source.delimiter)
-    header = max(headers, key=lambda header: header.match_count)
-    records, delimiter = header.records, header.delimiter
-    columns = make_unique_column_names(header.cells, expected.names)
-    below = records[header.start + 1 :]
-    last_preamble_record = records[header.end - 1]
-    for record in records[header.end :][:_MAX_UNIT_ROWS_BELOW_HEADER]:
-        if not _is_unit_row_below_header(record.cells, columns, expected):
-            break
-        last_preamble_record = record
-    end = last_preamble_record.last_line_number
-    preamble = tuple(dict.fromkeys(line for line in lines[:end] if line.strip()))
-    return CsvLayout(
-        columns,
-        delimiter,
-        preamble,
-        tuple(entry.cells for entry in records if entry.last_line_number <= end),
-        unit_rows=tuple(entry.cells for entry in below if entry.last_line_number <= end),
-        first_rows=tuple(entry.cells for entry in below if entry.last_line_number > end),
-        labels=_list_labels(header, end, columns, expected),
-        header_cells=header.cells,
-        decisive_label_count=_count_decisive_labels(header.cells, columns, expected.names),
-    )
+    delimiters = dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS))
+    layouts = (each for delimiter in delimiters for each in _list_layouts(lines, delimiter, source.quote, expected))
+    return max(layouts, key=lambda each: len(expected.names & {*each.columns}), default=CsvLayout((), source.delimiter))
 
 
-def _find_header(lines: Sequence[str], source: MappingSource, names: Collection[str]) -> _Header | None:
-    """Return the line or the lines with the most of `names`, or else the first line that is not blank."""
-    records = list(_parse_records(lines, source.delimiter, source.quote))
-    if not records:
-        return None
-    ranks = [(count_header_matches(record.cells, names), any(map(str.strip, record.cells))) for record in records]
-    index = ranks.index(max(ranks))
-    header = _Header(source.delimiter, records, index, index + 1, records[index].cells, ranks[index][0])
-    if header.match_count < len(names) and (found := find_header_lines([each.cells for each in records], names)):
-        count = count_header_matches(found.names, names)
-        if count > header.match_count:
-            return _Header(source.delimiter, records, *found, count)
-    return header
+def _list_layouts(lines: Sequence[str], delimiter: str, quote: str, expected: ExpectedColumns) -> Iterator[CsvLayout]:
+    """Yield the layout whose header is the line with the most expected names, and then those with full names."""
+    records = list(_parse_records(lines, delimiter, quote))
+    table, names = tuple(record.cells for record in records), expected.names
 
+    def build_layout(main: int, end: int, name_by_index: Mapping[int, str]) -> CsvLayout:
+        cells = tuple(name_by_index.get(index, cell) for index, cell in enumerate(table[main]))
+        below = table[end:][:MAX_UNIT_ROWS_BELOW_HEADER]
+        end += _count_unit_rows(below, make_unique_column_names(cells, names), expected)
+        if 2 * sum(has_final_separator(row, len(cells)) for row in table[end:]) > len(table[end:]):
+            cells += ("",)
+        columns = make_unique_column_names(cells, names)
+        header_columns, main_line = list_header_columns(table[:end], main)
+        for index, name in enumerate(columns[: len(header_columns)]):
+            if name in expected.time_column_names:  # A time has only its name, because its offset can change.
+                header_columns[index] = ("",) * main_line + (name,) + ("",) * (end - main - 1)
+        return CsvLayout(
+            columns,
+            delimiter,
+            tuple(dict.fromkeys(line for line in lines[: records[end - 1].last_line_number] if line.strip())),
+            preamble_cells=table[:end],
+            unit_rows=table[main + 1 : end],
+            first_rows=table[end:],
+            header_columns=header_columns,
+            main_line=main_line,
+            decisive_label_count=_count_decisive_labels(cells, columns, names),
+        )
 
-def _list_labels(header: _Header, end: int, columns: Sequence[str], expected: ExpectedColumns) -> tuple[str, ...]:
-    """Return each column's cells down to the line `end`. A time has only its name, because its offset can change."""
-    lines = [record.cells for record in header.records[header.start :] if record.last_line_number <= end]
-    above = [record.cells for record in header.records[: header.start][-1:] if is_line_of_groups(record.cells, columns)]
-    labels = map(" ".join, list_column_parts([*above, *lines]))
-    return tuple(
-        name if name in expected.time_column_names else label for name, label in zip(columns, labels, strict=False)
-    )
-
-
-def is_line_of_groups(cells: Sequence[str], columns: Sequence[str]) -> bool:
-    """Return whether the line above a header labels its columns. A title or a setting would start in the first cell."""
-    return len(cells) == len(columns) and not _normalize_whitespace(cells[0]) and any(map(str.strip, cells[1:]))
+    if not table:
+        return
+    ranks = [(count_header_matches(cells, names), any(map(str.strip, cells))) for cells in table]
+    main = ranks.index(max(ranks))
+    layout = build_layout(main, main + 1, {})
+    yield layout
+    if missing_names := names.difference(layout.columns):
+        span, full_names = find_full_names(table, missing_names)
+        if span:
+            yield build_layout(max(span, key=ranks.__getitem__), span.stop, full_names)
+        candidates = [name for name in expected.ordered_names if not may_select_by_position([name])]
+        outdated_names = find_outdated_names(layout.header_columns, layout.main_line, candidates)
+        if missing_names.issubset(outdated_names.values()):  # Otherwise this is another kind of file.
+            yield build_layout(main, main + 1, outdated_names)
 
 
 def may_select_by_position(names: Iterable[str]) -> bool:
@@ -221,18 +211,24 @@ def _count_decisive_labels(cells: Sequence[str], columns: Sequence[str], names: 
     return max((index + 1 for index, text in enumerate(texts) if index in indexes or text in repeated), default=0)
 
 
-def _describe_other_header(layout: CsvLayout, expected_labels: Sequence[str]) -> str:
-    """Return the first difference between a file's labels and the expected ones, or an empty string.
-
-    An expected label that has only the column's name fits whatever the other lines say.
-    """
-    labels = layout.labels[: max(len(expected_labels), layout.decisive_label_count)]
-    for number, pair in enumerate(zip_longest(labels, expected_labels), start=1):
-        fitting_labels = (pair[0], *layout.header_cells[number - 1 : number])
-        if None in pair or normalize_full_name(pair[1]) not in map(normalize_full_name, fitting_labels):
-            label, expected_label = ("no column" if each is None else f"{each!r:.100}" for each in pair)
-            return f"at position {number} it has {label}, where the mapping expects {expected_label}"
-    return ""
+def _has_expected_header(layout: CsvLayout, expected_labels: Sequence[str]) -> bool:
+    """Return whether a file's first columns have the expected labels, apart from the lines that are not needed."""
+    columns, main = layout.header_columns[: len(expected_labels)], layout.main_line
+    labels = [f" {normalize_full_name(label)} " for label in expected_labels]
+    if not layout.decisive_label_count <= len(columns) == len(labels):
+        return False
+    for line in zip(*columns, strict=True):  # Even serial numbers or heights can show that columns have moved.
+        cells = [(f" {normalize_full_name(cell)} ", label) for cell, label in zip(line, labels, strict=True) if cell]
+        are_known = len(dict(cells)) == len(cells) > 1 and all(cell in "".join(labels) for cell, _ in cells)
+        if are_known and any(cell not in label for cell, label in cells):
+            return False
+    needed_lines = select_needed_lines(layout.header_columns[1:], main)
+    for column, label in zip(columns, labels, strict=True):
+        lines = needed_lines if labels.count(label) == 1 else select_needed_lines([column], main)
+        is_only_name = label.strip() == normalize_full_name(column[main])
+        if not is_only_name and not re.fullmatch(build_name_pattern(column, lines), label.lstrip()):
+            return False
+    return True
 
 
 def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedColumns, file_name: str) -> CsvLayout:
@@ -262,18 +258,12 @@ def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedCo
             f"{file_name}: no line has the columns {', '.join(sorted(expected.names))[:300]}; "
             f"the first has {', '.join(layout.columns)[:300]}"
         )
-    selects_by_position = layout.decisive_label_count or not source.header
-    if (
-        source.expected_header
-        and selects_by_position
-        and layout.first_rows
-        and (difference := _describe_other_header(layout, source.expected_header))
-    ):
+    is_checked = source.expected_header and layout.first_rows and (layout.decisive_label_count or not source.header)
+    if is_checked and not _has_expected_header(layout, source.expected_header):
         raise SourceError(
-            f"{file_name}: the mapping selects columns by their positions, and this file has another header: "
-            f"{difference}. Draft a mapping for this file. If the columns still mean the same, write "
-            f"expected_header = {json.dumps(layout.labels[: layout.decisive_label_count], ensure_ascii=False):.1000} "
-            "under [source], or only the columns' names if the other lines of the header vary"
+            f"{file_name}: the mapping selects columns by their positions in {list(source.expected_header)!r:.1000}, "
+            "and this file has another header. Draft a mapping for it. If the columns still mean the same, write "
+            f"expected_header = {json.dumps(layout.labels, ensure_ascii=False):.1000} under [source]"
         )
     return layout
 
@@ -294,6 +284,24 @@ def count_required_cells(columns: Sequence[str], used_names: Collection[str], de
     if not used_positions or delimiter == WHITESPACE_DELIMITER:
         return len(columns)
     return min(used_positions[-1] + 1, len(columns))
+
+
+def parse_filled_records(lines: Iterable[str], delimiter: str, limit: int, **options: Any) -> list[tuple[str, ...]]:
+    """Return the cells of the first lines, without blank lines, and without a final separator that only rows have."""
+    try:
+        reader = islice(create_csv_reader(lines, delimiter, **options), limit)
+        records = [tuple(record) for record in reader if any(map(str.strip, record))]
+    except csv.Error:
+        return []
+    width = max(map(len, records[len(records) // 2 :]), default=0)
+    if width - 1 not in map(len, records) or any(record[-1].strip() for record in records if len(record) == width):
+        return records
+    return [record[:-1] if len(record) == width else record for record in records]
+
+
+def has_final_separator(row: Sequence[str], column_count: int) -> bool:
+    """Return whether a row has one more cell than its table has columns, and that cell is empty."""
+    return len(row) == column_count + 1 and not row[-1].strip()
 
 
 def join_preamble_cells(cells: Sequence[str], count: int) -> str:
@@ -378,42 +386,40 @@ def count_header_matches(cells: tuple[str, ...], names: Collection[str]) -> int:
     )
 
 
-def _is_unit_row_below_header(cells: tuple[str, ...], columns: tuple[str, ...], expected: ExpectedColumns) -> bool:
-    """Return whether a line below the CSV header holds units or similar labels rather than data.
-
-    Such a line has neither a time in a time column nor a number in another mapped column.
-    """
-    row = dict(zip(columns, cells, strict=False))
-    times = [row[name] for name in expected.time_column_names if name in row]
-    others = [row[name] for name in expected.names - expected.time_column_names if name in row]
-    is_data_row = any(
-        _DIGIT_REGEX.search(time) and not _TIME_COLUMN_LABEL_REGEX.fullmatch(time) for time in times
-    ) or any(map(_NUMERIC_CELL_REGEX.fullmatch, others))
-    return bool(expected.time_column_names & set(columns)) and not is_data_row
+def _count_unit_rows(lines: Sequence[Sequence[str]], columns: Sequence[str], expected: ExpectedColumns) -> int:
+    """Count the lines between a header and the first time, down to the last one without a mapped number."""
+    count = 0
+    for number, cells in enumerate(lines if expected.time_column_names & set(columns) else (), start=1):
+        row = dict(zip(columns, cells, strict=False))
+        times = (row.get(name, "") for name in expected.time_column_names)
+        if any(_DIGIT_REGEX.search(time) and not _TIME_COLUMN_LABEL_REGEX.fullmatch(time) for time in times):
+            break
+        if not any(_NUMERIC_CELL_REGEX.fullmatch(row.get(name, "")) for name in expected.names):
+            count = number
+    return count
 
 
 def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedColumns:
     """Return the columns of a source that a mapping uses, and those that must hold times."""
-    names: set[str] = set()
+    names: list[str] = []
     times: set[str] = set()
     formatted_times: set[tuple[SourceFieldReference, TimeFormat]] = set()
     for expression, value_format in _iter_mapping_expressions(mapping, source):
         for reference in list_field_references(expression):
-            names.update(_list_referenced_columns(reference))
+            names += _list_referenced_columns(reference)
             term_format = value_format if reference is expression else None
             if isinstance(time_format := term_format or reference.value_format, TimeFormat):
-                names.update(zone.name for zone in list_field_references(time_format.zone_field))
+                names.extend(zone.name for zone in list_field_references(time_format.zone_field))
                 times.update(_list_referenced_columns(reference))
                 formatted_times.add((reference, time_format))
-    names.update(
+    names.extend(
         reference.name for each in mapping.sources if each.name == source for reference, _ in (*each.keep, *each.drop)
     )
     # A row without an optional time, such as the date of a repair, is not a row of units.
     times -= {field.name for rule in mapping.rules if rule.source_name == source for field in rule.skip_if_null_fields}
     has_entities = any(isinstance(field, FilteredField) for field in list_optional_fields(mapping, source))
-    return ExpectedColumns(
-        frozenset(names - {FILE_NAME_FIELD}), frozenset(times), frozenset(formatted_times), has_short_rows=has_entities
-    )
+    ordered = tuple(name for name in dict.fromkeys(names) if name != FILE_NAME_FIELD)
+    return ExpectedColumns(frozenset(ordered), frozenset(times), frozenset(formatted_times), has_entities, ordered)
 
 
 def _iter_mapping_expressions(

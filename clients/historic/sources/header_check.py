@@ -31,7 +31,7 @@ def read_decisive_labels(source: MappingSource, expected: ExpectedColumns) -> tu
                 text = "".join(islice(read_csv_lines(files[0], source.encoding), MAX_PREAMBLE_LINES))
                 layout = detect_layout(text, source, expected)
                 if expected.names <= set(layout.columns) or path == source.path:
-                    return layout.labels[: layout.decisive_label_count]
+                    return layout.labels
     return ()
 
 

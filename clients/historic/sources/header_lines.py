@@ -1,71 +1,98 @@
 """Names columns by a header of several lines, such as a line of devices, one of quantities and one of units.
 
-A column's *full name* is its cells in those lines, from top to bottom. The first line may name a group of columns only
-once, as a spreadsheet does with merged cells. A mapping may put any part of a full name in brackets, so that it can
-write the unit as usual: `Battery Voltage (V)`.
+A column's *full name* is its cells in some of those lines, from top to bottom, with any part in brackets, as in
+`Battery Voltage (V)`. The first line may name a group of columns only once, as a spreadsheet does with merged cells.
+
+Beside the main line, a line is *needed* if it tells columns apart without numbers or dates, or has the units below
+such lines. Any other line, such as a status or a total, may change from one export to the next.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping, Sequence
-from itertools import zip_longest
-from typing import Final, NamedTuple
+from collections.abc import Collection, Sequence
+from itertools import combinations, starmap, zip_longest
+from typing import Final
 
-MAX_HEADER_LINES: Final = 4
-_NUMBERED_NAME_REGEX: Final = re.compile(r".* \([0-9]+\)")
+from triplewire.clients.historic.units import measure_unit_fraction
+
+_MAX_HEADER_LINES: Final = 4
+# Matches `51 kWh`, `Total 51.5`, `14/05` and `May 2026`, but no name such as `Inverter 2`, `PM2.5` or `1/min`.
+_NUMBER_OR_DATE_REGEX: Final = re.compile(r"^\W*\d+(?![\w/])|(?<![\w.])\d+[-.,:/]\d|\b(?:19|20)\d\d\b")
 _PUNCTUATION_REGEX: Final = re.compile(r"[\s()\[\]\ufeff]+")
 
 
-class HeaderLines(NamedTuple):
-    """The range of the lines that are a header, and the name of each column, as the mapping spells it."""
+def list_header_columns(lines: Sequence[Sequence[str]], main: int) -> tuple[list[tuple[str, ...]], int]:
+    """Return each column's cells in the header that ends `lines`, and the index of its line `main` among those."""
+    # The line above can have groups of columns. A title or a setting would start in the first cell.
+    above = [line for line in lines[:main][-1:] if len(line) == len(lines[main]) and not line[0].strip("\ufeff \t")]
+    return _list_columns([*above, *lines[main:]]), len(above)
 
-    start: int
-    end: int
-    names: tuple[str, ...]
 
-
-def list_column_parts(lines: Sequence[Sequence[str]]) -> list[list[str]]:
-    """Return the filled cells that each column has in the lines of a header."""
+def _list_columns(lines: Sequence[Sequence[str]]) -> list[tuple[str, ...]]:
     first, *others = ([" ".join(cell.split()) for cell in line] for line in lines)
     groups = list(first)
     for index in range(2, len(groups)):  # The first column has the time, and starts no group.
         groups[index] = groups[index] or groups[index - 1]
     columns = zip_longest(first, groups, *others, fillvalue="")
-    return [list(filter(None, (group if any(below) else own, *below))) for own, group, *below in columns]
+    return [(group if any(below) else own, *below) for own, group, *below in columns]
 
 
-def normalize_full_name(name: str) -> str:
+def normalize_full_name(*parts: str) -> str:
     """Return a text that is equal for all spellings of a full name. Letter case counts, because mW is not MW."""
-    return _PUNCTUATION_REGEX.sub(" ", name).strip()
+    return _PUNCTUATION_REGEX.sub(" ", " ".join(parts)).strip()
 
 
-def find_header_lines(lines: Sequence[Sequence[str]], names: Collection[str]) -> HeaderLines | None:
-    """Return the consecutive lines that give the most of `names` as full names, or None if no lines give any.
+def select_needed_lines(columns: Sequence[Sequence[str]], main: int) -> list[int]:
+    """Return the indexes of the lines of `columns` that are needed. Of equally useful lines, the upper ones are."""
+    lines = dict(enumerate(zip(*columns, strict=True)))
+    words = [at for at, line in lines.items() if not any(map(_NUMBER_OR_DATE_REGEX.search, line))]
+    choices = ({main, *others} for size in range(_MAX_HEADER_LINES - 1) for others in combinations(words, size))
+    best = max(choices, key=lambda choice: len({tuple(column[at] for at in choice) for column in columns}))
+    units = [at for at, line in lines.items() if at > main and measure_unit_fraction(("", *line)) > 0.25]
+    return sorted({*best, *(at for at in units[:1] if at > max(best))})
 
-    The other `names`, such as that of the time, can be a single cell in any of these lines.
-    """
+
+def build_name_pattern(column: Sequence[str], needed_lines: Collection[int]) -> str:
+    """Return a regular expression for a column's normalized name and a space, with any text for unneeded lines."""
+    cells = (re.escape(f"{normalize_full_name(cell)} ".lstrip()) for cell in column)
+    return re.sub("\0+", "(?:.* )?", "".join(cell if at in needed_lines else "\0" for at, cell in enumerate(cells)))
+
+
+def find_full_names(lines: Sequence[Sequence[str]], names: Collection[str]) -> tuple[range, dict[int, str]]:
+    """Return the lines that give the most of `names` as full names, and those names by the index of their column."""
     spellings = {normalize_full_name(name): name for name in sorted(names)}
     starts = {" ".join(words[:count]) for words in map(str.split, spellings) for count in range(1, len(words))}
-    best, best_count = None, 0
-    for start, line in enumerate(lines):
-        if starts.isdisjoint(map(normalize_full_name, line)):
-            continue
-        for end in range(start + 2, min(start + MAX_HEADER_LINES, len(lines)) + 1):
-            columns = list_column_parts(lines[start:end])
-            count = sum(len(parts) > 1 and normalize_full_name(" ".join(parts)) in spellings for parts in columns)
-            if count > best_count:
-                cells = (_name_column(number, parts, spellings) for number, parts in enumerate(columns, start=1))
-                best = HeaderLines(start, end, tuple(cells))
-                best_count = count
+    best: tuple[range, dict[int, str]] = range(0), {}
+    for start in (index for index, line in enumerate(lines) if starts.intersection(map(normalize_full_name, line))):
+        below = range(start + 1, len(lines))[: _MAX_HEADER_LINES + 2]
+        for others in (each for size in range(1, _MAX_HEADER_LINES) for each in combinations(below, size)):
+            texts = starmap(normalize_full_name, _list_columns([lines[index] for index in (start, *others)]))
+            name_by_index = {index: spellings[text] for index, text in enumerate(texts) if text in spellings}
+            if len(set(name_by_index.values())) > len(set(best[1].values())):
+                best = range(start, others[-1] + 1), name_by_index
     return best
 
 
-def _name_column(number: int, parts: Sequence[str], spellings: Mapping[str, str]) -> str:
-    """Return the mapping's name of a column, or the cell that it numbers, as in `unit (2)`, or else the full name."""
-    full_name = " ".join(parts)
-    for text in map(normalize_full_name, (full_name, f"column {number}", *parts)):
-        if text in spellings:
-            return spellings[text]
-    numbered = {name.rpartition(" (")[0] for name in spellings.values() if _NUMBERED_NAME_REGEX.fullmatch(name)}
-    return next((part for part in parts if part in numbered), full_name)
+def find_outdated_names(columns: Sequence[Sequence[str]], main: int, names: Sequence[str]) -> dict[int, str]:
+    """Return the `names` that fit a column apart from unneeded lines, which 1.1.0 put into names, by its index."""
+    needed_lines = select_needed_lines(columns[1:], main)
+    best = _match_names(columns, needed_lines, names)
+    # A line of numbers that are still the same, such as serial numbers, says more than the order of the names.
+    for line in range(len(columns[0]) if best else 0):
+        if len(stricter := _match_names(columns, [*needed_lines, line], names)) >= len(best):
+            needed_lines, best = [*needed_lines, line], stricter
+    return best
+
+
+def _match_names(columns: Sequence[Sequence[str]], lines: Collection[int], names: Sequence[str]) -> dict[int, str]:
+    texts = {name: f"{normalize_full_name(name)} " for name in names}
+    patterns = [build_name_pattern(column, lines) for column in columns]
+    name_by_index: dict[int, str] = {}
+    for pattern in map(re.compile, dict.fromkeys(patterns)):
+        indexes = [index for index, other in enumerate(patterns) if other == pattern.pattern]
+        fitting = [name for name in names if pattern.fullmatch(texts[name])]
+        # Names that differ only in totals or dates were drafted in the order of their columns.
+        if len(fitting) == len(indexes) and (len(indexes) == 1 or all(re.search(r"\d", name) for name in fitting)):
+            name_by_index.update(zip(indexes, fitting, strict=True))
+    return name_by_index

@@ -191,8 +191,8 @@ FILES_BY_PRODUCER = {
         ";SN: 2110001;SN: 2110001\r\n;SB 5000;SB 5000\r\n;2110001;2110001\r\n;Total yield;Power\r\n;Counter;Analog\r\n"
         "dd.MM.yyyy HH:mm:ss;kWh;kW\r\n13.05.2024 12:00:00;1234,567;3,210\r\n",
         [
-            ("data", "Power%20Analog", "2024-05-13T12:00:00Z", 3.21, "KiloW"),
-            ("data", "Total%20yield%20Counter", "2024-05-13T12:00:00Z", 1234.567, "KiloW-HR"),
+            ("data", "Power", "2024-05-13T12:00:00Z", 3.21, "KiloW"),
+            ("data", "Total%20yield", "2024-05-13T12:00:00Z", 1234.567, "KiloW-HR"),
         ],
     ),
     "Fronius Solar.web": (

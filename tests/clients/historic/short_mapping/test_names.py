@@ -19,7 +19,7 @@ from triplewire.clients.historic.short_mapping.names import (
     ResourceIriSpec,
 )
 from triplewire.clients.historic.short_mapping.table import ConfigTable
-from triplewire.clients.historic.short_mapping.units import UNIT_IRI_BY_SYMBOL
+from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL
 
 BASE = "https://example.org/"
 RESOLVER = ResourceIriResolver(

@@ -64,7 +64,7 @@ def test_draft_reads_the_same_columns_wherever_an_export_has_them(tmp_path, layo
 def test_export_with_another_unit_is_refused(tmp_path, layout):
     mapping = save_draft(write_export(tmp_path / "may.csv", VALUES, layout))
     columns = [(device, name, "kW" if unit == "W" else unit) for device, name, unit in VALUES]
-    with pytest.raises(SourceError, match="kW"):
+    with pytest.raises(SourceError, match=r"Power \(?W"):
         read_meanings(mapping, write_export(tmp_path / "june.csv", columns, layout))
 
 

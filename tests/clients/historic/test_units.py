@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from triplewire.clients.historic.short_mapping.units import (
+from triplewire.clients.historic.units import (
     QUDT_UNIT,
     UNIT_IRI_BY_SYMBOL,
 )
@@ -28,7 +28,7 @@ def test_common_symbols_map_to_qudt_units(symbol, name):
 
 
 def test_no_symbol_is_listed_for_two_units():
-    from triplewire.clients.historic.short_mapping.units import _SYMBOLS_BY_UNIT
+    from triplewire.clients.historic.units import _SYMBOLS_BY_UNIT
 
     symbols = [symbol for result in _SYMBOLS_BY_UNIT.values() for symbol in result]
     assert len(symbols) == len(set(symbols))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import unicodedata
+from collections.abc import Sequence
 from typing import Final
 
 QUDT_UNIT = "http://qudt.org/vocab/unit/"
@@ -121,3 +122,12 @@ def normalize_unit_symbol(text: str) -> str:
         if spelling in UNIT_IRI_BY_SYMBOL:
             return spelling
     return _SYMBOL_BY_LOWERCASE.get(symbol.lower(), symbol) if symbol.isupper() or symbol.islower() else symbol
+
+
+def measure_unit_fraction(record: Sequence[str]) -> float:
+    """Return the fraction of the filled cells after the first that are known units, or are in brackets."""
+    labels = [cell.strip() for cell in record[1:] if cell.strip(" \t-")]
+    unit_count = sum(
+        normalize_unit_symbol(label) in UNIT_IRI_BY_SYMBOL or label[0] + label[-1] in ("[]", "()") for label in labels
+    )
+    return unit_count / max(1, len(labels))

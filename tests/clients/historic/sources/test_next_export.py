@@ -1,0 +1,179 @@
+"""Next month's export is read with this month's mapping, unless its columns have really moved."""
+
+import json
+from dataclasses import dataclass
+from random import Random
+from urllib.parse import unquote
+
+import pytest
+from support.drafts import list_readings
+from support.spark import shared_session
+
+from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.mappings import read_mapping
+from triplewire.clients.historic.part_files import NQuadsPartFiles
+from triplewire.clients.historic.plain.preview import preview_files
+from triplewire.clients.historic.plain.run import run_mapping_without_spark
+from triplewire.clients.historic.plan import override_source_paths
+from triplewire.clients.historic.short_mapping.drafting import draft_mapping
+
+UNITS = {"Level": "m", "Flow": "m3/s", "Power": "kW"}
+MONTHS = {5: "May", 6: "June"}
+
+
+@dataclass
+class Report:
+    """A kind of export. Each column is a place, a quantity and a value, which tells what column was read."""
+
+    columns: list[tuple[str, str, float]]
+    above: list[str]
+    below: list[str]
+
+    @classmethod
+    def choose(cls, rng):
+        quantities = rng.choice([rng.sample, lambda names, k: rng.choices(names, k=k)])(list(UNITS), k=3)
+        places = rng.sample(["North", "Inverter 2", "Roof"], 3)
+        columns = list(zip(places, quantities, [11.5, 22.5, 33.5], strict=True))
+        above = rng.sample(["title", "period", "totals", "status"], rng.randint(0, 2))
+        below = rng.sample(["status", "units", "totals", "day"], rng.randint(0, 3))
+        line = rng.choice(["places", "places", "serial numbers", None])
+        if line and rng.random() < 0.5:
+            above.append(line)
+        elif line:
+            below.insert(rng.randint(0, len(below)), line)
+        return cls(columns, above, below)
+
+    def write(self, path, month, columns, end=""):
+        places, quantities, values = zip(*columns, strict=True)
+        lines = {
+            "title": [f"Report for {MONTHS[month]}", "", "", ""],
+            "period": ["", f"{MONTHS[month]} 2026", "", ""],
+            "totals": ["", *(str(value * month) for value in values)],
+            "status": ["Data status", *["Approved" if month == 5 else "Provisional"] * 3],
+            "day": ["Last checked", *(f"{int(value) // 2} {MONTHS[month]}" for value in values)],
+            "units": ["Unit", *map(UNITS.get, quantities)],
+            "places": ["", *places],
+            "serial numbers": ["", *(f"SN {int(value)}.7" for value in values)],
+            "names": ["time", *quantities],
+        }
+        header = [",".join(lines[name]) for name in (*self.above, "names", *self.below)]
+        rows = [f"2026-0{month}-14T0{hour}:00:00Z,{','.join(map(str, values))}{end}" for hour in range(4)]
+        path.write_text("\n".join([*header, *rows, ""]))
+        return path
+
+
+def read_properties(mapping_file, path):
+    """Return the property and the unit of each value."""
+    mapping = read_mapping(mapping_file)
+    preview = preview_files(override_source_paths(mapping, {mapping.sources[0].name: str(path)}))
+    return {(value, unquote(name), unit) for _, name, _, value, unit in list_readings(preview)}
+
+
+@pytest.mark.slow
+@pytest.mark.promise_cases(6)
+@pytest.mark.parametrize("first_seed", range(0, 200, 20))
+def test_each_reading_keeps_its_property_unless_the_file_is_refused_for_moved_columns(tmp_path, first_seed):
+    for rng in map(Random, range(first_seed, first_seed + 20)):
+        report = Report.choose(rng)
+        may, june, mapping = tmp_path / "may.csv", tmp_path / "june.csv", tmp_path / "may.toml"
+        mapping.write_text(draft_mapping(report.write(may, 5, report.columns)).text)
+        expected = read_properties(mapping, may)
+        assert len(expected) == len({name for _, name, _ in expected}) == 3, report
+        for value, name, _ in expected:
+            place, quantity, _ = next(column for column in report.columns if column[2] == value)
+            assert set(name.split()) <= {quantity, *place.split(), "(1)", "(2)", "(3)"}, report
+            assert name == quantity or len({column[1] for column in report.columns}) < 3, report
+        assert draft_mapping(report.write(may, 5, report.columns, end=",")).text == mapping.read_text(), report
+        may.unlink()
+
+        report.write(june, 6, report.columns, end=rng.choice(["", ",", ", "]))
+        assert read_properties(mapping, june) == expected, report
+        (tmp_path / "june.toml").write_text(draft_mapping(june).text)
+        assert read_properties(tmp_path / "june.toml", june) == expected, report
+
+        moved = rng.sample(report.columns, 3)
+        has_places = {"places", "serial numbers"} & {*report.above, *report.below}
+        if has_places or len({column[1] for column in moved}) == 3:  # Otherwise no line need show the move.
+            try:
+                assert read_properties(mapping, report.write(june, 6, moved)) == expected, (report, moved)
+            except SourceError:
+                assert moved != report.columns
+                assert "expected_header" in mapping.read_text(), report
+
+
+def write_mapping(folder, values, expected_header=None):
+    observations = ", ".join(f'{{ property = "p{index}", value = "{value}" }}' for index, value in enumerate(values))
+    (folder / "m.toml").write_text(f"""
+        base = "http://e/"
+        sensor = "s"
+        time = {{ column = "time" }}
+        observation = [{observations}]
+        [source]
+        path = "may.csv"
+        {f"expected_header = {json.dumps(expected_header)}" if expected_header else ""}""")
+    return folder / "m.toml"
+
+
+def write_export(path, header, end=""):
+    path.write_text(header.replace("|", "\n") + "".join(f"\n2026-05-14T0{hour}:00:00Z,1.5,2.5{end}" for hour in (1, 2)))
+    return path
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        # as 1.0.0 drafted
+        (",May 2026,|time,T,T", ["T (1)", "T (2)"], None, ",June 2026,|time,T,T", "time,rh,T"),
+        ("time,T,T|,in,out|,ok,ok", ["T (1)", "T (2)"], None, "time,T,T|,in,out|,new,new", "time,T,T|,out,in|,new,new"),
+        (",10 m,50 m|time,v,v", ["v (1)", "v (2)"], None, ",10 m,50 m|time,v,v|,ok,ok", ",50 m,10 m|time,v,v"),
+        # as 1.1.0 drafted
+        ("", ["T (1)", "T (2)"], ["time", "May 2026 T", "May 2026 T"], ",June 2026,|time,T,T", "time,rh,T"),
+        ("", ["T (1)", "T (2)"], ["time", "T good", "T good"], "time,T,T|,good,new", "time,T,rh|,good,good"),
+        ("", ["Level good (m)", "Flow good (m3/s)"], None, "time,Level,Flow|,new,good|,m,m3/s",
+         "time,Level,Flow|,new,new|,cm,l/s"),
+        ("", ["T in good", "T out good"], None, "time,T,T|,in,out|,new,new", "time,T,T|,in,roof|,new,new"),
+        ("", ["51.5 kWh", "52.5 kWh"], None, ",52.5,61.5|time,kWh,kWh", ",52.5,61.5|time,kWh,kW"),
+        ("", ["T 4712 good", "T 4711 good"], None, "time,T,T|,4712,4711|,new,new", "time,T,rh|,4711,4712"),
+        ("", ["North T", "South T"], None, ",North,South|time,T,T", ",East,|time,T,T"),
+    ],
+)  # fmt: skip
+def test_mapping_of_an_earlier_release_reads_the_next_export(tmp_path, case):
+    may, values, expected_header, june, refused = case
+    mapping = write_mapping(tmp_path, values, expected_header)
+    if may:
+        write_export(tmp_path / "may.csv", may)
+    assert read_properties(mapping, write_export(tmp_path / "june.csv", june)) == {(1.5, "p0", ""), (2.5, "p1", "")}
+    with pytest.raises(SourceError):
+        read_properties(mapping, write_export(tmp_path / "june.csv", refused))
+
+
+def test_position_is_not_taken_for_an_outdated_name(tmp_path):
+    with pytest.raises(SourceError):
+        read_properties(write_mapping(tmp_path, ["T (2)"]), write_export(tmp_path / "june.csv", "time,T,rh|,new,new"))
+
+
+def test_outdated_names_follow_their_serial_numbers(tmp_path):
+    mapping = write_mapping(tmp_path, ["T 4711 good", "T 4712 good"])
+    june = write_export(tmp_path / "june.csv", "time,T,T|,4712,4711|,new,new")
+    assert read_properties(mapping, june) == {(2.5, "p0", ""), (1.5, "p1", "")}
+
+
+@pytest.mark.parametrize("end", ["", ";"])
+def test_hours_as_columns_are_refused_whatever_ends_the_rows(tmp_path, end):
+    rows = "".join(f'"{day}/09/2025";"0,114";"0,121";"0,128"{end}\n' for day in (14, 15))
+    (tmp_path / "meter.csv").write_text(f"Giorno;00:00-01:00;01:00-02:00;02:00-03:00\n{rows}")
+    with pytest.raises(SourceError, match="melt"):
+        draft_mapping(tmp_path / "meter.csv")
+
+
+@pytest.mark.slow
+def test_spark_reads_a_changed_status_and_a_final_separator_alike(tmp_path, tmp_path_factory):
+    from triplewire.clients.historic.mapping_run import run_mapping
+
+    mapping = read_mapping(write_mapping(tmp_path, ["Level good (m)", "Flow good (m3/s)"]))
+    paths = {"may.csv": str(write_export(tmp_path / "june.csv", "time,Level,Flow|,new,new|,m,m3/s", end=","))}
+    run_mapping(shared_session(tmp_path_factory), mapping, paths, str(tmp_path / "spark"))
+    run_mapping_without_spark(mapping, paths, str(tmp_path / "plain"))
+    spark, plain = (sorted(NQuadsPartFiles(str(tmp_path / name)).read_lines()) for name in ("spark", "plain"))
+    assert spark == plain
+    assert sum(b"hasSimpleResult" in line for line in plain) == 4
