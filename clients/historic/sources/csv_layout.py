@@ -15,6 +15,7 @@ import json
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
@@ -118,12 +119,6 @@ class CsvLayout:
         return tuple(" ".join(filter(None, cells)) for cells in self.header_columns[: self.decisive_label_count])
 
 
-@dataclass(frozen=True, slots=True)
-class _CsvRecord:
-    cells: tuple[str, ...]
-    last_line_number: int
-
-
 def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = ExpectedColumns()) -> CsvLayout:
     """Detect a CSV file's delimiter, header and other leading non-data lines from `text`, the start of the file.
 
@@ -132,8 +127,8 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
     lines = re.split(r"\r\n?|\n", text, maxsplit=MAX_PREAMBLE_LINES)[:MAX_PREAMBLE_LINES]
     if not source.header:
         skipped = lines[: source.skip_lines]
-        cells = tuple(record.cells for record in _parse_records(skipped, source.delimiter, source.quote))
-        rows = (record.cells for record in _parse_records(lines[source.skip_lines :], source.delimiter, source.quote))
+        cells = tuple(_parse_records(skipped, source.delimiter, source.quote).values())
+        rows = _parse_records(lines[source.skip_lines :], source.delimiter, source.quote).values()
         labels = next((line for line in reversed(cells) if any(map(str.isalnum, "".join(line)))), ())
         return CsvLayout(
             source.columns,
@@ -151,8 +146,8 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
 
 def _list_layouts(lines: Sequence[str], delimiter: str, quote: str, expected: ExpectedColumns) -> Iterator[CsvLayout]:
     """Yield the layout whose header is the line with the most expected names, and then those with full names."""
-    records = list(_parse_records(lines, delimiter, quote))
-    table, names = tuple(record.cells for record in records), expected.names
+    records = _parse_records(lines, delimiter, quote)
+    table, names = tuple(records.values()), expected.names
 
     def build_layout(main: int, end: int, name_by_index: Mapping[int, str]) -> CsvLayout:
         cells = tuple(name_by_index.get(index, cell) for index, cell in enumerate(table[main]))
@@ -168,7 +163,7 @@ def _list_layouts(lines: Sequence[str], delimiter: str, quote: str, expected: Ex
         return CsvLayout(
             columns,
             delimiter,
-            tuple(dict.fromkeys(line for line in lines[: records[end - 1].last_line_number] if line.strip())),
+            tuple(dict.fromkeys(line for line in lines[: list(records)[end - 1]] if line.strip())),
             preamble_cells=table[:end],
             unit_rows=table[main + 1 : end],
             first_rows=table[end:],
@@ -312,15 +307,15 @@ def join_preamble_cells(cells: Sequence[str], count: int) -> str:
     return re.sub(PADDING_REGEX_CLASS, "", CELL_SENTINEL.join([*cells, *[""] * count][:count]))
 
 
-def _parse_records(lines: Sequence[str], delimiter: str, quote: str) -> Iterator[_CsvRecord]:
+def _parse_records(lines: Sequence[str], delimiter: str, quote: str) -> dict[int, tuple[str, ...]]:
+    """Return the cells of each record up to the first invalid one, by the number of its last line."""
     quote_options: dict[str, Any] = {"quotechar": quote} if quote else {"quoting": csv.QUOTE_NONE}
     reader = create_csv_reader((f"{line}\n" for line in lines), delimiter, **quote_options)
-    try:
-        for cells in islice(reader, MAX_PREAMBLE_LINES):
-            if cells:
-                yield _CsvRecord(tuple(cells), reader.line_num)
-    except csv.Error:
-        return
+    records = {}
+    with suppress(csv.Error):
+        for cells in filter(None, islice(reader, MAX_PREAMBLE_LINES)):
+            records[reader.line_num] = tuple(cells)
+    return records
 
 
 def create_csv_reader(lines: Iterable[str], delimiter: str, **options: Any) -> Reader:
