@@ -16,6 +16,9 @@ remaining ties, so that the pages of a ranking fit together. There are two ways 
 2. Otherwise all rows are joined, and a filter drops each row whose key is a long text or an IRI that enough earlier
    rows beat.
 
+If a large share of the rows tie in the first key, Python is quicker than Oxigraph only at ordering long texts and IRIs.
+So if the first rows have none among their keys, Oxigraph sorts all rows by all keys.
+
 The order is that of `broker/wire/sort_keys.py`. SPARQL's `<` and `>` are only a quick test that excludes most matches.
 
 The broker's process plans a ranking, and sends the plan to the process that evaluates the query.
@@ -57,6 +60,11 @@ _Results: TypeAlias = QuerySolutions | QueryBoolean | QueryTriples
 
 _MIN_ROWS_PER_TOP_ROW = 32  # a row of the table costs about as much as sorting this many numbers
 _MAX_TIES_WITHOUT_JOIN = 1000  # Oxigraph sorts by one key with few values about as fast as it reads that key
+_MIN_KEY_COUNT = 12  # with fewer values of the first key, ordering the ties costs more than sorting all rows
+_COARSE_FUNCTIONS = frozenset(
+    {"YEAR", "MONTH", "BOUND", "LANG", "DATATYPE", "IF", "IN", "NOT IN", "CONTAINS", "STRSTARTS", "STRENDS", "REGEX"}
+)
+_BOOLEAN_OPERATORS = frozenset({"=", "!=", "<", ">", "<=", ">=", "&&", "||"})
 _MAX_INLINE_CHARS = 15  # Oxigraph has no need to look up such a text
 _SKIPPED_ROWS_PER_CHUNK = 64
 # Python reads some rows before a page, because they may tie with its first row.
@@ -73,9 +81,7 @@ _KEEP_FUNCTION = NamedNode("urn:x-triplewire:may-be-top-row")
 _CELL_FUNCTION = NamedNode("urn:x-triplewire:top-row-cell")
 _NUMERIC_AGGREGATES = frozenset({"COUNT", "SUM", "AVG"})
 # Oxigraph sorts these faster than Python could test them.
-_QUICKLY_SORTED_DATATYPES = Literal(
-    " ".join(XSD + name for name in ("integer", "decimal", "double", "float", "date", "dateTime"))
-)
+_QUICKLY_SORTED_DATATYPES = tuple(XSD + name for name in ("integer", "decimal", "double", "float", "date", "dateTime"))
 # The relative error with which Oxigraph may compare a number of each datatype with a double.
 _ERROR_BY_NUMERIC_DATATYPE = {
     f"{XSD}integer": 1e-12,
@@ -109,6 +115,13 @@ class _KeyPattern(NamedTuple):
     candidates: MarkedText
 
 
+class _FullSort(NamedTuple):
+    """The queries for some unsorted candidates of a ranking, and for its rows as Oxigraph sorts them."""
+
+    first_candidates: MarkedText
+    rows: MarkedText
+
+
 class _Ranking(NamedTuple):
     """The plan of one ranking. A candidate has the ranking's columns, and then those keys that are no columns.
 
@@ -125,6 +138,7 @@ class _Ranking(NamedTuple):
         key_pattern: The pattern from which the joins can start instead.
         skipped_count: The number of candidates that Oxigraph can skip, as they are unlikely to tie with a wanted row.
         later_candidates: `all_candidates` without those.
+        full_sort: The alternative to all of that, if a large share of the rows may tie in the first key.
     """
 
     columns: tuple[str, ...]
@@ -139,6 +153,7 @@ class _Ranking(NamedTuple):
     key_pattern: _KeyPattern | None
     skipped_count: int
     later_candidates: MarkedText
+    full_sort: _FullSort | None
 
     def encode_first_key(self, key: Term | None) -> bytes:
         """Return bytes that sort like a value of the first key."""
@@ -276,11 +291,18 @@ class _RankingPlanner:
         limit = 0 if select.limit is None else int(select.limit.text)
         if not limit or limit * _MIN_ROWS_PER_TOP_ROW > estimate.rows:
             return False
+        if (select.distinct or select.reduced) and estimate.different_rows <= limit and not self._is_key_in_columns():
+            return False  # Python would read all rows in search of further ones
         if len(select.order_by) > 1:
             return True
         if isinstance(self._first_key, tree.FunctionCall) and self._first_key.name in _NUMERIC_AGGREGATES:
             return False
+        if self._has_few_keys():
+            return False
         return estimate.has_join or estimate.rows <= estimate.key_count * _MAX_TIES_WITHOUT_JOIN
+
+    def _is_key_in_columns(self) -> bool:
+        return self.select.order_by[0].expression.is_function_of(self._columns)
 
     def plan(self, number: int, query_rewriter: SparqlTextRewriter, translate: Translator) -> _Ranking:
         """Plan the ranking, and put the placeholder with this number in its place. Raise the errors of `translate`."""
@@ -333,7 +355,31 @@ class _RankingPlanner:
             key_pattern=key_pattern,
             skipped_count=skipped_count,
             later_candidates=later_candidates,
+            full_sort=self._plan_full_sort(projection, translate),
         )
+
+    def _has_few_keys(self) -> bool:
+        """Check whether the first key is likely to have only a few values."""
+        match self._first_key:
+            case tree.FunctionCall(name) if name in _COARSE_FUNCTIONS:
+                return True
+            case tree.BinaryOperationChain(operators) if not _BOOLEAN_OPERATORS.isdisjoint(operators):
+                return True
+        return self._estimate.key_count < _MIN_KEY_COUNT
+
+    def _plan_full_sort(self, projection: Mapping[str, str], translate: Translator) -> _FullSort | None:
+        select = self.select
+        begins_with_unbound = self._estimate.may_lack_key and not select.order_by[0].descending
+        if len(select.order_by) == 1 or not (self._has_few_keys() or begins_with_unbound):
+            return None
+        assert select.order_by_text_span is not None
+        slice_end = max(number.end_offset for number in (select.limit, select.offset) if number is not None)
+        modifiers = self._rewriter.text_between(select.order_by_text_span[0], slice_end)
+        columns_text = "DISTINCT " if select.distinct or select.reduced else ""
+        columns_text += " ".join(projection[name] for name in self._columns)
+        first = self._format_query(" ".join(projection.values()), self._format_body(f"LIMIT {_TRIAL_MATCHES}"))
+        rows = self._format_query(columns_text, self._format_body(modifiers))
+        return _FullSort(_to_marked_text(translate(first, hash_join_bytes=0)), _to_marked_text(translate(rows)))
 
     def _count_skipped_candidates(self, start: int) -> int:
         if self.select.distinct or self.select.reduced:
@@ -369,10 +415,11 @@ class _RankingPlanner:
 
     def _format_text_filter(self, key: str) -> str:
         select = self.select
-        if (select.distinct or select.reduced) and not select.order_by[0].expression.is_function_of(self._columns):
+        if (select.distinct or select.reduced) and not self._is_key_in_columns():
             return ""  # many better keys can belong to one row
         # Each use of the variable reads its text from the store again, so IN would be slower than CONTAINS.
-        is_quick = f"COALESCE( CONTAINS ( {_QUICKLY_SORTED_DATATYPES} , STR ( DATATYPE ( ?{key} ) ) ) , false )"
+        datatypes = Literal(" ".join(_QUICKLY_SORTED_DATATYPES))
+        is_quick = f"COALESCE( CONTAINS ( {datatypes} , STR ( DATATYPE ( ?{key} ) ) ) , false )"
         return f"FILTER ( COALESCE( IF ( {is_quick} , true , {_KEEP_FUNCTION} ( ?{key} ) ) , true ) )"
 
     def _plan_key_pattern(self, columns_text: str, order: str, translate: Translator) -> _KeyPattern | None:
@@ -496,6 +543,10 @@ class _HelperRunner:
 
 def _find_rows(ranking: _Ranking, runner: _HelperRunner) -> list[Row]:
     """Return the rows of a ranking, in order."""
+    if ranking.full_sort is not None:
+        candidates = runner.select(ranking.full_sort.first_candidates)
+        if all(_is_quickly_sorted(row[position]) for row in candidates for position in ranking.key_positions):
+            return list(runner.select(ranking.full_sort.rows))
     pattern = ranking.key_pattern
     if pattern is not None:
         format_matches = partial(_format_matches, pattern.variables, runner.build_text(pattern.matches))
@@ -503,6 +554,14 @@ def _find_rows(ranking: _Ranking, runner: _HelperRunner) -> list[Row]:
             rows = _find_rows_within_bound(ranking, pattern, runner, format_matches)
             return _find_rows_among_all(ranking, runner, must_order_ties=True) if rows is None else rows
     return _find_rows_among_all(ranking, runner, must_order_ties=len(ranking.descending) > 1)
+
+
+def _is_quickly_sorted(key: Term | None) -> bool:
+    """Check whether Oxigraph can compare a key without reading it from the store."""
+    if not isinstance(key, Literal):
+        return key is None
+    is_short = len(key.value) <= _MAX_INLINE_CHARS and key.language is None
+    return is_short or key.datatype.value in _QUICKLY_SORTED_DATATYPES
 
 
 def _format_matches(variables: Sequence[str], group: str, test: str, modifiers: str = "") -> str:

@@ -32,12 +32,16 @@ class LargeRanking(NamedTuple):
         rows: The estimated number of the rows among which it selects.
         key_count: The estimated number of the values of its first key.
         has_join: Whether the query has more than one operand.
+        different_rows: The estimated number of the combinations of its columns' values.
+        may_lack_key: Whether a variable of its first key can be unbound.
     """
 
     position: int
     rows: float
     key_count: float
     has_join: bool
+    different_rows: float
+    may_lack_key: bool
 
 
 class QueryJoins:
@@ -122,8 +126,16 @@ class QueryJoins:
         for position, select in enumerate(node for node in self._nodes if isinstance(node, Select)):
             plan = plan_by_offset.get(select.written_where.start_offset) if _is_ranking(select) else None
             if plan is not None and (rows := estimate_ranked_rows(select, plan.estimate)) >= _MIN_RANKED_ROWS[storage]:
-                key_count = count_combinations(select.order_by[0].expression.variables, plan.estimate)
-                rankings.append(LargeRanking(position, rows, key_count, self._has_join()))
+                names, bindings = select.order_by[0].expression.variables, plan.estimate.bindings
+                ranking = LargeRanking(
+                    position,
+                    rows,
+                    key_count=count_combinations(names, plan.estimate),
+                    has_join=self._has_join(),
+                    different_rows=count_combinations(tree.variables_in_scope(select), plan.estimate),
+                    may_lack_key=any(name in bindings and not bindings[name].is_always_bound for name in names),
+                )
+                rankings.append(ranking)
         return tuple(rankings)
 
     @property

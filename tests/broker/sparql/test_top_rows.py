@@ -137,7 +137,12 @@ def compare_with_full_sort(store, rng, query_count, storage):
         with mock.patch.multiple(
             top_rows, _SAMPLED_SHARE=share, _SKIPPED_ROWS_PER_CHUNK=4, _propose_bounds=propose_bounds
         ):
-            assert encode_rows(planned.run(store, options), is_ordered) == expected, text
+            helpers_only = planned._replace(rankings=[each._replace(full_sort=None) for each in planned.rankings])
+            assert encode_rows(helpers_only.run(store, options), is_ordered) == expected, text
+        # Oxigraph's own sort can pick other rows among ties, so it gets the query without any.
+        with mock.patch.multiple(top_rows, _MIN_KEY_COUNT=1e9, _is_quickly_sorted=lambda _: True):
+            if fully_sorted := plan(unambiguous, storage):
+                assert encode_rows(fully_sorted.run(store, options), is_ordered) == expected, text
     assert planned_count > query_count / 2
 
 
@@ -161,7 +166,7 @@ def test_single_key_gives_the_keys_of_a_full_sort_and_pages_that_fit_together(tm
         )
         position = "ksx".index(query[-1])
         _, expected = encode_rows(run_translated_query(store, translate_without_plan(query)))
-        with mock.patch.object(top_rows, "_SAMPLED_SHARE", 0.3):
+        with mock.patch.multiple(top_rows, _SAMPLED_SHARE=0.3, _MIN_KEY_COUNT=0):
             pages = [plan(f"{query} {window}", storage).run(store, {}) for window in PAGES]
         rows = [row for page in pages for row in encode_rows(page)[1]]
         assert [row[position] for row in rows] == [row[position] for row in expected], query
@@ -194,6 +199,14 @@ def test_only_few_rows_are_joined(readings, order):
     assert rows == encode_rows(readings.query(text, **options))
 
 
+@pytest.mark.parametrize(("order", "is_in_python"), [("(?t > 600) DESC(?t)", False), ("(?t > 600) ?o", True)])
+def test_python_orders_many_ties_only_by_long_texts_and_iris(readings, order, is_in_python):
+    text = f"{PREFIX} SELECT ?t {{ ?o :at ?t }} ORDER BY {order} LIMIT 15"
+    with mock.patch.object(top_rows, "_take_window", wraps=top_rows._take_window) as take_window:
+        assert encode_rows(plan(text).run(readings, {})) == encode_rows(readings.query(text))
+    assert take_window.called == is_in_python
+
+
 def test_filter_that_removes_the_top_candidates_keeps_the_rows(readings):
     where = "?o :at ?t ; :note ?note FILTER(?t < 50 || ?t = 1199)"
     text = f"{PREFIX} SELECT ?o ?t {{ {where} }} ORDER BY DESC(?t) ?o LIMIT 15"
@@ -215,7 +228,7 @@ def test_pages_fit_together_although_rows_tie(readings):
     assert [row for offset in range(0, 28, 7) for row in read_page(7, offset)] == read_page(12_000, 0)[:28]
 
 
-@pytest.mark.parametrize("order", ["?t ?o", "DESC(?t / 100 > 50) ?o", "?note", "FLOOR(?t / 30) DESC(?note)"])
+@pytest.mark.parametrize("order", ["?t ?o", "DESC(?t / 100 > 5) ?o", "?note", "FLOOR(?t / 30) DESC(?note)"])
 @pytest.mark.parametrize("offset", [200, 9000, 11_995, 12_100, 13_000])
 def test_late_page_is_right_whether_or_not_the_skipped_rows_tie_with_it(readings, order, offset):
     text = f"{PREFIX} SELECT ?o ?t {{ ?o :at ?t ; :note ?note }} ORDER BY {order} LIMIT 9 OFFSET {offset}"
