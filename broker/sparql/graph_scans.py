@@ -8,6 +8,7 @@ default graph. It reads only the named graphs if it has to list them first:
 That takes a lookup for each graph, which is slower if there are many graphs and few matches in the default graph. So
 the translation only *marks* the patterns in question, and the choice is made when the query starts. The graphs and the
 matches are then counted in turn, up to growing limits, so that counting costs about as little as the cheaper choice.
+A query with a LIMIT can cost far less than either, so a choice that took long to make is kept for a while.
 
 Where a lookup for each graph would repeat work, the graphs are listed only if there is at most one. That is the case
 for a pattern that is evaluated for each row of a join, and in memory for a pattern with a constant, because the store
@@ -17,6 +18,7 @@ in memory then goes through that constant's quads in all graphs.
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Mapping
 from itertools import islice
 from typing import Any, NamedTuple
@@ -32,6 +34,11 @@ _BASE_DECLARATION = re.compile(r"BASE <([^>]*)>")
 _MIN_SKIPPED_QUADS = 256  # reading fewer costs no more than the choice
 _QUADS_PER_GRAPH_LOOKUP = 8  # a lookup in a graph takes about as long as skipping this many quads
 _LIMIT_GROWTH = 8
+_MIN_QUADS_FOR_KEPT_CHOICE = 16_384
+_KEPT_CHOICE_S = 60.0
+_MAX_KEPT_CHOICES = 256
+# By pattern and base IRI: whether to list the graphs, and until when. An outdated choice affects only the cost.
+_kept_choices: dict[tuple[str, str | None], tuple[bool, float]] = {}
 
 
 class GraphScan(NamedTuple):
@@ -69,12 +76,25 @@ class GraphScan(NamedTuple):
         predicate = None if verb is None else NamedNode(verb[1])
         if next(store.quads_for_pattern(None, predicate, None, DefaultGraph()), None) is None:
             return False
+        key = self.pattern, base_iri
+        lists_graphs, kept_until = _kept_choices.get(key, (False, 0.0))
+        if time.monotonic() < kept_until:
+            return lists_graphs
+        lists_graphs, quad_count = self._count_graphs_and_matches(store, base_iri)
+        if quad_count >= _MIN_QUADS_FOR_KEPT_CHOICE:
+            if len(_kept_choices) >= _MAX_KEPT_CHOICES:
+                _kept_choices.clear()
+            _kept_choices[key] = lists_graphs, time.monotonic() + _KEPT_CHOICE_S
+        return lists_graphs
+
+    def _count_graphs_and_matches(self, store: Store, base_iri: str | None) -> tuple[bool, int]:
+        """Return whether listing the graphs is cheaper, and the last limit up to which the matches were counted."""
         quad_count = _MIN_SKIPPED_QUADS
         while _has_solutions(store, self.pattern, quad_count, base_iri):
             if not _has_solutions(store, "GRAPH ?g { }", quad_count // _QUADS_PER_GRAPH_LOOKUP):
-                return True
+                return True, quad_count
             quad_count *= _LIMIT_GROWTH
-        return False
+        return False, quad_count
 
 
 class MarkedText(NamedTuple):

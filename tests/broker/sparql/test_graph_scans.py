@@ -1,12 +1,15 @@
 """`GRAPH ?g` lists the named graphs where that saves reading the default graph, and gives the same results."""
 
+import math
 import random
 from collections import Counter
+from types import SimpleNamespace
 
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad, Store
 from support.join_plans import create_supply, invent, measure, translate_without_plan
 
+from triplewire.broker.sparql import graph_scans
 from triplewire.broker.sparql.joins.figures import Storage
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
@@ -91,6 +94,16 @@ def test_graphs_are_listed_only_if_that_is_cheaper(where, default_count, graph_c
     store = fill(Store(), default_count, graph_count, random.Random(1))
     translated = translate(where, measure(create_supply(store)), is_on_disk=is_on_disk)
     assert (translated.build_marked_text().choose_text(store, {}) != translated.build_text()) == lists_graphs
+
+
+def test_choice_that_took_long_is_kept_for_a_while(monkeypatch):
+    monkeypatch.setattr(graph_scans, "_kept_choices", {})
+    monkeypatch.setattr(graph_scans, "_MIN_QUADS_FOR_KEPT_CHOICE", 256)
+    scan = graph_scans.GraphScan("?s ?p ?o", "g", repeats_work=False)
+    few_graphs, many_graphs = (fill(Store(), 1000, count, random.Random(1)) for count in (2, 1000))
+    assert scan.choose_text(few_graphs) == scan.choose_text(many_graphs) != scan.pattern
+    monkeypatch.setattr(graph_scans, "time", SimpleNamespace(monotonic=lambda: math.inf))
+    assert scan.choose_text(many_graphs) == scan.pattern
 
 
 @pytest.mark.parametrize("prologue", ["BASE <urn:x/>", ""])
