@@ -7,6 +7,9 @@ only one number with that many places lies within the bound, and it is the exact
 
 The smallest and the largest reading serve as a sample. The sum keeps at least their decimal places, so readings that
 use all digits of a double are not rounded at all.
+
+If readings of both signs cancel out, the bound can be far above the real error, and above the readings' last place. So
+a sum is only moved as far as readings of one sign would explain, or by a thousandth of its new last place.
 """
 
 from __future__ import annotations
@@ -18,6 +21,7 @@ _ROUNDING_ERROR = 2.0**-53  # of one operation, relative to its result
 _MAX_EXACT_INTEGER = 2.0**53
 _SIGNIFICANT_DIGITS = 14  # of a meter's use
 _SCALES = [float(10**places) for places in range(23)]  # the powers of ten that a double has exactly
+_EVIDENT_PLACES = 3  # so many zeros or nines in a row are an error, and not the readings' digits
 _MIN_USUAL_ERROR = 1 / _SCALES[-1]
 
 
@@ -49,10 +53,13 @@ def compute_sum_and_mean(
                 break
         else:
             units = round(total * scale)
-            total = units / scale
-            mean = units / (int(scale) * count)  # Python rounds the quotient of two integers correctly
+            if abs(total - units / scale) <= abs(total) * _ROUNDING_ERROR * (addition_count + 2):
+                total = units / scale
+                mean = units / (int(scale) * count)  # Python rounds the quotient of two integers correctly
+            else:
+                total, mean = _search_decimal_total(total, count, (minimum, maximum), absolute_total, error)
     elif isfinite(total):
-        total, mean = _round_extreme_total(total, count, (minimum, maximum), absolute_total, error)
+        total, mean = _search_decimal_total(total, count, (minimum, maximum), absolute_total, error)
     else:
         return total, None
     if mean < minimum:
@@ -60,18 +67,20 @@ def compute_sum_and_mean(
     return total, maximum if mean > maximum else mean  # noqa: FURB136 - a call costs more
 
 
-def _round_extreme_total(
+def _search_decimal_total(
     total: float, count: int, samples: tuple[float, float], absolute_total: float, error: float
 ) -> tuple[float, float]:
-    """Return the sum and the mean of numbers that are so small or large that doubles cannot scale them exactly."""
+    """Return the sum and the mean by trying ever more places. This also works where doubles cannot scale exactly."""
     if error and isfinite(error):
-        min_places = floor(-log10(2 * error))
+        likely_error = error * (max(abs(total), *map(abs, samples)) / absolute_total)
+        min_places = floor(-log10(2 * error)) - _EVIDENT_PLACES
         if absolute_total < _MAX_EXACT_INTEGER:
             min_places = max(min_places, 0)
         for places in range(min_places, floor(-log10(ulp(absolute_total))) + 1):
-            if all(round(sample, places) == sample for sample in samples):
-                total = round(total, places) + 0.0  # The addition turns -0.0 into 0.0.
-                return total, float(Fraction(repr(total)) / count)
+            rounded = round(total, places) + 0.0  # The addition turns -0.0 into 0.0.
+            tolerance = min(error, max(likely_error, 10.0 ** -(places + _EVIDENT_PLACES)))
+            if abs(total - rounded) <= tolerance and all(round(sample, places) == sample for sample in samples):
+                return rounded, float(Fraction(repr(rounded)) / count)
     return total, total / count
 
 

@@ -120,6 +120,27 @@ def test_small_and_large_values_keep_their_digits(texts):
     assert compute(list(map(float, texts))) == compute_exactly(list(map(Decimal, texts)))
 
 
+@pytest.mark.parametrize(
+    ("count", "extreme", "places"),
+    [(1440, 2**31 - 1, 3), (10_000, 10**6, 2), (35_000, 5 * 10**6, 2), (86_400, 5000, 3)],
+)
+def test_round_extremes_of_both_signs_do_not_cost_the_other_readings_their_places(count, extreme, places):
+    rng = Random(count)
+    for _ in range(3):
+        readings = [Decimal(rng.randint(-500, 500)).scaleb(-places) for _ in range(count)]
+        position = rng.randrange(count)
+        readings[position:position] = [Decimal(extreme), Decimal(-extreme)]
+        assert compute(list(map(float, readings))) == compute_exactly(readings)
+
+
+@pytest.mark.parametrize("count", [720, 5000])
+def test_long_charge_and_discharge_cancel_out_exactly(count):
+    rng = Random(count)
+    for _ in range(20):
+        readings = [Decimal(sign * rng.randint(40_000, 50_000)).scaleb(-1) for sign in (1, -1) for _ in range(count)]
+        assert compute(list(map(float, readings))) == compute_exactly(readings)
+
+
 def test_numbers_with_all_digits_lose_none_and_their_mean_is_between_the_extremes():
     rng = Random(1)
     for _ in range(1000):
