@@ -144,7 +144,7 @@ def _choose_ends(parameters: UrlParameters, selection: Selection, now: datetime)
         # The interval starts at its oldest point, which it must not exclude.
         includes_end = False
         end_offset_us = 1
-    selection = replace(selection, includes_end=includes_end)
+    selection = replace(selection, includes_end=includes_end, end_offset_us=end_offset_us)
     if not (start or end or at):
         return replace(selection, end_us=min(selection.end_us + end_offset_us, MAX_TIME_US))
     if start and end and _parse_newest_time("from", start, now) > _parse_newest_time("to", end, now):

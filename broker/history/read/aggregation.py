@@ -43,6 +43,7 @@ class Aggregation:
         if METER_AGGREGATES.isdisjoint(selection.aggregates):
             return self._summarize_values(series_range)
         _, start_us, end_us = series_range
+        end_us -= selection.end_offset_us
         # Sharing a span that a wrong clock ends in the far future would give a row to each interval until then.
         shared_until_us = self.now_us if selection.fill else MIN_TIME_US
         rows = merge_summaries(

@@ -59,6 +59,7 @@ class Selection:
         key_terms: For each column of the key, the terms that it may have. An empty tuple allows any term.
         newest_range: The ends of the range that differ for each key, in place of `start_us` and `end_us`.
         includes_end: Aggregate the point at the end of each interval and of the range, instead of that at the start.
+        end_offset_us: 1 if the range's end has been moved only so that the range has the point at that end.
         relative_to_us: The time from which relative times were counted, or None if there were none.
         zone: The time zone of the read.
         last_count: The number of newest points to take from each key's range.
@@ -79,6 +80,7 @@ class Selection:
     end_us: int = MAX_TIME_US
     newest_range: NewestRange | None = None
     includes_end: bool = False
+    end_offset_us: int = 0
     relative_to_us: int | None = None
     zone: tzinfo = UTC
     last_count: int | None = None

@@ -88,6 +88,8 @@ def test_closed_end_leaves_meters_and_weights_alone_and_works_with_fill_pages_an
     hours = {"every": "1h", "from_": NOON.isoformat(), "to": (NOON + 3 * HOUR).isoformat()}
     timed = hours | {"aggregates": "increase,weighted_mean", "fill": "previous"}
     assert read(broker, key, closed="end", **timed) == read(broker, key, **timed)
+    for end in hours["to"].replace("T15", "T14"), "newest-1h":
+        assert read(broker, key, closed="end", aggregates="increase", fill="previous", to=end) == [(0, "7")]
     sums = hours | {"closed": "end", "aggregates": "sum"}
     assert read(broker, key, **sums | {"closed": "start"}) == [(0, "4"), (60, "7")]
     assert read(broker, key, fill="previous", **sums) == [(0, "10"), (60, "0"), (120, "9")]
