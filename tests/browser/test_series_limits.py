@@ -86,6 +86,22 @@ def test_each_series_is_marked_by_its_own_limit(shared_page, broker):
         expect_chart(page, title, "upstream: above 700 cm at times")
 
 
+def test_other_columns_and_a_stated_unit_are_drawn_as_they_are(shared_page, broker):
+    hours = "SELECT * { VALUES (?floor ?warnAboveHours) { (1 7.5) (2 9.5) } }"
+    quantities = "SELECT * { VALUES (?property ?value) { (ex:supply 70.5) (ex:return 50.5) } }"
+    show(
+        shared_page,
+        broker,
+        {"title": "Hours", "sparql": hours, "view": "chart"},
+        {"title": "Stated", "sparql": quantities, "view": "chart", "options": {"unit": "°C"}},
+        {"title": "Unknown", "sparql": quantities, "view": "chart"},
+    )
+    expect(tile(shared_page, "Hours")).to_contain_text("9.5")
+    expect(tile(shared_page, "Unknown")).to_contain_text("share this axis")
+    expect(tile(shared_page, "Stated")).to_contain_text("70.5")
+    expect(tile(shared_page, "Stated")).not_to_contain_text("share this axis")
+
+
 def test_chart_names_the_units_that_share_its_axis(shared_page, broker):
     page = shared_page
     town = {"name": "readings", "keys": {"sensor": ["<http://example.org/sensor/town>"]}}

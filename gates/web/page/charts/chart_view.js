@@ -53,7 +53,7 @@ export class ChartView extends DrawingView {
       ...this.charts.map(({ note }, index) =>
         note && panels.length > 1 ? `${panels[index].variable}: ${note}` : note,
       ),
-      panels.some(panel => mixesQuantities(panel, columns)) && MIXED_QUANTITIES_NOTE,
+      !this.options.unit && panels.some(panel => mixesQuantities(panel, columns)) && MIXED_QUANTITIES_NOTE,
       limit,
       limit && !this.isCompact && "Search or filter the rows to see the others.",
       incompleteRowCount &&

@@ -16,7 +16,7 @@ const LIMIT_SIDES = [
 ];
 
 /** Return whether a column gives each row a limit: ?warnAbove, ?warnBelow, or a further one such as ?warnAbove2. */
-export const isLimitVariable = name => LIMIT_SIDES.some(({ option }) => name.startsWith(option));
+export const isLimitVariable = name => /^warn(Above|Below)\d*$/.test(name);
 
 /** Format of numbers, from the options `unit`, `decimals`, `warnAbove` and `warnBelow` of a view. */
 export class ValueFormat {
@@ -59,7 +59,8 @@ export class ValueFormat {
 
 /** Return the limits of one side, the outermost first. */
 function readLimits({ option, direction }, options, rows) {
-  const terms = rows.flatMap(row => Object.keys(row).flatMap(name => (name.startsWith(option) ? [row[name]] : [])));
+  const isOfSide = name => isLimitVariable(name) && name.startsWith(option);
+  const terms = rows.flatMap(row => Object.keys(row).flatMap(name => (isOfSide(name) ? [row[name]] : [])));
   const values = new Set(terms.map(termToNumber).filter(Number.isFinite));
   // A dashboard warns of a limit such as "20 °C", and reads the number at its start.
   return values.size ? [...values].sort((a, b) => direction * (b - a)) : [parseFloat(options[option])];

@@ -46,11 +46,6 @@ class AggregationDisplay extends HistoryDrawing {
       aggregation.reader.warning && `Warning: ${aggregation.reader.warning}`,
     );
   }
-
-  /** Return the note on series whose units differ, if there is one. */
-  describeUnits() {
-    return this.units?.note;
-  }
 }
 
 /** Chart with a line for each series, or with bars if the option `type` is "bar". */

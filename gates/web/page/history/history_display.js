@@ -4,7 +4,7 @@ import { DrawingView } from "../charts/drawing_view.js";
 import { patchChildren } from "../charts/patch.js";
 import { nameRows } from "../charts/row_names.js";
 import { TimeChart } from "../charts/time_chart.js";
-import { ValueFormat, isLimitVariable } from "../charts/value_format.js";
+import { MIXED_QUANTITIES_NOTE, ValueFormat, isLimitVariable } from "../charts/value_format.js";
 import { rowKey } from "../rdf/terms.js";
 import { el, pluralize } from "../ui/dom.js";
 import { formatDateTime } from "../ui/format.js";
@@ -64,6 +64,12 @@ export class HistoryDrawing extends DrawingView {
   /** Return the unit of the series with a row if the series do not share one, or else "". */
   findOwnUnit(row) {
     return this.units?.note ? this.units.find(row) : "";
+  }
+
+  /** Return the note on series whose units differ, if there is one. The tile's option answers for unknown units. */
+  describeUnits() {
+    const note = this.units?.note;
+    return note === MIXED_QUANTITIES_NOTE && this.options.unit ? "" : note;
   }
 
   /** Return the name of a series for a legend, with its unit if the series do not share one. */
@@ -128,7 +134,7 @@ export class HistoryDisplay extends HistoryDrawing {
     this.showNotes(
       silentSince !== null && describeLastReading(silentSince),
       describeMissingPeriods(missingPeriods),
-      !plan.isTable && !plan.levels && this.units?.note,
+      !plan.isTable && !plan.levels && this.describeUnits(),
       excerpt.hasMoreKeys && `Showing the first ${pluralize(series.length, "key")}.`,
       describeOmittedTerms(excerpt),
       plan.omittedCount && `Not drawn: ${pluralize(plan.omittedCount, "value")} without a number.`,
