@@ -159,6 +159,8 @@ def restore(
     else:
         target = str(_get_data_directory(loaded))
         next_step = f"start with --data {target}"
+        if config.journal.kafka:
+            next_step += " as a single broker; to restore the topics instead, replace --data with --set store.data=DIR"
         _warn_of_effects(source, at, config)
         report = restore_directory(source, Path(target), config, at, partial=partial)
     print(f"{target}: the dataset as after {describe_record(source, report.sequence)}")
