@@ -39,6 +39,7 @@ from .header_lines import (
     build_name_pattern,
     find_full_names,
     find_outdated_names,
+    has_moved_cells,
     list_header_columns,
     normalize_full_name,
     select_needed_lines,
@@ -210,13 +211,8 @@ def _has_expected_header(layout: CsvLayout, expected_labels: Sequence[str]) -> b
     """Return whether a file's first columns have the expected labels, apart from the lines that are not needed."""
     columns, main = layout.header_columns[: len(expected_labels)], layout.main_line
     labels = [f" {normalize_full_name(label)} " for label in expected_labels]
-    if not layout.decisive_label_count <= len(columns) == len(labels):
+    if not layout.decisive_label_count <= len(columns) == len(labels) or has_moved_cells(columns, labels):
         return False
-    for line in zip(*columns, strict=True):  # Even serial numbers or heights can show that columns have moved.
-        cells = [(f" {normalize_full_name(cell)} ", label) for cell, label in zip(line, labels, strict=True) if cell]
-        are_known = len(dict(cells)) == len(cells) > 1 and all(cell in "".join(labels) for cell, _ in cells)
-        if are_known and any(cell not in label for cell, label in cells):
-            return False
     needed_lines = select_needed_lines(layout.header_columns[1:], main)
     for column, label in zip(columns, labels, strict=True):
         lines = needed_lines if labels.count(label) == 1 else select_needed_lines([column], main)
@@ -382,14 +378,18 @@ def count_header_matches(cells: tuple[str, ...], names: Collection[str]) -> int:
 
 
 def _count_unit_rows(lines: Sequence[Sequence[str]], columns: Sequence[str], expected: ExpectedColumns) -> int:
-    """Count the lines between a header and the first time, down to the last one without a mapped number."""
+    """Count the lines between a header and the first time, down to the last one without a mapped number.
+
+    Columns that are selected by position may differ only in such numbers, as in `Depth,10,30`.
+    """
     count = 0
+    takes_numbers = may_select_by_position(expected.names)
     for number, cells in enumerate(lines if expected.time_column_names & set(columns) else (), start=1):
         row = dict(zip(columns, cells, strict=False))
         times = (row.get(name, "") for name in expected.time_column_names)
         if any(_DIGIT_REGEX.search(time) and not _TIME_COLUMN_LABEL_REGEX.fullmatch(time) for time in times):
             break
-        if not any(_NUMERIC_CELL_REGEX.fullmatch(row.get(name, "")) for name in expected.names):
+        if takes_numbers or not any(_NUMERIC_CELL_REGEX.fullmatch(row.get(name, "")) for name in expected.names):
             count = number
     return count
 

@@ -5,6 +5,7 @@ A column's *full name* is its cells in some of those lines, from top to bottom, 
 
 Beside the main line, a line is *needed* if it tells columns apart without numbers or dates, or has the units below
 such lines. Any other line, such as a status or a total, may change from one export to the next.
+Heights and room numbers look like totals, so such a line still shows that columns have moved.
 """
 
 from __future__ import annotations
@@ -19,6 +20,9 @@ from triplewire.clients.historic.units import measure_unit_fraction
 _MAX_HEADER_LINES: Final = 4
 # Matches `51 kWh`, `Total 51.5`, `14/05` and `May 2026`, but no name such as `Inverter 2`, `PM2.5` or `1/min`.
 _NUMBER_OR_DATE_REGEX: Final = re.compile(r"^\W*\d+(?![\w/])|(?<![\w.])\d+[-.,:/]\d|\b(?:19|20)\d\d\b")
+_STATUS_PATTERN: Final = (
+    r"(?:\w+ )?(?i:approved|provisional|preliminary|final|(?:in)?valid(?:ated)?|(?:un)?(?:checked|verified)|good|ok) "
+)
 _PUNCTUATION_REGEX: Final = re.compile(r"[\s()\[\]\ufeff]+")
 
 
@@ -46,17 +50,38 @@ def normalize_full_name(*parts: str) -> str:
 def select_needed_lines(columns: Sequence[Sequence[str]], main: int) -> list[int]:
     """Return the indexes of the lines of `columns` that are needed. Of equally useful lines, the upper ones are."""
     lines = dict(enumerate(zip(*columns, strict=True)))
-    words = [at for at, line in lines.items() if not any(map(_NUMBER_OR_DATE_REGEX.search, line))]
+    words = _list_word_lines(columns)
     choices = ({main, *others} for size in range(_MAX_HEADER_LINES - 1) for others in combinations(words, size))
     best = max(choices, key=lambda choice: len({tuple(column[at] for at in choice) for column in columns}))
     units = [at for at, line in lines.items() if at > main and measure_unit_fraction(("", *line)) > 0.25]
     return sorted({*best, *(at for at in units[:1] if at > max(best))})
 
 
-def build_name_pattern(column: Sequence[str], needed_lines: Collection[int]) -> str:
-    """Return a regular expression for a column's normalized name and a space, with any text for unneeded lines."""
-    cells = (re.escape(f"{normalize_full_name(cell)} ".lstrip()) for cell in column)
-    return re.sub("\0+", "(?:.* )?", "".join(cell if at in needed_lines else "\0" for at, cell in enumerate(cells)))
+def _list_word_lines(columns: Sequence[Sequence[str]]) -> list[int]:
+    lines = zip(*columns, strict=True)
+    return [at for at, line in enumerate(lines) if not any(map(_NUMBER_OR_DATE_REGEX.search, line))]
+
+
+def build_name_pattern(column: Sequence[str], needed_lines: Collection[int], word_lines: Collection[int] = ()) -> str:
+    """Return a regular expression for a column's normalized name and a space, with any text for unneeded lines.
+
+    In place of an unneeded one of the `word_lines`, the name may only have a status. Other words can be a unit.
+    """
+    cells = [re.escape(f"{normalize_full_name(cell)} ".lstrip()) for cell in column]
+    others = [f"(?:{cell}|{_STATUS_PATTERN})?" if at in word_lines else "\0" for at, cell in enumerate(cells)]
+    parts = (cell if at in needed_lines else others[at] for at, cell in enumerate(cells))
+    return re.sub("\0+", "(?:.* )?", "".join(parts))
+
+
+def has_moved_cells(columns: Sequence[Sequence[str]], labels: Sequence[str]) -> bool:
+    """Return whether a line with numbers has a cell that is not in its column's earlier label, but in another one."""
+    texts = [f" {normalize_full_name(label)} " for label in labels]
+    return any(
+        cell.strip(" 0.,") and cell not in own and any(cell in other for other in texts)
+        for line in zip(*columns, strict=True)
+        if any(map(_NUMBER_OR_DATE_REGEX.search, line))
+        for cell, own in zip((f" {normalize_full_name(each)} " for each in line), texts, strict=True)
+    )
 
 
 def find_full_names(lines: Sequence[Sequence[str]], names: Collection[str]) -> tuple[range, dict[int, str]]:
@@ -75,19 +100,20 @@ def find_full_names(lines: Sequence[Sequence[str]], names: Collection[str]) -> t
 
 
 def find_outdated_names(columns: Sequence[Sequence[str]], main: int, names: Sequence[str]) -> dict[int, str]:
-    """Return the `names` that fit a column apart from unneeded lines, which 1.1.0 put into names, by its index."""
+    """Return by index the `names` that fit a column apart from a status or numbers, which 1.1.0 put into names."""
     needed_lines = select_needed_lines(columns[1:], main)
     best = _match_names(columns, needed_lines, names)
     # A line of numbers that are still the same, such as serial numbers, says more than the order of the names.
     for line in range(len(columns[0]) if best else 0):
         if len(stricter := _match_names(columns, [*needed_lines, line], names)) >= len(best):
             needed_lines, best = [*needed_lines, line], stricter
-    return best
+    return {} if has_moved_cells([columns[index] for index in best], list(best.values())) else best
 
 
 def _match_names(columns: Sequence[Sequence[str]], lines: Collection[int], names: Sequence[str]) -> dict[int, str]:
     texts = {name: f"{normalize_full_name(name)} " for name in names}
-    patterns = [build_name_pattern(column, lines) for column in columns]
+    word_lines = _list_word_lines(columns[1:])
+    patterns = [build_name_pattern(column, lines, word_lines) for column in columns]
     name_by_index: dict[int, str] = {}
     for pattern in map(re.compile, dict.fromkeys(patterns)):
         indexes = [index for index, other in enumerate(patterns) if other == pattern.pattern]

@@ -132,7 +132,11 @@ def write_export(path, header, end=""):
         ("", ["Level good (m)", "Flow good (m3/s)"], None, "time,Level,Flow|,new,good|,m,m3/s",
          "time,Level,Flow|,new,new|,cm,l/s"),
         ("", ["T in good", "T out good"], None, "time,T,T|,in,out|,new,new", "time,T,T|,in,roof|,new,new"),
-        ("", ["51.5 kWh", "52.5 kWh"], None, ",52.5,61.5|time,kWh,kWh", ",52.5,61.5|time,kWh,kW"),
+        ("", ["51.5 kWh", "52.5 kWh"], None, ",53.5,61.5|time,kWh,kWh", ",53.5,61.5|time,kWh,kW"),
+        ("", ["10 m v", "50 m v"], None, ",10 m,50 m|time,v,v", ",50 m,80 m|time,v,v"),
+        ("", ["G in Nm3/h", "G out Nm3/h"], None, "time,G,G|,in,out|,Nm3/h,Nm3/h", "time,G,G|,in,out|,scfm,scfm"),
+        ("", ["A in (kWh)", "B out (kWh)"], None, "time,A,B|,in,out|,kWh,kWh", "time,A,B|,out,in|,kWh,kWh"),
+        ("", ["T Max", "v Mean"], None, "time,T,v|,Max,Mean", "time,T,v|,Min,Gust"),
         ("", ["T 4712 good", "T 4711 good"], None, "time,T,T|,4712,4711|,new,new", "time,T,rh|,4711,4712"),
         ("", ["North T", "South T"], None, ",North,South|time,T,T", ",East,|time,T,T"),
     ],
@@ -145,6 +149,27 @@ def test_mapping_of_an_earlier_release_reads_the_next_export(tmp_path, case):
     assert read_properties(mapping, write_export(tmp_path / "june.csv", june)) == {(1.5, "p0", ""), (2.5, "p1", "")}
     with pytest.raises(SourceError):
         read_properties(mapping, write_export(tmp_path / "june.csv", refused))
+
+
+@pytest.mark.parametrize(
+    ("header", "moved"),
+    [
+        (",Room 1.01,,Room 1.02,|time,T,rh,T,rh", ",Room 1.02,,Room 1.01,|time,T,rh,T,rh"),
+        (",2 m,10 m,50 m,80 m|time,v,v,v,v", ",10 m,50 m,80 m,99 m|time,v,v,v,v"),
+        ("time,T,T,T,T|Depth,10,30,50,70", "time,T,T,T,T|Depth,30,10,50,70"),
+    ],
+)
+def test_columns_that_differ_only_in_numbers_are_read_and_refused_once_they_move(tmp_path, header, moved):
+    def write(name, lines):
+        rows = "".join(f"\n2026-05-14T0{hour}:00:00Z,1.5,2.5,3.5,4.5" for hour in range(3))
+        (tmp_path / name).write_text(lines.replace("|", "\n") + rows)
+        return tmp_path / name
+
+    mapping = tmp_path / "m.toml"
+    mapping.write_text(draft_mapping(write("may.csv", header)).text)
+    assert {value for value, _, _ in read_properties(mapping, write("june.csv", header))} == {1.5, 2.5, 3.5, 4.5}
+    with pytest.raises(SourceError, match="another header"):
+        read_properties(mapping, write("june.csv", moved))
 
 
 def test_position_is_not_taken_for_an_outdated_name(tmp_path):
