@@ -11,7 +11,7 @@ because an undo then keeps its readings instead of removing them.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from itertools import chain, islice, takewhile
 from urllib.parse import urlsplit
 
@@ -49,7 +49,8 @@ def recognize_imports(
     )
     for newest in reversed(candidates):
         # One query must do for each of the other imports, because an unrelated dataset has none of them.
-        if _has_added_line(newest, known, lookup, max_batches=None if newest.id in related_ids else 1):
+        earlier = [record for record in candidates if record.created_ns < newest.created_ns]
+        if _has_added_line(newest, known, earlier, lookup, max_batches=None if newest.id in related_ids else 1):
             break
     else:
         return
@@ -65,21 +66,37 @@ def _strip_path(destination: str) -> str:
 
 
 def _has_added_line(
-    record: ImportRecord, known: Sequence[ImportRecord], lookup: QuadLookup, max_batches: int | None
+    record: ImportRecord,
+    known: Sequence[ImportRecord],
+    earlier: Sequence[ImportRecord],
+    lookup: QuadLookup,
+    max_batches: int | None,
 ) -> bool:
-    """Return whether the dataset has a line that an import has added, and that is in none of the `known` imports."""
+    """Return whether the dataset has a line that an import has added, and that is in none of the `known` imports.
+
+    An import can bring back a value of an `earlier` one. Such a line counts only if the import has added no others.
+    """
     if not record.knows_present_lines:
         return False
-    hashes: set[int] = set()
+    added: set[int] = set()
+    stored: set[int] = set()
     for batch in islice(batch_readings(record.read_owned_readings()), max_batches):
-        if (stored := fetch_subjects(batch, lookup)) is not None:
-            hashes.update(hash(line) for line, quad in parse_lines(batch).items() if quad in stored)
-        if hashes and not known:
+        added.update(map(hash, chain.from_iterable(batch)))
+        if (quads := fetch_subjects(batch, lookup)) is not None:
+            stored.update(hash(line) for line, quad in parse_lines(batch).items() if quad in quads)
+        if stored and not (known or earlier):
             return True
     for other in known:
-        if hashes:
-            hashes.difference_update(map(hash, chain.from_iterable(other.read_readings())))
-    return bool(hashes)
+        if stored:
+            stored.difference_update(_hash_readings(other))
+    for other in earlier:
+        if stored:
+            added.difference_update(_hash_readings(other))
+    return not stored.isdisjoint(added or stored)
+
+
+def _hash_readings(record: ImportRecord) -> Iterator[int]:
+    return map(hash, chain.from_iterable(record.read_readings()))
 
 
 def _leaves_no_trace(record: ImportRecord) -> bool:

@@ -256,7 +256,8 @@ def test_undo_works_after_a_move_and_after_a_restore(site):
         first_id = load(old, 1, 2, 3)
         assert cli.run(["backup", "backup", "--data", "data"]) == 0
         load(old, 1, 20, 3, 4)
-    shutil.copytree("data", "moved")
+        shutil.copytree("data", "moved")
+        load(old, 1, 2, 3, 4, 5)  # The backup has this 2 as well.
     with serve("moved") as moved:
         assert undo(moved, load(moved, 1, 2, 3)) == [1, 20, 3, 4]
     assert cli.run(["restore", "backup", "--data", "restored"]) == 0
