@@ -20,6 +20,8 @@ from triplewire.broker.sparql.mistakes import Findings, MistakeKind
 from triplewire.broker.sparql.parser import parse_query_or_where_clauses
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.texts import first_keyword
+from triplewire.broker.sparql.texts import is_update as is_update_text
+from triplewire.broker.sparql.tree import FunctionCall, Variable, walk
 from triplewire.broker.sparql.validation import check_syntax
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import INTEGER_DATATYPES, XSD_DATATYPE_NAMES
@@ -262,11 +264,29 @@ def map_offset_to_unedited_text(edits: list[TextEdit], offset: int) -> int:
 
 def make_sample_binding_values(entry: Entry, namespaces: Mapping[str, str]) -> dict[str, object]:
     """Return an arbitrary value of the declared type for each parameter of a query or update that has no default."""
+    flag_names = _list_flag_variables(entry.sparql)
     return {
-        name: _make_sample_binding_value(name, binding, namespaces)
+        name: "i" if name in flag_names else _make_sample_binding_value(name, binding, namespaces)
         for name, binding in entry.forced_bindings.items()
         if binding.is_required
     }
+
+
+def _list_flag_variables(sparql: str) -> set[str]:
+    """Return the variables that are the flags of REGEX or REPLACE, for which a sample must not be a mistake."""
+    if not re.search("REGEX|REPLACE", sparql, re.IGNORECASE):
+        return set()
+    try:
+        check_query_limits(sparql, _DEFAULT_BROKER_LIMITS)
+        roots = parse_query_or_where_clauses(sparql, update=is_update_text(sparql))
+    except RequestError:
+        return set()
+    names = set()
+    for node in (node for root in roots for node in walk(root)):
+        match node:
+            case FunctionCall("REGEX", [_, _, Variable(name)]) | FunctionCall("REPLACE", [_, _, _, Variable(name)]):
+                names.add(name)
+    return names
 
 
 def _make_sample_binding_value(name: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
@@ -280,7 +300,7 @@ def _make_sample_binding_value(name: str, binding: ForcedBinding, namespaces: Ma
         datatype = expand_iri(binding.datatype or "xsd:string", namespaces)
     except ValueError:
         datatype = ""  # `format_term` reports the invalid datatype
-    return _SAMPLE_LITERAL_BY_DATATYPE.get(datatype, "mix")  # also valid as the flags of REGEX
+    return _SAMPLE_LITERAL_BY_DATATYPE.get(datatype, "sample")
 
 
 class SyntaxErrorDetails(NamedTuple):

@@ -120,3 +120,12 @@ def test_graph_pattern_outside_the_dataset_gets_a_warning(tmp_path, graphs, warn
     (tmp_path / "a.jsap").write_text(json.dumps({"host": "localhost", "graphs": graphs, "queries": {"Q": entry}}))
     reasons = [problem.message for problem in check(tmp_path / "a.jsap") if problem.path == "queries.Q.sparql"]
     assert reasons == (["GRAPH <urn:g> matches nothing: `graphs` does not list it"] if warned else [])
+
+
+@pytest.mark.parametrize(("arguments", "count"), [('"a", ?flags', 0), ('?flags, "g"', 1)])
+def test_only_flags_in_the_text_get_a_warning_and_not_those_of_a_parameter(problems, arguments, count):
+    entry = {
+        "sparql": f"ASK {{ ?s ?p ?o FILTER REGEX(?o, {arguments}) }}",
+        "forcedBindings": {"flags": {"type": "literal"}},
+    }
+    assert len(problems({"host": "h", "queries": {"Q": entry}})) == count
