@@ -50,7 +50,10 @@ class BatchWriter:
     def _delete(self, blocks: Iterable[bytes]) -> None:
         for block in blocks:
             # `Store.remove` would release the GIL for each quad, and then wait for it behind any busy thread.
-            write_delta(self._store, QuadDelta(frozenset(), frozenset(parse_quads(block))))
+            try:
+                self._store.update(f"DELETE DATA {{ {block.decode()} }}")
+            except SyntaxError:  # SPARQL spells a named graph differently, and cannot name a blank node
+                write_delta(self._store, QuadDelta(frozenset(), frozenset(parse_quads(block))))
             self._buffer_limiter.record_write(len(block))
 
     def _insert(self, blocks: Iterable[bytes]) -> None:

@@ -28,6 +28,7 @@ from .templates import GraphRef
 _QUADS_PER_BATCH = 1024
 _BYTES_PER_BATCH = 1024 * 1024
 _COPIES_OF_BATCH = 4  # to normalize and to serialize it
+_MAX_CHECKED_PREDICATES = 8  # in one batch
 _MAX_QUADS_IN_BUILTIN_SET = 50_000  # these take 25 MB
 _MAX_GRAPH_SIZE_READ_AS_QUADS = 2000
 
@@ -56,6 +57,7 @@ class PendingQuadChanges:
         self._graphs_cleared_as_lines: set[GraphName] = set()
         self._created_graphs: set[NamedNode] = set()
         self._dropped_graphs: set[NamedNode] = set()
+        self._is_new_by_predicate: dict[NamedNode, bool] = {}
         self._emptied_graphs: set[GraphName] = set()
 
     @property
@@ -71,11 +73,25 @@ class PendingQuadChanges:
             self._prepare_insertion(graphs)
             if self.effect is not None:
                 self.effect.inserted.update(canonical_quads)
-            self._inserted_quads.update([quad for quad in canonical_quads if quad not in self._store])
+            self._inserted_quads.update(self._select_missing(canonical_quads))
             if self._deleted_quads:
                 self._deleted_quads.difference_update(canonical_quads)
             if len(self._inserted_quads) > _MAX_QUADS_IN_BUILTIN_SET:
                 self._switch_to_lines()
+
+    def _select_missing(self, quads: Collection[Quad]) -> Collection[Quad]:
+        """Return the quads that the store lacks. Many quads of a new predicate, as from a renaming, need no lookups."""
+        if len(self._inserted_quads) > _MAX_QUADS_IN_BUILTIN_SET:
+            predicates = {quad.predicate for quad in quads}
+            if len(predicates) <= _MAX_CHECKED_PREDICATES and all(map(self._is_new_predicate, predicates)):
+                return quads
+        return [quad for quad in quads if quad not in self._store]
+
+    def _is_new_predicate(self, predicate: NamedNode) -> bool:
+        if predicate not in self._is_new_by_predicate:
+            matches = self._store.quads_for_pattern(None, predicate, None, None)
+            self._is_new_by_predicate[predicate] = next(iter(matches), None) is None
+        return self._is_new_by_predicate[predicate]
 
     def insert_lines(self, graph: GraphName, lines: Iterable[bytes]) -> None:
         """Stage the insertion of canonical lines into a graph, and its creation. This does not add to `effect`."""

@@ -14,7 +14,9 @@ from support.deltas import ModelDataset, examples, histories
 from triplewire.broker.dataset.batch_writer import BatchWriter
 from triplewire.broker.journal import line_sets
 from triplewire.broker.journal.line_sets import QuadLines
+from triplewire.broker.journal.quad_lines import parse_quads
 from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.model import QuadDelta
 
 
 @given(histories(), st.sampled_from([frozenset, QuadLines]))
@@ -47,3 +49,22 @@ def test_replay_completes_a_store_that_has_any_part_of_the_records(history, data
     for record in records[flushed_count:]:
         writer.write_record(record)
     assert ModelDataset.of(store) == history.worlds[-1]
+
+
+def test_each_odd_term_is_deleted_and_its_lookalike_stays():
+    lines = [
+        r'<urn:s> <urn:p> "\\u0041 \" } \n \u0000 # \uFFFF" .',
+        '<urn:s> <urn:p> "a"@en--rtl .',
+        '<urn:s> <urn:p> "1x"^^<http://www.w3.org/2001/XMLSchema#integer> .',
+        "<urn:s> <urn:p> <relative> .",
+        "<urn:s> <urn:p> <http://e/a/../b> .",
+        "<urn:s> <urn:p> <<( <urn:s> <urn:p> _:b )>> .",
+        "<urn:s> <urn:p> <<( <urn:s> <urn:p> <urn:o> )>> .",
+        "<urn:s> <urn:p> <urn:o> <urn:g> .",
+    ]
+    kept = '<urn:s> <urn:p> <urn:o> .\n<urn:s> <urn:p> <http://e/b> .\n<urn:s> <urn:p> "a"@en .'
+    for line in lines:
+        store = pyoxigraph.Store()
+        store.extend(parse_quads(f"{kept}\n{line}\n".encode()))
+        BatchWriter(store).write_delta(QuadDelta(frozenset(), QuadLines(parse_quads(line.encode()))))
+        assert set(store) == set(parse_quads(kept.encode())), line

@@ -142,3 +142,14 @@ def test_staged_changes_in_large_quad_sets_equal_those_of_writing_to_a_copy_of_t
     use_lines_for_few_quads(monkeypatch)
     monkeypatch.setattr("triplewire.broker.update.staged._MAX_QUADS_IN_BUILTIN_SET", 1)
     run_state_machine_as_test(StagedChangesMatchACopy)
+
+
+@pytest.mark.parametrize("graph", [DefaultGraph(), G])
+def test_large_insertion_leaves_out_stored_quads_after_many_of_a_new_predicate(monkeypatch, graph):
+    monkeypatch.setattr("triplewire.broker.update.staged._MAX_QUADS_IN_BUILTIN_SET", 10)
+    new, old = ([Quad(S, predicate, Literal(n), graph) for n in range(3000)] for predicate in (NamedNode(f"{EX}q"), P))
+    store = pyoxigraph.Store()
+    store.extend(old[::2])
+    changes = PendingQuadChanges(store)
+    changes.insert(new + old)
+    assert set(changes.build_delta().inserted) == {*new, *old[1::2]}
