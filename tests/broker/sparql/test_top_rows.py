@@ -267,7 +267,7 @@ def test_ranking_that_can_differ_between_evaluations_is_left_to_oxigraph(where):
 def test_store_uses_helper_queries_in_a_reader_process(tmp_path, monkeypatch, engine):
     monkeypatch.setattr("triplewire.broker.sparql.joins.query._MIN_RANKED_ROWS", dict.fromkeys(Storage, 1000))
     with closing(embedded(data=str(tmp_path), engine=engine, isolation="process")) as store:
-        triples = " ".join(f":s{number:04} :key {number % 3} ; :extra 1 ." for number in range(3000))
+        triples = " ".join(f":s{number:04} :key {number % 30} ; :extra 1 ." for number in range(3000))
         store.apply_update(Update(f"{PREFIX} INSERT DATA {{ {triples} }}"))
         top = "SELECT ?s { ?s :key ?k FILTER(YEAR(NOW()) > 2000) } ORDER BY DESC(?k) LIMIT 3"
         sink = File()
@@ -275,4 +275,4 @@ def test_store_uses_helper_queries_in_a_reader_process(tmp_path, monkeypatch, en
         query = Query(f"{PREFIX} SELECT ?s {{ {{ {top} }} ?s :extra 1 }}")
         store.write_query_results(query, lambda _: CSV_RESULTS_FORMAT, sink)
         # Only the helper queries order ties by their columns.
-        assert sink.getvalue().decode().split() == ["s", "urn:s0002", "urn:s0005", "urn:s0008"]
+        assert sink.getvalue().decode().split() == ["s", "urn:s0029", "urn:s0059", "urn:s0089"]
