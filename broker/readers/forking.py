@@ -206,6 +206,8 @@ def detach_child_from_parent(socket_fd: int, parent_pid: int, file_fd: int | Non
     null_fd = os.open(_NULL_DEVICE, os.O_RDWR)
     for standard_fd in range(3):
         os.dup2(null_fd, standard_fd)
+    # If the cause of a panic is a lack of memory, printing a backtrace can deadlock instead of ending the process.
+    os.putenv("RUST_BACKTRACE", "0")
     os.closerange(4 if file_fd is None else INHERITED_FILE_FD + 1, _get_max_file_descriptor())
     _disable_core_dumps()
     _volunteer_for_oom_kill()
