@@ -42,6 +42,7 @@ _RESULT_FRAME_BYTES = 64 * 1024
 _STALE_FILE_ERROR_MESSAGES = ("No such file", "Corruption")
 # Queries that use Oxigraph's random generator, which reseeds itself after `_RANDOM_BYTES_BEFORE_RESEED` bytes.
 _RANDOMNESS_KEYWORDS = ("UUID", "BNODE", "RAND", "CONSTRUCT")
+_ROWS_PER_PICKLE = 1000
 _RANDOM_BYTES_BEFORE_RESEED = 64 * 1024
 _RANDOM_BYTES_PER_BLANK_NODE = 16
 _STORE_REOPEN_DELAY_S = 0.02
@@ -179,7 +180,9 @@ class ReaderProcessLoop:
             writer.send(_encode_error(error))
             return
         if writer.negotiate_format(QueryForm.SELECT) is not None:
-            pickle.dump(solutions, writer)
+            # Unpickling keeps each intermediate object until the pickle ends, which takes kilobytes for each row.
+            for start in range(0, max(len(solutions), 1), _ROWS_PER_PICKLE):
+                pickle.dump(solutions[start : start + _ROWS_PER_PICKLE], writer)
             writer.send((wire.END_OF_RESULTS_FRAME, b""))
 
     def _run_probes(self, probes: list[Probe]) -> None:

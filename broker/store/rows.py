@@ -165,7 +165,13 @@ class ResultRowCollector:
         data = self._take_output()
         if len(data) > MAX_UNCHECKED_TEXT_BYTES:
             require_memory(len(data) * _UNPICKLED_BYTES_PER_BYTE, self._purpose)
-        return list(pickle.loads(data))  # noqa: S301 - from our own reader process
+        file = io.BytesIO(data)
+        rows: list[Row] = []
+        while file.tell() < len(data):
+            if rows:
+                require_memory(0, self._purpose)
+            rows += pickle.load(file)  # noqa: S301 - from our own reader process
+        return rows
 
     def stream_rows(self) -> Iterable[Row]:
         """Return the rows of a SELECT that has columns. Only their text is held, and each iteration parses it."""

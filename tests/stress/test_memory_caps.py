@@ -128,6 +128,11 @@ def test_write_is_applied_or_refused_under_any_cap(copy_dataset, tmp_path, engin
     assert sweep_caps(copy_dataset, tmp_path, engine, WRITES[name], count) == {False, True}
 
 
+def test_solutions_of_a_dry_run_fit_where_one_pickle_of_them_would_not(copy_dataset, tmp_path):
+    directory = copy_dataset("disk", 100_000, tmp_path / "data")
+    assert write_under_cap(directory, "disk", WRITES["two operations"], 100_000, 425 * MEGABYTE)
+
+
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("name", ["rename", "post", "move"])
 @pytest.mark.parametrize("engine", ENGINES)
