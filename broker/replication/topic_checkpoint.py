@@ -1,4 +1,4 @@
-"""What a broker on Kafka stores beside its files, and the proof that they are an earlier state of the topic.
+"""Checkpoints for a broker on Kafka, which verify that its files match an earlier state of the topic.
 
 Offsets and sequence numbers prove nothing, because a truncated or recreated topic grows again. So the topic must still
 have the messages at which the checkpoint was taken, and the records that follow must have the checksum in the mark.

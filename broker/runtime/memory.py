@@ -27,7 +27,7 @@ _T = TypeVar("_T")
 
 # For the allocations between two checks, for RocksDB's threads, and for the other clients.
 RESERVE_BYTES = 48 * 1024 * 1024
-# A write of less text, or of so many quads, takes a part of that reserve instead of being refused.
+# Writes below these sizes skip the memory check, and may use the reserve.
 MAX_UNCHECKED_TEXT_BYTES = 2_000_000
 MAX_UNCHECKED_QUADS = 5000
 _MAX_GROWTH_BYTES_PER_S = 4 * 1024 * 1024 * 1024

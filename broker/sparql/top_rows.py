@@ -373,8 +373,7 @@ class _RankingPlanner:
         if len(select.order_by) == 1 or not (self._has_few_keys() or begins_with_unbound):
             return None
         assert select.order_by_text_span is not None
-        slice_end = max(number.end_offset for number in (select.limit, select.offset) if number is not None)
-        modifiers = self._rewriter.text_between(select.order_by_text_span[0], slice_end)
+        modifiers = self._rewriter.text_between(select.order_by_text_span[0], self._slice_end_offset)
         columns_text = "DISTINCT " if select.distinct or select.reduced else ""
         columns_text += " ".join(projection[name] for name in self._columns)
         first = self._format_query(" ".join(projection.values()), self._format_body(f"LIMIT {_TRIAL_MATCHES}"))
@@ -400,6 +399,11 @@ class _RankingPlanner:
         dataset = self._parsed.syntax_tree.dataset_clauses
         return f"{self._parsed.prologue.base_declaration} SELECT {columns} {dataset} {body}"
 
+    @property
+    def _slice_end_offset(self) -> int:
+        """The end of the ranking's LIMIT and OFFSET."""
+        return max(number.end_offset for number in (self.select.limit, self.select.offset) if number is not None)
+
     def _format_where(self) -> str:
         where = self._rewriter.text_of(self.select.written_where)
         return where if self._graph is None else f"{{ GRAPH {self._graph.text} {where} }}"
@@ -409,8 +413,7 @@ class _RankingPlanner:
         select = self.select
         assert select.order_by_text_span is not None
         grouping = self._rewriter.text_between(select.where_end_offset, select.order_by_text_span[0])
-        slice_end = max(number.end_offset for number in (select.limit, select.offset) if number is not None)
-        trailing_values = self._rewriter.text_between(slice_end, self._end_offset)
+        trailing_values = self._rewriter.text_between(self._slice_end_offset, self._end_offset)
         return f"{self._format_where()} {grouping} {modifiers} {trailing_values}"
 
     def _format_text_filter(self, key: str) -> str:
@@ -560,8 +563,11 @@ def _is_quickly_sorted(key: Term | None) -> bool:
     """Check whether Oxigraph can compare a key without reading it from the store."""
     if not isinstance(key, Literal):
         return key is None
-    is_short = len(key.value) <= _MAX_INLINE_CHARS and key.language is None
-    return is_short or key.datatype.value in _QUICKLY_SORTED_DATATYPES
+    return _is_inline(key) or key.datatype.value in _QUICKLY_SORTED_DATATYPES
+
+
+def _is_inline(literal: Literal) -> bool:
+    return len(literal.value) <= _MAX_INLINE_CHARS and literal.language is None
 
 
 def _format_matches(variables: Sequence[str], group: str, test: str, modifiers: str = "") -> str:
@@ -643,7 +649,7 @@ def _find_rows_among_all(ranking: _Ranking, runner: _HelperRunner, *, must_order
 
     def may_be_wanted(key: Term) -> bool:
         nonlocal best_keys, cutoff
-        if isinstance(key, Literal) and len(key.value) <= _MAX_INLINE_CHARS and key.language is None:
+        if isinstance(key, Literal) and _is_inline(key):
             return True
         encoded = ranking.encode_first_key(key)
         if cutoff is not None and encoded >= cutoff:

@@ -21,7 +21,7 @@ _ROUNDING_ERROR = 2.0**-53  # of one operation, relative to its result
 _MAX_EXACT_INTEGER = 2.0**53
 _SIGNIFICANT_DIGITS = 14  # of a meter's use
 _SCALES = [float(10**places) for places in range(23)]  # the powers of ten that a double has exactly
-_EVIDENT_PLACES = 3  # so many zeros or nines in a row are an error, and not the readings' digits
+_EVIDENT_PLACES = 3  # a run of this many zeros or nines is taken to be rounding error
 _MIN_USUAL_ERROR = 1 / _SCALES[-1]
 
 

@@ -1,4 +1,4 @@
-"""What a child process changes in the environment that it has inherited."""
+"""Tests for the environment variables of child processes."""
 
 import ctypes
 
