@@ -13,9 +13,9 @@ from typing import NamedTuple
 from pyoxigraph import Literal, Triple
 
 from triplewire.broker.model import Term
+from triplewire.broker.sparql.sort_keys import encode_term
 from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.broker.values.xsd import is_well_formed
-from triplewire.broker.wire.sort_keys import encode_term
 
 from .numbers import DOUBLE, FLOAT, parse_number
 

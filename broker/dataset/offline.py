@@ -6,8 +6,8 @@ written as ordinary deltas, so that the journal has the complete history. Either
 nothing behind.
 
 The loader does not know the rules of inference. It keeps the inferred triples of a dump with their markers
-(`broker/wire/dumps.py`), and the broker's next start corrects them. They then do not count toward its limit on newly
-inferred triples. That start also corrects or removes any other derived graph that the bulk loader has copied.
+(`broker/rdf_files/dumps.py`), and the broker's next start corrects them. They then do not count toward its limit on
+newly inferred triples. That start also corrects or removes any other derived graph that the bulk loader has copied.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from triplewire.broker.errors import Forbidden
 from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, DerivedKind, is_derived_graph
-from triplewire.broker.wire.dumps import build_marker
+from triplewire.broker.rdf_files.dumps import build_marker
 
 from .delta_writer import write_delta
 from .epochs import forget_epochs

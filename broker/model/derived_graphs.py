@@ -6,8 +6,8 @@
 | report | `urn:triplewire:report` | `urn:triplewire:report:G` | The results of validating the source. |
 
 They are part of the dataset, so queries, the journal, followers and backups treat them like any graph. Only the broker
-writes them (`broker/update/derived.py`), and loading a dump leaves them out (`broker/wire/dumps.py`). All other names
-under `urn:triplewire:` are ordinary graphs.
+writes them (`broker/update/derived.py`), and loading a dump leaves them out (`broker/rdf_files/dumps.py`). All other
+names under `urn:triplewire:` are ordinary graphs.
 """
 
 from __future__ import annotations

@@ -13,12 +13,17 @@ from urllib.parse import urljoin
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.config import LimitsConfig
+from triplewire.broker.rdf_files.linked_contexts import (
+    MAX_CONTEXT_BYTES,
+    ContextError,
+    inline_contexts,
+    may_link_contexts,
+)
+from triplewire.broker.rdf_files.nesting import check_json_ld_depth
+from triplewire.broker.rdf_files.plain_json import JSON_LD_FORMATS
 from triplewire.broker.runtime.text_files import transcode_to_utf8
 from triplewire.broker.sparql.network_access import is_url_allowed
-from triplewire.broker.wire.depth import check_json_ld_depth
-from triplewire.broker.wire.linked_contexts import MAX_CONTEXT_BYTES, ContextError, inline_contexts, may_link_contexts
 from triplewire.broker.wire.media import JSON_LD, bare_media_type
-from triplewire.broker.wire.plain_json import JSON_LD_FORMATS
 
 MAX_CONTEXTS: Final = 32
 # For a document and all its contexts, because a LOAD blocks all later updates. Each network wait may take half of this

@@ -1,7 +1,9 @@
-"""Reading RDF files as people publish them: compressed, in archives, in any encoding, and with mistakes.
+"""Reading RDF documents as people publish them: compressed, in archives, in any encoding, and with mistakes.
+
+A document in memory, such as a request's body (`documents.py`), goes through `open_parser` (`parsing.py`).
 
 `RdfFileOpener` turns a path or a pipe into one or more `RdfFile`s, each of which can be read any number of times as
-plain UTF-8. A file that Oxigraph cannot parse as it is, because it links JSON-LD contexts (`contexts.py`) or has
+plain UTF-8. A file that Oxigraph cannot parse as it is, because it links JSON-LD contexts (`local_contexts.py`) or has
 invalid statements (`skipping.py`), is replaced by a temporary copy that it can parse.
 """
 

@@ -15,11 +15,10 @@ from urllib.parse import quote
 
 from pyoxigraph import Quad, RdfFormat, parse
 
-from triplewire.broker.wire.rdf_xml import open_rdf_xml
-
 from .chunks import open_chunks, read_chunks
 from .compression import ZIP_MAGICS, UnreadableFile, decompress, read_zip_member, remove_compression_extension
-from .encoding import convert_to_utf_8
+from .encodings import convert_to_utf_8
+from .rdf_xml import open_rdf_xml
 from .spool import Spool
 
 if TYPE_CHECKING:

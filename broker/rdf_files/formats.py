@@ -8,10 +8,9 @@ from typing import Final
 
 from pyoxigraph import RdfFormat, parse
 
-from triplewire.broker.wire.plain_json import MAX_EMPTY_GRAPH_BYTES, is_plain_json
-
 from .compression import UnreadableFile, remove_compression_extension
 from .files import RdfFile
+from .plain_json import MAX_EMPTY_GRAPH_BYTES, is_plain_json
 
 RDF_FORMATS: Final = {
     "ntriples": RdfFormat.N_TRIPLES,

@@ -7,10 +7,9 @@ from typing import Final
 
 from pyoxigraph import RdfFormat, parse
 
-from triplewire.broker.wire.plain_json import JSON_LD_FORMATS
-
 from .compression import UnreadableFile
 from .files import RdfFile
+from .plain_json import JSON_LD_FORMATS
 from .skipping import LINE_FORMATS
 
 _HEAD_BYTES: Final = 256 << 10

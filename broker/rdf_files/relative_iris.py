@@ -20,10 +20,10 @@ from typing import IO, Final
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Triple, parse
 
 from triplewire.broker.errors import TermTooLong
-from triplewire.broker.wire.plain_json import JSON_LD_FORMATS
 
 from .compression import UnreadableFile
 from .files import RdfFile
+from .plain_json import JSON_LD_FORMATS
 from .skipping import LINE_FORMATS
 
 _PROBE_SCHEME: Final = "x-triplewire-probe:"

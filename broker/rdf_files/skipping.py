@@ -24,13 +24,13 @@ from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, Triple, parse, seria
 
 from triplewire.broker.errors import TermTooLong
 from triplewire.broker.values.namespaces import RDF
-from triplewire.broker.wire.parse_errors import describe_parse_error
-from triplewire.broker.wire.plain_json import JSON_LD_FORMATS
-from triplewire.broker.wire.rdf_xml import RdfXmlReader
 
 from .chunks import CHUNK_BYTES
 from .compression import UnreadableFile
 from .files import RdfFile, RdfFileOpener
+from .parse_errors import describe_parse_error
+from .plain_json import JSON_LD_FORMATS
+from .rdf_xml import RdfXmlReader
 
 LINE_FORMATS: Final = (RdfFormat.N_TRIPLES, RdfFormat.N_QUADS)
 _MAX_LINE_BYTES: Final = 4 * TermTooLong.MAX_BYTES

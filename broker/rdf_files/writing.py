@@ -7,9 +7,10 @@ from typing import IO, Final
 
 from pyoxigraph import Literal, Quad, RdfFormat, Triple, serialize
 
-from triplewire.broker.wire.plain_json import JSON_LD_FORMATS
 from triplewire.broker.wire.serializers import PREFIXED_FORMATS
 from triplewire.broker.wire.xml_output import find_non_xml_part, write_rdf_xml
+
+from .plain_json import JSON_LD_FORMATS
 
 # The formats for which `find_inexpressible_part` finds nothing.
 LOSSLESS_FORMATS: Final = (RdfFormat.N_TRIPLES, RdfFormat.N_QUADS, RdfFormat.TURTLE, RdfFormat.TRIG)

@@ -21,6 +21,7 @@ from triplewire.broker.errors import (
     RequestTooLarge,
 )
 from triplewire.broker.model import Bindings, QueryForm, Row
+from triplewire.broker.rdf_files.rdf_xml import RdfXmlReader
 from triplewire.broker.store.protocol import CancelableResultSink
 from triplewire.broker.store.rows import collect_bindings
 from triplewire.broker.wire.media import (
@@ -32,7 +33,6 @@ from triplewire.broker.wire.media import (
     bare_media_type,
     rdf_format,
 )
-from triplewire.broker.wire.rdf_xml import RdfXmlReader
 from triplewire.broker.wire.results import decode_term, encode_term, parse_results
 from triplewire.broker.wire.serializers import write_results, write_triples
 from triplewire.broker.wire.xml_output import InexpressibleInXml

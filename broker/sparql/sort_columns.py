@@ -1,4 +1,4 @@
-"""A rewrite that selects the values by which a query sorts, from which `broker/wire/sort_keys.py` builds sort keys.
+"""A rewrite that selects the values by which a query sorts, from which `sort_keys.py` builds sort keys.
 
     SELECT ?task { ... } ORDER BY DESC(?due)    becomes    SELECT ?task (?due AS ?sort0_desc) { ... }
 
@@ -19,12 +19,12 @@ from typing import NamedTuple
 from triplewire.broker.config import Config
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Query
-from triplewire.broker.wire.sort_keys import SORT_COLUMN_PREFIX, SORT_KEY_FUNCTION, encode_key_part, name_sort_column
 
 from .guard import check_query_limits
 from .long_texts import contains_any
 from .parser import ParsedSparql, parse_query
 from .prologue import Prologue
+from .sort_keys import SORT_COLUMN_PREFIX, SORT_KEY_FUNCTION, encode_key_part, name_sort_column
 from .tree import VOLATILE_FUNCTIONS, Select, SortKey, Variable
 from .workarounds.columns import select_star_columns
 

@@ -19,7 +19,7 @@ remaining ties, so that the pages of a ranking fit together. There are two ways 
 If a large share of the rows tie in the first key, Python is quicker than Oxigraph only at ordering long texts and IRIs.
 So if the first rows have none among their keys, Oxigraph sorts all rows by all keys.
 
-The order is that of `broker/wire/sort_keys.py`. SPARQL's `<` and `>` are only a quick test that excludes most matches.
+The order is that of `sort_keys.py`. SPARQL's `<` and `>` are only a quick test that excludes most matches.
 
 The broker's process plans a ranking, and sends the plan to the process that evaluates the query.
 """
@@ -37,7 +37,6 @@ from pyoxigraph import Literal, NamedNode, QueryBoolean, QuerySolutions, QueryTr
 from triplewire.broker.errors import QueryTooComplex, SparqlSyntaxError
 from triplewire.broker.model import Row, Term
 from triplewire.broker.values.namespaces import RDF, XSD
-from triplewire.broker.wire.sort_keys import encode_conditions, encode_term
 
 from . import tree
 from .graph_scans import MarkedText
@@ -46,6 +45,7 @@ from .joins.scopes import is_safe_in_lateral
 from .now import format_now_literal
 from .parser import ParsedSparql, SparqlTextRewriter, parse_query, unused_variable_names
 from .prologue import Prologue
+from .sort_keys import encode_conditions, encode_term
 from .tables import format_placeholder
 from .translation import NOW_PLACEHOLDER, VALUES_PLACEHOLDER, TranslatedQuery
 from .tree import Constant, Expression, GroupGraphPattern, Select, Variable

@@ -12,7 +12,7 @@ from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 from triplewire.broker.journal.line_sets import QuadLines, split_nquads_by_graph, split_ntriples
 from triplewire.broker.journal.long_nquads import BYTES_PER_BLOCK
 from triplewire.broker.model import GraphStoreWrite
-from triplewire.broker.wire.documents import RdfDocument
+from triplewire.broker.rdf_files.documents import RdfDocument
 
 from .canonical import canonicalize_lines
 
@@ -27,7 +27,7 @@ def can_skip_parsing(documents: Sequence[RdfDocument], text: str) -> bool:
 
 
 def read_document_lines(write: GraphStoreWrite) -> QuadLines:
-    """Return the `prepared_quads` for a write whose text `broker/wire/documents.py` has serialized.
+    """Return the `prepared_quads` for a write whose text `broker/rdf_files/documents.py` has serialized.
 
     Raises:
         TermTooLong: A literal is too long.

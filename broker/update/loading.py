@@ -9,12 +9,12 @@ from pyoxigraph import Quad
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.outbound.documents import DocumentDownloader, DownloadFailed
+from triplewire.broker.rdf_files.encodings import apply_charset, transcode_document
+from triplewire.broker.rdf_files.parse_errors import describe_parse_error
+from triplewire.broker.rdf_files.parsing import open_parser
+from triplewire.broker.rdf_files.plain_json import NO_RDF_IN_JSON, is_plain_json
 from triplewire.broker.runtime.memory import check_memory_during
-from triplewire.broker.wire.encodings import apply_charset, transcode_document
 from triplewire.broker.wire.media import GRAPH_FORMATS, rdf_format
-from triplewire.broker.wire.parse_errors import describe_parse_error
-from triplewire.broker.wire.parsing import open_parser
-from triplewire.broker.wire.plain_json import NO_RDF_IN_JSON, is_plain_json
 
 _ACCEPT_HEADER = ", ".join(format_.media_type for format_ in GRAPH_FORMATS)
 

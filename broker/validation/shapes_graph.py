@@ -13,12 +13,12 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat
 from triplewire.broker.errors import InvalidSetting, RequestError
 from triplewire.broker.model import Term
 from triplewire.broker.rdf_files import RdfFile, RdfFileOpener, UnreadableFile, detect_format
-from triplewire.broker.rdf_files.contexts import LocalContexts
+from triplewire.broker.rdf_files.local_contexts import LocalContexts
+from triplewire.broker.rdf_files.parse_errors import describe_parse_error
+from triplewire.broker.rdf_files.parsing import open_parser
+from triplewire.broker.rdf_files.plain_json import JSON_LD_FORMATS, is_plain_json
 from triplewire.broker.update.canonical import canonicalize_quads
 from triplewire.broker.values.namespaces import SHACL, STANDARD_PREFIXES, XSD
-from triplewire.broker.wire.parse_errors import describe_parse_error
-from triplewire.broker.wire.parsing import open_parser
-from triplewire.broker.wire.plain_json import JSON_LD_FORMATS, is_plain_json
 
 from .reachability import find_reachable
 from .vocabulary import FIRST, NIL, REST, SUBCLASS_OF, TYPE, sh

@@ -1,4 +1,4 @@
-"""Validation of event bodies, and extraction of their quads for filters.
+"""Validation of event bodies.
 
 Ztreamy's Python client silently stops receiving when it cannot parse a body of type `text/n3`, `application/json` or
 `application/ld+json`. The stream gate therefore validates these three types, and no others. It never modifies a body.
@@ -10,27 +10,22 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
 import pyoxigraph
-from pyoxigraph import BlankNode, Literal, NamedNode, Quad, RdfFormat, Triple
+from pyoxigraph import RdfFormat
 
-from triplewire.broker.errors import BrokerError, QueryTooComplex
+from triplewire.broker.errors import QueryTooComplex
 
 from .depth import parse_untrusted_json
-from .encodings import apply_charset
 from .items import Item, ItemError
 from .media import bare_media_type
-from .parse_errors import describe_parse_error
-from .parsing import open_parser
 
 JSON_MEDIA_TYPE: Final = "application/json"
 _JSON_LD_MEDIA_TYPE: Final = "application/ld+json"
 _N3_MEDIA_TYPE: Final = "text/n3"
-_BASE_IRI: Final = "http://localhost/"  # Relative IRIs are valid: each client has its own base.
-_MAX_BODY_NESTING_DEPTH = 100
+BODY_BASE_IRI: Final = "http://localhost/"  # Relative IRIs are valid: each client has its own base.
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,55 +113,7 @@ def parse_event_json(data: bytes, location: str) -> Any:
 
 def _validate_n3_syntax(body: bytes) -> None:
     try:
-        for _ in pyoxigraph.parse(body, format=RdfFormat.N3, base_iri=_BASE_IRI):
+        for _ in pyoxigraph.parse(body, format=RdfFormat.N3, base_iri=BODY_BASE_IRI):
             pass
     except (SyntaxError, ValueError) as error:
         raise ItemError(f"is not valid RDF in N3 syntax: {ascii(str(error))[1:-1]:.300}", "body") from error
-
-
-def parse_body_quads(
-    body: bytes,
-    format_: RdfFormat,
-    max_chars: int | None = None,
-    on_invalid: Callable[[str], None] | None = None,
-    *,
-    syntax: str = "",
-) -> tuple[Quad, ...]:
-    """Return the quads in an event body, or an empty tuple if the body is malformed or nested too deeply.
-
-    The result is also empty if the quads would take more than `max_chars` with their prefixes written out.
-    If the body cannot be parsed, `on_invalid` is called with the reason. `syntax` is the media type, with any charset.
-    """
-    try:
-        body = apply_charset(body, format_, syntax)
-        with open_parser(body, format_, _BASE_IRI, _MAX_BODY_NESTING_DEPTH, rename_blank_nodes=False) as parser:
-            if max_chars is None:
-                return tuple(parser)
-            quads = []
-            for quad in parser:
-                max_chars -= len(str(quad))
-                if max_chars < 0:
-                    return ()
-                quads.append(quad)
-            return tuple(quads)
-    except (BrokerError, ValueError, SyntaxError) as error:  # Oxigraph raises SyntaxError.
-        if on_invalid is not None:
-            on_invalid(describe_parse_error(error))
-        return ()
-
-
-def iter_iris(quad: Quad) -> Iterator[str]:
-    """Yield the IRIs in a quad's triple, including datatype IRIs and IRIs inside triple terms."""
-    pending_terms: list[NamedNode | BlankNode | Literal | Triple] = [
-        quad.subject,
-        quad.predicate,
-        quad.object,
-    ]
-    while pending_terms:
-        term = pending_terms.pop()
-        if isinstance(term, NamedNode):
-            yield term.value
-        elif isinstance(term, Literal):
-            yield term.datatype.value
-        elif isinstance(term, Triple):
-            pending_terms += [term.subject, term.predicate, term.object]

@@ -18,10 +18,10 @@ from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNod
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Row, Term
+from triplewire.broker.sparql.sort_keys import SortColumn, encode_sort_key, find_sort_columns
 from triplewire.broker.values.namespaces import XSD_STRING
 
 from .lenient_terms import create_lenient_iri, create_lenient_language_string
-from .sort_keys import SortColumn, encode_sort_key, find_sort_columns
 
 _DEFAULT_GRAPH = NamedNode("urn:x-arq:DefaultGraphNode")
 # The column in which a decoded notification has its sort keys. No SPARQL variable has this name.

@@ -11,8 +11,8 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.model.derived_graphs import is_derived_graph
 from triplewire.broker.rdf_files import RdfFile
+from triplewire.broker.rdf_files.dumps import DumpMarkers
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES
-from triplewire.broker.wire.dumps import DumpMarkers
 
 # Any usual way to abbreviate the name of one of the broker's own graphs leaves this part of it in the file.
 _OWN_GRAPH_TEXT = b"triplewire"

@@ -21,11 +21,11 @@ from triplewire.broker.rdf_files import RDF_FORMATS
 from triplewire.broker.rdf_files.compression import compress_by_name
 from triplewire.broker.rdf_files.formats import SUPPORTED_EXTENSIONS, find_format_by_name
 from triplewire.broker.rdf_files.line_spool import LineSpool
+from triplewire.broker.rdf_files.parse_errors import describe_parse_error
 from triplewire.broker.runtime.files import atomic_writer
 from triplewire.broker.runtime.privacy import find_umask_like, tighten_umask
 from triplewire.broker.values.graph_names import expand_graph_name, is_absolute_iri
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES
-from triplewire.broker.wire.parse_errors import describe_parse_error
 from triplewire.broker.wire.serializers import PREFIXED_FORMATS
 
 from .common import (

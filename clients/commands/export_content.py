@@ -3,7 +3,7 @@
 Theory of operation. Every broker writes its dumps with Oxigraph, so a quad is one line with single spaces, and equal
 terms are equal bytes. If all lines are exported as N-Quads, they are only counted and copied. Otherwise a regular
 expression splits each line into its triple and its graph, which is enough to select a graph, and to leave out what
-the broker has derived. The result is that of `DumpMarkers` (`broker/wire/dumps.py`), which needs parsed quads.
+the broker has derived. The result is that of `DumpMarkers` (`broker/rdf_files/dumps.py`), which needs parsed quads.
 
 Oxigraph's writers repeat a subject unless its triples are adjacent. So for the formats that group triples, the lines
 are first sorted by graph and subject.

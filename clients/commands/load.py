@@ -17,10 +17,10 @@ from triplewire.broker.errors import BrokerRefused, ClientError, MalformedReques
 from triplewire.broker.model import Term
 from triplewire.broker.model.derived_graphs import is_derived_graph
 from triplewire.broker.rdf_files import RDF_FORMATS, RdfFile
+from triplewire.broker.rdf_files.parse_errors import describe_parse_error
 from triplewire.broker.rdf_files.prefixes import read_prefixes
 from triplewire.broker.rdf_files.relative_iris import find_base_warnings
 from triplewire.broker.values.graph_names import is_absolute_iri
-from triplewire.broker.wire.parse_errors import describe_parse_error
 from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient

@@ -13,17 +13,17 @@ from pyoxigraph import RdfFormat
 
 from triplewire.broker.rdf_files import RDF_FORMATS, RdfFile, RdfFileOpener, UnreadableFile, detect_format
 from triplewire.broker.rdf_files.compression import remove_compression_extension
-from triplewire.broker.rdf_files.contexts import LocalContexts
 from triplewire.broker.rdf_files.formats import SUPPORTED_EXTENSIONS, has_triples, is_plain_json_file
+from triplewire.broker.rdf_files.linked_contexts import ContextError
+from triplewire.broker.rdf_files.local_contexts import LocalContexts
+from triplewire.broker.rdf_files.parse_errors import describe_parse_error
+from triplewire.broker.rdf_files.plain_json import JSON_LD_FORMATS, NO_RDF_IN_JSON
 from triplewire.broker.rdf_files.skipping import (
     LINE_FORMATS,
     InvalidStatement,
     can_skip_first_error,
     skip_invalid_statements,
 )
-from triplewire.broker.wire.linked_contexts import ContextError
-from triplewire.broker.wire.parse_errors import describe_parse_error
-from triplewire.broker.wire.plain_json import JSON_LD_FORMATS, NO_RDF_IN_JSON
 from triplewire.clients.prefixes import escape_control_characters
 
 STANDARD_INPUT = Path("-")

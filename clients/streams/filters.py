@@ -25,7 +25,7 @@ from typing import TypeAlias
 from pyoxigraph import Quad, QueryBoolean, Store
 
 from triplewire.broker.errors import RequestError, UnsupportedMediaType
-from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
+from triplewire.broker.rdf_files.event_quads import iter_iris, parse_body_quads
 from triplewire.broker.wire.items import Item
 from triplewire.broker.wire.media import rdf_format
 

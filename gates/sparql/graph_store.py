@@ -40,15 +40,15 @@ from triplewire.broker.errors import (
 from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, QuadDelta, QuadDump, Query
 from triplewire.broker.model.derived_graphs import DerivedKind, SourceGraph, parse_derived_graph
 from triplewire.broker.model.quad_sets import list_graphs
-from triplewire.broker.rights import DEFAULT_GRAPH, Rights, Scope, graph_name_for_rights, unite_names
-from triplewire.broker.update.document_lines import can_skip_parsing, read_document_lines
-from triplewire.broker.wire.documents import (
+from triplewire.broker.rdf_files.documents import (
     RdfDocument,
     extract_rdf_documents,
     is_form,
     to_asserted_nquads,
     to_ntriples,
 )
+from triplewire.broker.rights import DEFAULT_GRAPH, Rights, Scope, graph_name_for_rights, unite_names
+from triplewire.broker.update.document_lines import can_skip_parsing, read_document_lines
 from triplewire.broker.wire.media import GRAPH_FORMATS, N_QUADS, TRIG, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse, build_warning_headers

@@ -9,11 +9,11 @@ from dataclasses import replace
 
 from triplewire.broker.errors import RequestError, TooManyRequests
 from triplewire.broker.outbound.documents import DocumentDownloader
+from triplewire.broker.rdf_files.documents import RdfDocument
+from triplewire.broker.rdf_files.linked_contexts import may_link_contexts
+from triplewire.broker.rdf_files.parse_errors import describe_parse_error
+from triplewire.broker.rdf_files.plain_json import JSON_LD_FORMATS
 from triplewire.broker.runtime.text_files import transcode_to_utf8
-from triplewire.broker.wire.documents import RdfDocument
-from triplewire.broker.wire.linked_contexts import may_link_contexts
-from triplewire.broker.wire.parse_errors import describe_parse_error
-from triplewire.broker.wire.plain_json import JSON_LD_FORMATS
 from triplewire.gates.http.request import HttpRequest
 
 _MAX_CONCURRENT_UPLOADS = 64

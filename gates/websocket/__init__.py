@@ -7,7 +7,7 @@ expired token stops the notifications.
 A client can ask for these additions to SEPA's messages:
 
 - Sort keys. The session adds the values of ORDER BY to the query's columns (`broker/sparql/sort_columns.py`), so the
-  engine needs no code for them. The encoder turns those columns into one key for each row (`broker/wire/sort_keys.py`).
+  engine needs no code for them. The encoder turns those columns into one key for each row (`sort_keys.py` there).
 - Steps. The send queue marks points between two updates (`gates/subscribers/steps.py`). The core reports which
   subscriptions are behind, because they wait for a background evaluation (`broker/engine/lag_reporter.py`).
 - Sync. The send queue confirms it after the queued notifications. A follower may have to catch up first (`sync.py`).

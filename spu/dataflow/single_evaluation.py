@@ -15,8 +15,8 @@ from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import Bindings, QuadMatcher, Query, Row, VariableValues
 from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.sort_keys import encode_conditions
 from triplewire.broker.sparql.workarounds.jena import find_concatenated_operands
-from triplewire.broker.wire.sort_keys import encode_conditions
 from triplewire.spu.analysis.analysis import QueryAnalysis, QueryAnalyzer
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.instances import ParameterValue, QueryTemplateInstance

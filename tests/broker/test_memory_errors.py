@@ -6,10 +6,10 @@ import pytest
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.errors import NotEnoughMemory, TermTooLong
+from triplewire.broker.rdf_files import documents
+from triplewire.broker.rdf_files.parse_errors import describe_parse_error
 from triplewire.broker.readers.engine_errors import translate_oxigraph_errors
 from triplewire.broker.update import canonical
-from triplewire.broker.wire import documents
-from triplewire.broker.wire.parse_errors import describe_parse_error
 
 LONG_LINE = b'<urn:s> <urn:p> "%b"' % (b"x" * TermTooLong.MAX_BYTES)
 

@@ -37,8 +37,8 @@ from triplewire.broker.model import (
     Update,
 )
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.sort_keys import encode_key_part
 from triplewire.broker.sparql.tree import FunctionCall
-from triplewire.broker.wire.sort_keys import encode_key_part
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.numbers import parse_number
 from triplewire.spu.units.naive import NaiveSpu

@@ -15,12 +15,12 @@ from pyoxigraph import RdfFormat, Store, parse
 
 from triplewire.broker.config import Config
 from triplewire.broker.rdf_files import RdfFile
+from triplewire.broker.rdf_files.dumps import DumpMarkers
+from triplewire.broker.rdf_files.parse_errors import describe_parse_error
 from triplewire.broker.rdf_files.prefixes import read_prefixes
 from triplewire.broker.rdf_files.relative_iris import find_base_warnings
 from triplewire.broker.sparql.prologue import is_valid_prefix_name
 from triplewire.broker.values.graph_names import is_absolute_iri
-from triplewire.broker.wire.dumps import DumpMarkers
-from triplewire.broker.wire.parse_errors import describe_parse_error
 from triplewire.clients.commands.dump_files import may_be_dump
 from triplewire.clients.commands.historic.terminal import print_warning
 from triplewire.clients.commands.literal_warnings import find_literal_warnings

@@ -8,7 +8,7 @@ from typing import Any
 
 from pyoxigraph import NamedNode, QueryBoolean, QuerySolutions, QueryTriples, Store
 
-from triplewire.broker.wire.sort_keys import SORT_KEY_FUNCTION, compute_key_part
+from triplewire.broker.sparql.sort_keys import SORT_KEY_FUNCTION, compute_key_part
 
 from .choices import CHOICE_FUNCTIONS
 from .functions import COUNT_DISTINCT_AGGREGATE, SOLUTION_KEY_FUNCTION, DistinctCounter, compute_solution_key

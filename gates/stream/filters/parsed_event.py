@@ -11,7 +11,7 @@ from functools import cached_property, partial
 
 from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store
 
-from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
+from triplewire.broker.rdf_files.event_quads import iter_iris, parse_body_quads
 from triplewire.broker.wire.items import Item
 from triplewire.broker.wire.media import bare_media_type
 

@@ -16,7 +16,7 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.model import Term
-from triplewire.broker.wire.documents import RdfDocument, parse_quads
+from triplewire.broker.rdf_files.documents import RdfDocument, parse_quads
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.filters.parsed_event import RDF_FORMAT_BY_MEDIA_TYPE, rdf_format
 

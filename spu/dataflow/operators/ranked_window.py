@@ -18,7 +18,7 @@ from operator import attrgetter
 from typing import Generic, NamedTuple, TypeVar
 
 from triplewire.broker.model import Row
-from triplewire.broker.wire.sort_keys import encode_conditions
+from triplewire.broker.sparql.sort_keys import encode_conditions
 from triplewire.spu.mistakes import InconsistentState
 
 ItemT = TypeVar("ItemT", bound=Hashable)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from triplewire.broker.model import Bindings, Row
+from triplewire.broker.sparql.sort_keys import encode_conditions
 from triplewire.broker.sparql.tree import SortKey, Variable
-from triplewire.broker.wire.sort_keys import encode_conditions
 
 
 def sort_by_columns(results: Bindings, keys: Sequence[SortKey]) -> Bindings | None:

@@ -21,8 +21,8 @@ from triplewire.broker.model.derived_graphs import (
     extend_rights,
     parse_derived_graph,
 )
+from triplewire.broker.rdf_files.dumps import DumpMarkers
 from triplewire.broker.rights import ALL_RIGHTS, Rights
-from triplewire.broker.wire.dumps import DumpMarkers
 
 G = NamedNode(f"{EX}g")
 REPORT_OF_G = f"<urn:triplewire:report:{EX}g>"

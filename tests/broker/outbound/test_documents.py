@@ -11,7 +11,7 @@ from support.stub_endpoint import StubEndpoint
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.outbound.documents import DocumentDownloader
-from triplewire.broker.wire.linked_contexts import ContextError
+from triplewire.broker.rdf_files.linked_contexts import ContextError
 
 
 def test_contexts_of_all_documents_count_towards_one_size_limit():

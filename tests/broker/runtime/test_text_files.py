@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from pyoxigraph import RdfFormat
 
+from triplewire.broker.rdf_files.documents import RdfDocument, to_ntriples
 from triplewire.broker.runtime.text_files import decode_text
-from triplewire.broker.wire.documents import RdfDocument, to_ntriples
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])

@@ -11,7 +11,7 @@ from support.background_evaluation import RandomlyDeferringCore
 from triplewire.broker.config import Config, StoreConfig
 from triplewire.broker.model import Query, Update
 from triplewire.broker.sparql.sort_columns import SortColumnRewriter
-from triplewire.broker.wire.sort_keys import encode_sort_key, find_sort_columns
+from triplewire.broker.sparql.sort_keys import encode_sort_key, find_sort_columns
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.dataflow.planner.queries import plan_query
 

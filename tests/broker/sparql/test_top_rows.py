@@ -17,10 +17,10 @@ from triplewire.broker.model import Query, Update
 from triplewire.broker.sparql import top_rows
 from triplewire.broker.sparql.joins.figures import Figures, Storage
 from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.sort_keys import encode_term
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.wire.media import CSV_RESULTS_FORMAT
-from triplewire.broker.wire.sort_keys import encode_term
 
 PREFIX = "PREFIX : <urn:> "
 # Each binds ?s, ?k and ?x, though not always.

@@ -17,9 +17,9 @@ from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import Forbidden, RequestError, TermTooLong
 from triplewire.broker.journal import line_sets
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Update, deltas
+from triplewire.broker.rdf_files.documents import RdfDocument, to_nquads
 from triplewire.broker.rights import Rights
 from triplewire.broker.update.document_lines import read_document_lines
-from triplewire.broker.wire.documents import RdfDocument, to_nquads
 
 GRAPHS = [None, f"{EX}g", f"{EX}h"]
 PREFIXES = f"PREFIX : <{EX}> PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#> PREFIX owl: <http://www.w3.org/2002/07/owl#> PREFIX rdf: <http://www.w3.org/1999/02/22-rdf-syntax-ns#> "  # noqa: E501

@@ -13,8 +13,8 @@ from support.examples import examples
 from support.random_quads import GRAPHS, generate_quads
 
 from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, DerivedKind
+from triplewire.broker.rdf_files.dumps import DumpMarkers, build_marker
 from triplewire.broker.rdf_files.line_spool import LineSpool
-from triplewire.broker.wire.dumps import DumpMarkers, build_marker
 from triplewire.clients.commands.export_content import ExportContent
 
 SELECTIONS = (None, None, DefaultGraph(), INFERRED_GRAPH, *(NamedNode(graph[1:-1]) for graph in GRAPHS[1:]))

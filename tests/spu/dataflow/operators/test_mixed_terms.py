@@ -14,7 +14,7 @@ from support.mixed_terms import draw_terms
 from support.tiny_limits import set_tiny_limits
 
 from triplewire.broker.model import Query
-from triplewire.broker.wire.sort_keys import encode_term
+from triplewire.broker.sparql.sort_keys import encode_term
 from triplewire.spu.dataflow import unit
 
 RANKINGS = [

@@ -3,7 +3,7 @@
 import pytest
 from pyoxigraph import RdfFormat, parse
 
-from triplewire.broker.wire.parse_errors import describe_parse_error
+from triplewire.broker.rdf_files.parse_errors import describe_parse_error
 
 
 @pytest.mark.parametrize("format_", [RdfFormat.N_TRIPLES, RdfFormat.N_QUADS], ids=str)

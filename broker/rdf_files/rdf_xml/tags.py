@@ -22,8 +22,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from triplewire.broker.rdf_files.iri_resolution import resolve_iri
 from triplewire.broker.values.namespaces import RDF, STANDARD_PREFIXES, XSD
-from triplewire.broker.wire.relative_iris import resolve_iri
 
 # Markup is written with control characters, which XML cannot contain. So text needs no escaping until a whole chunk is
 # complete, which is several times faster.

@@ -23,8 +23,9 @@ from mmap import mmap
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from triplewire.broker.runtime.text_files import transcode_to_utf8
+from triplewire.broker.wire.depth import JSON_STRING_PATTERN
 
-from .relative_iris import resolve_iri
+from .iri_resolution import resolve_iri
 
 ContextReader: TypeAlias = Callable[[str], bytes]
 
@@ -34,8 +35,7 @@ _MIN_BYTES_PER_LINK: Final = 1024  # so that the limit on the size also limits t
 _MAX_ELEMENTS_PER_RUN: Final = 1000  # Oxigraph holds a whole element of the outermost array in memory
 _COPY_BYTES: Final = 1 << 20
 _POSSIBLE_LINK_REGEX: Final = re.compile(rb'"@(?:context|import)"\s*+:\s*+["\[]')
-# An unterminated string matches the rest of the input, so nothing is scanned twice.
-_TOKEN_REGEX: Final = re.compile(rb'("[^"\\]*+(?>\\.[^"\\]*+)*+(?:"|\\?\Z))(\s*+:\s*+)?|[\[\]{}]', re.DOTALL)
+_TOKEN_REGEX: Final = re.compile(rf"({JSON_STRING_PATTERN})(\s*+:\s*+)?|[\[\]{{}}]".encode(), re.DOTALL)
 _CONTEXT_KEY: Final = b'"@context"'
 _MAX_DOCUMENT_DEPTH: Final = 1000
 

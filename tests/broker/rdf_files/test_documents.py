@@ -13,9 +13,9 @@ from support.examples import examples
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest, RequestError, UnsupportedMediaType
+from triplewire.broker.rdf_files.documents import RdfDocument, extract_rdf_documents, to_ntriples
+from triplewire.broker.rdf_files.event_quads import parse_body_quads
 from triplewire.broker.update.loading import load_document
-from triplewire.broker.wire.documents import RdfDocument, extract_rdf_documents, to_ntriples
-from triplewire.broker.wire.event_bodies import parse_body_quads
 from triplewire.broker.wire.media import GRAPH_FORMATS
 
 BASE = "http://base/"

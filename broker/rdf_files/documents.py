@@ -14,16 +14,16 @@ from pyoxigraph import BlankNode, DefaultGraph, Quad, RdfFormat, Triple
 
 from triplewire.broker.errors import MalformedRequest, RequestError, RequestTooLarge, explain_memory_error
 from triplewire.broker.model.derived_graphs import DERIVED_NAME_PREFIXES
-from triplewire.broker.rdf_files.uploads import UploadUnpacker
 from triplewire.broker.runtime.memory import MAX_UNCHECKED_TEXT_BYTES, require_memory
 from triplewire.broker.sparql.long_texts import join_in_chunks
+from triplewire.broker.wire.media import bare_media_type, media_type_parameter, rdf_format
 
 from .dumps import DumpMarkers
 from .encodings import apply_charset, transcode_document
-from .media import bare_media_type, media_type_parameter, rdf_format
 from .parse_errors import describe_parse_error
 from .parsing import open_parser
 from .plain_json import NO_RDF_IN_JSON, is_plain_json
+from .uploads import UploadUnpacker
 
 _MAX_MULTIPART_FORM_PARTS = 100_000
 _FORMATS_WITHOUT_GRAPHS = (RdfFormat.N_TRIPLES, RdfFormat.TURTLE)

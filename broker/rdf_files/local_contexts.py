@@ -10,11 +10,10 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
-from triplewire.broker.wire.linked_contexts import MAX_CONTEXT_BYTES, ContextError, inline_contexts, may_link_contexts
-
 from .chunks import read_chunks
 from .compression import UnreadableFile
 from .files import RdfFile, RdfFileOpener
+from .linked_contexts import MAX_CONTEXT_BYTES, ContextError, inline_contexts, may_link_contexts
 
 _OVERLAP_BYTES: Final = 1024  # for a match across two chunks
 

@@ -12,12 +12,12 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import QueryTooComplex
 from triplewire.broker.model import Query
 from triplewire.broker.rdf_files import RdfFile
+from triplewire.broker.rdf_files.event_quads import parse_body_quads
+from triplewire.broker.rdf_files.parse_errors import describe_parse_error
+from triplewire.broker.rdf_files.parsing import open_parser
+from triplewire.broker.rdf_files.rdf_xml import RdfXmlReader
 from triplewire.broker.update.loading import load_document
 from triplewire.broker.validation.shapes_graph import ShapesGraph
-from triplewire.broker.wire.event_bodies import parse_body_quads
-from triplewire.broker.wire.parse_errors import describe_parse_error
-from triplewire.broker.wire.parsing import open_parser
-from triplewire.broker.wire.rdf_xml import RdfXmlReader
 
 XML = RdfFormat.RDF_XML
 RDF = "http://www.w3.org/1999/02/22-rdf-syntax-ns#"

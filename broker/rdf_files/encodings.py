@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import codecs
 import re
+from collections.abc import Iterator
+from itertools import chain
 
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.runtime.text_files import BOM, detect_encoding, transcode_to_utf8
+from triplewire.broker.wire.media import media_type_parameter
 
-from .media import media_type_parameter
+from .chunks import peek
+from .compression import UnreadableFile
 
 _XML_DECLARATION = re.compile(rb"""^\s*<\?xml\s[^>]*?encoding\s*=\s*["']([A-Za-z0-9._-]+)["']""")
 _XML_START = re.compile(r"[ \t\r\n]*(?:<|\Z)")
 _HEAD_BYTES = 256
+_PEEK_BYTES = 4096
 # These codecs of Python are no character encodings, and some of them take quadratic time.
 _OTHER_CODECS = ("idna", "punycode", "raw-unicode-escape", "unicode-escape")
 
@@ -22,10 +27,26 @@ def transcode_document(data: bytes, format_: RdfFormat) -> bytes:
     """Return a document in UTF-8. Raise `ValueError` if it is not valid in another encoding that it declares."""
     if format_ != RdfFormat.RDF_XML:
         return transcode_to_utf8(data)
-    encoding, bom_length = detect_declared_encoding(data)
+    encoding, bom_length = _detect_declared_encoding(data)
     if encoding is None:
         return data  # The parser will report the unknown encoding.
     return _transcode_xml(data[bom_length:], encoding)
+
+
+def convert_to_utf_8(chunks: Iterator[bytes]) -> Iterator[bytes]:
+    """Return the chunks of a file as UTF-8 without a byte order mark.
+
+    The iteration raises `UnreadableFile` at an invalid byte of another encoding. Invalid UTF-8 is left to the parser.
+    """
+    head, chunks = peek(chunks, _PEEK_BYTES)
+    encoding, bom_length = _detect_declared_encoding(head)
+    if encoding is None:
+        return chunks  # The parser will report the unknown encoding.
+    chunks = chain([next(chunks)[bom_length:]], chunks)
+    if encoding != "utf-8":
+        chunks = _transcode_chunks(chunks, encoding)
+    _, chunks = peek(chunks, _PEEK_BYTES)
+    return chain([_declare_utf_8(next(chunks))], chunks)
 
 
 def apply_charset(data: bytes, format_: RdfFormat, content_type: str | None) -> bytes:
@@ -47,7 +68,7 @@ def apply_charset(data: bytes, format_: RdfFormat, content_type: str | None) -> 
     return _transcode_xml(data, encoding)
 
 
-def detect_declared_encoding(head: bytes) -> tuple[str | None, int]:
+def _detect_declared_encoding(head: bytes) -> tuple[str | None, int]:
     """Return the result of `detect_encoding`, but honor an XML declaration. The encoding is None if it is unknown."""
     encoding, bom_length = _detect_unicode_encoding(head)
     if encoding != "utf-8" or bom_length or not (declared := _XML_DECLARATION.match(head)):
@@ -59,7 +80,7 @@ def detect_declared_encoding(head: bytes) -> tuple[str | None, int]:
     return ("utf-8" if declared_encoding == "ascii" else declared_encoding), 0
 
 
-def declare_utf_8(head: bytes) -> bytes:
+def _declare_utf_8(head: bytes) -> bytes:
     """Return the start of a text with UTF-8 as the encoding in its XML declaration, if it declares any."""
     declared = _XML_DECLARATION.match(head)
     return head if declared is None else head[: declared.start(1)] + b"UTF-8" + head[declared.end(1) :]
@@ -88,7 +109,15 @@ def _find_encoding(name: str, data: bytes) -> str | None:
 
 def _transcode_xml(data: bytes, encoding: str) -> bytes:
     try:
-        return declare_utf_8(data if encoding == "utf-8" else data.decode(encoding).encode())
+        return _declare_utf_8(data if encoding == "utf-8" else data.decode(encoding).encode())
     except UnicodeDecodeError as error:
         line_number = data[: error.start].decode(encoding, "replace").count("\n") + 1
         raise ValueError(f"line {line_number} is not valid {encoding}: {error.reason}") from error
+
+
+def _transcode_chunks(chunks: Iterator[bytes], encoding: str) -> Iterator[bytes]:
+    try:
+        for text in codecs.iterdecode(chunks, encoding):
+            yield text.encode()
+    except UnicodeError as error:
+        raise UnreadableFile(f"the text is not valid {encoding}: {error}") from error

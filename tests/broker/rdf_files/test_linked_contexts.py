@@ -9,7 +9,7 @@ import pytest
 from pyoxigraph import RdfFormat, parse
 from support.datasets import canonicalize
 
-from triplewire.broker.wire.linked_contexts import MAX_CONTEXT_BYTES, MAX_LINK_DEPTH, ContextError, inline_contexts
+from triplewire.broker.rdf_files.linked_contexts import MAX_CONTEXT_BYTES, MAX_LINK_DEPTH, ContextError, inline_contexts
 
 BASE = "http://e/data/doc"
 CONTEXTS = {

@@ -6,8 +6,8 @@ import pytest
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.errors import InvalidSetting, RequestError
+from triplewire.broker.rdf_files.documents import RdfDocument, to_nquads, to_ntriples
 from triplewire.broker.validation.shapes_graph import ShapesGraph
-from triplewire.broker.wire.documents import RdfDocument, to_nquads, to_ntriples
 
 
 @pytest.mark.parametrize("convert", [to_ntriples, to_nquads])

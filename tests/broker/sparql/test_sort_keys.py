@@ -10,14 +10,14 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Store, Triple
 from support.examples import examples
 from support.mixed_terms import draw_terms
 
-from triplewire.broker.values.namespaces import XSD
-from triplewire.broker.wire.sort_keys import (
+from triplewire.broker.sparql.sort_keys import (
     SortColumn,
     encode_key_part,
     encode_sort_key,
     encode_term,
     find_sort_columns,
 )
+from triplewire.broker.values.namespaces import XSD
 
 IRI = NamedNode("urn:a")
 

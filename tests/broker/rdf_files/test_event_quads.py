@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from pyoxigraph import RdfFormat
 
-from triplewire.broker.wire.event_bodies import iter_iris, parse_body_quads
+from triplewire.broker.rdf_files.event_quads import iter_iris, parse_body_quads
 
 
 def test_iris_extracted_from_a_quad_include_those_in_datatypes_and_triple_terms():

@@ -1,6 +1,6 @@
 """Sort keys: ASCII strings that compare like the rows of a query with ORDER BY, so that any client can sort the rows.
 
-`broker/sparql/sort_columns.py` appends a *sort column* to a query for each condition of its ORDER BY. The engine treats
+`sort_columns.py` appends a *sort column* to a query for each condition of its ORDER BY. The engine treats
 these columns like any other, so sharing, coalescing and resuming need not know about order. Their names describe them,
 and the encoder of notifications replaces them with one key for each row.
 

@@ -10,8 +10,8 @@ from pyoxigraph import QuadParser, RdfFormat, parse
 
 from triplewire.broker.errors import QueryTooComplex
 
-from .depth import check_json_ld_depth, check_triple_term_depth
 from .encodings import transcode_document
+from .nesting import check_json_ld_depth, check_triple_term_depth
 from .parse_errors import describe_parse_error
 from .plain_json import JSON_LD_FORMATS
 from .rdf_xml import XmlLimitExceeded, open_rdf_xml
