@@ -21,7 +21,7 @@ from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.tables import fill_in_tables
 from triplewire.broker.sparql.texts import read_dataset_clauses
-from triplewire.broker.sparql.top_rows import Translator, plan_top_rows
+from triplewire.broker.sparql.top_rows.planning import Translator, plan_top_rows
 from triplewire.broker.sparql.translation import TranslatedQuery, translate_query_for_oxigraph
 from triplewire.broker.update.validation import parse_graph_parameter
 

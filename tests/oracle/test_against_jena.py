@@ -31,11 +31,11 @@ from triplewire.broker.store.figure_supply import FigureReader
 FigureReader.read = lambda *arguments: None
 """
 PLAN_AS_IF_LARGE = """
-from triplewire.broker.sparql import top_rows
 from triplewire.broker.sparql.joins import query, scan_chains
+from triplewire.broker.sparql.top_rows import evaluation, planning
 query._MIN_RANKED_ROWS = dict.fromkeys(query._MIN_RANKED_ROWS, 0)
-scan_chains._MIN_ROWS = top_rows._MIN_ROWS_PER_TOP_ROW = 0
-top_rows._SAMPLED_SHARE, top_rows._MIN_SAMPLED_ROWS_WITHIN_BOUND = 0.3, 1
+scan_chains._MIN_ROWS = planning._MIN_ROWS_PER_TOP_ROW = 0
+evaluation._SAMPLED_SHARE, evaluation._MIN_SAMPLED_ROWS_WITHIN_BOUND = 0.3, 1
 """
 
 

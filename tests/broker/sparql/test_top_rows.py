@@ -14,10 +14,10 @@ from support.readers import File, odd_iri, wanted
 from support.stores import embedded
 
 from triplewire.broker.model import Query, Update
-from triplewire.broker.sparql import top_rows
 from triplewire.broker.sparql.joins.figures import Figures, Storage
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.sort_keys import encode_term
+from triplewire.broker.sparql.top_rows import evaluation, planning
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.wire.media import CSV_RESULTS_FORMAT
@@ -107,7 +107,7 @@ def plan(text, storage=Storage.MEMORY):
         find_figures=lambda request: (Figures(1e7, per_graph=1e6),) * len(request.patterns),
         storage=storage,
     )
-    return top_rows.plan_top_rows(text, Prologue.get_cached(), translate(text).large_rankings, translate)
+    return planning.plan_top_rows(text, Prologue.get_cached(), translate(text).large_rankings, translate)
 
 
 def encode_rows(solutions, is_ordered=True):
@@ -133,14 +133,17 @@ def compare_with_full_sort(store, rng, query_count, storage):
         naive = translate_without_plan(unambiguous, merges_graphs="FROM" in text)
         options = {"base_iri": "http://base/"}
         expected = encode_rows(run_translated_query(store, naive, options), is_ordered)
-        share, propose_bounds = rng.choice([(0.3, top_rows._propose_bounds), (1, propose_tight_bounds)])
+        share, propose_bounds = rng.choice([(0.3, evaluation._propose_bounds), (1, propose_tight_bounds)])
         with mock.patch.multiple(
-            top_rows, _SAMPLED_SHARE=share, _SKIPPED_ROWS_PER_CHUNK=4, _propose_bounds=propose_bounds
+            evaluation, _SAMPLED_SHARE=share, _SKIPPED_ROWS_PER_CHUNK=4, _propose_bounds=propose_bounds
         ):
             helpers_only = planned._replace(rankings=[each._replace(full_sort=None) for each in planned.rankings])
             assert encode_rows(helpers_only.run(store, options), is_ordered) == expected, text
         # Oxigraph's own sort can pick other rows among ties, so it gets the query without any.
-        with mock.patch.multiple(top_rows, _MIN_KEY_COUNT=1e9, _is_quickly_sorted=lambda _: True):
+        with (
+            mock.patch.object(planning, "_MIN_KEY_COUNT", 1e9),
+            mock.patch.object(evaluation, "_is_quickly_sorted", return_value=True),
+        ):
             if fully_sorted := plan(unambiguous, storage):
                 assert encode_rows(fully_sorted.run(store, options), is_ordered) == expected, text
     assert planned_count > query_count / 2
@@ -166,7 +169,7 @@ def test_single_key_gives_the_keys_of_a_full_sort_and_pages_that_fit_together(tm
         )
         position = "ksx".index(query[-1])
         _, expected = encode_rows(run_translated_query(store, translate_without_plan(query)))
-        with mock.patch.multiple(top_rows, _SAMPLED_SHARE=0.3, _MIN_KEY_COUNT=0):
+        with mock.patch.object(evaluation, "_SAMPLED_SHARE", 0.3), mock.patch.object(planning, "_MIN_KEY_COUNT", 0):
             pages = [plan(f"{query} {window}", storage).run(store, {}) for window in PAGES]
         rows = [row for page in pages for row in encode_rows(page)[1]]
         assert [row[position] for row in rows] == [row[position] for row in expected], query
@@ -202,7 +205,7 @@ def test_only_few_rows_are_joined(readings, order):
 @pytest.mark.parametrize(("order", "is_in_python"), [("(?t > 600) DESC(?t)", False), ("(?t > 600) ?o", True)])
 def test_python_orders_many_ties_only_by_long_texts_and_iris(readings, order, is_in_python):
     text = f"{PREFIX} SELECT ?t {{ ?o :at ?t }} ORDER BY {order} LIMIT 15"
-    with mock.patch.object(top_rows, "_take_window", wraps=top_rows._take_window) as take_window:
+    with mock.patch.object(evaluation, "_take_window", wraps=evaluation._take_window) as take_window:
         assert encode_rows(plan(text).run(readings, {})) == encode_rows(readings.query(text))
     assert take_window.called == is_in_python
 
@@ -216,7 +219,7 @@ def test_filter_that_removes_the_top_candidates_keeps_the_rows(readings):
 def test_rows_beyond_a_tight_bound_do_not_fill_the_limit(readings):
     # The key of the first readings is an error, which sorts last but passes the quick test of any bound.
     text = f"{PREFIX} SELECT ?o ?t {{ ?o :at ?t }} ORDER BY DESC(?t + 0 / ?t) ?o LIMIT 15"
-    with mock.patch.object(top_rows, "_propose_bounds", return_value=[Literal(1199)]):
+    with mock.patch.object(evaluation, "_propose_bounds", return_value=[Literal(1199)]):
         assert encode_rows(plan(text).run(readings, {})) == encode_rows(readings.query(text))
 
 
