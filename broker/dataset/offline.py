@@ -32,7 +32,7 @@ from .delta_writer import write_delta
 from .epochs import forget_epochs
 from .first_snapshot import FirstSnapshot
 from .opening import has_disk_store, open_dataset
-from .own_files import check_store_folder, remove_store
+from .own_files import LOADING_FOLDER, check_store_folder, remove_store
 
 JOURNAL_CLIENT_NAME = "load"
 _QUADS_PER_JOURNAL_RECORD = 10_000
@@ -181,7 +181,7 @@ class OfflineRdfLoader:
         if not self._dataset.is_on_disk:
             yield pyoxigraph.Store()
             return
-        path = self._directory / "loading"
+        path = self._directory / LOADING_FOLDER
         check_store_folder(path)
         remove_store(path)
         try:

@@ -14,6 +14,8 @@ from triplewire.broker.journal.segment import SEGMENTS_FOLDER
 from triplewire.broker.journal.snapshot import SNAPSHOT_DRAFT_GLOB, SNAPSHOTS_FOLDER
 from triplewire.broker.runtime.files import fsync_folder
 
+LOADING_FOLDER: Final = "loading"  # a store that is being filled, before it replaces the directory's store
+
 _STATE_FILES: Final = ("ages.json", "clock.json", "count.json", "epochs.json", "repeats.json", "store.json")
 # The files of RocksDB, and those of Oxigraph's bulk loader, which have a long random number.
 _STORE_FILE_REGEX: Final = re.compile(
@@ -83,5 +85,5 @@ def remove_temporary_files(directory: Path) -> None:
             shutil.rmtree(leftover, ignore_errors=True)
         else:
             leftover.unlink(missing_ok=True)
-    if (directory / "loading" / "LOCK").exists():
-        remove_store(directory / "loading")
+    if (directory / LOADING_FOLDER / "LOCK").exists():
+        remove_store(directory / LOADING_FOLDER)

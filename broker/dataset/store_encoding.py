@@ -15,7 +15,7 @@ from pyoxigraph import Quad, QuerySolutions, Store
 from triplewire.broker.runtime.files import fsync_folder_recursively
 from triplewire.broker.values.namespaces import XSD
 
-from .own_files import check_store_folder, remove_store
+from .own_files import LOADING_FOLDER, check_store_folder, remove_store
 from .store_files import open_store, read_journal_position
 
 log = logging.getLogger("triplewire.broker.dataset")
@@ -27,7 +27,7 @@ def open_migrated_store(directory: Path) -> Store:
     Raises:
         StoreError, OSError: The store can't be opened or copied.
     """
-    path, draft = directory / "store", directory / "loading"
+    path, draft = directory / "store", directory / LOADING_FOLDER
     position = read_journal_position(directory)
     store = open_store(path)
     if (position is not None and position.current_encoding) or not _has_outdated_literals(store):

@@ -19,6 +19,7 @@ from pathlib import Path, PurePath
 
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.dataset_id import DATASET_ID_FILE
+from triplewire.broker.dataset.own_files import LOADING_FOLDER
 from triplewire.broker.history.storage.schema import FILE_SUFFIX, HISTORY_FOLDER, connect_for_reading
 from triplewire.broker.journal.copy_folder import COPY_FOLDER
 from triplewire.broker.journal.lock import DirectoryLock
@@ -45,7 +46,7 @@ _UNNEEDED_PATHS = (
     *("store", "store.json", "count.json", "epochs.json", "journal/inference.json", "journal/validation.json"),
     COPY_FOLDER,  # The backup of brokers on Kafka reads the topics.
     DATASET_ID_FILE,  # A restored dataset may lack the later imports.
-    *("lock", "*/lock", "loading", "readers", "lost+found", MANIFEST_FILE_NAME, INCOMPLETE_BACKUP_FILE_NAME),
+    *("lock", "*/lock", LOADING_FOLDER, "readers", "lost+found", MANIFEST_FILE_NAME, INCOMPLETE_BACKUP_FILE_NAME),
 )
 # Names in any folder. A database's log is copied with the database.
 _UNNEEDED_NAMES = ("owner.json", ".lock", "*.draft", "*.aside", "*.db-wal", "*.db-shm", "*.sqlite-wal", "*.sqlite-shm")
