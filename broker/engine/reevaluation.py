@@ -12,10 +12,9 @@ rules take over if an evaluation fails or takes longer than they would, or if it
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sized
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import cast
 
 from pyoxigraph import NamedNode
 
@@ -110,7 +109,7 @@ def _count_watched_quads(delta: QuadDelta, spu: DataflowSpu, min_count: float) -
         return bool(index.find_keys_for_patterns([QuadPattern(None, predicate, None, graph)]))
 
     groups = [(key, quads) for key, group in delta.group_by_predicate().items() if is_watched(key) for quads in group]
-    if sum(len(cast("Sized", quads)) for _, quads in groups) < min_count:
+    if sum(len(quads) for _, quads in groups) < min_count:
         return 0
     return sum(
         quad_count

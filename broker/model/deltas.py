@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -39,10 +39,17 @@ class QuadCounts(NamedTuple):
 
 
 class ChangedQuads(NamedTuple):
-    """Some of the quads that a delta inserts and deletes."""
+    """Some of the quads that a delta inserts and deletes. They may be readable only once."""
 
     inserted: Iterable[Quad]
     deleted: Iterable[Quad]
+
+
+class PredicateGroup(NamedTuple):
+    """The quads with one predicate that a delta inserts and deletes."""
+
+    inserted: Collection[Quad]
+    deleted: Collection[Quad]
 
 
 @dataclass(slots=True, unsafe_hash=True)
@@ -70,7 +77,7 @@ class QuadDelta:
     is_append_only: Final[bool] = field(default=False, compare=False)
     displaced: Final[Sequence[QuadDelta]] = field(default=(), compare=False)
     element_outcomes: Final[Sequence[ElementOutcome] | None] = field(default=None, compare=False)
-    _groups: Mapping[NamedNode, ChangedQuads] | None = field(default=None, init=False, repr=False, compare=False)
+    _groups: Mapping[NamedNode, PredicateGroup] | None = field(default=None, init=False, repr=False, compare=False)
     _deleted_weight: int | None = field(default=None, init=False, repr=False, compare=False)
     _inserted_weight: int | None = field(default=None, init=False, repr=False, compare=False)
 
@@ -102,13 +109,13 @@ class QuadDelta:
         """Return the graphs that gain or lose a quad."""
         return list_graphs(self.inserted) | list_graphs(self.deleted)
 
-    def group_by_predicate(self) -> Mapping[NamedNode, ChangedQuads]:
+    def group_by_predicate(self) -> Mapping[NamedNode, PredicateGroup]:
         """Return the changed quads of each predicate. All callers share the groups, and may read them repeatedly."""
         if self._groups is None:
             inserted = group_by_predicate(self.inserted)
             deleted = group_by_predicate(self.deleted)
             self._groups = {
-                predicate: ChangedQuads(inserted.get(predicate, ()), deleted.get(predicate, ()))
+                predicate: PredicateGroup(inserted.get(predicate, ()), deleted.get(predicate, ()))
                 for predicate in {**inserted, **deleted}
             }
         return self._groups

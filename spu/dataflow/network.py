@@ -15,7 +15,7 @@ from pyoxigraph import DefaultGraph, Quad
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import DatasetView, GraphName, QuadDelta, QuadMatcher
-from triplewire.broker.model.deltas import ChangedQuads
+from triplewire.broker.model.deltas import ChangedQuads, PredicateGroup
 from triplewire.broker.runtime.memory import Purpose, has_memory, require_memory
 from triplewire.broker.runtime.write_budget import WriteBudget
 
@@ -340,7 +340,7 @@ def _find_new_subjects(delta: QuadDelta, match_quads: QuadMatcher) -> set[Any]:
 class _WeightedQuads:
     """The quads of a delta, or a part of them, each with its weight."""
 
-    change: QuadDelta | ChangedQuads
+    change: QuadDelta | ChangedQuads | PredicateGroup
 
     def __iter__(self) -> Iterator[tuple[Quad, int]]:
         return chain(zip(self.change.deleted, repeat(-1)), zip(self.change.inserted, repeat(1)))
