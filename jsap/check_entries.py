@@ -19,9 +19,10 @@ from triplewire.broker.sparql.lexer import is_variable_name, replace_text_spans,
 from triplewire.broker.sparql.mistakes import Findings, MistakeKind
 from triplewire.broker.sparql.parser import parse_query_or_where_clauses
 from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.regex.calls import find_pattern_arguments
 from triplewire.broker.sparql.texts import first_keyword
 from triplewire.broker.sparql.texts import is_update as is_update_text
-from triplewire.broker.sparql.tree import FunctionCall, Variable, walk
+from triplewire.broker.sparql.tree import Variable, walk
 from triplewire.broker.sparql.validation import check_syntax
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import INTEGER_DATATYPES, XSD_DATATYPE_NAMES
@@ -281,12 +282,8 @@ def _list_flag_variables(sparql: str) -> set[str]:
         roots = parse_query_or_where_clauses(sparql, update=is_update_text(sparql))
     except RequestError:
         return set()
-    names = set()
-    for node in (node for root in roots for node in walk(root)):
-        match node:
-            case FunctionCall("REGEX", [_, _, Variable(name)]) | FunctionCall("REPLACE", [_, _, _, Variable(name)]):
-                names.add(name)
-    return names
+    calls = (find_pattern_arguments(node) for root in roots for node in walk(root))
+    return {call.flags.name for call in calls if call is not None and isinstance(call.flags, Variable)}
 
 
 def _make_sample_binding_value(name: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:

@@ -11,15 +11,18 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 from typing import NamedTuple
 
+from pyoxigraph import Literal
+
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.values.namespaces import XSD
 
 from .parser import parse_query
 from .prologue import Prologue
 from .regex import oxigraph
-from .regex.syntax import FLAGS, LookaroundError, PatternError, UnsupportedPatternError, read_tokens
+from .regex.calls import find_pattern_arguments
+from .regex.syntax import FlagError, LookaroundError, PatternError, UnsupportedPatternError, read_tokens
 from .shapes import SparqlTextShape, split_into_shape_and_constants
-from .tree import Constant, Expression, FunctionCall, Term, TermKind, TreeNode, walk
+from .tree import Constant, TreeNode, walk
 from .workarounds.regex import parse_literal
 
 _PROPERTY_PATTERN = re.compile(r"\\[pP]\{([^{}]+)\}")
@@ -42,17 +45,11 @@ class PatternCall(NamedTuple):
 def list_pattern_calls(root: TreeNode) -> list[PatternCall]:
     """List the calls in a query or a pattern that may be mistakes."""
     calls = []
-    for node in walk(root, services=False):
-        match node:
-            case FunctionCall("REGEX", [_, pattern, *flags]) | FunctionCall("REPLACE", [_, pattern, _, *flags]):
-                flags_string = _find_string(flags[0]) if flags else Constant(TermKind.STRING, '""')
-                if (pattern_string := _find_string(pattern)) or (flags and flags_string):
-                    calls.append(PatternCall(node.name, pattern_string, flags_string))
+    for arguments in filter(None, map(find_pattern_arguments, walk(root, services=False))):
+        pattern, flags = arguments.find_strings()
+        if pattern or (flags and arguments.flags is not None):
+            calls.append(PatternCall(arguments.function, pattern, flags))
     return calls
-
-
-def _find_string(argument: Expression) -> Constant | None:
-    return argument.constant if isinstance(argument, Term) and argument.constant.kind is TermKind.STRING else None
 
 
 def describe_invalid_calls(calls: Iterable[PatternCall], constants: Sequence[str] = ()) -> list[str]:
@@ -75,28 +72,29 @@ def _find_reason(function: str, pattern_text: str | None, flags_text: str | None
     for literal in (pattern, flags):
         if literal.datatype.value != f"{XSD}string":
             return f"{literal!s:.{_MAX_QUOTED_CHARS}} is not a plain string; leave out its language or its datatype"
-    if unknown := set(flags.value) - set(FLAGS):
-        if function == "REPLACE" and "g" in unknown:
-            return "'g' is not a flag; leave it out, since REPLACE always replaces every match"
-        return f"{min(unknown)!r} is not a flag; use only i, m, s, x and q"
     if flags_text is None:
         return None  # with the flag q, any text is a pattern
-    reason = _find_reason_in_pattern(function, pattern.value, flags.value)
-    return reason and f"the pattern {pattern!s:.{_MAX_QUOTED_CHARS}} {reason}"
+    return _find_reason_in_pattern(function, pattern, flags.value)
 
 
-def _find_reason_in_pattern(function: str, pattern: str, flags: str) -> str | None:
+def _find_reason_in_pattern(function: str, pattern: Literal, flags: str) -> str | None:
+    subject = f"the pattern {pattern!s:.{_MAX_QUOTED_CHARS}}"
     try:
-        tokens = read_tokens(pattern, flags)
+        tokens = read_tokens(pattern.value, flags)
     except UnsupportedPatternError:
         return None
+    except FlagError as error:
+        if function == "REPLACE" and "g" in flags:
+            return "'g' is not a flag; leave it out, since REPLACE always replaces every match"
+        return str(error)
     except LookaroundError:
-        return f"has a lookahead or a lookbehind, which XPath lacks; {_LOOKAROUND_ADVICE_BY_FUNCTION[function]}"
+        advice = _LOOKAROUND_ADVICE_BY_FUNCTION[function]
+        return f"{subject} has a lookahead or a lookbehind, which XPath lacks; {advice}"
     except PatternError as error:
-        return rf"is invalid ({error}); use XPath's syntax, and \\ before a special character to match it"
+        return rf"{subject} is invalid ({error}); use XPath's syntax, and \\ before a special character to match it"
     for name in dict.fromkeys(name for token in tokens for name in _PROPERTY_PATTERN.findall(token.text)):
         if not _is_unicode_property(name):
-            return rf"has the unknown class {name}; use a Unicode category or block, such as \\p{{Lu}}"
+            return rf"{subject} has the unknown class {name}; use a Unicode category or block, such as \\p{{Lu}}"
     return None
 
 

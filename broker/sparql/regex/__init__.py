@@ -6,6 +6,7 @@ solution if the pattern is not a constant, and rejects one as short as `\w{1,20}
 
 | module      | job                                                                                          |
 |-------------|----------------------------------------------------------------------------------------------|
+| `calls`     | Finds the pattern and the flags among the arguments of REGEX and REPLACE.                    |
 | `syntax`    | Reads a pattern into tokens in Rust's syntax. It alone decides what a pattern means.         |
 | `blocks`    | Lists Unicode's blocks, for `\p{IsBasicLatin}`.                                              |
 | `oxigraph`  | Lets Oxigraph match a translated pattern, or list the members of a character class.          |

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from .blocks import find_block_ranges
 
-FLAGS = "imsxq"
+_FLAGS = "imsxq"
 MAX_PATTERN_CHARS = 100_000
 _MAX_NESTING = 250  # as in Rust
 
@@ -51,6 +51,10 @@ class PatternError(ValueError):
 
 class UnsupportedPatternError(PatternError):
     """The pattern is valid in XPath, but cannot be matched in linear time and bounded memory."""
+
+
+class FlagError(PatternError):
+    """One of the flags is unknown."""
 
 
 class LookaroundError(PatternError):
@@ -94,8 +98,8 @@ def read_tokens(expression: str, flags: str) -> list[Token]:
     Raises:
         PatternError: The pattern or the flags are invalid or unsupported.
     """
-    if unknown := set(flags) - set(FLAGS):
-        raise PatternError(f"{min(unknown)!r} is not one of the flags i, m, s, x and q")
+    if unknown := set(flags) - set(_FLAGS):
+        raise FlagError(f"{min(unknown)!r} is not a flag; use only i, m, s, x and q")
     if len(expression) > MAX_PATTERN_CHARS:
         raise UnsupportedPatternError(f"it is longer than {MAX_PATTERN_CHARS:,} characters")
     if "q" in flags:

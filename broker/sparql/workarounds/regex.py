@@ -25,6 +25,7 @@ from pyoxigraph import Literal, NamedNode, RdfFormat, parse
 
 from triplewire.broker.errors import UnsupportedPattern
 from triplewire.broker.sparql.regex import oxigraph
+from triplewire.broker.sparql.regex.calls import find_pattern_arguments
 from triplewire.broker.sparql.regex.pattern import (
     MAX_CACHED_PATTERNS,
     Pattern,
@@ -33,7 +34,7 @@ from triplewire.broker.sparql.regex.pattern import (
     get_pattern,
 )
 from triplewire.broker.sparql.regex.syntax import Kind, PatternError, Token, UnsupportedPatternError, read_tokens
-from triplewire.broker.sparql.tree import Constant, Expression, FunctionCall, Term, TermKind, TreeNode
+from triplewire.broker.sparql.tree import Constant, Expression, FunctionCall, TreeNode
 from triplewire.broker.values.namespaces import XSD
 
 from .copies import OperandCopier
@@ -46,7 +47,6 @@ REPLACEMENT_FUNCTION = NamedNode("urn:x-triplewire:replacement")
 TRANSLATION_FUNCTION = NamedNode("urn:x-triplewire:regex-translation")
 
 _XSD_STRING = NamedNode(f"{XSD}string")
-_NO_FLAGS = Constant(TermKind.STRING, '""')
 _SPECIAL_SEQUENCE_PATTERN = re.compile(r"\\([\\$])|\$([0-9]*)")
 # Without counted repeats, Oxigraph always accepts a pattern with up to this many tokens and character classes.
 _MAX_UNCHECKED_TOKENS, _MAX_UNCHECKED_CLASSES = 300, 8
@@ -61,16 +61,12 @@ class ConstantPattern(NamedTuple):
 
 
 def _find_constant_pattern(node: TreeNode) -> ConstantPattern | None:
-    match node:
-        case FunctionCall("REGEX", [_, pattern, *flags]) | FunctionCall("REPLACE", [_, pattern, _, *flags]):
-            strings = [argument.constant for argument in (pattern, *flags) if isinstance(argument, Term)]
-            if len(strings) == 1 + len(flags) and all(map(_is_string, strings)):
-                return ConstantPattern(strings[0], strings[1] if flags else _NO_FLAGS)
-    return None
-
-
-def _is_string(constant: Constant) -> bool:
-    return constant.kind is TermKind.STRING and not constant.language_or_datatype_suffix
+    if (arguments := find_pattern_arguments(node)) is None:
+        return None
+    pattern, flags = arguments.find_strings()
+    if pattern is None or flags is None or pattern.language_or_datatype_suffix or flags.language_or_datatype_suffix:
+        return None
+    return ConstantPattern(pattern, flags)
 
 
 def list_pattern_placeholders(nodes: Iterable[TreeNode]) -> tuple[ConstantPattern, ...]:
@@ -101,13 +97,12 @@ def rewrite_regex(expression: Expression, copier: OperandCopier) -> None:
     Raises:
         UnsupportedPattern: The pattern is a constant that XPath allows, but that the broker cannot match.
     """
-    if not isinstance(expression, FunctionCall) or expression.name not in {"REGEX", "REPLACE"}:
+    if not isinstance(expression, FunctionCall) or (call := find_pattern_arguments(expression)) is None:
         return
     arguments = expression.arguments
     is_replace = expression.name == "REPLACE"
-    flags_index = 3 if is_replace else 2
     # Oxigraph parses the arguments of a call without flags twice, which is exponential for nested calls.
-    flags = f"{{{flags_index}}}" if len(arguments) > flags_index else '""'
+    flags = '""' if call.flags is None else f"{{{len(arguments) - 1}}}"
     function = f"{REPLACE_FUNCTION} ( {{0}} , {{1}} , {{2}} ," if is_replace else f"{REGEX_FUNCTION} ( {{0}} , {{1}} ,"
     in_python = f"{function} {flags} )"
 
