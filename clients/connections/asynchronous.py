@@ -24,6 +24,7 @@ from triplewire.clients.history_editor import AsyncHistoryEditor
 from triplewire.clients.live_query import LiveQuery
 from triplewire.clients.protocol.addresses import BrokerFailover, EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization
+from triplewire.clients.protocol.broker_warnings import WarningLog
 from triplewire.clients.protocol.closing import AsyncClosing
 from triplewire.clients.protocol.failures import classify_failure
 from triplewire.clients.protocol.flows import HttpFlow, QueryResults, SparqlRequestFlows
@@ -98,14 +99,17 @@ class ConnectionOptions(TypedDict, total=False):
     in_process: InProcessTransport | None
 
 
-class _InProcessSubscriber(AsyncSubscriber):
-    """A subscriber to a broker in the same process."""
+class _ConnectionSubscriber(AsyncSubscriber):
+    """A subscriber that shares a connection's log of warnings, and its transport to a broker in the same process."""
 
-    def __init__(self, transport: InProcessTransport, url: str, **options: Any) -> None:
+    def __init__(self, transport: InProcessTransport | None, warning_log: WarningLog, url: str, **options: Any) -> None:
         super().__init__(url, **options)
+        self._protocol_session.warning_log = warning_log
         self._transport = transport
 
     async def _open_websocket(self) -> MessageSocket:
+        if self._transport is None:
+            return await super()._open_websocket()
         if self._transport.is_broker_stopped:  # it will not return, so end the subscriptions
             error = ClientError("the broker has stopped")
             await self._session_runner.deliver_events_to_callbacks(self._protocol_session.fail_all_subscriptions(error))
@@ -143,9 +147,7 @@ class AsyncConnection(AsyncClosing):
         self._authorization = self._request_builder.resolve_authorization(authorization, identity, self._settings)
         self._flows = SparqlRequestFlows(self._settings, self._authorization, fails_over=True)
         self._driver = AsyncHttpDriver(self._settings, transport=in_process)
-        self._create_subscriber: Callable[..., AsyncSubscriber] = (
-            AsyncSubscriber if in_process is None else partial(_InProcessSubscriber, in_process)
-        )
+        self._create_subscriber = partial(_ConnectionSubscriber, in_process, self._flows.warning_log)
         self._subscribers_by_url: dict[str, AsyncSubscriber] = {}
         self._liveness = LivenessMonitor(self._settings.check_after_s, self._subscribers_by_url.values())
         self._update_sender = UpdateOutboxSender(

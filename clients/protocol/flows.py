@@ -142,7 +142,7 @@ class HttpRequestFlows:
         self._fails_over = fails_over
         self._settings = settings or ClientSettings()
         self._token_source = as_token_source(authorization)
-        self._warning_log = WarningLog()
+        self.warning_log = WarningLog()
 
     def request_or_raise(self, call: HttpRequestAction, accept: str) -> HttpFlow[HttpReply]:
         """Send a request as `request` does, and return its successful response.
@@ -182,7 +182,7 @@ class HttpRequestFlows:
                 break
             yield SleepAction(retry_delay_s(reply, backoff.next_delay_s(), self._settings))
             retries += 1
-        self._warning_log.report(unquote(reply.headers.get("triplewire-warning", "")))
+        self.warning_log.report(unquote(reply.headers.get("triplewire-warning", "")))
         return reply
 
     def _may_retry(self, call: HttpRequestAction, reply: HttpReply) -> bool:

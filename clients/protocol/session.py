@@ -105,7 +105,7 @@ class SubscriberSession:
         self._sent_sync_id = 0  # on this connection
         self._alias_suffix_counter = count(1)
         self._retry_policy = SubscribeRetryPolicy(should_restore=should_reconnect, is_patient=is_patient)
-        self._warning_log = WarningLog()
+        self.warning_log = WarningLog()
         self.publisher = StepPublisher(self._subscriptions_by_alias.values())
 
     def subscribe(self, query: Query, alias: str | None, callbacks: Callbacks) -> LiveQuery:
@@ -364,7 +364,7 @@ class SubscriberSession:
         self._finish_subscribe_and_send_next(subscription)
         self._retry_policy.forget(subscription)
         if message.warning:
-            self._warning_log.report(message.warning)
+            self.warning_log.report(message.warning)
         return self.publisher.receive(subscription, message)
 
     def _match_subscribe_response(self, message: Notification) -> LiveQuery | None:

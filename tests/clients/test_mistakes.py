@@ -55,6 +55,15 @@ def test_iri_whose_scheme_is_a_known_prefix_gets_one_warning(app, broker, caplog
     assert [re.search(r"<(\w+):", message)[1] for message in caplog.messages] == ["loan", "shelf"]
 
 
+def test_connection_logs_a_mistake_once_although_it_asks_and_subscribes(broker, caplog):
+    mistaken = 'SELECT * { ?book ex:lentTo ?reader FILTER(REGEX(STR(?book), "emma", "u")) }'
+    for connection_count in (1, 2):
+        with connect(broker.http) as connection:
+            connection.query(mistaken)
+            next(connection.follow(mistaken))
+        assert len(caplog.messages) == connection_count
+
+
 def test_errors_name_the_value_as_the_caller_wrote_it(app):
     for values, path in (({"book": None}, "book"), ({"?book": Iri(EX)}, "?book"), ({"book": "ex:emma"}, "book")):
         with pytest.raises(ProfileError) as raised:
