@@ -18,6 +18,7 @@ BENCHMARKS = {
     "five-million": ("test_reconnection.py", "compaction or disk-small", {"BENCH_TRIPLES": "5000000"}),
     "drasi": ("test_similar_queries.py", "", {}),
     "tpch": ("test_tpch.py", "", {}),
+    "large": ("test_large_dataset.py", "", {}),
     "joins": ("test_joins.py", "", {}),
     "readings": ("test_readings.py", "", {}),
     "input-on-kafka": ("test_input_on_kafka.py", "", {}),

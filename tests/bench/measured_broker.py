@@ -20,6 +20,7 @@ import paho.mqtt.client as paho
 import psutil
 from bench.fanout.processes import cpu_s
 from prometheus_client.parser import text_string_to_metric_families
+from support.processes import read_peak_mb
 from support.running import RunningBroker
 from support.subscriber import Subscriber
 from support.waiting import wait_until
@@ -44,6 +45,10 @@ class MeasuredBroker:
     def close(self) -> None:
         self._connection.close()
         self._running.stop()
+
+    def kill(self) -> None:
+        self._connection.close()
+        self._running.kill()
 
     def get(self, path: str) -> bytes:
         return self._request("GET", path, None, {})
@@ -99,9 +104,15 @@ class MeasuredBroker:
         """Return how much the broker's main process has written to the disk."""
         return psutil.Process(self._pid).io_counters().write_bytes
 
-    def read_resident_mb(self) -> float:
-        """Return the resident memory of the broker's main process."""
-        return psutil.Process(self._pid).memory_info().rss / 2**20
+    def read_resident_mb(self, *, with_readers: bool = False) -> float:
+        """Return the resident memory of the broker's main process, or of all its processes."""
+        main = psutil.Process(self._pid)
+        processes = [main, *main.children(recursive=True)] if with_readers else [main]
+        return sum(process.memory_info().rss for process in processes) / 2**20
+
+    def read_peak_mb(self) -> float:
+        """Return the most resident memory that the broker's main process has had."""
+        return read_peak_mb(self._pid)
 
     def read_cpu_ms_when_idle(self) -> float:
         """Wait until the broker has finished its work, also in the background, and return its CPU time so far.

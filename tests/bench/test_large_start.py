@@ -7,7 +7,6 @@ between runs, and `TRIPLEWIRE_BENCH_BASELINE` the `triplewire` script of another
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import sysconfig
 from datetime import UTC, datetime
@@ -19,6 +18,7 @@ import pytest
 from bench.workloads.campus import FIRST_OBSERVED_AT, TIME_PROPERTY, count_observations, generate_campus, load_directory
 from pyoxigraph import NamedNode, Quad
 from support.benchmarks import BenchmarkTable
+from support.processes import read_peak_mb
 from support.running import RunningBroker
 from support.waiting import wait_until
 
@@ -54,8 +54,7 @@ def measure_start(directory, executable, *arguments, is_done=lambda _: True):
             health = wait_until(lambda: is_done(report := client.get("/health").json()) and report, 600)
         process = psutil.Process(broker.process.pid)
         cpu_s = sum(sum(each.cpu_times()[:4]) for each in (process, *process.children(recursive=True)))
-        peak_kb = re.search(r"VmHWM:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text(encoding="ascii"))[1]
-        return health["dataset"]["quads"], cpu_s, int(peak_kb) / 1024
+        return health["dataset"]["quads"], cpu_s, read_peak_mb(process.pid)
     finally:
         broker.stop()
 

@@ -38,6 +38,12 @@ def has_exited(pid: int) -> bool:
         return True
 
 
+def read_peak_mb(pid: int) -> float:
+    """Return the most resident memory that a running process has had. This needs Linux."""
+    status = Path(f"/proc/{pid}/status").read_text(encoding="ascii")
+    return int(status.partition("VmHWM:")[2].split()[0]) / 1024
+
+
 def _read_command_line(process: psutil.Process) -> str:
     try:
         return " ".join(process.cmdline())

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from datetime import date, timedelta
 from decimal import Decimal
+from functools import cache
 from itertools import count, product
 from random import Random
 
@@ -32,6 +34,7 @@ _INSTRUCTIONS = ["DELIVER IN PERSON", "COLLECT COD", "NONE", "TAKE BACK RETURN"]
 _MODES = ["REG AIR", "AIR", "RAIL", "SHIP", "TRUCK", "MAIL", "FOB"]
 _FIRST_DAY, _TODAY, _DAY_COUNT = date(1992, 1, 1), date(1995, 6, 17), 2405
 _SUPPLIERS_PER_PART = 4
+TRIPLES_PER_ORDER = 72  # on average, with its share of the other tables
 
 # The columns that identify a row. Other columns with the same names, after their prefixes, become links.
 KEY_COLUMNS = {
@@ -48,16 +51,18 @@ _TABLES_BY_KEY = {columns[0][2:]: table for table, columns in KEY_COLUMNS.items(
 
 
 class Wholesaler:
-    """The tables for some number of orders, which are about 70 triples each with their share of the other tables.
+    """The tables for some number of orders.
 
     Few rows of a small dataset would match the questions. So with the probability `bias`, a value is one that a
     question asks for.
+
+    With `next_order_key`, the orders below that key are stored elsewhere, and the tables have no orders or items.
     """
 
-    def __init__(self, order_count: int, bias: float = 0) -> None:
+    def __init__(self, order_count: int, bias: float = 0, *, next_order_key: int | None = None) -> None:
         self._random = Random(0)
         self._bias = bias
-        self._order_keys = count()
+        self._order_keys = count(next_order_key or 0)
         self._supplier_count = max(order_count // 150, 20)
         self.tables = {
             "region": [{"r_regionkey": key, "r_name": name} for key, name in enumerate(_NATIONS_BY_REGION)],
@@ -69,9 +74,10 @@ class Wholesaler:
             "part": list(map(self._draw_part, range(order_count * 2 // 15))),
         }
         self.tables["partsupp"] = [offer for part in self.tables["part"] for offer in self._draw_offers(part)]
-        orders = [self.draw_order() for _ in range(order_count)]
-        for table in ("orders", "lineitem"):
-            self.tables[table] = [row for order in orders for row in order[table]]
+        if next_order_key is None:
+            orders = [self.draw_order() for _ in range(order_count)]
+            for table in ("orders", "lineitem"):
+                self.tables[table] = [row for order in orders for row in order[table]]
 
     def draw_order(self) -> dict[str, list[dict]]:
         """Return the rows of a new order and of its items, by table."""
@@ -162,6 +168,16 @@ class Wholesaler:
         }
 
 
+def generate_triples(order_count: int) -> Iterator[str]:
+    """Yield the triples of `Wholesaler(order_count)` as pieces of Turtle, with only one order in memory at a time."""
+    wholesaler = Wholesaler(order_count, next_order_key=0)
+    for table, rows in wholesaler.tables.items():
+        for row in rows:
+            yield "".join(format_triples({table: [row]}))
+    for _ in range(order_count):
+        yield "".join(format_triples(wholesaler.draw_order()))
+
+
 def format_triples(tables: dict[str, list[dict]]) -> list[str]:
     """Return a line of Turtle for each value. A foreign key such as `l_partkey` becomes the link `:l_part`."""
     lines = []
@@ -169,12 +185,19 @@ def format_triples(tables: dict[str, list[dict]]) -> list[str]:
         for row in rows:
             subject = f":{table}{'_'.join(str(row[column]) for column in KEY_COLUMNS[table])}"
             for column, value in row.items():
-                prefix, name = column.split("_")
-                if (target := _TABLES_BY_KEY.get(name, table)) != table:
-                    lines.append(f"{subject} :{prefix}_{target.removesuffix('s')} :{target}{value} .\n")
+                if link := _format_link(table, column):
+                    lines.append(f"{subject} {link}{value} .\n")
                 else:
                     lines.append(f"{subject} :{column} {_format_literal(value)} .\n")
     return lines
+
+
+@cache
+def _format_link(table, column):
+    """Return the predicate of a foreign key and the start of its object, or None for another column."""
+    prefix, name = column.split("_")
+    target = _TABLES_BY_KEY.get(name, table)
+    return None if target == table else f":{prefix}_{target.removesuffix('s')} :{target}"
 
 
 def _format_literal(value):
