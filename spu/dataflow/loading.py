@@ -19,7 +19,7 @@ from triplewire.broker.model import Bindings, DatasetView, Query
 from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.spu.analysis.analysis import QueryAnalyzer
 from triplewire.spu.instances import ParameterValue
-from triplewire.spu.units.unit import BackgroundLoad, StateUnavailable
+from triplewire.spu.units.unit import BackgroundLoad, LoadTimedOut, StateUnavailable
 
 from .network import DataflowLimits, Network
 from .operators.operator import QueryState
@@ -55,7 +55,7 @@ class StateLoader(NamedTuple):
             StateUnavailable: The query is valid, but its state exceeds a limit.
             CannotRunOnCore: The state must be loaded in the background.
         """
-        with self._open_program(values, dataset, background) as (program, run):
+        with self._open_program(values, dataset, background, has_results=evaluated is not None) as (program, run):
             state = program.create_state(query, ParameterRow(values), run, use_store=True)
         if self.plan.is_loaded_by_store(self.plan.output):
             state.results.update((evaluated or dataset.evaluate(query)).bag().items())
@@ -77,7 +77,12 @@ class StateLoader(NamedTuple):
 
     @contextmanager
     def _open_program(
-        self, values: tuple[ParameterValue, ...], dataset: DatasetView, background: BackgroundLoad | None
+        self,
+        values: tuple[ParameterValue, ...],
+        dataset: DatasetView,
+        background: BackgroundLoad | None,
+        *,
+        has_results: bool = False,
     ) -> Iterator[tuple[Program, Run]]:
         """Compile the rules for one instance. An exceeded limit in the block raises StateUnavailable."""
         network = Network(self.limits, self.core_budget if background is None else None)
@@ -91,6 +96,8 @@ class StateLoader(NamedTuple):
         try:
             yield program, run
         except (RequestError, DeadlineExceeded, TooManySteps) as error:
+            if isinstance(error, DeadlineExceeded) and not has_results:
+                raise LoadTimedOut(error.description) from error
             raise StateUnavailable(f"the query's state cannot be loaded: {error.description}") from error
         finally:
             run.budget.on_check = None

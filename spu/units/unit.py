@@ -43,6 +43,10 @@ class StateUnavailable(CannotRunOnCore):
     """The state that an SPU needs for a query exceeds a limit, so the query must be fully evaluated."""
 
 
+class LoadTimedOut(StateUnavailable):
+    """The time for a query has run out before its results were known. A full evaluation may well take as long."""
+
+
 class BackgroundLoad(NamedTuple):
     """The circumstances in which a background task loads a query's state.
 

@@ -13,7 +13,7 @@ from triplewire.broker.engine.background import BackgroundQueryCoordinator
 from triplewire.broker.engine.core import Core
 from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.engine.timetable import QueryDeadlineSchedule
-from triplewire.broker.errors import BackgroundPreferred, BrokerError, EvaluationTooSlow, RequestError
+from triplewire.broker.errors import BackgroundPreferred, BrokerError, DeadlineExceeded, EvaluationTooSlow, RequestError
 from triplewire.broker.model import (
     ClockTick,
     Failure,
@@ -96,7 +96,7 @@ class RandomlyDeferringCore:
     is busy. `real_timeouts=False` prevents that by using readers for snapshots only.
     """
 
-    def __init__(self, seed, *, forks, real_timeouts=True, clock=time.time_ns, write_budget=None):
+    def __init__(self, seed, *, forks, real_timeouts=True, clock=time.time_ns, write_budget=None, query_s=60):
         uses_readers = forks and real_timeouts
         self.rng = Random(seed)
         self.timeout_probability = 0.3
@@ -113,11 +113,12 @@ class RandomlyDeferringCore:
         )
         self.subscriptions.network.limits = _ErraticLimits(self)
         self.background = BackgroundQueryCoordinator(
-            self.store, self.subscriptions, 60, max_concurrent_tasks=2, clock=lambda: self.now_s
+            self.store, self.subscriptions, query_s, max_concurrent_tasks=2, clock=lambda: self.now_s
         )
         self.core = Core(self.store, self.subscriptions, self.background)
         self.tasks = []
         self.pending_subscribes = {}
+        self.timeout_errors = None  # a list, if subscribe requests may time out
         self.results_by_spuid = {}
         self.behind_spuids = frozenset()
         evaluate = self.store.query_evaluator.evaluate
@@ -169,6 +170,9 @@ class RandomlyDeferringCore:
     def answer(self, request, answer):
         results = self.pending_subscribes.pop(id(request))[1]
         if isinstance(answer, RequestError):
+            return
+        if isinstance(answer, DeadlineExceeded) and self.timeout_errors is not None:
+            self.timeout_errors.append(answer)
             return
         assert not isinstance(answer, BrokerError), answer
         results.receive(answer)

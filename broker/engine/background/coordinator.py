@@ -13,6 +13,7 @@ from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import (
     BrokerError,
     CannotRunOnCore,
+    DeadlineExceeded,
     EvaluationPostponed,
     EvaluationTooSlow,
     ShuttingDown,
@@ -34,7 +35,7 @@ from triplewire.broker.sparql.texts import summarize_query
 from triplewire.spu.instances import UNPARAMETERIZED_QUERY_INSTANCE, QueryTemplateInstance
 from triplewire.spu.mistakes import InconsistentState, report_mistake
 from triplewire.spu.units.naive import NaiveSpu
-from triplewire.spu.units.unit import EvaluationStrategy
+from triplewire.spu.units.unit import EvaluationStrategy, LoadTimedOut
 
 from .backlog import EvaluationBacklog
 from .core_retries import CoreRetries
@@ -239,6 +240,8 @@ class BackgroundQueryCoordinator:
         subscriptions = self._loader.finish_task(task)
         if task.is_short:
             subscriptions = self._end_trial(task, subscriptions)
+        if isinstance(task.error, LoadTimedOut):
+            subscriptions = self._refuse_waiting_clients(subscriptions, DeadlineExceeded(task.error.description))
         if subscriptions:
             self._deliver_initial_results(task, subscriptions)
         task.resume_query_clock()
@@ -258,6 +261,25 @@ class BackgroundQueryCoordinator:
         self.cancel_unneeded_tasks()
         return remaining
 
+    def _refuse_waiting_clients(self, subscriptions: list[Subscription], error: BrokerError) -> list[Subscription]:
+        """Fail the clients' subscribe requests, so that they do not wait for a full evaluation too.
+
+        Return the subscriptions that remain: the broker's own, and those that have results already.
+        """
+        remaining = []
+        for subscription in subscriptions:
+            request = self._replies.pending_requests.get(subscription.spuid)
+            if request is None or request.is_internal:
+                remaining.append(subscription)
+            else:
+                self._end_loading_subscription(subscription, error)
+        return remaining
+
+    def _end_loading_subscription(self, subscription: Subscription, error: BrokerError) -> None:
+        self._loader.remove(subscription.spuid)
+        self._replies.send_failure(subscription, error)
+        self._subscriptions.end_if_exists(subscription.spuid)
+
     def _deliver_initial_results(self, task: InitialResultsTask, subscriptions: list[Subscription]) -> None:
         try:
             if task.error is not None:
@@ -271,9 +293,7 @@ class BackgroundQueryCoordinator:
             return
         except BrokerError as error:
             for subscription in subscriptions:
-                self._loader.remove(subscription.spuid)
-                self._replies.send_failure(subscription, error)
-                self._subscriptions.end_if_exists(subscription.spuid)
+                self._end_loading_subscription(subscription, error)
             return
         self._subscriptions.cache_initial_results(subscriptions[0], results)
         self._start_on_core([(each, self._loader.remove(each.spuid)) for each in subscriptions], results)

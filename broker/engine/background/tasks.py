@@ -118,7 +118,7 @@ class BackgroundQueryTask(ABC):
         if elapsed_s > self._timeout_s:
             raise DeadlineExceeded(
                 f"the query ran longer than {self._timeout_s:g} s (limits.query_s): "
-                f"{_suggest_faster_query(self._query)}"
+                f"{_suggest_faster_query(self._query)}; otherwise raise that setting"
             )
 
 

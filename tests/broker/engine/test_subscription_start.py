@@ -7,6 +7,7 @@ import logging
 import os
 import weakref
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 from support.background_evaluation import RandomlyDeferringCore
@@ -18,10 +19,12 @@ from support.plans import find_label
 
 from triplewire.broker.engine import core as core_module
 from triplewire.broker.engine.background import tasks as background_tasks
+from triplewire.broker.errors import DeadlineExceeded
 from triplewire.broker.model import ClockTick, OffloadedTaskDone, Query, SnapshotPurpose, Update
 from triplewire.broker.readers import pool
 from triplewire.broker.store import evaluator
 from triplewire.spu.dataflow import codegen, loading, unit
+from triplewire.spu.dataflow.program import Program
 
 OBSERVATIONS = [observation(sensor, minute) for sensor in range(300) for minute in range(4)]
 LATEST = "SELECT * { { SELECT ?s (MAX(?u) AS ?t) { ?p :by ?s ; :at ?u } GROUP BY ?s } ?o :by ?s ; :at ?t ; :v ?v }"
@@ -29,11 +32,16 @@ ENDLESS = "SELECT (COUNT(*) AS ?n) {{ ?a :v ?w . ?b :v ?x . ?c :v ?y . ?d :v ?z 
 
 
 @pytest.fixture
-def broker(monkeypatch):
+def query_s():
+    return 60
+
+
+@pytest.fixture
+def broker(monkeypatch, query_s):
     """Return a core that treats its dataset as large, and whose background tasks wait for the test."""
     monkeypatch.setattr(evaluator, "MIN_QUADS_TO_DECLINE_QUERIES", 2)
     monkeypatch.setattr(background_tasks, "_MAX_TRIAL_DURATION_S", 60)
-    with closing(RandomlyDeferringCore(0, forks=True)) as broker:
+    with closing(RandomlyDeferringCore(0, forks=True, query_s=query_s)) as broker:
         broker.timeout_probability = 0.0
         broker.take(Update(f"{PROLOGUE}INSERT DATA {{ {' . '.join(OBSERVATIONS)} . :alarm a :Alarm }}"))
         yield broker
@@ -115,6 +123,44 @@ def test_short_query_is_answered_while_long_ones_occupy_all_evaluators(broker):
 def test_core_does_not_kill_a_reader_for_each_of_many_similar_queries_with_full_evaluation(broker):
     subscribe(broker, *(ENDLESS.format(f"RAND() + {number}") for number in range(20)))
     assert (len(broker.pending_subscribes), get_reader_statistics(broker).killed) == (20, 2)
+
+
+@pytest.mark.parametrize("query_s", [0.05])
+@pytest.mark.parametrize(
+    "text",
+    [
+        ENDLESS.format(0),
+        "SELECT * { ?a :v ?w . ?b :v ?x . ?c :v ?y . ?d :v ?z } ORDER BY (?w + ?x + ?y + ?z) LIMIT 3",
+        "SELECT * { ?a :v ?w . ?b :v ?x . ?c :v ?y . ?d :v ?z FILTER(?w + ?x + ?y + ?z < 0) }",
+    ],
+    ids=["aggregate", "ranking", "join"],
+)
+def test_clients_wait_for_only_one_evaluation_that_times_out(broker, text):
+    broker.timeout_errors = []
+    subscribe(broker, text, text)
+    (task,) = broker.tasks
+    task.run()
+    broker.take(OffloadedTaskDone(broker.tasks.pop()))
+    assert broker.tasks == []
+    assert ["limits.query_s" in error.description for error in broker.timeout_errors] == [True, True]
+    broker.check_state_is_freed()
+
+
+@pytest.mark.parametrize(
+    ("text", "is_internal"),
+    [
+        ("SELECT * { ?o :by ?s { SELECT ?s (COUNT(*) AS ?n) { [] :by ?s } GROUP BY ?s } }", False),
+        ("SELECT (SUM(?v) AS ?sum) { ?o :v ?v }", True),
+    ],
+    ids=["the results were in time", "no client waits"],
+)
+def test_full_evaluation_serves_a_query_whose_state_times_out(broker, monkeypatch, text, is_internal):
+    monkeypatch.setattr(Program, "create_state", Mock(side_effect=DeadlineExceeded("simulated timeout")))
+    monkeypatch.setattr(loading.StateLoader, "try_rules", lambda *_: None)
+    broker.timeout_probability = 1.0
+    broker.subscribe(Query(PROLOGUE + text), is_internal=is_internal)
+    broker.check()
+    assert len(broker.results_by_spuid) == 1
 
 
 def test_rules_load_a_query_about_one_resource_in_the_background_too(broker, monkeypatch):
