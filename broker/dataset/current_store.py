@@ -29,7 +29,13 @@ from . import write_costs
 from .batch_writer import BatchWriter
 from .churn import DeletedQuadTracker
 from .copying import copy_store, load_nquads_dump
-from .delta_writer import translate_write_errors, write_delta, write_delta_without_isolation
+from .delta_writer import (
+    QUADS_PER_INSERT_BATCH,
+    revert_write,
+    translate_write_errors,
+    write_delta,
+    write_delta_without_isolation,
+)
 from .lookup_cache import LookupCache
 
 _DUMP_BUFFER_BYTES = 1024 * 1024
@@ -88,6 +94,10 @@ class OxigraphStoreHolder:
         """Return whether `apply_delta` writes a delta in many transactions, so that a failure can leave a part."""
         return self.store_copier is not None and delta.weigh() > write_costs.MAX_WEIGHT_IN_ONE_TRANSACTION
 
+    def may_refuse_midway(self, delta: QuadDelta) -> bool:
+        """Return whether only `apply_delta` finds out if a delta fits into memory."""
+        return self.has_forked_reader_processes and len(delta.inserted) > QUADS_PER_INSERT_BATCH
+
     def check_memory(self, delta: QuadDelta) -> None:
         """Raise `NotEnoughMemory` if `apply_delta` cannot write a delta with the memory that is left."""
         is_growing = self.has_forked_reader_processes and delta.weigh_inserted() > write_costs.MAX_UNCHECKED_GROWTH
@@ -122,6 +132,13 @@ class OxigraphStoreHolder:
             if isinstance(error, NotEnoughMemory):
                 self._deleted_quad_tracker.record_reverted_insertion(delta)
             raise
+
+    def revert_delta(self, delta: QuadDelta) -> None:
+        """Undo `apply_delta` for a delta that it `may_refuse_midway`. The caller still holds `write_lock`."""
+        revert_write(self.require_store(), delta)
+        self._deleted_quad_tracker.record_reverted_insertion(delta)
+        if self.lookup_cache is not None:
+            self.lookup_cache.clear()
 
     def replace_store(self, store: pyoxigraph.Store | None) -> None:
         """Replace the store and notify the listeners. The caller holds both locks."""

@@ -31,7 +31,7 @@ _QUAD_POSITIONS = ("subject", "predicate", "object", "graph_name")
 _GET_QUAD_TERM_FUNCTION_IRIS = tuple(NamedNode(f"urn:x-triplewire:{position}") for position in _QUAD_POSITIONS)
 # Each variable adds a level to Oxigraph's plan: 16 are fast, and 5000 overflow its stack.
 _MAX_VARIABLES_PER_OPERATION = 16
-_QUADS_PER_INSERT_BATCH = 1000
+QUADS_PER_INSERT_BATCH = 1000
 _MAX_QUADS_DELETED_ONE_BY_ONE = 100
 # Oxigraph's hash tables grow in jumps. Afterward, the delta's readers need about as much to group it.
 BYTES_TO_GROW_TABLES_PER_QUAD = 24
@@ -105,15 +105,15 @@ def write_delta_without_isolation(store: pyoxigraph.Store, delta: QuadDelta) -> 
         if delta.inserted:
             _insert_in_batches(store, delta.inserted)
     except NotEnoughMemory:
-        _revert_partial_write(store, delta)
+        revert_write(store, delta)
         raise
     except _WRITE_ERRORS as error:
-        _revert_partial_write(store, delta)
+        revert_write(store, delta)
         raise _make_write_error(error) from error
 
 
 def _insert_in_batches(store: pyoxigraph.Store, quads: AbstractSet[Quad]) -> None:
-    if len(quads) <= _QUADS_PER_INSERT_BATCH:
+    if len(quads) <= QUADS_PER_INSERT_BATCH:
         store.extend(quads)
     elif isinstance(quads, LargeQuadSet):
         for block in quads.iter_nquads():
@@ -134,7 +134,8 @@ def _iter_batches(quads: AbstractSet[Quad], excluded_graphs: Container[GraphName
     return split_into_batches(quads)
 
 
-def _revert_partial_write(store: pyoxigraph.Store, delta: QuadDelta) -> None:
+def revert_write(store: pyoxigraph.Store, delta: QuadDelta) -> None:
+    """Undo all or a part of `write_delta_without_isolation`."""
     for quad in delta.inserted:
         store.remove(quad)
     for graph in delta.created_graphs | delta.implicitly_created_graphs:

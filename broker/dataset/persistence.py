@@ -2,6 +2,9 @@
 
 A delta goes into the journal first and into the store second. If the store rejects the delta, its record is removed
 from the journal again, so a write is all or nothing.
+
+A large insertion into memory goes the other way round. It may turn out not to fit, and a kill before its record has
+been removed would then leave a journal that no start can replay.
 """
 
 from __future__ import annotations
@@ -94,17 +97,10 @@ class DurableWriter:
         journal = self._journal
         try:
             self.storage.journal_epochs.save(self.storage.directory)
-            journal.append(delta, client, time.time())
-            try:
-                if self._store_holder.needs_batches(delta):
-                    journal.sync()  # otherwise a power loss could leave a part in the store that nothing completes
-                if self.disk_store_manager is None:
-                    self._store_holder.apply_delta(delta)
-                else:
-                    self.disk_store_manager.write(delta)
-            except BaseException:  # includes a panic inside Oxigraph
-                journal.undo_last_record()
-                raise
+            if self._store_holder.may_refuse_midway(delta):
+                self._write_store_first(delta, client)
+            else:
+                self._write_journal_first(delta, client)
             journal.commit_last_record()
             if self.disk_store_manager is not None:
                 self.disk_store_manager.count_committed_quads(delta)
@@ -113,6 +109,27 @@ class DurableWriter:
             raise
         self._last_write_error_message = ""
         return journal.last_sequence_number
+
+    def _write_journal_first(self, delta: QuadDelta, client: str) -> None:
+        self._journal.append(delta, client, time.time())
+        try:
+            if self._store_holder.needs_batches(delta):
+                self._journal.sync()  # otherwise a power loss could leave a part in the store that nothing completes
+            if self.disk_store_manager is None:
+                self._store_holder.apply_delta(delta)
+            else:
+                self.disk_store_manager.write(delta)
+        except BaseException:  # includes a panic inside Oxigraph
+            self._journal.undo_last_record()
+            raise
+
+    def _write_store_first(self, delta: QuadDelta, client: str) -> None:
+        self._store_holder.apply_delta(delta)
+        try:
+            self._journal.append(delta, client, time.time())
+        except BaseException:
+            self._store_holder.revert_delta(delta)
+            raise
 
     @property
     def has_write_failure(self) -> bool:
