@@ -618,7 +618,8 @@ class Core:
         self._subscriptions.unsubscribe(request.spuid, request.subscriber)
         if self._background is not None:
             self._background.cancel_unneeded_tasks()
-        return CoreRequestOutcome(subscriber_messages=((request.subscriber, Unsubscribed(request.spuid)),))
+        message = request.failure or Unsubscribed(request.spuid)
+        return CoreRequestOutcome(subscriber_messages=((request.subscriber, message),))
 
     def _remove_subscriber(self, request: SubscriberLeft) -> CoreRequestOutcome:
         self._subscriptions.remove_subscriber(request.subscriber, request.resumable_subscription_ids)

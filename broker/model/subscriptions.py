@@ -88,6 +88,7 @@ class UnsubscribeRequest:
 
     spuid: str
     subscriber: SubscriberId
+    failure: Failure | None = None  # what the subscriber receives in place of the confirmation
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,11 +5,12 @@ Query responses use Oxigraph's writer. Notifications need this module, because t
 
 from __future__ import annotations
 
+import io
 import json
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
-from itertools import chain, repeat, starmap
+from itertools import chain, islice
 from json.encoder import encode_basestring
 from reprlib import repr as shortened
 from typing import Any
@@ -18,6 +19,7 @@ from pyoxigraph import BaseDirection, BlankNode, DefaultGraph, Literal, NamedNod
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Row, Term
+from triplewire.broker.runtime.memory import MAX_UNCHECKED_TEXT_BYTES, Purpose, require_memory
 from triplewire.broker.sparql.sort_keys import SortColumn, encode_sort_key, find_sort_columns
 from triplewire.broker.values.namespaces import XSD_STRING
 
@@ -34,6 +36,7 @@ MAX_CACHED_TERMS = 8192
 MAX_CACHED_TERM_CHARS = 256
 # The terms of larger deltas, such as initial results, would only displace the others.
 MAX_ROWS_FOR_TERM_CACHE = 256
+_ELEMENTS_PER_PIECE = 64
 _json_by_term: dict[Term, str] = {}
 
 
@@ -137,19 +140,26 @@ def _encode_results_json_head(variables: tuple[str, ...]) -> tuple[str, tuple[st
 def encode_rows(variables: tuple[str, ...], rows: Iterable[Row]) -> str:
     """Encode rows as a Results JSON document. Unbound variables are omitted from their row (section 3.2.1)."""
     head, keys = _encode_results_json_head(variables)
-    encoded = []
-    for row in rows:
-        terms = [key + encode_term(term) for key, term in zip(keys, row, strict=True) if term is not None]
-        encoded.append(f"{{{','.join(terms)}}}")
-    return f"{head}{','.join(encoded)}]}}}}"
+    return f"{head}{','.join([_encode_row(keys, row) for row in rows])}]}}}}"
+
+
+def _encode_row(keys: tuple[str, ...], row: Row) -> str:
+    members = [key + encode_term(term) for key, term in zip(keys, row, strict=True) if term is not None]
+    return f"{{{','.join(members)}}}"
 
 
 def encode_added_and_removed_rows(delta: BindingsDelta) -> bytes:
     """Encode a change of query results as the JSON members `addedResults` and `removedResults` of a notification.
 
     Sort columns become the members `addedKeys` and `removedKeys`. The result is cached on `delta`.
+
+    Raises:
+        NotEnoughMemory: The text does not fit.
     """
     if not delta.encoded:
+        if len(delta.added) + len(delta.removed) > MAX_ROWS_FOR_TERM_CACHE:
+            delta.encoded.append(_collect_text(_encode_large_delta(delta)))
+            return delta.encoded[0]
         if sort_columns := find_sort_columns(delta.vars):
             added = _encode_bag_and_keys(delta.vars, delta.added, sort_columns, "addedKeys")
             removed = _encode_bag_and_keys(delta.vars, delta.removed, sort_columns, "removedKeys")
@@ -158,6 +168,45 @@ def encode_added_and_removed_rows(delta: BindingsDelta) -> bytes:
             removed = _encode_bag(delta.vars, delta.removed.items())
         delta.encoded.append(f'"addedResults":{added},"removedResults":{removed}'.encode())
     return delta.encoded[0]
+
+
+def _encode_large_delta(delta: BindingsDelta) -> Iterator[str]:
+    """Yield the text of `encode_added_and_removed_rows` in pieces."""
+    sort_columns = find_sort_columns(delta.vars)
+    width = len(delta.vars) - len(sort_columns)
+    head, keys = _encode_results_json_head(delta.vars[:width])
+    for separator, side, bag in (("", "added", delta.added), (",", "removed", delta.removed)):
+        yield f'{separator}"{side}Results":{head}'
+        yield from _join_in_pieces(_encode_row(keys, row[:width]) for row in bag.elements())
+        yield "]}}"
+        if sort_columns:
+            yield f',"{side}Keys":['
+            yield from _join_in_pieces(f'"{encode_sort_key(row, sort_columns)}"' for row in bag.elements())
+            yield "]"
+
+
+def _join_in_pieces(elements: Iterator[str]) -> Iterator[str]:
+    """Yield the inside of a JSON array in pieces."""
+    separator = ""
+    while piece := ",".join(islice(elements, _ELEMENTS_PER_PIECE)):
+        yield separator + piece
+        separator = ","
+
+
+def _collect_text(pieces: Iterable[str]) -> bytes:
+    """Join pieces as UTF-8, with little more memory than the result takes. Raise NotEnoughMemory if that is lacking."""
+    buffer = io.BytesIO()
+    for piece in pieces:
+        if buffer.tell() > MAX_UNCHECKED_TEXT_BYTES:
+            require_memory(buffer.tell() // 8, Purpose.RESULTS)  # the buffer grows by an eighth
+        buffer.write(piece.encode())
+    return buffer.getvalue()
+
+
+def require_memory_to_send(text: bytes) -> None:
+    """Raise NotEnoughMemory unless there is room for the copies of a text in a message, a frame and a write buffer."""
+    if len(text) > MAX_UNCHECKED_TEXT_BYTES:
+        require_memory(3 * len(text), Purpose.RESULTS)
 
 
 def _encode_bag_and_keys(
@@ -171,9 +220,7 @@ def _encode_bag_and_keys(
 
 
 def _encode_bag(variables: tuple[str, ...], bag: Collection[tuple[Row, int]]) -> str:
-    """Encode rows with their multiplicities as `encode_rows` does, but take the terms of a small bag from the cache."""
-    if len(bag) > MAX_ROWS_FOR_TERM_CACHE:
-        return encode_rows(variables, chain.from_iterable(starmap(repeat, bag)))
+    """Encode rows with their multiplicities as `encode_rows` does, but take their terms from the cache."""
     head, keys = _encode_results_json_head(variables)
     encoded: list[str] = []
     for row, count in bag:
@@ -283,8 +330,14 @@ def encode_quad_delta(delta: QuadDelta) -> str:
 
     The format is ``{"added":[{"graph":{..},"subject":{..},"predicate":{..},"object":{..}}],"removed":[..]}``.
     The default graph has the name that Jena uses for it.
+
+    Raises:
+        NotEnoughMemory: The text does not fit, with the copies that a response makes of it.
     """
-    return f'{{"added":{encode_quads(delta.inserted)},"removed":{encode_quads(delta.deleted)}}}'
+    added, removed = (_join_in_pieces(map(_encode_quad, quads)) for quads in (delta.inserted, delta.deleted))
+    text = _collect_text(chain(['{"added":['], added, ['],"removed":['], removed, ["]}"]))
+    require_memory_to_send(text)
+    return text.decode()
 
 
 def encode_changed_quad_counts(delta: QuadDelta) -> str:

@@ -20,6 +20,7 @@ from triplewire.broker.errors import (
     Forbidden,
     MalformedRequest,
     MethodNotAllowed,
+    NotEnoughMemory,
     RequestTooLarge,
     UnsupportedMediaType,
 )
@@ -65,6 +66,7 @@ _RECEIPT_PREFERENCE = re.compile(r"(?:^|,)\s*receipt\s*(?:$|[,;])", re.IGNORECAS
 METHODS = ("POST", "OPTIONS")
 # Clients detect a silent connection with this update, so it needs no more than the right to run any named update.
 _PROBE = "INSERT DATA {}"
+_QUADS_OMITTED_WARNING = "the update is applied, but there is not enough memory to list its quads: use ?quads=count"
 # `isJson` is spelled as in SEPA's engine. SEPA's clients only check the status.
 _SUCCESS_RESPONSE_BODY = b'{"response": {"body": "Update done", "isJson": false}}'
 _REPEATED_REQUEST_RESPONSE_BODY = b'{"response": {"body": "Update done", "isJson": false}, "replayed": true}'
@@ -296,16 +298,17 @@ def _build_response(
     if updated.was_already_applied:
         body = _REPEATED_REQUEST_RESPONSE_BODY
     headers = build_write_response_headers(updated)
-    if warning:
-        headers += build_warning_headers(warning)
     if options.encode_quads is not None and delta is not None:
         if readable_graphs is None and not updated.was_already_applied:
             body = b'%b, "notifications": %d}' % (body[:-1], notification_count)
-        body = b'%b, "quads": %b}' % (
-            body[:-1],
-            options.encode_quads(delta.restricted_to_graphs(readable_graphs)).encode(),
-        )
-        headers.append(("Preference-Applied", "return=representation"))
+        try:
+            quads = options.encode_quads(delta.restricted_to_graphs(readable_graphs)).encode()
+        except NotEnoughMemory:  # an error status would say that nothing has changed
+            warning = f"{warning}\n{_QUADS_OMITTED_WARNING}".lstrip()
+        else:
+            body = b'%b, "quads": %b}' % (body[:-1], quads)
+            headers.append(("Preference-Applied", "return=representation"))
+    headers += build_warning_headers(warning)
     if options.receipt_position is not None:
         body = b'%b, "receipt": %b}' % (body[:-1], _encode_receipt(updated, readable_graphs, options.receipt_position))
     return UnencodedHttpReply(

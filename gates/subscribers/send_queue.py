@@ -12,6 +12,8 @@ A queue degrades in two steps if its client reads too slowly:
 2. Above limits.send_queue_coalesced_bytes, or if one send exceeds limits.send_s, it gives up, and the connection is
    closed.
 
+If a notification does not fit into memory (`encoding.py`), an error takes its place and ends its subscription.
+
 The core numbers the notifications. After coalescing or resuming, the queue renumbers them when they are sent, so that
 the numbers of a subscription still rise by one on the wire.
 
@@ -29,10 +31,11 @@ import logging
 import math
 import time
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from typing import NamedTuple, Protocol, TypeAlias
 
 from triplewire.broker.config import LimitsConfig
+from triplewire.broker.errors import NotEnoughMemory, SubscriptionEvaluationFailed
 from triplewire.broker.model import BindingsDelta, Failure, Notification, SubscriberMessage
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.wire.results import encode_added_and_removed_rows
@@ -44,6 +47,7 @@ from triplewire.broker.wire.subscribe import (
 )
 
 from .delivery_state import ESTIMATED_ROW_BYTES, CoalescedNotification, SubscriptionDeliveryState
+from .encoding import MAX_ROWS_ENCODED_ON_EVENT_LOOP, is_ready_to_send, prepare_to_send
 from .missed_changes import MissedChanges, count_changed_rows
 from .steps import StepTracker
 
@@ -54,11 +58,7 @@ MAX_BATCH_BYTES = 64 * 1024
 
 # Messages, each with its encoded text in UTF-8.
 MessageBatch: TypeAlias = "list[tuple[BrokerMessage, bytes]]"
-# Encoding takes about 3 microseconds per row. Larger deltas are encoded in a thread.
-MAX_ROWS_ENCODED_ON_EVENT_LOOP = 1000
 _MAX_BYTES_PER_RESUME_ROW = 1000
-
-_encoding_tasks_by_delta_id: dict[int, asyncio.Task[bytes]] = {}
 
 
 class SlowSubscriber(Exception):
@@ -111,6 +111,8 @@ class BoundedSendQueue:
         self.token_expires_at = math.inf
         self.on_token_expiry: Callable[[], None] = lambda: None
         self.on_subscription_failed: Callable[[], None] | None = None
+        # Has the core end one subscription with an error. If this is None, such an error ends the whole queue.
+        self.fail_subscription: Callable[[Failure], Awaitable[None]] | None = None
         self._sender_wakeup_event = asyncio.Event()
         # Set while `run_send_loop` waits for messages, so that others may write in its place.
         self._idle_writer: BatchWriter | None = None
@@ -441,6 +443,30 @@ class BoundedSendQueue:
                 self._queued_bytes -= ESTIMATED_ROW_BYTES * state.missed_changes.max_row_count
                 state.missed_changes.discard()
 
+    def _remove_queued_notifications(
+        self, spuids: Collection[str | None]
+    ) -> list[tuple[str, Notification | CoalescedNotification]]:
+        """Remove the queued notifications for the subscription IDs in `spuids`, and return each with its ID."""
+        entries = self._queue
+        self._queue = deque()
+        removed: list[tuple[str, Notification | CoalescedNotification]] = []
+        for entry, state, size in entries:
+            spuid = _get_notification_subscription_id(entry, state)
+            if spuid is None or spuid not in spuids:
+                self._queue.append((entry, state, size))
+                continue
+            assert isinstance(entry, Notification | CoalescedNotification)
+            removed.append((spuid, entry))
+            self._queued_bytes -= entry.estimated_bytes if isinstance(entry, CoalescedNotification) else size
+            if state is not None:
+                state.coalescing_notification = None
+            elif (
+                isinstance(entry, Notification)
+                and (later_state := self._delivery_states_by_subscription.get(spuid)) is not None
+            ):
+                later_state.rewind_sequence_number(entry)
+        return removed
+
     def _discard_all_on_overflow(self) -> None:
         """Discard all messages and accept no more, so that `run_send_loop` raises SlowSubscriber."""
         self._has_overflowed = True
@@ -483,14 +509,40 @@ class BoundedSendQueue:
 
     async def _send_next_batch(self, send: Callable[[MessageBatch], Awaitable[None] | None]) -> None:
         batch, size = self._pop_batch()
-        if not batch and self._queue and (large_delta := self._peek_delta_to_encode_in_thread()) is not None:
-            await encode_delta_in_thread(large_delta)
+        if not batch and self._queue:
+            await self._prepare_next_notification()
         drain = send(batch) if batch else None
         if drain is not None:
             await self._wait_for_send(drain)
         self._release_sent_bytes(size)
         if self._queue:
             await asyncio.sleep(0)  # let other subscribers send
+
+    async def _prepare_next_notification(self) -> None:
+        """Encode the large notification at which a batch has ended, or end its subscription if it does not fit."""
+        entry, state, _ = self._queue[0]
+        delta = self._peek_delta()
+        assert delta is not None
+        try:
+            await prepare_to_send(delta)
+        except NotEnoughMemory as error:
+            assert isinstance(entry, Notification | CoalescedNotification)
+            alias = entry.alias if isinstance(entry, Notification) else entry.subscription_alias
+            spuid = _get_notification_subscription_id(entry, state)
+            failure = Failure(SubscriptionEvaluationFailed.code, error.status, error.description, alias, spuid)
+        else:
+            return
+        log.warning("subscription %s has ended: %s", spuid, failure.description)
+        if self.fail_subscription is None:
+            self.finish()
+        else:
+            await self.fail_subscription(failure)
+        # No notification can follow now. The error moves ahead, so that no step ends without the rows or the error.
+        self._remove_queued_notifications({spuid})
+        self._remove_subscription(spuid)
+        if not self._is_connection_lost and not self._has_overflowed:
+            size = sum(size for message, _, size in self._queue if message is failure)
+            self._queue = deque([(failure, None, size), *(each for each in self._queue if each[0] is not failure)])
 
     async def _wait_for_send(self, drain: Awaitable[None]) -> None:
         """Wait for a blocked send, but for no longer than limits.send_s, and only until the connection is lost."""
@@ -515,7 +567,7 @@ class BoundedSendQueue:
 
         Return them and the bytes they counted against the queue's limit.
 
-        The batch ends before a notification that is so large that it must be encoded in a thread.
+        The batch ends before a notification that is too large to send without preparation.
         """
         batch: MessageBatch = []
         encoded_bytes = released_bytes = 0
@@ -525,7 +577,8 @@ class BoundedSendQueue:
                 continue
             if self._steps is not None and self._steps.mark is None:
                 self._begin_step(self._steps)
-            if self._peek_delta_to_encode_in_thread() is not None:
+            delta = self._peek_delta()
+            if delta is not None and not is_ready_to_send(delta):
                 break  # a popped message must not wait for the encoding, because its token could expire
             message, size = self._pop_message()
             released_bytes += size
@@ -536,8 +589,8 @@ class BoundedSendQueue:
             encoded_bytes += len(data)
         return batch, released_bytes
 
-    def _peek_delta_to_encode_in_thread(self) -> BindingsDelta | None:
-        """Return the next message's changed rows if they are too many to encode on the event loop, or else None."""
+    def _peek_delta(self) -> BindingsDelta | None:
+        """Return the next message's changed rows, or None if it has none, or only a few that may still be merged."""
         entry, state, _ = self._queue[0]
         if isinstance(entry, CoalescedNotification):
             if entry.estimated_bytes <= ESTIMATED_ROW_BYTES * MAX_ROWS_ENCODED_ON_EVENT_LOOP:
@@ -545,12 +598,8 @@ class BoundedSendQueue:
             # Later changes start another notification, because a thread is about to read this one.
             if state is not None and state.coalescing_notification is entry:
                 state.coalescing_notification = None
-            delta = entry.compute_and_cache_delta()
-        elif isinstance(entry, Notification):
-            delta = entry.delta
-        else:
-            return None
-        return delta if is_too_large_to_encode_on_loop(delta) else None
+            return entry.compute_and_cache_delta()
+        return entry.delta if isinstance(entry, Notification) else None
 
     def _pop_message(self) -> tuple[BrokerMessage | None, int]:
         """Remove the next message, and return it with the bytes it counted against the queue's limit.
@@ -590,6 +639,16 @@ class BoundedSendQueue:
                 self._row_count_retained_for_resume -= _count_rows_for_resume(oldest.sent_deltas.popleft())
 
 
+def _get_notification_subscription_id(
+    entry: BrokerMessage | CoalescedNotification,
+    state: SubscriptionDeliveryState | None,
+) -> str | None:
+    """Return the subscription ID of a queued notification, or None if `entry` is another kind of message."""
+    if isinstance(entry, Notification):
+        return entry.spuid
+    return state.subscription_id if isinstance(entry, CoalescedNotification) and state is not None else None
+
+
 def _count_rows_for_resume(delta: BindingsDelta) -> int:
     """Return how much a sent delta counts against limits.resume_rows. Long rows count as several."""
     return max(count_changed_rows(delta), len(encode_added_and_removed_rows(delta)) // _MAX_BYTES_PER_RESUME_ROW)
@@ -598,19 +657,3 @@ def _count_rows_for_resume(delta: BindingsDelta) -> int:
 def _estimate_notification_bytes(notification: Notification) -> int:
     encoded = notification.delta.encoded
     return len(encoded[0]) if encoded else ESTIMATED_ROW_BYTES * (1 + count_changed_rows(notification.delta))
-
-
-def is_too_large_to_encode_on_loop(delta: BindingsDelta) -> bool:
-    """Return whether a change of results is not yet encoded as JSON and has too many rows to encode on the loop."""
-    return not delta.encoded and count_changed_rows(delta) > MAX_ROWS_ENCODED_ON_EVENT_LOOP
-
-
-async def encode_delta_in_thread(delta: BindingsDelta) -> None:
-    """Encode a large change of results as JSON in a thread, once for all subscribers that receive it."""
-    task = _encoding_tasks_by_delta_id.get(id(delta))
-    if task is None:
-        task = asyncio.create_task(asyncio.to_thread(encode_added_and_removed_rows, delta))
-        _encoding_tasks_by_delta_id[id(delta)] = task
-        task.add_done_callback(lambda _: _encoding_tasks_by_delta_id.pop(id(delta)))
-    # Other subscribers wait for the same task, so a closing connection must not cancel it.
-    await asyncio.shield(task)

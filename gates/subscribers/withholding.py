@@ -7,12 +7,10 @@ Withheld changes count against the same limits as queued messages. No step ends 
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Collection, Iterable, Mapping
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import Failure, Notification, SubscriberMessage
-from triplewire.broker.wire.subscribe import BrokerMessage
 
 from .delivery_state import CoalescedNotification, SubscriptionDeliveryState
 from .send_queue import BoundedSendQueue
@@ -165,30 +163,6 @@ class WithholdingSendQueue(BoundedSendQueue):
             return
         self.send_token_expiry_notices([spuid])
 
-    def _remove_queued_notifications(
-        self, spuids: Collection[str]
-    ) -> list[tuple[str, Notification | CoalescedNotification]]:
-        """Remove the queued notifications for the subscription IDs in `spuids`, and return each with its ID."""
-        entries = self._queue
-        self._queue = deque()
-        removed: list[tuple[str, Notification | CoalescedNotification]] = []
-        for entry, state, size in entries:
-            spuid = _get_notification_subscription_id(entry, state)
-            if spuid is None or spuid not in spuids:
-                self._queue.append((entry, state, size))
-                continue
-            assert isinstance(entry, Notification | CoalescedNotification)
-            removed.append((spuid, entry))
-            self._queued_bytes -= entry.estimated_bytes if isinstance(entry, CoalescedNotification) else size
-            if state is not None:
-                state.coalescing_notification = None
-            elif (
-                isinstance(entry, Notification)
-                and (later_state := self._delivery_states_by_subscription.get(spuid)) is not None
-            ):
-                later_state.rewind_sequence_number(entry)
-        return removed
-
     def _remove_subscription(self, spuid: str | None) -> None:
         withheld = self._withheld_by_subscription_id.pop(spuid, None) if spuid is not None else None
         if spuid is not None:
@@ -201,13 +175,3 @@ class WithholdingSendQueue(BoundedSendQueue):
         super()._discard_all_on_overflow()
         self._withheld_by_subscription_id.clear()
         self._unsent_token_expiry_notices.clear()
-
-
-def _get_notification_subscription_id(
-    entry: BrokerMessage | CoalescedNotification,
-    state: SubscriptionDeliveryState | None,
-) -> str | None:
-    """Return the subscription ID of a queued notification, or None if `entry` is another kind of message."""
-    if isinstance(entry, Notification):
-        return entry.spuid
-    return state.subscription_id if isinstance(entry, CoalescedNotification) and state is not None else None

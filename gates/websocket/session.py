@@ -130,6 +130,7 @@ class WebSocketSession:
         self.send_queue, self._token_expiry_guard = create_send_queue(
             authority, limits, renew_s, self._unsubscriber.queue_unsubscribes
         )
+        self.send_queue.fail_subscription = self._unsubscriber.fail_subscription
         self._sync_responder = SyncResponder(barrier, self.send_queue.confirm_sync)
         self._barrier = barrier
         self._reports_lag = False
@@ -362,18 +363,27 @@ class BackgroundUnsubscriber:
         if self._task is not None:
             self._task.cancel()
 
+    async def fail_subscription(self, failure: Failure) -> None:
+        """End the subscription that `failure` names, and wait until the core has done so."""
+        assert failure.spuid is not None
+        await self._unsubscribe(UnsubscribeRequest(failure.spuid, self.subscriber_id, failure))
+
     async def _unsubscribe_queued(self) -> None:
         while self._queued_subscription_ids:
+            await self._unsubscribe(UnsubscribeRequest(self._queued_subscription_ids.popleft(), self.subscriber_id))
+
+    async def _unsubscribe(self, request: UnsubscribeRequest) -> None:
+        while True:
             try:
-                await self._scheduler.submit(UnsubscribeRequest(self._queued_subscription_ids[0], self.subscriber_id))
+                await self._scheduler.submit(request)
             except ShuttingDown:
-                return
+                pass
             except Overloaded:
                 await asyncio.sleep(_UNSUBSCRIBE_RETRY_DELAY_S)
                 continue
             except BrokerError as error:  # the core has already ended the subscription
                 log.debug("= %d %s", self.subscriber_id, error.description)
-            self._queued_subscription_ids.popleft()
+            return
 
 
 def _format_request_for_log(request: ClientMessage) -> str:

@@ -17,6 +17,7 @@ import httpx
 import pytest
 from support.memory_caps import (
     DEFAULT,
+    RENAMING,
     SUBSCRIPTIONS,
     WRITES,
     FollowedQuery,
@@ -29,6 +30,7 @@ from support.memory_caps import (
     send_update,
     start_broker,
 )
+from support.subscriber import Subscriber, values
 from support.waiting import wait_until
 
 from triplewire.broker.config import JournalConfig, StoreConfig
@@ -37,6 +39,7 @@ from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.line_sets import read_quad_set
 from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.model import QuadDelta
+from triplewire.gates.http.response import WARNING_HEADER
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces the limit")]
 
@@ -169,6 +172,46 @@ def test_few_long_literals_are_refused_too(copy_dataset, tmp_path, engine, updat
         cap_memory(broker, 200 * MEGABYTE)
         assert send_update(update, broker.http, 0).json()["error"] == "not_enough_memory"
         assert read_rows(broker, "SELECT * { ?s <urn:x:long> ?o }") == []
+    finally:
+        broker.kill()
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("free_megabytes", [150, 300], ids=["text", "copies"])
+def test_notification_that_does_not_fit_ends_only_its_subscription(copy_dataset, tmp_path, free_megabytes):
+    """A long variable makes 150 MB of text from a few small rows."""
+    wide_query = f"SELECT ?{'v' * 50_000} {{ ?{'v' * 50_000} <urn:x:new> [] }}"
+    with contextlib.ExitStack() as stack:
+        broker = start_broker(
+            copy_dataset("memory", 3000, tmp_path / "data"), "memory", ["limits.subscriptions_per_socket=2"]
+        )
+        stack.callback(broker.kill)
+        subscriber = stack.enter_context(Subscriber(broker.ws))
+        wide = subscriber.subscribe(wide_query, alias="wide")
+        subscriber.subscribe(SUBSCRIPTIONS["one item"], alias="narrow")
+        cap_memory(broker, free_megabytes * MEGABYTE)
+        assert send_update(RENAMING, broker.http, 0).is_success
+        error, change = sorted((subscriber.hear(), subscriber.hear()), key=lambda message: "notification" in message)
+        assert (error["alias"], error["spuid"], error["status_code"]) == ("wide", wide["spuid"], 413)
+        assert "memory" in error["error_description"]
+        assert values(change["notification"]["addedResults"]) == [{"p": "urn:x:new", "o": "7"}]
+
+        assert send_update("INSERT DATA { :item7 :new 8 }", broker.http, 0).is_success
+        assert [message["notification"]["alias"] for message in subscriber.all_so_far()] == ["narrow"]
+        assert subscriber.exchange({"subscribe": {"sparql": wide_query}})["status_code"] == 413  # initial results
+        subscriber.subscribe(SUBSCRIPTIONS["small values"])  # the ended subscriptions no longer count
+
+
+@pytest.mark.promise
+def test_update_is_confirmed_although_its_quads_do_not_fit_into_the_response(copy_dataset, tmp_path):
+    broker = start_broker(copy_dataset("disk", 100_000, tmp_path / "data"), "disk")
+    try:
+        cap_memory(broker, 120 * MEGABYTE)
+        response = httpx.post(f"{broker.http}/update?quads", data={"update": "CLEAR DEFAULT"}, timeout=600)
+        assert response.is_success, response.text
+        assert "quads" not in response.json()
+        assert "memory" in response.headers[WARNING_HEADER]
+        assert read_totals(broker) == {}
     finally:
         broker.kill()
 

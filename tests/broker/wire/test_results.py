@@ -26,6 +26,7 @@ from triplewire.broker.wire.results import (
     encode_term,
     parse_results,
 )
+from triplewire.broker.wire.sort_keys import SORT_COLUMN_PREFIX
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 IRI = {"type": "uri", "value": "http://x/"}
@@ -239,6 +240,19 @@ def test_delta_with_cached_terms_is_encoded_like_plain_rows(added_rows, removed_
     )
     for _ in range(2):
         assert encode_added_and_removed_rows(BindingsDelta(VARS, added, removed)).decode() == expected
+
+
+@pytest.mark.parametrize("last_variable", ["y", f"{SORT_COLUMN_PREFIX}0_desc"])
+@pytest.mark.parametrize(("added_count", "removed_count"), [(0, 300), (300, 0), (256, 129)])
+def test_large_delta_is_encoded_like_a_small_one(monkeypatch, last_variable, added_count, removed_count):
+    def encode():
+        added = Counter({(Literal(f"é{number}"), Literal(number)): 1 + number % 2 for number in range(added_count)})
+        removed = Counter((None, Literal(number)) for number in range(removed_count))
+        return encode_added_and_removed_rows(BindingsDelta(("x", last_variable), added, removed))
+
+    in_pieces = encode()
+    monkeypatch.setattr("triplewire.broker.wire.results.MAX_ROWS_FOR_TERM_CACHE", 1000)
+    assert in_pieces == encode()
 
 
 def test_term_cache_distinguishes_terms_with_the_same_text_or_value():

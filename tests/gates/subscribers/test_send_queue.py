@@ -16,11 +16,10 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import BindingsDelta, Failure, Notification, Unsubscribed
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.wire import results
-from triplewire.gates.subscribers import send_queue as module
 from triplewire.gates.subscribers.delivery_state import ESTIMATED_ROW_BYTES
+from triplewire.gates.subscribers.encoding import MAX_ROWS_ENCODED_ON_EVENT_LOOP
 from triplewire.gates.subscribers.send_queue import (
     MAX_BATCH_BYTES,
-    MAX_ROWS_ENCODED_ON_EVENT_LOOP,
     BoundedSendQueue,
     ResumedOnAnotherConnection,
     SlowSubscriber,
@@ -294,10 +293,10 @@ async def test_send_that_exceeds_the_timeout_raises_slow_subscriber():
 
 @pytest.fixture
 def encodings(monkeypatch):
-    """A list with one entry for each call that encodes rows. Encoding a delta takes two calls."""
+    """A list with one entry for each time that a delta is encoded."""
     calls = []
-    encode_bag = results._encode_bag
-    monkeypatch.setattr(results, "_encode_bag", lambda *arguments: (calls.append(1), encode_bag(*arguments))[1])
+    find = results.find_sort_columns
+    monkeypatch.setattr(results, "find_sort_columns", lambda variables: (calls.append(1), find(variables))[1])
     return calls
 
 
@@ -310,11 +309,10 @@ async def test_result_change_is_serialized_once_for_all_subscribers(encodings, r
         queue.finish()
     sent = await asyncio.gather(*map(drain_outbox, queues))
 
-    assert len(encodings) == 2
+    assert len(encodings) == 1
     assert len(delta.encoded) == 1
     assert all(delta.encoded[0] in text for [(_, text)] in sent)
     assert len({text for [(_, text)] in sent}) == 50
-    assert module._encoding_tasks_by_delta_id == {}
 
 
 async def test_result_change_shared_by_subscriptions_is_serialized_once_even_in_a_full_queue(encodings):
@@ -324,7 +322,7 @@ async def test_result_change_shared_by_subscriptions_is_serialized_once_even_in_
     queue.finish()
 
     assert len(await drain_outbox(queue)) == 100
-    assert len(encodings) == 2
+    assert len(encodings) == 1
 
 
 # Resuming after a lost connection

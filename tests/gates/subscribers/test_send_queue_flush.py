@@ -12,8 +12,8 @@ from support.outboxes import SPUID, delta_of, notification, step
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.model import Failure, Unsubscribed
+from triplewire.gates.subscribers.encoding import MAX_ROWS_ENCODED_ON_EVENT_LOOP
 from triplewire.gates.subscribers.send_queue import (
-    MAX_ROWS_ENCODED_ON_EVENT_LOOP,
     BoundedSendQueue,
     ResumedOnAnotherConnection,
     SlowSubscriber,
