@@ -159,6 +159,11 @@ def graph_name_for_rights(graph: NamedNode | BlankNode | DefaultGraph) -> str:
     return DEFAULT_GRAPH if isinstance(graph, DefaultGraph) else str(graph)
 
 
+def graph_name_to_term(name: str) -> NamedNode | DefaultGraph:
+    """Return the graph that a string identifies in `Rights`."""
+    return DefaultGraph() if name == DEFAULT_GRAPH else NamedNode(name)
+
+
 def parse_graph_name(name: str) -> str:
     """Return the entry of a `GraphSet` for a graph that permissions name by its IRI, as "default" or as "self".
 

@@ -18,9 +18,9 @@ from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.line_sets import (
-    LINE_END,
     DumpedLines,
     QuadLines,
+    join_ntriples,
     parse_if_small,
     split_into_batches,
     split_nquads_by_graph,
@@ -80,7 +80,7 @@ def _collect_quads(quads: Iterable[Quad]) -> AbstractSet[Quad]:
     lines_by_graph: dict[GraphName, DumpedLines] = defaultdict(DumpedLines)
     for batch in split_into_batches(quads):
         for graph, lines in split_nquads_by_graph(serialize_quads(batch)).items():
-            lines_by_graph[graph].append(LINE_END.join([*lines, b""]))
+            lines_by_graph[graph].append(join_ntriples(lines))
     collected = QuadLines()
     for graph, dumped_lines in lines_by_graph.items():
         collected.add_lines(graph, dumped_lines)

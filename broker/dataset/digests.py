@@ -28,10 +28,10 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from itertools import islice
 
-from pyoxigraph import DefaultGraph, NamedNode, Quad, QueryBoolean
+from pyoxigraph import Quad, QueryBoolean
 
 from triplewire.broker.model import GraphName, QuadDelta
-from triplewire.broker.rights import DEFAULT_GRAPH, GraphSet
+from triplewire.broker.rights import GraphSet, graph_name_to_term
 
 from .current_store import OxigraphStoreHolder
 from .versions import GraphVersion, GraphVersions
@@ -107,7 +107,7 @@ class GraphDigests:
         if graphs is None:
             answer = store.query(query, use_default_graph_as_union=True)
         else:
-            answer = store.query(query, default_graph=list(map(_parse_graph_name, graphs)))
+            answer = store.query(query, default_graph=list(map(graph_name_to_term, graphs)))
         assert isinstance(answer, QueryBoolean)
         return bool(answer)
 
@@ -206,11 +206,7 @@ class GraphDigests:
 def _list_tracker_keys(graphs: GraphSet) -> Iterable[GraphName | None]:
     if graphs is None:
         return [None]
-    return list(map(_parse_graph_name, graphs))
-
-
-def _parse_graph_name(name: str) -> DefaultGraph | NamedNode:
-    return DefaultGraph() if name == DEFAULT_GRAPH else NamedNode(name)
+    return list(map(graph_name_to_term, graphs))
 
 
 def _add_delta(trackers: dict[GraphName | None, _Tracker], delta: QuadDelta) -> None:

@@ -22,7 +22,7 @@ from urllib.parse import quote, unquote
 from pyoxigraph import DefaultGraph, NamedNode, Store
 
 from triplewire.broker.errors import Forbidden, InvalidSetting
-from triplewire.broker.rights import CALLER_NAMESPACE, DEFAULT_GRAPH, OWN_GRAPH, GraphSet, Rights
+from triplewire.broker.rights import CALLER_NAMESPACE, OWN_GRAPH, GraphSet, Rights, graph_name_to_term
 from triplewire.broker.values.graph_names import is_absolute_iri
 
 SourceGraph: TypeAlias = NamedNode | DefaultGraph
@@ -96,7 +96,7 @@ def select_tagged_graphs(graph: str | None, rights: Rights, *, hides_derived: bo
     if not hides_derived:
         return frozenset({graph})
     # Asserting an inferred triple changes the result of a GET, but of the stored graphs only the derived one.
-    source = DefaultGraph() if graph == DEFAULT_GRAPH else NamedNode(graph)
+    source = graph_name_to_term(graph)
     return frozenset({graph, DerivedKind.INFERRED.name_graph(source).value})
 
 
@@ -170,7 +170,7 @@ def extend_rights(rights: Rights, selections: SourceSelections) -> Rights:
         return rights
     readable = set(rights.readable_graphs & {OWN_GRAPH})  # the rights are extended again once its IRI is known
     for name in rights.readable_graphs - {OWN_GRAPH}:
-        graph = DefaultGraph() if name == DEFAULT_GRAPH else NamedNode(name)
+        graph = graph_name_to_term(name)
         if graph == INFERRED_GRAPH or not is_derived_graph(graph):
             readable.add(name)
         derived_graphs = {kind.name_graph(graph) for kind, selection in selections.items() if graph in selection}

@@ -56,7 +56,6 @@ class CopyKeeper:
         self._copy = dataset.disk_copy
         self._flush_s = flush_s
         self._read_progress = read_progress
-        self._is_installed = False
         self._may_resume = True
         self._saved_position: object = None
         self._next_checkpoint_at = 0.0
@@ -117,7 +116,6 @@ class CopyKeeper:
             await asyncio.to_thread(self._install_files, self._copy, draft, quad_count, sequence)
             self.mark(sequence, witness)
         draft.close()
-        self._is_installed = True
         return quad_count
 
     def _install_files(self, copy: DiskCopy, draft: StoreDraft, quad_count: int, sequence: int) -> None:

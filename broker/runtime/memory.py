@@ -22,6 +22,7 @@ from typing import NamedTuple, TypeVar
 from triplewire.broker.errors import NotEnoughMemory
 
 from .gc import release_free_memory
+from .system import import_psutil
 
 _T = TypeVar("_T")
 
@@ -142,11 +143,8 @@ def _find_least_headroom(*, with_swap: bool) -> _Headroom:
 def _measure_machine_without_proc(*, with_swap: bool) -> float:
     if with_swap:  # macOS adds swap files as they are needed
         return math.inf
-    try:
-        import psutil
-    except ImportError:
-        return math.inf
-    return float(psutil.virtual_memory().available)
+    psutil = import_psutil()
+    return math.inf if psutil is None else float(psutil.virtual_memory().available)
 
 
 def _measure_cgroups(swap_bytes: int) -> Iterator[int]:

@@ -23,7 +23,7 @@ def raise_open_file_limit() -> None:
 
 def measure_resident_bytes(pid: int) -> int:
     """Return the physical memory of a process on a system without /proc, or 0 if it is unknown."""
-    if psutil := _import_psutil():
+    if psutil := import_psutil():
         with contextlib.suppress(psutil.Error, OSError):
             return int(psutil.Process(pid).memory_info().rss)
     return 0
@@ -31,14 +31,15 @@ def measure_resident_bytes(pid: int) -> int:
 
 def read_boot_time() -> str:
     """Return the time of the machine's last boot on a system without /proc, or "" if it is unknown."""
-    if psutil := _import_psutil():
+    if psutil := import_psutil():
         with contextlib.suppress(psutil.Error, OSError):
             return str(psutil.boot_time())
     return ""
 
 
 @cache
-def _import_psutil() -> Any:
+def import_psutil() -> Any:
+    """Return the module psutil, or None if it is not installed."""
     try:
         import psutil
     except ImportError:

@@ -226,9 +226,8 @@ class QueryParser(ExpressionParser):
                 self._read_expression_as_variable() if self.lookahead == "(" else (None, self.read_variable())
             )
             if expression is None:
-                if (
-                    name in plain_names
-                ):  # they form a set (SPARQL 1.1 Query, 18.2.4.4), but Oxigraph refuses a repetition
+                # The names form a set (SPARQL 1.1 Query, 18.2.4.4), but Oxigraph refuses a repetition.
+                if name in plain_names:
                     self.normalized_token_texts[-1] = ""
                     continue
                 plain_names.add(name)

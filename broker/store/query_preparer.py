@@ -12,7 +12,7 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.model import Query, QueryTables, VariableValues
 from triplewire.broker.readers.query import ValidatedQuery
-from triplewire.broker.rights import DEFAULT_GRAPH, resolve_readable_dataset
+from triplewire.broker.rights import DEFAULT_GRAPH, graph_name_to_term, resolve_readable_dataset
 from triplewire.broker.sparql.budget import query_fingerprint
 from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
 from triplewire.broker.sparql.inferred_graphs import hide_inferred_graphs
@@ -224,8 +224,4 @@ class QueryPreparer:
             default, named = map(tuple, requested)
         else:
             return None, None
-        return tuple(map(_graph_name_to_term, default)), tuple(map(NamedNode, named))
-
-
-def _graph_name_to_term(name: str) -> NamedNode | DefaultGraph:
-    return DefaultGraph() if name == DEFAULT_GRAPH else NamedNode(name)
+        return tuple(map(graph_name_to_term, default)), tuple(map(NamedNode, named))

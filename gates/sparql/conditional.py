@@ -85,8 +85,7 @@ class DigestReader:
         graphs = select_tagged_graphs(graph, request.client_access.rights, hides_derived=self._hides_derived)
         reading = self._source.read_if_known(graphs) or self._source.find_version(graphs)
         if reading is None:
-            async with self._quick_scan_slots:
-                reading = await asyncio.to_thread(self._source.read_quickly, graphs)
+            reading = await self._read_quickly(graphs)
         if not is_content_digest(reading.digest):
             required_tags = _parse_tags(request.header("if-match") or "", includes_weak=False)
             if any(is_content_digest(_get_digest(tag)) for tag in required_tags):
@@ -114,11 +113,14 @@ class DigestReader:
             await self._wait_for_digest(graphs)
         return write
 
+    async def _read_quickly(self, graphs: GraphSet) -> DigestReading:
+        async with self._quick_scan_slots:
+            return await asyncio.to_thread(self._source.read_quickly, graphs)
+
     async def _wait_for_digest(self, graphs: GraphSet) -> DigestReading:
         reading = self._source.read_if_known(graphs)
         if reading is None and self._source.find_version(graphs) is None:
-            async with self._quick_scan_slots:
-                reading = await asyncio.to_thread(self._source.read_quickly, graphs)
+            reading = await self._read_quickly(graphs)
         if reading is not None and is_content_digest(reading.digest):
             return reading
         reading = await asyncio.shield(self._start_long_scan(graphs))

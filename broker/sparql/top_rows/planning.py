@@ -103,9 +103,9 @@ class _RankingPlanner:
         estimate: LargeRanking,
     ) -> None:
         self.select = select
+        self._is_distinct = select.distinct or select.reduced
         self._estimate = estimate
         self._parsed = parsed
-        self._parent = parent
         self._graph = graph
         self._end_offset = len(parsed.text) if parent is None else parent.end_offset - 1
         self._rewriter = SparqlTextRewriter(parsed)
@@ -142,7 +142,7 @@ class _RankingPlanner:
         limit = 0 if select.limit is None else int(select.limit.text)
         if not limit or limit * _MIN_ROWS_PER_TOP_ROW > estimate.rows:
             return False
-        if (select.distinct or select.reduced) and estimate.different_rows <= limit and not self._is_key_in_columns():
+        if self._is_distinct and estimate.different_rows <= limit and not self._is_key_in_columns():
             return False  # Python would read all rows in search of further ones
         if len(select.order_by) > 1:
             return True
@@ -173,7 +173,7 @@ class _RankingPlanner:
                 projection[name] = f"( {self._rewriter.text_of(key.expression)} AS ?{name} )"
             key_names.append(name)
         columns_text = " ".join(projection.values())
-        if select.distinct or select.reduced:
+        if self._is_distinct:
             columns_text = f"DISTINCT {columns_text}"
         order = f"ORDER BY {'DESC' if select.order_by[0].descending else 'ASC'} ( ?{key_names[0]} )"
         # The barrier keeps Oxigraph from moving the filter to rows that a join or another filter would remove.
@@ -201,7 +201,7 @@ class _RankingPlanner:
             descending=tuple(key.descending for key in select.order_by),
             start=start,
             end=start + int(select.limit.text),
-            is_distinct=select.distinct or select.reduced,
+            is_distinct=self._is_distinct,
             all_candidates=all_candidates,
             key_pattern=key_pattern,
             skipped_count=skipped_count,
@@ -225,14 +225,14 @@ class _RankingPlanner:
             return None
         assert select.order_by_text_span is not None
         modifiers = self._rewriter.text_between(select.order_by_text_span[0], self._slice_end_offset)
-        columns_text = "DISTINCT " if select.distinct or select.reduced else ""
+        columns_text = "DISTINCT " if self._is_distinct else ""
         columns_text += " ".join(projection[name] for name in self._columns)
         first = self._format_query(" ".join(projection.values()), self._format_body(f"LIMIT {TRIAL_MATCHES}"))
         rows = self._format_query(columns_text, self._format_body(modifiers))
         return FullSort(_to_marked_text(translate(first, hash_join_bytes=0)), _to_marked_text(translate(rows)))
 
     def _count_skipped_candidates(self, start: int) -> int:
-        if self.select.distinct or self.select.reduced:
+        if self._is_distinct:
             return 0  # several candidates can take one position
         margin = _MIN_ROWS_BEFORE_PAGE + 2 * self._estimate.rows / max(self._estimate.key_count, 1)
         return max(start - int(margin), 0) if margin <= _MAX_ROWS_BEFORE_PAGE else 0
@@ -268,8 +268,7 @@ class _RankingPlanner:
         return f"{self._format_where()} {grouping} {modifiers} {trailing_values}"
 
     def _format_text_filter(self, key: str) -> str:
-        select = self.select
-        if (select.distinct or select.reduced) and not self._is_key_in_columns():
+        if self._is_distinct and not self._is_key_in_columns():
             return ""  # many better keys can belong to one row
         # Each use of the variable reads its text from the store again, so IN would be slower than CONTAINS.
         datatypes = Literal(" ".join(QUICKLY_SORTED_DATATYPES))
