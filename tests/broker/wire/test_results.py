@@ -16,6 +16,7 @@ from support.examples import examples
 
 from triplewire.broker.errors import ProtocolError
 from triplewire.broker.model import Bindings, BindingsDelta
+from triplewire.broker.sparql.sort_keys import SORT_COLUMN_PREFIX
 from triplewire.broker.wire.results import (
     MAX_CACHED_TERMS,
     decode_added_and_removed_rows,
@@ -26,7 +27,6 @@ from triplewire.broker.wire.results import (
     encode_term,
     parse_results,
 )
-from triplewire.broker.wire.sort_keys import SORT_COLUMN_PREFIX
 
 XSD = "http://www.w3.org/2001/XMLSchema#"
 IRI = {"type": "uri", "value": "http://x/"}
