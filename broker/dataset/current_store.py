@@ -154,7 +154,8 @@ class OxigraphStoreHolder:
     def write_snapshot_draft(self, directory: Path, store: pyoxigraph.Store, sequence: int) -> SnapshotDraft:
         """Write the data files of a snapshot of `store`, without the manifest. Do not call this on the core thread."""
         if not self.has_forked_reader_processes:
-            return self._discard_if_write_failed(write_snapshot_draft(directory, store, sequence), store)
+            draft = write_snapshot_draft(directory, store, sequence, self.raise_if_closing)
+            return self._discard_if_write_failed(draft, store)
         job = partial(_write_and_pickle_snapshot_draft, directory, store, sequence)
         # A compaction may be waiting for the same thread, so a busy machine must not starve this fork.
         pickled_draft = run_job_in_forked_process(self.store_lock, job, self.raise_if_closing, has_low_priority=False)

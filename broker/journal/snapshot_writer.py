@@ -105,13 +105,17 @@ class SnapshotDraft:
         shutil.rmtree(self.path, ignore_errors=True)
 
 
-def write_snapshot_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> SnapshotDraft:
+def write_snapshot_draft(
+    directory: Path, store: pyoxigraph.Store, sequence: int, check_canceled: Callable[[], None] = lambda: None
+) -> SnapshotDraft:
     """Write the data files of a snapshot of `store`, which holds every record up to `sequence`, but no manifest.
+
+    `check_canceled` is called for each block of quads, and can end the work by raising `StoreError`.
 
     Raises:
         StoreError: The draft cannot be written. No files are left behind.
     """
-    writer = SnapshotDraftWriter(directory, sequence)
+    writer = SnapshotDraftWriter(directory, sequence, check_canceled)
     try:
         with _translate_errors(writer.path):
             graphs = list(store.named_graphs())
@@ -128,11 +132,12 @@ class SnapshotDraftWriter:
     It replaces any other draft. Its methods raise `StoreError` if a file cannot be written.
     """
 
-    def __init__(self, directory: Path, sequence: int) -> None:
+    def __init__(self, directory: Path, sequence: int, check_canceled: Callable[[], None] = lambda: None) -> None:
         folder = directory / SNAPSHOTS_FOLDER
         self.path = folder / f"{sequence:020}.draft"
         self._directory = directory
         self._sequence = sequence
+        self._check_canceled = check_canceled
         self._written_parts: list[SnapshotPartFile] = []
         self._uncompressed_chunks: list[bytes] = []
         self._buffered_byte_count = 0
@@ -170,6 +175,7 @@ class SnapshotDraftWriter:
         shutil.rmtree(self.path, ignore_errors=True)
 
     def _compress_buffer(self) -> None:
+        self._check_canceled()
         text = b"".join(self._uncompressed_chunks)
         is_full = self._uncompressed_part_bytes + len(text) >= _UNCOMPRESSED_BYTES_PER_PART_FILE
         end = text.rfind(b"\n") + 1 if is_full else 0

@@ -46,9 +46,9 @@ def dumps(monkeypatch):
     """Make the parts of a snapshot small, and return a list that grows whenever a snapshot is read from a store."""
     calls = []
 
-    def write_draft(directory, store, sequence):
+    def write_draft(directory, store, sequence, check_canceled):
         calls.append(sequence)
-        return snapshot_writer.write_snapshot_draft(directory, store, sequence)
+        return snapshot_writer.write_snapshot_draft(directory, store, sequence, check_canceled)
 
     monkeypatch.setattr(current_store, "write_snapshot_draft", write_draft)
     monkeypatch.setattr(first_snapshot, "_QUADS_PER_BLOCK", 50)

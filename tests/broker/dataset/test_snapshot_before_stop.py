@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import UTC, datetime
 
@@ -10,10 +11,12 @@ import pyoxigraph
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad
 from support.deltas import replacement
+from support.waiting import wait_until
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset import persistence
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.journal import snapshot_writer
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.segment import list_segment_start_sequences
 from triplewire.broker.journal.snapshot import SNAPSHOTS_FOLDER, list_snapshot_sequence_numbers
@@ -41,6 +44,26 @@ def test_stop_writes_a_snapshot_only_if_the_start_would_replay_much(open_data, t
     assert list_snapshot_sequence_numbers(tmp_path) == snapshots
     with open_data(engine) as dataset:
         assert frozenset(dataset.store) == replacement(count).inserted
+
+
+def test_stop_does_not_wait_for_the_rest_of_a_snapshot_on_disk(open_data, tmp_path, monkeypatch):
+    monkeypatch.setattr(snapshot_writer, "_COMPRESSION_BUFFER_BYTES", 1)
+    monkeypatch.setattr(snapshot_writer, "_UNCOMPRESSED_BYTES_PER_PART_FILE", 1)
+    quads = frozenset(Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(number)) for number in range(2000))
+    written_paths = []
+    with open_data("disk", snapshot_bytes=1) as dataset, ThreadPoolExecutor() as pool:
+        dataset.write_delta(QuadDelta(quads, frozenset()))
+
+        def begin_to_stop(path, _):
+            written_paths.append(path)
+            pool.submit(dataset.close)
+            wait_until(lambda: not dataset.is_maintenance_due())
+
+        monkeypatch.setattr(snapshot_writer, "write_and_fsync", begin_to_stop)
+        dataset.run_maintenance()
+    assert (len(written_paths), list((tmp_path / SNAPSHOTS_FOLDER).iterdir())) == (1, [])
+    with open_data("disk") as dataset:
+        assert frozenset(dataset.store) == quads
 
 
 def test_stop_writes_no_snapshot_of_a_dataset_that_is_larger_than_its_changes(open_data, tmp_path):
