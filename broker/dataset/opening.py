@@ -237,7 +237,8 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
         replay_journal_records(store, progress.track(reader))
     if not position.is_consistent_with_journal:
         # The machine lost power, so the store may have deltas that the journal lost. The store's content prevails.
-        take_snapshot(journal, store, config, now, store_may_differ=True)
+        with log_progress("writing a snapshot"):
+            take_snapshot(journal, store, config, now, store_may_differ=True)
     return store
 
 
@@ -256,7 +257,8 @@ def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal
         journal.last_sequence_number,
     )
     store = open_migrated_store(directory)
-    draft = write_snapshot_draft(directory, store, sequence)
+    with log_progress("writing a snapshot"):
+        draft = write_snapshot_draft(directory, store, sequence)
     draft.publish(sequence, max(int(time.time() * 1000), journal.last_record_time_ms))
     for snapshot_sequence in list_snapshot_sequence_numbers(directory):
         if snapshot_sequence != sequence:

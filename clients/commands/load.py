@@ -20,6 +20,7 @@ from triplewire.broker.rdf_files import RDF_FORMATS, RdfFile
 from triplewire.broker.rdf_files.parse_errors import describe_parse_error
 from triplewire.broker.rdf_files.prefixes import read_prefixes
 from triplewire.broker.rdf_files.relative_iris import find_base_warnings
+from triplewire.broker.runtime.progress import print_progress
 from triplewire.broker.values.graph_names import is_absolute_iri
 from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.settings import ClientSettings
@@ -277,14 +278,16 @@ def load_into_directory(
 
 @contextmanager
 def _progress_bar(files: Iterable[RdfFile]) -> Iterator[Callable[[int], None]]:
+    total_bytes = sum(file.size_bytes for file in files)
     if not sys.stderr.isatty():
-        yield lambda _: None
+        with print_progress("loading", "bytes", total_bytes) as lines:
+            yield lines.add
         return
     from rich.console import Console
     from rich.progress import Progress
 
     with Progress(console=Console(stderr=True)) as progress:
-        task = progress.add_task("loading", total=sum(file.size_bytes for file in files))
+        task = progress.add_task("loading", total=total_bytes)
         yield lambda size: progress.advance(task, size)
 
 

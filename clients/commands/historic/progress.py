@@ -20,6 +20,8 @@ from rich.progress import (
 )
 from rich.text import Text
 
+from triplewire.broker.runtime.progress import print_progress
+
 
 class _RateColumn(ProgressColumn):
     """Progress column that shows units per second."""
@@ -46,12 +48,14 @@ def show_spinner(description: str) -> Iterator[None]:
 
 @contextmanager
 def progress_bar(description: str, total: int, unit: str) -> Iterator[Callable[[int], None]]:
-    """Yield a function that takes the total amount completed and updates a progress bar. Only a terminal shows the bar.
+    """Yield a function that takes the total amount completed and updates a progress bar.
 
-    The amount in the first call counts for the bar but not for the rate.
+    Without a terminal, long work prints lines instead. The amount in the first call counts for the bar but
+    not for the rate.
     """
     if not sys.stderr.isatty():
-        yield lambda _: None
+        with print_progress(description, unit, total) as lines:
+            yield lambda completed: lines.add(completed - lines.count)
         return
     columns = (
         TextColumn("{task.description}"),

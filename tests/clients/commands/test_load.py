@@ -1,11 +1,15 @@
 import gzip
+import io
 from contextlib import contextmanager
 
 import pytest
+from support.waiting import wait_until
 
 from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.journal.inspection import iter_journal_records
+from triplewire.broker.runtime import progress
 from triplewire.clients import cli
 
 FILES = {
@@ -182,6 +186,19 @@ def test_failed_offline_load_leaves_the_directory_unchanged(write, tmp_path, bef
     with opened(data, engine) as store:
         assert len(store) == before.count(b"\n")
     assert not (data / "loading").exists()
+
+
+def test_long_load_prints_its_progress_without_a_terminal(write, tmp_path, monkeypatch):
+    monkeypatch.setattr(progress, "PRINTED_LINE_INTERVAL_S", 0.01)
+    monkeypatch.setattr("sys.stderr", output := io.StringIO())
+    size, load_file = len(FILES["a.nt"]), OfflineRdfLoader.load
+
+    def load_slowly(*arguments, **options):
+        load_file(*arguments, **options)
+        wait_until(lambda: f"{size} of {size}" in output.getvalue())
+
+    monkeypatch.setattr(OfflineRdfLoader, "load", load_slowly)
+    assert cli.run(["load", write("a.nt", FILES["a.nt"]), f"--data={tmp_path / 'data'}"]) == 0
 
 
 def test_progress_bar_is_shown_on_a_terminal(fake, write, capsys, monkeypatch):
