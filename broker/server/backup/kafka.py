@@ -79,7 +79,7 @@ def restore_topics(config: Config, directory: Path) -> int:
     dataset = open_dataset(config.store, config.journal)
     store = EmbeddedStore(dataset, config.sparql, config.limits, None, None, idempotency=config.idempotency)
     with contextlib.closing(store), contextlib.closing(create_draft(dataset.directory)) as draft:
-        sequence = recover(directory, draft.store).last_sequence_number
+        sequence = recover(directory, draft.store, is_on_disk=dataset.directory is not None).last_sequence_number
         dataset.set_initial_store(draft.store, draft.count_quads(), sequence)
         store.idempotency_tracker.restore_receipts(receipts)
         asyncio.run(fill_unused_topics(config.journal, store, state))

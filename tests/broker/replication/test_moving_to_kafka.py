@@ -134,6 +134,22 @@ def test_history_that_is_behind_the_dataset_catches_up_in_the_cluster(sharing, t
     assert [value for _, value in read_values(broker)] == list("12324" if at else "1234")
 
 
+def test_restore_with_the_disk_engine_fills_the_topics(sharing, tmp_path):
+    def read_rows(broker):
+        return httpx.get(f"{broker.http}/query", params={"query": query}, timeout=60).raise_for_status().json()
+
+    query = "SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } } ORDER BY ?p"
+    single = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
+    sharing.brokers.append(single)
+    send_update(single, "INSERT DATA { _:a <urn:p> 1 . GRAPH <urn:g> { _:a <urn:q> 2 } }", {}).raise_for_status()
+    rows = read_rows(single)
+    assert sharing.brokers.pop().stop() == 0
+
+    on_disk = ["--set=store.engine=disk", f"--set=store.data={tmp_path}/copy"]
+    assert run("restore", tmp_path / "data", *sharing.settings, *on_disk) == 0
+    assert read_rows(sharing.start()) == rows
+
+
 def test_restore_names_what_the_cluster_has_no_place_for(sharing, tmp_path, capsys):
     single = RunningBroker.start("--data", str(tmp_path / "data"), "--secure", *VALUES, memory=False)
     assert single.stop() == 0
