@@ -44,6 +44,7 @@ from .writers import (
     post_late_readings,
     post_reading,
     post_upload,
+    serve_follower,
 )
 
 # `with_stored` makes the cases slow, except for those of the oldest and the newest release.
@@ -115,6 +116,18 @@ def test_leap_day_on_the_disk_engine_can_be_deleted(stored, state):
         stored.check("dataset", client.read_dataset())
         client.update(f"DELETE DATA {{ {LEAP_DAY_QUADS} }}")
         assert client.read_dataset() == ['<urn:bo> <urn:name> "Bo" .', "# graph <urn:g>"]
+
+
+@with_stored("followed")
+def test_follower_continues_from_its_copy_and_the_report_stays_current(stored):
+    violations = "SELECT ?node { GRAPH ?g { ?result <http://www.w3.org/ns/shacl#focusNode> ?node } } ORDER BY ?node"
+    with serve("--config", "broker.toml") as leader, serve_follower(leader) as follower:
+        client, copy = Client(leader.http), Client(follower.http)
+        stored.check("dataset", [line for line in client.read_dataset() if "<urn:triplewire:report" not in line])
+        client.update("INSERT DATA { <urn:north> <urn:level> 2 . <urn:west> a <urn:Tank> }")
+        wait_until(lambda: copy.read_dataset() == client.read_dataset())
+        assert [row["node"]["value"] for row in copy.select(violations)] == ["urn:east", "urn:west"]
+        assert copy.get("/health").json()["following"]["snapshots"] == 0
 
 
 @with_stored("torn")

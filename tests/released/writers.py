@@ -442,6 +442,21 @@ def write_undoing():
     relocation.move_import_log(_NEUTRAL_FOLDER)
 
 
+def write_followed():
+    """Write a validated dataset, and a follower's copy on disk that lacks the last update."""
+    with serve("--config", "broker.toml") as leader:
+        client = Client(leader.http)
+        _send_updates(client, seed=6, count=60)
+        with serve_follower(leader) as follower:
+            client.update("INSERT DATA { <urn:north> a <urn:Tank> . <urn:south> a <urn:Tank> ; <urn:level> 1 }")
+            wait_until(lambda: Client(follower.http).select("SELECT * { <urn:north> ?p ?o }"))
+        client.update("INSERT DATA { <urn:east> a <urn:Tank> }")
+
+
+def serve_follower(leader):
+    return serve("--follow", leader.http, "--data", "copy", "--set", "store.engine=disk")
+
+
 def list_import_ids():
     return [line.split()[0] for line in run("import", "undo").stdout.splitlines()]
 
@@ -476,6 +491,7 @@ WRITERS = {
     "late": write_late,
     "unpaged": write_unpaged,
     "undoing": write_undoing,
+    "followed": write_followed,
     "archive": write_archive,
 }
 
