@@ -65,7 +65,7 @@ def read_table_below_header(files: tuple[Path, ...], named_columns: Sequence[str
         lines = list(islice(read_csv_lines(files[0], encoding), _MAX_SAMPLE_LINES))
     layouts = {delimiter: _find_width(lines[:MAX_PREAMBLE_LINES], delimiter) for delimiter in CANDIDATE_DELIMITERS}
     delimiter = max(layouts, key=layouts.__getitem__)
-    records = parse_filled_records(lines, delimiter, _MAX_SAMPLE_LINES, skipinitialspace=True)
+    records = parse_filled_records(lines, delimiter, skipinitialspace=True)
     records = [record for record in records if len(record) == layouts[delimiter][1]]
     candidates = filter(_may_be_header, records[:MAX_PREAMBLE_LINES])
     header = max(candidates, key=lambda record: count_header_matches(record, named_columns), default=None)
@@ -85,7 +85,7 @@ def read_table_below_header(files: tuple[Path, ...], named_columns: Sequence[str
 
 def _find_width(lines: Sequence[str], delimiter: str) -> tuple[int, int]:
     """Return how many lines have the most common number of cells, and that number."""
-    records = parse_filled_records(lines, delimiter, MAX_PREAMBLE_LINES, skipinitialspace=True)
+    records = parse_filled_records(lines, delimiter, skipinitialspace=True)
     widths = Counter(len(record) for record in records if len(record) > 1)
     return max(((count, width) for width, count in widths.items()), default=(0, 0))
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import filterfalse, islice, pairwise
+from itertools import chain, filterfalse, islice, pairwise
 from pathlib import Path
 from typing import Final
 
@@ -18,18 +18,17 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.csv_layout import (
     CANDIDATE_DELIMITERS,
     MAX_PREAMBLE_LINES,
-    MAX_UNIT_ROWS_BELOW_HEADER,
     NOT_TEXT_PROBLEM,
     WHITESPACE_DELIMITER,
+    ExpectedColumns,
     count_header_matches,
-    count_required_cells,
     create_csv_reader,
-    has_final_separator,
+    drop_final_separator,
     make_unique_column_names,
     parse_filled_records,
 )
 from triplewire.clients.historic.sources.csv_text import read_csv_lines
-from triplewire.clients.historic.sources.header_lines import list_header_columns, select_needed_lines
+from triplewire.clients.historic.sources.header_lines import TIME_NAME_REGEX, Header
 from triplewire.clients.historic.sources.spreadsheets import UNCALCULATED_FORMULA
 from triplewire.clients.historic.sources.stacked_tables import find_labeled_sensor_name
 from triplewire.clients.historic.sources.unpacked import open_source_file
@@ -48,12 +47,10 @@ NUMBER_WITH_SUFFIX_REGEX: Final = re.compile(r"([+\u2212-]?[0-9]+(?:[.,][0-9]+)?
 # Enough for a year of 15-minute values, including the repeated autumn hour.
 _MAX_SAMPLE_BYTES: Final = 4 << 20
 _MAX_ROWS_FOR_LAYOUT_DETECTION: Final = 1000
-_MAX_LINE_CHARS: Final = 100_000  # The csv module refuses longer cells.
 _STARTS_WITH_TIMESTAMP_REGEX: Final = re.compile(
     r"\s*(?:[0-9]{1,4}[-./][0-9]{1,2}[-./][0-9]{1,4}|[0-9]{8}:[0-9]{4}|[0-9]{8,19}\s*$"
     r"|[12][0-9]{3}-[01][0-9]\s*$|[12][0-9]{9}\.[0-9]+\s*$|[0-9]{1,2}[\s/-][A-Za-z]{3}[\s/-][0-9]{2})"
 )
-_TIME_NAME_REGEX: Final = re.compile(r"\W*(?:time|date|zeit|datum)(?! ?zone)", re.IGNORECASE)
 _INFLUXDB_HEADER_REGEX: Final = re.compile(r"^,result,table,[^\r\n]*", re.MULTILINE)
 _INFLUXDB_ANNOTATION_REGEX: Final = re.compile(r"^#datatype,", re.MULTILINE)
 _YEAR_MONTH_DAY_CELLS_REGEX: Final = re.compile(r"(?:18|19|20)[0-9]{2} [01]?[0-9] [0-3]?[0-9]")
@@ -87,6 +84,8 @@ class CsvSample:
     """For each column that is empty in the first rows and has values later, the first of those values."""
     original_encoding: str = ""
     """The encoding of the user's files, if `files` are converted copies."""
+    unit_line: tuple[str, ...] = ()
+    """The cells of a line of units directly above or below the names."""
 
     @property
     def has_line_breaks_in_cells(self) -> bool:
@@ -94,27 +93,27 @@ class CsvSample:
         return any("\n" in cell for row in self.all_rows for cell in row)
 
     @cached_property
-    def unit_line(self) -> tuple[str, ...]:
-        """The cells of a line of units directly above or below the names, or an empty tuple."""
-        records = [record for record in self.split_lines(self.lines_above_data) if any(record)]
-        header_index = self.find_header_index(records)
-        if header_index is None:
-            return ()
-        width = len(self.column_names)
-        for record in (*records[header_index + 1 :], *records[:header_index][-1:]):
-            if len(record) == len(records[header_index]) and _is_unit_line(record):
-                return (*record, *[""] * width)[:width]
-        return ()
+    def _likely_used_columns(self) -> ExpectedColumns:
+        """The columns that a draft is likely to use: those with numbers or times, and that of the sensor."""
+        names = (
+            name
+            for index, name in enumerate(self.column_names)
+            if find_labeled_sensor_name((name, name)) or _may_be_data_row(self.column_cells(index))
+        )
+        return ExpectedColumns(frozenset(names))
 
-    @cached_property
-    def _likely_used_columns(self) -> set[str]:
-        return _guess_used_columns(self.column_names, self.first_data_rows)
-
-    def pad_short_row(self, record: Sequence[str], names: Sequence[str]) -> Sequence[str]:
+    def fit_row(self, record: Sequence[str], names: Sequence[str]) -> tuple[str, ...]:
         """Pad a short row with empty cells to the width of `names`, or drop a final separator, as the import does."""
-        if len(record) >= len(names):
-            return record[:-1] if has_final_separator(record, len(names)) else record
-        return _pad_row(record, len(names), count_required_cells(names, self._likely_used_columns, self.delimiter))
+        if len(names) > len(record) >= self._likely_used_columns.count_required_cells(names, self.delimiter):
+            return (*record, *[""] * (len(names) - len(record)))
+        return drop_final_separator(record, len(names))
+
+    def parse_rows(self, lines: Iterable[str], names: Sequence[str], start: int = 0) -> Iterator[tuple[str, ...]]:
+        """Yield the data rows that fit the columns `names`, from the record `start` on. Raises `csv.Error`."""
+        for cells in islice(create_csv_reader(lines, self.delimiter), start, None):
+            record = self.fit_row(cells, names)
+            if len(record) == len(names) and _may_be_data_row(record):
+                yield record
 
     @property
     def all_rows(self) -> tuple[tuple[str, ...], ...]:
@@ -155,10 +154,7 @@ class CsvSample:
             positions = [names.index(name) if name in names else None for name in self.column_names]
             lines = islice(read_csv_lines(path, self.encoding), len(self.read_lines_above_data(path)), None)
             try:
-                for cells in create_csv_reader(lines, self.delimiter):
-                    record = self.pad_short_row(cells, names)
-                    if len(record) != len(names) or not _may_be_data_row(record):
-                        continue
+                for record in self.parse_rows(lines, names):
                     is_in_order = names == self.column_names
                     yield record if is_in_order else ["" if index is None else record[index] for index in positions]
             except csv.Error as error:
@@ -172,9 +168,7 @@ class CsvSample:
                 return self.column_names if path == self.files[0] else names
         records = self.split_lines(self.read_lines_above_data(path))
         index = self.find_header_index(records)
-        return (
-            self.column_names if index is None else make_unique_column_names(tuple(records[index]), self.column_names)
-        )
+        return self.column_names if index is None else make_unique_column_names(records[index], self.column_names)
 
     def read_lines_above_data(self, path: Path) -> Sequence[str]:
         """Return the lines of one of `files` that precede its rows, or for a later file, that end with its header."""
@@ -186,12 +180,12 @@ class CsvSample:
 
     def split_lines(self, lines: Iterable[str]) -> list[list[str]]:
         """Return the stripped cells of each line."""
-        records = (next(create_csv_reader([line[:_MAX_LINE_CHARS]], self.delimiter), []) for line in lines)
-        return [[cell.strip() for cell in record] for record in records]
+        records = (parse_filled_records([line], self.delimiter) for line in lines)
+        return [[cell.strip() for cell in chain(*record)] for record in records]
 
     def find_header_index(self, records: Sequence[Sequence[str]]) -> int | None:
         """Return the index of the first line that has the most column names, or None if no line has any."""
-        counts = [count_header_matches(tuple(record), self.column_names) for record in records]
+        counts = [count_header_matches(record, self.column_names) for record in records]
         return counts.index(max(counts)) if self.has_header and any(counts) else None
 
     def add_empty_columns(self, names: Sequence[str]) -> CsvSample:
@@ -203,6 +197,7 @@ class CsvSample:
             self,
             column_names=(*self.column_names, *names),
             unit_rows_below_header=tuple(row + padding for row in self.unit_rows_below_header),
+            unit_line=self.unit_line and self.unit_line + padding,
             first_data_rows=tuple(row + padding for row in self.first_data_rows),
             remaining_data_rows=tuple(row + padding for row in self.remaining_data_rows),
         )
@@ -239,8 +234,8 @@ def read_csv_sample(path: Path, named_columns: Sequence[str] = (), *, max_lines:
             raise SourceError(f"{path}: {NOT_TEXT_PROBLEM}") from None
         encoding = "windows-1252"
         text = data.decode(encoding, "replace")
-    if max_lines is not None:
-        text = "".join(text.splitlines(keepends=True)[:max_lines])
+    lines = text.splitlines(keepends=True)[:max_lines]
+    text = "".join(lines)
     if re.match(r'\s*(?:\[\s*)?\{\s*"', text):
         raise SourceError(f"{path}: the file is JSON: all files of a source need the same format")
     if UNCALCULATED_FORMULA in text:
@@ -249,7 +244,7 @@ def read_csv_sample(path: Path, named_columns: Sequence[str] = (), *, max_lines:
             f"{path}: row {row} has a formula without a stored result: open the file in a spreadsheet program, "
             "and save it again"
         )
-    candidates = [_parse_with_delimiter(text, delimiter, encoding, named_columns) for delimiter in CANDIDATE_DELIMITERS]
+    candidates = [_parse_with_delimiter(lines, each, encoding, named_columns) for each in CANDIDATE_DELIMITERS]
     sheet = max(
         candidates,
         key=lambda candidate: (
@@ -257,24 +252,27 @@ def read_csv_sample(path: Path, named_columns: Sequence[str] = (), *, max_lines:
             candidate.has_header,
         ),
     )
-    if len(sheet.column_names) < 2 or not sheet.first_data_rows:
-        sheet = _parse_with_delimiter(text, WHITESPACE_DELIMITER, encoding, named_columns)
-    if len(sheet.column_names) < 2 or not sheet.first_data_rows:
+    if not sheet.first_data_rows:
+        sheet = _parse_with_delimiter(lines, WHITESPACE_DELIMITER, encoding, named_columns)
+    if not sheet.first_data_rows:
         raise SourceError(f"{path}: no table was found: no row has two numbers, or a time and a number")
-    _check_for_second_table(text, sheet, path)
+    _check_for_second_table(text, path)
+    rows: list[tuple[str, ...]] = []
+    with suppress(csv.Error):
+        rows.extend(sheet.parse_rows(lines, sheet.column_names, _MAX_ROWS_FOR_LAYOUT_DETECTION))
     return replace(
-        _rebuild_header(replace(sheet, lines_above_data=_find_lines_above_data(text, sheet))),
+        _rebuild_header(replace(sheet, lines_above_data=_find_lines_above_data(lines, sheet))),
         files=(path,),
-        remaining_data_rows=tuple(_read_rows_after_layout_sample(text, sheet)),
+        remaining_data_rows=tuple(rows),
         covers_whole_file=is_complete,
         has_annotations_between_rows=len(_INFLUXDB_ANNOTATION_REGEX.findall(text)) > 1,
     )
 
 
-def _check_for_second_table(text: str, sheet: CsvSample, path: Path) -> None:
+def _check_for_second_table(text: str, path: Path) -> None:
     """Raise a SourceError if an export of InfluxDB has a second header, whose rows would be read by the first."""
     headers = dict.fromkeys(_INFLUXDB_HEADER_REGEX.findall(text))
-    if len(headers) > 1 and sheet.delimiter == ",":
+    if len(headers) > 1:
         first, second, *_ = (set(header.split(",")) for header in headers)
         difference = ", ".join(sorted(first ^ second)) or "their order"
         raise SourceError(
@@ -283,12 +281,11 @@ def _check_for_second_table(text: str, sheet: CsvSample, path: Path) -> None:
         )
 
 
-def _find_lines_above_data(text: str, sheet: CsvSample) -> tuple[str, ...]:
-    lines = text.splitlines(keepends=True)
+def _find_lines_above_data(lines: list[str], sheet: CsvSample) -> tuple[str, ...]:
     reader = create_csv_reader(lines, sheet.delimiter)
     count = 0
     for record in reader:
-        if tuple(sheet.pad_short_row(record, sheet.column_names)) == sheet.first_data_rows[0]:
+        if sheet.fit_row(record, sheet.column_names) == sheet.first_data_rows[0]:
             break
         count = reader.line_num
     return tuple(line.rstrip("\r\n") for line in lines[:count])
@@ -313,7 +310,7 @@ def _rebuild_header(sheet: CsvSample) -> CsvSample:
         sheet.delimiter == WHITESPACE_DELIMITER
         and len(lines) > 1
         and len(set(names)) < len(names)
-        and make_unique_column_names(tuple(names)) == sheet.column_names
+        and make_unique_column_names(names) == sheet.column_names
     ):
         upper_words = list(re.finditer(r"\S+", lines[-2]))
         names = [
@@ -329,27 +326,16 @@ def _rebuild_header(sheet: CsvSample) -> CsvSample:
         return sheet
     if len(names) != len(sheet.column_names):
         return sheet
-    return replace(
-        sheet, column_names=make_unique_column_names(tuple(names)), has_header=False, has_rebuilt_header=True
-    )
+    return replace(sheet, column_names=make_unique_column_names(names), has_header=False, has_rebuilt_header=True)
 
 
-def _read_rows_after_layout_sample(text: str, sheet: CsvSample) -> Iterator[tuple[str, ...]]:
-    reader = create_csv_reader(text.splitlines(keepends=True), sheet.delimiter)
-    with suppress(csv.Error):
-        for cells in islice(reader, _MAX_ROWS_FOR_LAYOUT_DETECTION, None):
-            record = sheet.pad_short_row(cells, sheet.column_names)
-            if len(record) == len(sheet.column_names) and _may_be_data_row(record):
-                yield tuple(record)
-
-
-def _parse_with_delimiter(text: str, delimiter: str, encoding: str, named_columns: Sequence[str]) -> CsvSample:
+def _parse_with_delimiter(lines: list[str], delimiter: str, encoding: str, named_columns: Sequence[str]) -> CsvSample:
     """Parse CSV text with one candidate delimiter, and find its header and data rows.
 
     The data rows are those with the most common number of cells, after short rows have been padded. The header is the
     line above them with the most `named_columns`, or else with the most filled cells.
     """
-    records = parse_filled_records(text.splitlines(keepends=True), delimiter, _MAX_ROWS_FOR_LAYOUT_DETECTION)
+    records = parse_filled_records(lines, delimiter, limit=_MAX_ROWS_FOR_LAYOUT_DETECTION)
     data_row_widths = Counter(map(len, filter(_has_time_and_number, records)))
     if len(data_row_widths) > 1:
         records = _pad_rows_below_header(records, delimiter)
@@ -357,67 +343,51 @@ def _parse_with_delimiter(text: str, delimiter: str, encoding: str, named_column
     widths = data_row_widths or Counter(len(record) for record in records if _count_numeric_cells(record) > 1)
     # An export of Home Assistant can start with a long series of states such as `on`.
     widths = widths or Counter(len(record) for record in records if _find_time_cells(record))
-    if not widths:
+    width = max(widths, key=lambda width: (widths[width], width), default=0)
+    if width < 2:
         return CsvSample(delimiter, encoding)
-    width = max(widths, key=lambda width: (widths[width], width))
     same_width = [record for record in records if len(record) == width]
     first_row = _find_first_data_row(same_width)
-    comments = [record for record in same_width[:first_row] if len(record[0]) > 1 and record[0].startswith("#")]
-    # The header may be the last comment, or the last but one if a comment with units follows.
-    ends_with_units = bool(comments) and sum(cell.strip() in UNIT_IRI_BY_SYMBOL for cell in comments[-1]) > 1
-    header_candidates = [record for record in same_width[:first_row] if record not in comments] or comments[
-        -2 if ends_with_units else -1 :
-    ]
-    # Station metadata may form a separate table above the header. Numbers below the name of the time are totals.
-    end = max((at for at, line in enumerate(header_candidates) if _TIME_NAME_REGEX.match(line[0])), default=None)
-    start = max((at + 1 for at, line in enumerate(header_candidates[:end]) if _count_numeric_cells(line)), default=0)
-    header_candidates = header_candidates[start:] or header_candidates
     last_row = max(index for index, record in enumerate(same_width) if _may_be_data_row(record))
-    rows = tuple(same_width[first_row : last_row + 1])  # Omits any footer.
-    if not header_candidates:
-        names = tuple(f"column {index + 1}" for index in range(width))
-        return CsvSample(delimiter, encoding, names, first_data_rows=rows, has_header=False)
+    preamble, rows = same_width[:first_row], tuple(same_width[first_row : last_row + 1])  # Omits any footer.
+    if not preamble:
+        return CsvSample(delimiter, encoding, make_unique_column_names(("",) * width), (), rows, has_header=False)
     # The guess comes first, so that it wins a tie.
-    header = max(
-        [_choose_header(header_candidates), *same_width[:first_row]],
-        key=lambda record: count_header_matches(record, named_columns),
-    )
-    if header not in header_candidates:
-        header_candidates = same_width[:first_row]
-    preamble = set(same_width[:first_row])  # Joined files repeat their headers.
-    rows = tuple(row for row in rows if row not in preamble and row[0] != "#datatype")
-    unit_rows = tuple(header_candidates[header_candidates.index(header) + 1 :])
-    above = records[: records.index(header)]
-    names = _name_columns(
-        [*above, header, *unit_rows[:MAX_UNIT_ROWS_BELOW_HEADER]], len(above), rows[0] if rows else header
-    )
+    header = max([_choose_header(preamble), *preamble], key=lambda line: count_header_matches(line, named_columns))
+    repeated = set(preamble)  # Joined files repeat their headers.
+    rows = tuple(row for row in rows if row not in repeated and row[0] != "#datatype")
+    above, below = records[: records.index(header)], tuple(preamble[preamble.index(header) + 1 :])
+    full_names = _build_full_names(Header([*above, header, *below], len(above)), rows[0] if rows else header)
+    names = [full_names.get(index, cell) for index, cell in enumerate(header)]
     return CsvSample(
         delimiter,
         encoding,
         make_unique_column_names(names),
-        unit_rows,
+        below,
         rows,
-        short_names=() if names == header else make_unique_column_names(header),
+        short_names=make_unique_column_names(header) if full_names else (),
         metadata_above_header=_parse_metadata_above_header(above),
+        unit_line=next((line for line in (*below, *above[-1:]) if len(line) == width and _is_unit_line(line)), ()),
     )
 
 
-def _name_columns(lines: Sequence[Sequence[str]], main: int, row: Sequence[str]) -> tuple[str, ...]:
-    """Return the cells of the main line. If it does not tell the columns of values apart, they get full names."""
-    names = list(lines[main])
-    columns, main = list_header_columns(lines, main)
-    indexes = [index for index, cell in enumerate(row) if not cell.strip() or _count_numeric_cells([cell])]
-    values = {index: columns[index] for index in set(indexes).difference(_find_time_cells(row))}
-    if len({cells[main] for cells in values.values()}) < len(values):
-        needed_lines = select_needed_lines(list(values.values()), main)
-        parts = {index: tuple(filter(None, (cells[at] for at in needed_lines))) for index, cells in values.items()}
-        has_units = measure_unit_fraction([cells[needed_lines[-1]] for cells in columns]) > 0.25
-        counts = Counter(parts.values())
-        for index in (index for index in parts if len(parts[index]) > 1 and counts[parts[index]] == 1):
-            *upper, last = parts[index]
-            needs_brackets = has_units and values[index][needed_lines[-1]] and not last.endswith((")", "]"))
-            names[index] = " ".join([*upper, f"({last})" if needs_brackets else last])
-    return tuple(names)
+def _build_full_names(header: Header, row: Sequence[str]) -> dict[int, str]:
+    """Return by index the unique full names of the columns of values, if the main line does not tell those apart."""
+    indexes = {index for index, cell in enumerate(row) if not cell.strip() or _count_numeric_cells([cell])}
+    indexes.difference_update(_find_time_cells(row))
+    if len({header.columns[index][header.main] for index in indexes}) == len(indexes):
+        return {}
+    lines = sorted(header.select_needed_lines(indexes, header.main))
+    lines += [at for at in header.unit_lines if at > lines[-1]]
+    names = {}
+    for index in indexes:
+        *upper, last = (header.columns[index][at] for at in lines)
+        if lines[-1] in header.unit_lines and last and not last.endswith((")", "]")):
+            last = f"({last})"
+        if len(parts := list(filter(None, (*upper, last)))) > 1:
+            names[index] = " ".join(parts)
+    counts = Counter(names.values())
+    return {index: name for index, name in names.items() if counts[name] == 1}
 
 
 def _pad_rows_below_header(records: list[tuple[str, ...]], delimiter: str) -> list[tuple[str, ...]]:
@@ -434,24 +404,9 @@ def _pad_rows_below_header(records: list[tuple[str, ...]], delimiter: str) -> li
             break
     else:
         return records
-    names = make_unique_column_names(header)
-    rows = [record for record in records[start:] if _has_time_and_number(record)]
-    required_cells = count_required_cells(names, _guess_used_columns(names, rows), delimiter)
-    padded = (_pad_row(row, len(names), required_cells) if _find_time_cells(row) else row for row in records[start:])
-    return [*records[:start], *map(tuple, padded)]
-
-
-def _guess_used_columns(names: Sequence[str], rows: Sequence[Sequence[str]]) -> set[str]:
-    """Return the columns that a draft is likely to use: those with numbers or times, and that of the sensor."""
-    return {
-        name
-        for index, name in enumerate(names)
-        if find_labeled_sensor_name((name, name)) or any(_may_be_data_row(row[index : index + 1]) for row in rows)
-    }
-
-
-def _pad_row(record: Sequence[str], width: int, required_cells: int) -> Sequence[str]:
-    return (*record, *[""] * (width - len(record))) if len(record) >= required_cells else record
+    names, rows = make_unique_column_names(header), records[start:]
+    table = CsvSample(delimiter, "", names, first_data_rows=tuple(filter(_has_time_and_number, rows)))
+    return records[:start] + [table.fit_row(row, names) if _find_time_cells(row) else row for row in rows]
 
 
 def _has_time_and_number(record: Sequence[str]) -> bool:
@@ -470,27 +425,34 @@ def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
         (column, records[index][column]) for index, columns in time_columns_by_row.items() for column in columns
     }
     counts = Counter(column for column, _ in distinct_times)
-    column = max(sorted(counts), key=counts.__getitem__) if counts else None
+    column = max(sorted(counts), key=counts.__getitem__, default=None)
     first = next(index for index, columns in time_columns_by_row.items() if column is None or column in columns)
     while first > 1 and column in _find_time_cells(records[first - 1]):  # These rows have no value, or an error.
         first -= 1
     return first
 
 
-def _choose_header(candidates: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
+def _choose_header(lines: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
     """Choose the header among the lines above the data. A line of units yields to a line of names above or below it."""
-    candidates = [*filterfalse(_is_name_and_value, candidates[:-1]), candidates[-1]]
+    # The header may be the last comment, or the last but one if a comment with units follows.
+    last_comments = lines[-2 if _is_unit_line(lines[-1]) else -1 :]
+    lines = [line for line in lines if len(line[0]) < 2 or not line[0].startswith("#")] or last_comments
+    # Station metadata may form a separate table above the header. Numbers below the name of the time are totals.
+    end = max((at for at, line in enumerate(lines) if TIME_NAME_REGEX.match(line[0])), default=None)
+    start = max((at + 1 for at, line in enumerate(lines[:end]) if _count_numeric_cells(line)), default=0)
+    candidates = [*filterfalse(_is_name_and_value, (lines[start:] or lines)[:-1]), lines[-1]]
     best = max(candidates, key=_score_header_candidate)
     if measure_unit_fraction(best) <= 0.75:  # Names such as `pH` and `count` are units too.
         return best
     unit_indexes = [index for index, cell in enumerate(best) if index and cell.strip()]
     position = candidates.index(best)
-    name_lines = [line for line in candidates[:position] if all(line[index].strip() for index in unit_indexes)] or [
+    name_lines = [
         line
-        for line in candidates[position + 1 : position + 2]
-        if all(line[index].strip(" \t-=_*") for index in unit_indexes) and measure_unit_fraction(line) < 0.5
+        for line in candidates[: position + 2]
+        if all(line[index].strip(" \t-=_*") for index in unit_indexes) and measure_unit_fraction(line) <= 0.75
     ]
-    return max(name_lines, key=_score_header_candidate, default=best)
+    upper_lines = [line for line in name_lines if line in candidates[:position]]
+    return max(upper_lines or name_lines, key=_score_header_candidate, default=best)
 
 
 def _is_name_and_value(record: Sequence[str]) -> bool:
@@ -500,7 +462,7 @@ def _is_name_and_value(record: Sequence[str]) -> bool:
 
 def _is_unit_line(record: Sequence[str]) -> bool:
     """Return whether a line has mostly units, which are not all single letters or digits as in `Station,A`."""
-    has_distinct_symbol = any(len(cell) > 1 or not cell.isalnum() for cell in record[1:] if cell)
+    has_distinct_symbol = any(len(cell) > 1 or not cell.isalnum() for cell in map(str.strip, record[1:]) if cell)
     return has_distinct_symbol and measure_unit_fraction(record) > 0.5
 
 
@@ -514,7 +476,7 @@ def _score_header_candidate(record: Sequence[str]) -> tuple[bool, int, bool]:
     return (
         len(set(filled)) > 1 or len(filled) == 1,
         len(filled),
-        len(set(filled)) > 2 or bool(_TIME_NAME_REGEX.match(record[0])),
+        len(set(filled)) > 2 or bool(TIME_NAME_REGEX.match(record[0])),
     )
 
 

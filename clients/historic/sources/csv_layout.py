@@ -17,6 +17,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from io import StringIO
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
@@ -35,15 +36,7 @@ from triplewire.clients.historic.plan import (
     list_optional_fields,
 )
 
-from .header_lines import (
-    build_name_pattern,
-    find_full_names,
-    find_outdated_names,
-    has_moved_cells,
-    list_header_columns,
-    normalize_full_name,
-    select_needed_lines,
-)
+from .header_lines import MAX_LINES_BELOW_NAMES, Header, find_full_names, normalize_name
 
 if TYPE_CHECKING:
     from _csv import Reader
@@ -64,9 +57,7 @@ BINARY_ROW_HINT: Final = "the row has binary data"
 """The explanation for a row with a bad encoding and a control character. Messages show it in place of the row."""
 _BINARY_SIGNATURE_CHARS: Final = 64
 MAX_PREAMBLE_LINES: Final = 200
-MAX_UNIT_ROWS_BELOW_HEADER: Final = 5
 _MAX_KINDS_OF_CONTROL_CHARACTERS: Final = 3
-_DIGIT_REGEX: Final = re.compile(r"[0-9]")
 # Labels with digits below the name of a time column: a width and a type such as `20d` in files of the US Geological
 # Survey, or a zone with its offset.
 _TIME_COLUMN_LABEL_REGEX: Final = re.compile(r"[0-9]+[a-z]|\W*(?:UTC|GMT|[A-Z]\w+/[A-Za-z_/-]+) ?\(?[+-][0-9:.]+\W*")
@@ -88,11 +79,17 @@ class ExpectedColumns:
     ordered_names: tuple[str, ...] = ()
 
     def count_required_cells(self, columns: Sequence[str], delimiter: str) -> int:
-        """Return the fewest cells that a valid row can have."""
-        if not self.has_short_rows or delimiter == WHITESPACE_DELIMITER:
-            return count_required_cells(columns, self.names, delimiter)
-        positions = [position for position, name in enumerate(columns, start=1) if name in self.time_column_names]
-        return max(positions, default=len(columns))
+        """Return the fewest cells that a valid row can have.
+
+        A row may lack trailing cells that the mapping does not use. Its last cell must then be unused too, because the
+        line may be cut off within that cell. A row that is delimited by whitespace must be complete, because a blank
+        cell shifts the later cells to the left.
+        """
+        used = self.time_column_names if self.has_short_rows else self.names
+        positions = [position for position, name in enumerate(columns, start=1) if name in used]
+        if not positions or delimiter == WHITESPACE_DELIMITER:
+            return len(columns)
+        return positions[-1] if self.has_short_rows else min(positions[-1] + 1, len(columns))
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,23 +98,14 @@ class CsvLayout:
 
     columns: tuple[str, ...]
     delimiter: str
-    preamble_lines: tuple[str, ...] = ()
-    preamble_cells: tuple[tuple[str, ...], ...] = ()
+    preamble_lines: tuple[str, ...]
+    preamble_cells: tuple[tuple[str, ...], ...]
     """The preamble lines, split into cells."""
-    unit_rows: tuple[tuple[str, ...], ...] = ()
-    """The last of `preamble_cells`, which are below the header."""
-    first_rows: tuple[tuple[str, ...], ...] = ()
+    first_rows: tuple[tuple[str, ...], ...]
     """The first data rows, split into cells."""
-    header_columns: Sequence[tuple[str, ...]] = ()
-    """Each column's cells in the lines of the header, of which `main_line` has the names."""
-    main_line: int = 0
-    decisive_label_count: int = 0
-    """The number of first columns on which the positions of the mapped columns depend."""
-
-    @property
-    def labels(self) -> tuple[str, ...]:
-        """The labels of those first columns."""
-        return tuple(" ".join(filter(None, cells)) for cells in self.header_columns[: self.decisive_label_count])
+    header: Header
+    labels: tuple[str, ...]
+    """The labels of the first columns, on which the positions of the mapped columns depend."""
 
 
 def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = ExpectedColumns()) -> CsvLayout:
@@ -125,68 +113,51 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
 
     `text` must end with a complete line.
     """
-    lines = re.split(r"\r\n?|\n", text, maxsplit=MAX_PREAMBLE_LINES)[:MAX_PREAMBLE_LINES]
+    lines = list(islice(StringIO(text, newline=None), MAX_PREAMBLE_LINES))
     if not source.header:
-        skipped = lines[: source.skip_lines]
+        skipped = tuple(line.rstrip("\n") for line in lines[: source.skip_lines])
         cells = tuple(_parse_records(skipped, source.delimiter, source.quote).values())
-        rows = _parse_records(lines[source.skip_lines :], source.delimiter, source.quote).values()
+        rows = tuple(_parse_records(lines[source.skip_lines :], source.delimiter, source.quote).values())
         labels = next((line for line in reversed(cells) if any(map(str.isalnum, "".join(line)))), ())
-        return CsvLayout(
-            source.columns,
-            source.delimiter,
-            tuple(skipped),
-            cells,
-            first_rows=tuple(rows),
-            header_columns=[(_normalize_whitespace(label),) for label in labels],
-            decisive_label_count=len(labels),
-        )
+        header = Header([labels], 0)
+        return CsvLayout(source.columns, source.delimiter, skipped, cells, rows, header, header.labels)
     delimiters = dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS))
     layouts = (each for delimiter in delimiters for each in _list_layouts(lines, delimiter, source.quote, expected))
-    return max(layouts, key=lambda each: len(expected.names & {*each.columns}), default=CsvLayout((), source.delimiter))
+    return max(layouts, key=lambda each: len(expected.names & {*each.columns}))
 
 
 def _list_layouts(lines: Sequence[str], delimiter: str, quote: str, expected: ExpectedColumns) -> Iterator[CsvLayout]:
     """Yield the layout whose header is the line with the most expected names, and then those with full names."""
-    records = _parse_records(lines, delimiter, quote)
+    records = _parse_records(lines, delimiter, quote) or {0: ()}
     table, names = tuple(records.values()), expected.names
 
     def build_layout(main: int, end: int, name_by_index: Mapping[int, str]) -> CsvLayout:
         cells = tuple(name_by_index.get(index, cell) for index, cell in enumerate(table[main]))
-        below = table[end:][:MAX_UNIT_ROWS_BELOW_HEADER]
+        below = table[end:][:MAX_LINES_BELOW_NAMES]
         end += _count_unit_rows(below, make_unique_column_names(cells, names), expected)
-        if 2 * sum(has_final_separator(row, len(cells)) for row in table[end:]) > len(table[end:]):
+        rows = table[end:]
+        if 2 * sum(drop_final_separator(row, len(cells)) != row for row in rows) > len(rows):
             cells += ("",)
         columns = make_unique_column_names(cells, names)
-        header_columns, main_line = list_header_columns(table[:end], main)
-        for index, name in enumerate(columns[: len(header_columns)]):
-            if name in expected.time_column_names:  # A time has only its name, because its offset can change.
-                header_columns[index] = ("",) * main_line + (name,) + ("",) * (end - main - 1)
-        return CsvLayout(
-            columns,
-            delimiter,
-            tuple(dict.fromkeys(line for line in lines[: list(records)[end - 1]] if line.strip())),
-            preamble_cells=table[:end],
-            unit_rows=table[main + 1 : end],
-            first_rows=table[end:],
-            header_columns=header_columns,
-            main_line=main_line,
-            decisive_label_count=_count_decisive_labels(cells, columns, names),
-        )
+        header = Header(table[:end], main)
+        pairs = zip(columns[: _count_decisive_labels(cells, columns, names)], header.labels, strict=False)
+        # A time has only its name, because its offset can change.
+        labels = tuple(name if name in expected.time_column_names else label for name, label in pairs)
+        preamble = tuple(dict.fromkeys(line.rstrip("\n") for line in lines[: list(records)[end - 1]] if line.strip()))
+        return CsvLayout(columns, delimiter, preamble, table[:end], rows, header, labels)
 
-    if not table:
-        return
     ranks = [(count_header_matches(cells, names), any(map(str.strip, cells))) for cells in table]
     main = ranks.index(max(ranks))
     layout = build_layout(main, main + 1, {})
     yield layout
-    if missing_names := names.difference(layout.columns):
-        span, full_names = find_full_names(table, missing_names)
+    if missing := names.difference(layout.columns):
+        span, full_names = find_full_names(table, missing)
         if span:
             yield build_layout(max(span, key=ranks.__getitem__), span.stop, full_names)
-        candidates = [name for name in expected.ordered_names if not may_select_by_position([name])]
-        outdated_names = find_outdated_names(layout.header_columns, layout.main_line, candidates)
-        if missing_names.issubset(outdated_names.values()):  # Otherwise this is another kind of file.
-            yield build_layout(main, main + 1, outdated_names)
+        if len(full_names) < len(missing) and not may_select_by_position(missing):
+            ordered = [name for name in expected.ordered_names if name in missing]
+            unused = [index for index, name in enumerate(layout.columns[: len(table[main])]) if name not in names]
+            yield build_layout(main, len(layout.preamble_cells), layout.header.find_outdated_names(ordered, unused))
 
 
 def may_select_by_position(names: Iterable[str]) -> bool:
@@ -196,30 +167,11 @@ def may_select_by_position(names: Iterable[str]) -> bool:
 
 def _count_decisive_labels(cells: Sequence[str], columns: Sequence[str], names: Collection[str]) -> int:
     """Count the columns up to the last one that is selected by its position, or has the same name as such a column."""
-    texts = list(map(_normalize_whitespace, cells))
-    indexes = [
-        index
-        for index, (text, name) in enumerate(zip(texts, columns, strict=True))
-        # Nothing can shift the first column.
-        if name in names and (index if text in ("", f"column {index + 1}") else texts.count(text) > 1)
-    ]
-    repeated = {texts[index] for index in indexes} - {""}
-    return max((index + 1 for index, text in enumerate(texts) if index in indexes or text in repeated), default=0)
-
-
-def _has_expected_header(layout: CsvLayout, expected_labels: Sequence[str]) -> bool:
-    """Return whether a file's first columns have the expected labels, apart from the lines that are not needed."""
-    columns, main = layout.header_columns[: len(expected_labels)], layout.main_line
-    labels = [f" {normalize_full_name(label)} " for label in expected_labels]
-    if not layout.decisive_label_count <= len(columns) == len(labels) or has_moved_cells(columns, labels):
-        return False
-    needed_lines = select_needed_lines(layout.header_columns[1:], main)
-    for column, label in zip(columns, labels, strict=True):
-        lines = needed_lines if labels.count(label) == 1 else select_needed_lines([column], main)
-        is_only_name = label.strip() == normalize_full_name(column[main])
-        if not is_only_name and not re.fullmatch(build_name_pattern(column, lines), label.lstrip()):
-            return False
-    return True
+    texts = list(map(normalize_name, cells))
+    # Nothing can shift the first column.
+    indexes = [index for index, text in enumerate(texts) if (texts.count(text) > 1 if text else index)]
+    selected = {texts[index] or index for index in indexes if columns[index] in names}
+    return max((index + 1 for index in indexes if (texts[index] or index) in selected), default=0)
 
 
 def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedColumns, file_name: str) -> CsvLayout:
@@ -249,8 +201,8 @@ def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedCo
             f"{file_name}: no line has the columns {', '.join(sorted(expected.names))[:300]}; "
             f"the first has {', '.join(layout.columns)[:300]}"
         )
-    is_checked = source.expected_header and layout.first_rows and (layout.decisive_label_count or not source.header)
-    if is_checked and not _has_expected_header(layout, source.expected_header):
+    is_checked = source.expected_header and layout.first_rows and (layout.labels or not source.header)
+    if is_checked and not layout.header.has_labels(source.expected_header, layout.labels):
         raise SourceError(
             f"{file_name}: the mapping selects columns by their positions in {list(source.expected_header)!r:.1000}, "
             "and this file has another header. Draft a mapping for it. If the columns still mean the same, write "
@@ -264,35 +216,17 @@ def _has_many_control_characters(text: str) -> bool:
     return len(set(CONTROL_CHARACTER_REGEX.findall(text))) > _MAX_KINDS_OF_CONTROL_CHARACTERS
 
 
-def count_required_cells(columns: Sequence[str], used_names: Collection[str], delimiter: str) -> int:
-    """Return the fewest cells that a valid row can have.
-
-    A row may lack trailing cells that the mapping does not use. The last cell of such a short row must be unused too,
-    because the line may be cut off within that cell. A row that is delimited by whitespace must be complete, because a
-    blank cell shifts the later cells to the left.
-    """
-    used_positions = [position for position, name in enumerate(columns, start=1) if name in used_names]
-    if not used_positions or delimiter == WHITESPACE_DELIMITER:
-        return len(columns)
-    return min(used_positions[-1] + 1, len(columns))
-
-
-def parse_filled_records(lines: Iterable[str], delimiter: str, limit: int, **options: Any) -> list[tuple[str, ...]]:
-    """Return the cells of the first lines, without blank lines, and without a final separator that only rows have."""
-    try:
-        reader = islice(create_csv_reader(lines, delimiter, **options), limit)
-        records = [tuple(record) for record in reader if any(map(str.strip, record))]
-    except csv.Error:
-        return []
+def parse_filled_records(lines: Sequence[str], delimiter: str, **options: Any) -> list[tuple[str, ...]]:
+    """Return the cells of each line that is not blank, without a final separator that only the rows have."""
+    records = [cells for cells in _parse_records(lines, delimiter, **options).values() if any(map(str.strip, cells))]
     width = max(map(len, records[len(records) // 2 :]), default=0)
-    if width - 1 not in map(len, records) or any(record[-1].strip() for record in records if len(record) == width):
-        return records
-    return [record[:-1] if len(record) == width else record for record in records]
+    shortened = [drop_final_separator(record, width - 1) for record in records]
+    return shortened if width - 1 in map(len, records) and width not in map(len, shortened) else records
 
 
-def has_final_separator(row: Sequence[str], column_count: int) -> bool:
-    """Return whether a row has one more cell than its table has columns, and that cell is empty."""
-    return len(row) == column_count + 1 and not row[-1].strip()
+def drop_final_separator(row: Sequence[str], column_count: int) -> tuple[str, ...]:
+    """Return a row without its last cell, if that cell is empty and one more than its table has columns."""
+    return tuple(row[:-1] if len(row) == column_count + 1 and not row[-1].strip() else row)
 
 
 def join_preamble_cells(cells: Sequence[str], count: int) -> str:
@@ -303,13 +237,15 @@ def join_preamble_cells(cells: Sequence[str], count: int) -> str:
     return re.sub(PADDING_REGEX_CLASS, "", CELL_SENTINEL.join([*cells, *[""] * count][:count]))
 
 
-def _parse_records(lines: Sequence[str], delimiter: str, quote: str) -> dict[int, tuple[str, ...]]:
+def _parse_records(
+    lines: Sequence[str], delimiter: str, quote: str = '"', limit: int | None = None, **options: Any
+) -> dict[int, tuple[str, ...]]:
     """Return the cells of each record up to the first invalid one, by the number of its last line."""
-    quote_options: dict[str, Any] = {"quotechar": quote} if quote else {"quoting": csv.QUOTE_NONE}
-    reader = create_csv_reader((f"{line}\n" for line in lines), delimiter, **quote_options)
+    options |= {"quotechar": quote} if quote else {"quoting": csv.QUOTE_NONE}
+    reader = create_csv_reader(lines, delimiter, **options)
     records = {}
     with suppress(csv.Error):
-        for cells in filter(None, islice(reader, MAX_PREAMBLE_LINES)):
+        for cells in filter(None, islice(reader, limit)):
             records[reader.line_num] = tuple(cells)
     return records
 
@@ -322,39 +258,31 @@ def create_csv_reader(lines: Iterable[str], delimiter: str, **options: Any) -> R
     return csv.reader(lines, delimiter=delimiter, **options)
 
 
-def _normalize_whitespace(name: str) -> str:
-    """Strip a column name, remove byte order marks, and collapse inner whitespace to single spaces."""
-    return " ".join(name.replace("\ufeff", "").split())
-
-
 def _normalize_case_and_separators(name: str) -> str:
     """Normalize case and separators, so that `Temp Max` matches `temp_max`."""
-    return re.sub(r"[ _-]+", " ", _normalize_whitespace(name)).casefold()
+    return re.sub(r"[ _-]+", " ", normalize_name(name)).casefold()
 
 
-def _match_column_names(cells: Iterable[str], names: Collection[str]) -> dict[str, int]:
-    """Return the column index of each of `names` that matches exactly one header cell.
+def _match_column_names(cells: Sequence[str], names: Collection[str]) -> dict[int, str]:
+    """Return by index each of `names` that matches exactly one header cell.
 
     An exact match is tried first, then one that ignores case and separators.
     """
-    index_by_name: dict[str, int] = {}
-    for normalize in (_normalize_whitespace, _normalize_case_and_separators):
-        indexes_by_name: dict[str, list[int]] = {}
-        for index, cell in enumerate(cells):
-            indexes_by_name.setdefault(normalize(cell), []).append(index)
-        for name in names:
-            indexes = indexes_by_name.get(normalize(name), [])
-            if name not in index_by_name and len(indexes) == 1 and indexes[0] not in index_by_name.values():
-                index_by_name[name] = indexes[0]
-    return index_by_name
+    name_by_index: dict[int, str] = {}
+    for normalize in (normalize_name, _normalize_case_and_separators):
+        spellings = {normalize(name): name for name in set(names).difference(name_by_index.values())}
+        counts = Counter(map(normalize, cells))
+        for index, text in enumerate(map(normalize, cells)):
+            if counts[text] == 1 and text in spellings:
+                name_by_index.setdefault(index, spellings[text])
+    return name_by_index
 
 
-def make_unique_column_names(cells: tuple[str, ...], names: Collection[str] = ()) -> tuple[str, ...]:
+def make_unique_column_names(cells: Sequence[str], names: Collection[str] = ()) -> tuple[str, ...]:
     """Return a unique name for each header cell: `column 5` if it is empty, `t (1)` and `t (2)` for duplicates."""
-    name_by_index = {index: name for name, index in _match_column_names(cells, names).items()}
+    name_by_index = _match_column_names(cells, names)
     base_names = [
-        name_by_index.get(index) or _normalize_whitespace(cell) or f"column {index + 1}"
-        for index, cell in enumerate(cells)
+        name_by_index.get(index) or normalize_name(cell) or f"column {index + 1}" for index, cell in enumerate(cells)
     ]
     counts = Counter(base_names)
     seen = Counter[str]()
@@ -365,7 +293,7 @@ def make_unique_column_names(cells: tuple[str, ...], names: Collection[str] = ()
     return tuple(columns)
 
 
-def count_header_matches(cells: tuple[str, ...], names: Collection[str]) -> int:
+def count_header_matches(cells: Sequence[str], names: Collection[str]) -> int:
     """Count how many of the expected column `names` occur in `cells`, to judge whether that line is the header.
 
     Numbered duplicates such as `t (2)` count, and empty cells do not.
@@ -373,23 +301,25 @@ def count_header_matches(cells: tuple[str, ...], names: Collection[str]) -> int:
     return sum(
         name in names
         for cell, name in zip(cells, make_unique_column_names(cells, names), strict=True)
-        if _normalize_whitespace(cell)
+        if normalize_name(cell)
     )
 
 
 def _count_unit_rows(lines: Sequence[Sequence[str]], columns: Sequence[str], expected: ExpectedColumns) -> int:
-    """Count the lines between a header and the first time, down to the last one without a mapped number.
+    """Count the lines between a header and the first time, except for last ones that may be readings without a time.
 
-    Columns that are selected by position may differ only in such numbers, as in `Depth,10,30`.
+    Those have a mapped number, but no caption as in `Total,51.5`, and no repeated name needs their numbers.
     """
-    count = 0
-    takes_numbers = may_select_by_position(expected.names)
+    count = caption_count = 0
+    takes_numbers = may_select_by_position(expected.names if expected.names <= set(columns) else columns)
     for number, cells in enumerate(lines if expected.time_column_names & set(columns) else (), start=1):
         row = dict(zip(columns, cells, strict=False))
-        times = (row.get(name, "") for name in expected.time_column_names)
-        if any(_DIGIT_REGEX.search(time) and not _TIME_COLUMN_LABEL_REGEX.fullmatch(time) for time in times):
-            break
-        if takes_numbers or not any(_NUMERIC_CELL_REGEX.fullmatch(row.get(name, "")) for name in expected.names):
+        times = [row.get(name, "").strip() for name in expected.time_column_names]
+        if any(re.search("[0-9]", time) and not _TIME_COLUMN_LABEL_REGEX.fullmatch(time) for time in times):
+            return max(count, caption_count)
+        if takes_numbers or any(times):
+            caption_count = number
+        if not any(_NUMERIC_CELL_REGEX.fullmatch(row.get(name, "")) for name in expected.names):
             count = number
     return count
 
@@ -401,11 +331,13 @@ def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedC
     formatted_times: set[tuple[SourceFieldReference, TimeFormat]] = set()
     for expression, value_format in _iter_mapping_expressions(mapping, source):
         for reference in list_field_references(expression):
-            names += _list_referenced_columns(reference)
+            parts = reference.concatenated_parts or (reference,)
+            columns = [part.name for part in parts if isinstance(part, SourceFieldReference)]
+            names += columns
             term_format = value_format if reference is expression else None
             if isinstance(time_format := term_format or reference.value_format, TimeFormat):
                 names.extend(zone.name for zone in list_field_references(time_format.zone_field))
-                times.update(_list_referenced_columns(reference))
+                times.update(columns)
                 formatted_times.add((reference, time_format))
     names.extend(
         reference.name for each in mapping.sources if each.name == source for reference, _ in (*each.keep, *each.drop)
@@ -431,14 +363,3 @@ def _iter_mapping_expressions(
             yield from ((parent, None) for _, parent in rule.join.child_parent_key_pairs)
     for term in filter(None, terms):
         yield from ((term.expression, term.value_format), (term.language, None), (term.datatype, None))
-
-
-def _list_referenced_columns(reference: SourceFieldReference) -> list[str]:
-    if not reference.concatenated_parts:
-        return [reference.name]
-    return [
-        name
-        for part in reference.concatenated_parts
-        if isinstance(part, SourceFieldReference)
-        for name in _list_referenced_columns(part)
-    ]

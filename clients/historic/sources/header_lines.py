@@ -3,38 +3,108 @@
 A column's *full name* is its cells in some of those lines, from top to bottom, with any part in brackets, as in
 `Battery Voltage (V)`. The first line may name a group of columns only once, as a spreadsheet does with merged cells.
 
-Beside the main line, a line is *needed* if it tells columns apart without numbers or dates, or has the units below
-such lines. Any other line, such as a status or a total, may change from one export to the next.
-Heights and room numbers look like totals, so such a line still shows that columns have moved.
+Beside the main line, a line is *needed* if it tells columns apart without numbers or dates, or has the units. Any other
+line, such as a status or a total, may change from one export to the next. But heights and room numbers look like
+totals, so a cell that has gone to another column still shows that columns have moved.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import combinations, starmap, zip_longest
 from typing import Final
 
 from triplewire.clients.historic.units import measure_unit_fraction
+from triplewire.clients.protocol.broker_warnings import WarningLog
 
-_MAX_HEADER_LINES: Final = 4
+TIME_NAME_REGEX: Final = re.compile(r"\W*(?:time|date|zeit|datum)(?! ?zone)", re.IGNORECASE)
+MAX_LINES_BELOW_NAMES: Final = 6
+_MAX_NAME_LINES: Final = 4
 # Matches `51 kWh`, `Total 51.5`, `14/05` and `May 2026`, but no name such as `Inverter 2`, `PM2.5` or `1/min`.
 _NUMBER_OR_DATE_REGEX: Final = re.compile(r"^\W*\d+(?![\w/])|(?<![\w.])\d+[-.,:/]\d|\b(?:19|20)\d\d\b")
-_STATUS_PATTERN: Final = (
-    r"(?:\w+ )?(?i:approved|provisional|preliminary|final|(?:in)?valid(?:ated)?|(?:un)?(?:checked|verified)|good|ok) "
-)
 _PUNCTUATION_REGEX: Final = re.compile(r"[\s()\[\]\ufeff]+")
+_WARNINGS: Final = WarningLog()
 
 
-def list_header_columns(lines: Sequence[Sequence[str]], main: int) -> tuple[list[tuple[str, ...]], int]:
-    """Return each column's cells in the header that ends `lines`, and the index of its line `main` among those."""
-    # The line above can have groups of columns. A title or a setting would start in the first cell.
-    above = [line for line in lines[:main][-1:] if len(line) == len(lines[main]) and not line[0].strip("\ufeff \t")]
-    return _list_columns([*above, *lines[main:]]), len(above)
+class Header:
+    """The header that ends `lines`, with the names in the line `main`. A line's first cell is its *caption*."""
+
+    def __init__(self, lines: Sequence[Sequence[str]], main: int) -> None:
+        # The line above can have groups of columns. A title or a setting would have a caption.
+        above = [line for line in lines[:main][-1:] if len(line) == len(lines[main]) and not normalize_name(line[0])]
+        self.columns = _list_columns([*above, *lines[main:][: 1 + MAX_LINES_BELOW_NAMES]])
+        self.labels = tuple(" ".join(filter(None, cells)) for cells in self.columns)
+        self.main = len(above)
+        lines = list(zip(*self.columns, strict=True))
+        self.unit_lines = [at for at in range(self.main + 1, len(lines)) if measure_unit_fraction(lines[at]) > 0.25][:1]
+        self._word_lines = [at for at, line in enumerate(lines) if not any(map(_NUMBER_OR_DATE_REGEX.search, line[1:]))]
+
+    def select_needed_lines(self, indexes: Collection[int], main: int) -> set[int]:
+        """Return the fewest lines that tell some columns apart. A status is the last choice among equal lines."""
+        words = sorted(self._word_lines, key=lambda at: "status" in self.columns[0][at].lower())
+        choices = ({main, *others} for size in range(_MAX_NAME_LINES - 1) for others in combinations(words, size))
+        return max(choices, key=lambda lines: len({tuple(self.columns[i][at] for at in lines) for i in indexes}))
+
+    def has_labels(self, earlier: Sequence[str], decisive: Sequence[str]) -> bool:
+        """Return whether the first columns, whose labels are `decisive`, fit the labels of an earlier export."""
+        if not len(decisive) <= len(earlier) <= len(self.columns):
+            return False
+        names = [column[self.main] for column in self.columns]
+        labels = {at: label for at, label in enumerate(earlier) if label not in (names[at], *decisive[at : at + 1])}
+        needed = self.select_needed_lines({label: at for at, label in enumerate(earlier)}.values(), self.main)
+        return not self._has_moved_cells(labels) and all(
+            self._build_regex(index, needed, is_name=False).fullmatch(_pad(label)) for index, label in labels.items()
+        )
+
+    def find_outdated_names(self, names: Sequence[str], indexes: Collection[int]) -> dict[int, str]:
+        """Return all `names` by index if they fit apart from a status or numbers, which 1.1.0 put into names."""
+        # That version could also take a status above the names for the main line.
+        main = max([self.main, *self._word_lines], key=lambda at: bool(TIME_NAME_REGEX.match(self.columns[0][at])))
+        needed = self.select_needed_lines(range(len(self.columns)), main)
+        regexes = {index: self._build_regex(index, needed, is_name=True) for index in indexes}
+        fitting = {at: [name for name in names if regex.fullmatch(_pad(name))] for at, regex in regexes.items()}
+        indexes = list(filter(fitting.get, indexes))
+        result = dict(zip(indexes, names, strict=False))
+        if len(indexes) != len(names) or self._has_moved_cells(result):
+            return {}
+        for at, name in result.items():
+            has_rival = len(fitting[at]) > 1 and not re.search(r"\d", name)  # Only totals may be told apart by order.
+            if name not in fitting[at] or has_rival or (name.endswith(")") and not self.unit_lines):
+                return {}
+        for at, name in result.items():
+            _WARNINGS.report(f"the column {self.labels[at]!r} is read as {name!r}")
+        return result
+
+    def _build_regex(self, index: int, needed: Collection[int], *, is_name: bool) -> re.Pattern[str]:
+        """Return an expression for the labels or the names that a column can have had in an earlier export."""
+        pattern = ""
+        for at, cell in enumerate(re.escape(_pad(cell).rstrip()) for cell in self.columns[index]):
+            if at in needed or at in self.unit_lines:
+                pattern += cell
+            elif not is_name:
+                pattern += "(?: .*)?"
+            elif at not in self._word_lines:
+                pattern += r"(?: .*\d.*)?"
+            elif self.columns[0][at]:
+                pattern += rf"(?:{cell}|(?: [^\W\d]+){{,2}})"
+            else:  # Words without a caption continue the name, as `Max` or an unknown unit does.
+                pattern += f"(?:{cell})?"
+        return re.compile(f"{pattern} ")
+
+    def _has_moved_cells(self, labels: Mapping[int, str]) -> bool:
+        """Return whether a line of numbers or of distinct words has a cell that only other columns' labels have."""
+        texts = list(map(_pad, labels.values()))
+        return any(
+            cell.strip(" 0.,") and cell not in own and any(cell in other for other in texts)
+            for at, line in enumerate(zip(*(self.columns[index] for index in labels), strict=True))
+            if at not in self._word_lines or len(set(line)) == len(line)
+            for cell, own in zip(map(_pad, line), texts, strict=True)
+        )
 
 
-def _list_columns(lines: Sequence[Sequence[str]]) -> list[tuple[str, ...]]:
-    first, *others = ([" ".join(cell.split()) for cell in line] for line in lines)
+def _list_columns(lines: Iterable[Sequence[str]]) -> list[tuple[str, ...]]:
+    first, *others = (list(map(normalize_name, line)) for line in lines)
     groups = list(first)
     for index in range(2, len(groups)):  # The first column has the time, and starts no group.
         groups[index] = groups[index] or groups[index - 1]
@@ -42,83 +112,25 @@ def _list_columns(lines: Sequence[Sequence[str]]) -> list[tuple[str, ...]]:
     return [(group if any(below) else own, *below) for own, group, *below in columns]
 
 
-def normalize_full_name(*parts: str) -> str:
-    """Return a text that is equal for all spellings of a full name. Letter case counts, because mW is not MW."""
-    return _PUNCTUATION_REGEX.sub(" ", " ".join(parts)).strip()
+def normalize_name(name: str) -> str:
+    """Strip a column name, remove byte order marks, and collapse inner whitespace to single spaces."""
+    return " ".join(name.replace("\ufeff", "").split())
 
 
-def select_needed_lines(columns: Sequence[Sequence[str]], main: int) -> list[int]:
-    """Return the indexes of the lines of `columns` that are needed. Of equally useful lines, the upper ones are."""
-    lines = dict(enumerate(zip(*columns, strict=True)))
-    words = _list_word_lines(columns)
-    choices = ({main, *others} for size in range(_MAX_HEADER_LINES - 1) for others in combinations(words, size))
-    best = max(choices, key=lambda choice: len({tuple(column[at] for at in choice) for column in columns}))
-    units = [at for at, line in lines.items() if at > main and measure_unit_fraction(("", *line)) > 0.25]
-    return sorted({*best, *(at for at in units[:1] if at > max(best))})
-
-
-def _list_word_lines(columns: Sequence[Sequence[str]]) -> list[int]:
-    lines = zip(*columns, strict=True)
-    return [at for at, line in enumerate(lines) if not any(map(_NUMBER_OR_DATE_REGEX.search, line))]
-
-
-def build_name_pattern(column: Sequence[str], needed_lines: Collection[int], word_lines: Collection[int] = ()) -> str:
-    """Return a regular expression for a column's normalized name and a space, with any text for unneeded lines.
-
-    In place of an unneeded one of the `word_lines`, the name may only have a status. Other words can be a unit.
-    """
-    cells = [re.escape(f"{normalize_full_name(cell)} ".lstrip()) for cell in column]
-    others = [f"(?:{cell}|{_STATUS_PATTERN})?" if at in word_lines else "\0" for at, cell in enumerate(cells)]
-    parts = (cell if at in needed_lines else others[at] for at, cell in enumerate(cells))
-    return re.sub("\0+", "(?:.* )?", "".join(parts))
-
-
-def has_moved_cells(columns: Sequence[Sequence[str]], labels: Sequence[str]) -> bool:
-    """Return whether a line with numbers has a cell that is not in its column's earlier label, but in another one."""
-    texts = [f" {normalize_full_name(label)} " for label in labels]
-    return any(
-        cell.strip(" 0.,") and cell not in own and any(cell in other for other in texts)
-        for line in zip(*columns, strict=True)
-        if any(map(_NUMBER_OR_DATE_REGEX.search, line))
-        for cell, own in zip((f" {normalize_full_name(each)} " for each in line), texts, strict=True)
-    )
+def _pad(*parts: str) -> str:
+    """Return a full name's words between single spaces, without brackets. Letter case counts, because mW is not MW."""
+    return _PUNCTUATION_REGEX.sub(" ", f" {' '.join(parts)} ")
 
 
 def find_full_names(lines: Sequence[Sequence[str]], names: Collection[str]) -> tuple[range, dict[int, str]]:
-    """Return the lines that give the most of `names` as full names, and those names by the index of their column."""
-    spellings = {normalize_full_name(name): name for name in sorted(names)}
-    starts = {" ".join(words[:count]) for words in map(str.split, spellings) for count in range(1, len(words))}
-    best: tuple[range, dict[int, str]] = range(0), {}
-    for start in (index for index, line in enumerate(lines) if starts.intersection(map(normalize_full_name, line))):
-        below = range(start + 1, len(lines))[: _MAX_HEADER_LINES + 2]
-        for others in (each for size in range(1, _MAX_HEADER_LINES) for each in combinations(below, size)):
-            texts = starmap(normalize_full_name, _list_columns([lines[index] for index in (start, *others)]))
+    """Return the fewest lines that give the most of `names` as full names, and those names by column index."""
+    spellings = {_pad(name): name for name in sorted(names)}
+    starts = {_pad(*words[:count]) for words in map(str.split, spellings) for count in range(1, len(words))}
+    spans: list[tuple[range, dict[int, str]]] = [(range(0), {})]
+    for start in (index for index, line in enumerate(lines) if starts.intersection(map(_pad, line))):
+        below = range(start + 1, len(lines))[:MAX_LINES_BELOW_NAMES]
+        for others in (each for size in range(1, _MAX_NAME_LINES) for each in combinations(below, size)):
+            texts = starmap(_pad, _list_columns(lines[index] for index in (start, *others)))
             name_by_index = {index: spellings[text] for index, text in enumerate(texts) if text in spellings}
-            if len(set(name_by_index.values())) > len(set(best[1].values())):
-                best = range(start, others[-1] + 1), name_by_index
-    return best
-
-
-def find_outdated_names(columns: Sequence[Sequence[str]], main: int, names: Sequence[str]) -> dict[int, str]:
-    """Return by index the `names` that fit a column apart from a status or numbers, which 1.1.0 put into names."""
-    needed_lines = select_needed_lines(columns[1:], main)
-    best = _match_names(columns, needed_lines, names)
-    # A line of numbers that are still the same, such as serial numbers, says more than the order of the names.
-    for line in range(len(columns[0]) if best else 0):
-        if len(stricter := _match_names(columns, [*needed_lines, line], names)) >= len(best):
-            needed_lines, best = [*needed_lines, line], stricter
-    return {} if has_moved_cells([columns[index] for index in best], list(best.values())) else best
-
-
-def _match_names(columns: Sequence[Sequence[str]], lines: Collection[int], names: Sequence[str]) -> dict[int, str]:
-    texts = {name: f"{normalize_full_name(name)} " for name in names}
-    word_lines = _list_word_lines(columns[1:])
-    patterns = [build_name_pattern(column, lines, word_lines) for column in columns]
-    name_by_index: dict[int, str] = {}
-    for pattern in map(re.compile, dict.fromkeys(patterns)):
-        indexes = [index for index, other in enumerate(patterns) if other == pattern.pattern]
-        fitting = [name for name in names if pattern.fullmatch(texts[name])]
-        # Names that differ only in totals or dates were drafted in the order of their columns.
-        if len(fitting) == len(indexes) and (len(indexes) == 1 or all(re.search(r"\d", name) for name in fitting)):
-            name_by_index.update(zip(indexes, fitting, strict=True))
-    return name_by_index
+            spans.append((range(start, others[-1] + 1), name_by_index))
+    return max(spans, key=lambda span: (len(set(span[1].values())), -len(span[0])))

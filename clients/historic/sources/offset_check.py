@@ -85,7 +85,8 @@ def _find_stated_offsets(layout: CsvLayout, time_indexes: list[int]) -> tuple[st
 
 
 def _list_time_labels(layout: CsvLayout, time_indexes: list[int]) -> Iterator[str]:
-    for cells in (layout.columns, *layout.unit_rows):
+    header_lines = list(zip(*layout.header.columns, strict=True))
+    for cells in (layout.columns, *header_lines[layout.header.main + 1 :]):
         yield from (cells[index] for index in time_indexes if index < len(cells))
 
 

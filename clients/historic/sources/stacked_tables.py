@@ -34,7 +34,6 @@ from .csv_layout import (
     MAX_PREAMBLE_LINES,
     WHITESPACE_DELIMITER,
     ExpectedColumns,
-    count_required_cells,
     create_csv_reader,
     detect_checked_layout,
     make_unique_column_names,
@@ -138,7 +137,8 @@ class StackedTables:
         """Return the cells of a line in the joined table. A line with too few or too many cells stays invalid."""
         own_columns = line.table.columns
         is_short = len(line.cells) < len(own_columns)
-        if is_short and len(line.cells) < count_required_cells(own_columns, self._names, self._source.delimiter):
+        expected = ExpectedColumns(self._names)
+        if is_short and len(line.cells) < expected.count_required_cells(own_columns, self._source.delimiter):
             return list(line.cells)
         if len(line.cells) > len(own_columns):
             return [*line.cells, *[""] * (len(columns) + 1 - len(own_columns))]

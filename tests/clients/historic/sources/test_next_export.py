@@ -101,12 +101,12 @@ def test_each_reading_keeps_its_property_unless_the_file_is_refused_for_moved_co
                 assert "expected_header" in mapping.read_text(), report
 
 
-def write_mapping(folder, values, expected_header=None):
+def write_mapping(folder, values, expected_header=None, time="time"):
     observations = ", ".join(f'{{ property = "p{index}", value = "{value}" }}' for index, value in enumerate(values))
     (folder / "m.toml").write_text(f"""
         base = "http://e/"
         sensor = "s"
-        time = {{ column = "time" }}
+        time = {{ column = "{time}" }}
         observation = [{observations}]
         [source]
         path = "may.csv"
@@ -129,15 +129,21 @@ def write_export(path, header, end=""):
         # as 1.1.0 drafted
         ("", ["T (1)", "T (2)"], ["time", "May 2026 T", "May 2026 T"], ",June 2026,|time,T,T", "time,rh,T"),
         ("", ["T (1)", "T (2)"], ["time", "T good", "T good"], "time,T,T|,good,new", "time,T,rh|,good,good"),
-        ("", ["Level good (m)", "Flow good (m3/s)"], None, "time,Level,Flow|,new,good|,m,m3/s",
-         "time,Level,Flow|,new,new|,cm,l/s"),
-        ("", ["T in good", "T out good"], None, "time,T,T|,in,out|,new,new", "time,T,T|,in,roof|,new,new"),
+        ("", ["Level good (m)", "Flow good (m3/s)"], None, "time,Level,Flow|Status,new,good|,m,m3/s",
+         "time,Level,Flow|Status,new,new|,cm,l/s"),
+        ("", ["Level geprüft (m)", "Flow geprüft (m3/s)"], None, "time,Level,Flow|Freigabe,roh,roh|Unit,m,m3/s",
+         "time,Level,Flow|Freigabe,roh,roh|Unit,Elle,Fuder"),
+        ("", ["T in good", "T out good"], None, "time,T,T|,in,out|Flag,new,new", "time,T,T|,in,roof|Flag,new,new"),
+        ("", ["T good in", "T new out"], None, "time,T,T|Status,raw,bad|Place,in,out",
+         "time,T,T|Status,new,new|Place,in,in"),
+        ("", ["A in", "B out"], None, "time,A,B|Direction,in,out", "time,A,B|Direction,out,in"),
+        ("", ["T 51.5", "T 52.5"], None, "time,T,T|Total,53.5,61.5", "time,T,T|Total,52.5,61.5"),
         ("", ["51.5 kWh", "52.5 kWh"], None, ",53.5,61.5|time,kWh,kWh", ",53.5,61.5|time,kWh,kW"),
         ("", ["10 m v", "50 m v"], None, ",10 m,50 m|time,v,v", ",50 m,80 m|time,v,v"),
         ("", ["G in Nm3/h", "G out Nm3/h"], None, "time,G,G|,in,out|,Nm3/h,Nm3/h", "time,G,G|,in,out|,scfm,scfm"),
         ("", ["A in (kWh)", "B out (kWh)"], None, "time,A,B|,in,out|,kWh,kWh", "time,A,B|,out,in|,kWh,kWh"),
         ("", ["T Max", "v Mean"], None, "time,T,v|,Max,Mean", "time,T,v|,Min,Gust"),
-        ("", ["T 4712 good", "T 4711 good"], None, "time,T,T|,4712,4711|,new,new", "time,T,rh|,4711,4712"),
+        ("", ["T 4712 good", "T 4711 good"], None, "time,T,T|,4712,4711|Status,new,new", "time,T,rh|,4711,4712"),
         ("", ["North T", "South T"], None, ",North,South|time,T,T", ",East,|time,T,T"),
     ],
 )  # fmt: skip
@@ -177,10 +183,56 @@ def test_position_is_not_taken_for_an_outdated_name(tmp_path):
         read_properties(write_mapping(tmp_path, ["T (2)"]), write_export(tmp_path / "june.csv", "time,T,rh|,new,new"))
 
 
-def test_outdated_names_follow_their_serial_numbers(tmp_path):
+def test_outdated_names_are_refused_once_their_serial_numbers_move(tmp_path):
     mapping = write_mapping(tmp_path, ["T 4711 good", "T 4712 good"])
-    june = write_export(tmp_path / "june.csv", "time,T,T|,4712,4711|,new,new")
-    assert read_properties(mapping, june) == {(2.5, "p0", ""), (1.5, "p1", "")}
+    with pytest.raises(SourceError):
+        read_properties(mapping, write_export(tmp_path / "june.csv", "time,T,T|,4712,4711|Status,new,new"))
+
+
+def test_outdated_name_does_not_take_a_column_that_the_mapping_reads_by_its_own_name(tmp_path):
+    mapping = write_mapping(tmp_path, ["Power", "Power factor"])
+    with pytest.raises(SourceError, match="Power factor"):
+        read_properties(mapping, write_export(tmp_path / "june.csv", "time,Power,Flow|Status,new,new"))
+
+
+def test_mapping_that_took_a_status_for_the_names_reads_the_next_export_with_a_warning(tmp_path, caplog):
+    mapping = write_mapping(tmp_path, ["Checked Level (m)", "Checked Flow (m3/s)"], time="Status")
+    may = write_export(tmp_path / "may.csv", "Status,Checked,Checked|time,Level,Flow|,m,m3/s")
+    june = write_export(tmp_path / "june.csv", "Status,Raw,Raw|time,Level,Flow|,m,m3/s")
+    assert read_properties(mapping, may) == {(1.5, "p0", ""), (2.5, "p1", "")}
+    assert not caplog.records
+    assert read_properties(mapping, june) == {(1.5, "p0", ""), (2.5, "p1", "")}
+    assert any("Raw Level m" in text and "Checked Level (m)" in text for text in caplog.messages)
+    with pytest.raises(SourceError):
+        read_properties(mapping, write_export(june, "Status,Raw,Raw|time,Depth,Flow|,m,m3/s"))
+
+
+def test_mapping_of_an_earlier_release_reads_its_own_file_with_the_status_twice(tmp_path):
+    mapping = write_mapping(tmp_path, ["ok (m)", "ok (kW)"], time="Status")
+    may = write_export(tmp_path / "may.csv", "Status,ok,ok|time,Level,Power|Status,ok,ok|Unit,m,kW")
+    assert read_properties(mapping, may) == {(1.5, "p0", ""), (2.5, "p1", "")}
+
+
+@pytest.mark.parametrize("lines", ["Status,{},{}|Place,In,Out", "Place,In,Out|Data status,{},{}"])
+def test_status_that_tells_columns_apart_by_chance_is_no_part_of_a_name(tmp_path, lines):
+    mapping = tmp_path / "m.toml"
+    mapping.write_text(draft_mapping(write_export(tmp_path / "may.csv", "time,T,T|" + lines.format("ok", "new"))).text)
+    june = write_export(tmp_path / "june.csv", "time,T,T|" + lines.format("ok", "ok"))
+    assert read_properties(mapping, june) == {(1.5, "T In", ""), (2.5, "T Out", "")}
+
+
+@pytest.mark.parametrize(
+    ("lines", "rejected_count"), [("Unit,kWh,kWh|Total,51.5,52.5", 0), ("Total,51.5,52.5", 0), (",51.5,52.5", 1)]
+)
+def test_totals_directly_above_the_rows_are_no_row_if_they_have_a_caption(tmp_path, lines, rejected_count):
+    write_export(tmp_path / "may.csv", f"time,A,B|{lines}")
+    preview = preview_files(read_mapping(write_mapping(tmp_path, ["A", "B"])))
+    assert (len(preview.readings), len(preview.rejections)) == (4, rejected_count)
+
+
+def test_rows_of_a_file_without_any_time_are_rejected_and_not_taken_for_totals(tmp_path):
+    (tmp_path / "may.csv").write_text("time,A,B\nMonday,1.5,2.5\n")
+    assert preview_files(read_mapping(write_mapping(tmp_path, ["A", "B"]))).rejections
 
 
 @pytest.mark.parametrize("end", ["", ";"])
@@ -196,7 +248,7 @@ def test_spark_reads_a_changed_status_and_a_final_separator_alike(tmp_path, tmp_
     from triplewire.clients.historic.mapping_run import run_mapping
 
     mapping = read_mapping(write_mapping(tmp_path, ["Level good (m)", "Flow good (m3/s)"]))
-    paths = {"may.csv": str(write_export(tmp_path / "june.csv", "time,Level,Flow|,new,new|,m,m3/s", end=","))}
+    paths = {"may.csv": str(write_export(tmp_path / "june.csv", "time,Level,Flow|Status,new,new|,m,m3/s", end=","))}
     run_mapping(shared_session(tmp_path_factory), mapping, paths, str(tmp_path / "spark"))
     run_mapping_without_spark(mapping, paths, str(tmp_path / "plain"))
     spark, plain = (sorted(NQuadsPartFiles(str(tmp_path / name)).read_lines()) for name in ("spark", "plain"))
