@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import resource
 from functools import cache
 from typing import Any
 
@@ -13,6 +12,8 @@ _FALLBACK_FILE_LIMITS = (1 << 20, 1 << 16, 10_240)
 
 def raise_open_file_limit() -> None:
     """Raise this process's limit on open files as far as the system allows."""
+    import resource  # Windows lacks this module, and the clients run there
+
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     for limit in (hard, *_FALLBACK_FILE_LIMITS):
         if resource.RLIM_INFINITY not in {soft, limit} and limit > soft:
