@@ -35,6 +35,8 @@ def compute_sum_and_mean(
     """
     if count == 1:
         return total, total
+    if not isfinite(total):
+        return total, None
     absolute_total = abs(total)
     if minimum < 0 < maximum:
         absolute_total = count * (maximum if maximum > -minimum else -minimum)  # noqa: FURB136 - a call costs more
@@ -58,10 +60,8 @@ def compute_sum_and_mean(
                 mean = units / (int(scale) * count)  # Python rounds the quotient of two integers correctly
             else:
                 total, mean = _search_decimal_total(total, count, (minimum, maximum), absolute_total, error)
-    elif isfinite(total):
-        total, mean = _search_decimal_total(total, count, (minimum, maximum), absolute_total, error)
     else:
-        return total, None
+        total, mean = _search_decimal_total(total, count, (minimum, maximum), absolute_total, error)
     if mean < minimum:
         return total, minimum
     return total, maximum if mean > maximum else mean  # noqa: FURB136 - a call costs more

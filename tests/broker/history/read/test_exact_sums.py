@@ -149,3 +149,10 @@ def test_numbers_with_all_digits_lose_none_and_their_mean_is_between_the_extreme
         numbers = [rng.random() for _ in range(rng.randint(2, 300))]
         assert compute(numbers)[0] == pytest.approx(sum(numbers), rel=1e-14)
     assert compute([1e308, 1.5e308]) == (float("inf"), None)
+
+
+@pytest.mark.parametrize("total", ["nan", "inf", "-inf"])
+@pytest.mark.parametrize("maximum", [1.5, 1e9])
+def test_total_that_is_not_finite_has_no_mean_among_readings_of_both_signs(total, maximum):
+    result, mean = compute_sum_and_mean(float(total), 3, -2.0, maximum, 3)
+    assert (str(result), mean) == (total, None)
