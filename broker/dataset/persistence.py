@@ -97,7 +97,8 @@ class DurableWriter:
         journal = self._journal
         try:
             self.storage.journal_epochs.save(self.storage.directory)
-            if self._store_holder.may_refuse_midway(delta):
+            # A reverted insertion leaves dead quads, so a failing disk must refuse the next one first.
+            if self._store_holder.may_refuse_midway(delta) and not self.has_write_failure:
                 self._write_store_first(delta, client)
             else:
                 self._write_journal_first(delta, client)

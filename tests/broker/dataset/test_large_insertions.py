@@ -46,14 +46,21 @@ def test_kill_during_an_insertion_that_does_not_fit_would_leave_no_record(datase
     assert set(dataset.store) == OLD
 
 
-def test_insertion_is_reverted_if_its_record_cannot_be_written(dataset, tmp_path):
-    journal = dataset.persistent_storage.journal
-    journal.block_appending("the disk has failed")
-    with pytest.raises(StoreError):
-        dataset.write_delta(QuadDelta(NEW, OLD))
-    assert set(dataset.store) == OLD
+def test_insertion_is_reverted_once_if_the_disk_is_full(dataset, tmp_path, monkeypatch):
+    sizes_at_append = []
 
-    journal.resume_after_failure()
+    def fail(*_):
+        sizes_at_append.append(len(dataset.store))
+        raise StoreError("No space left on device")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(dataset.persistent_storage.journal, "append", fail)
+        for _ in range(2):
+            with pytest.raises(StoreError):
+                dataset.write_delta(QuadDelta(NEW, OLD))
+            assert set(dataset.store) == OLD
+    assert sizes_at_append == [len(NEW), len(OLD)]
+
     dataset.write_delta(QuadDelta(NEW, OLD))
     assert set(dataset.store) == NEW
     assert count_records(tmp_path) == 2
