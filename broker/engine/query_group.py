@@ -188,6 +188,7 @@ class BackgroundQueryGroup(QueryGroup):
         retry_on_core_thread_at: The monotonic time after which the core tries to evaluate the query again.
         reason: Why the query is in the background, as a clause that follows "because".
         is_postponed: Whether the query is not slow, and returns to the core once its results are current.
+        has_timed_out: Whether the group's clients have already waited for limits.query_s, and have no results yet.
     """
 
     spu: NaiveSpu
@@ -207,6 +208,7 @@ class BackgroundQueryGroup(QueryGroup):
         self.retry_on_core_thread_at = 0.0
         self.reason = reason
         self.is_postponed = False
+        self.has_timed_out = False
 
     def request_evaluation(self) -> None:
         """Schedule a background evaluation of the query, unless one is already waiting or running."""

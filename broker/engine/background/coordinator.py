@@ -13,7 +13,6 @@ from triplewire.broker.engine.subscriptions import SubscriptionRegistry
 from triplewire.broker.errors import (
     BrokerError,
     CannotRunOnCore,
-    DeadlineExceeded,
     EvaluationPostponed,
     EvaluationTooSlow,
     ShuttingDown,
@@ -240,8 +239,6 @@ class BackgroundQueryCoordinator:
         subscriptions = self._loader.finish_task(task)
         if task.is_short:
             subscriptions = self._end_trial(task, subscriptions)
-        if isinstance(task.error, LoadTimedOut):
-            subscriptions = self._refuse_waiting_clients(subscriptions, DeadlineExceeded(task.error.description))
         if subscriptions:
             self._deliver_initial_results(task, subscriptions)
         task.resume_query_clock()
@@ -261,25 +258,6 @@ class BackgroundQueryCoordinator:
         self.cancel_unneeded_tasks()
         return remaining
 
-    def _refuse_waiting_clients(self, subscriptions: list[Subscription], error: BrokerError) -> list[Subscription]:
-        """Fail the clients' subscribe requests, so that they do not wait for a full evaluation too.
-
-        Return the subscriptions that remain: the broker's own, and those that have results already.
-        """
-        remaining = []
-        for subscription in subscriptions:
-            request = self._replies.pending_requests.get(subscription.spuid)
-            if request is None or request.is_internal:
-                remaining.append(subscription)
-            else:
-                self._end_loading_subscription(subscription, error)
-        return remaining
-
-    def _end_loading_subscription(self, subscription: Subscription, error: BrokerError) -> None:
-        self._loader.remove(subscription.spuid)
-        self._replies.send_failure(subscription, error)
-        self._subscriptions.end_if_exists(subscription.spuid)
-
     def _deliver_initial_results(self, task: InitialResultsTask, subscriptions: list[Subscription]) -> None:
         try:
             if task.error is not None:
@@ -289,14 +267,21 @@ class BackgroundQueryCoordinator:
             if isinstance(error, InconsistentState):
                 report_mistake(subscriptions[0].query)
             for group in self._move_subscriptions_to_background(subscriptions, None, error):
+                group.has_timed_out = isinstance(error, LoadTimedOut) and self._has_only_waiting_clients(group)
                 group.request_evaluation()
             return
         except BrokerError as error:
             for subscription in subscriptions:
-                self._end_loading_subscription(subscription, error)
+                self._loader.remove(subscription.spuid)
+                self._replies.send_failure(subscription, error)
+                self._subscriptions.end_if_exists(subscription.spuid)
             return
         self._subscriptions.cache_initial_results(subscriptions[0], results)
         self._start_on_core([(each, self._loader.remove(each.spuid)) for each in subscriptions], results)
+
+    def _has_only_waiting_clients(self, group: BackgroundQueryGroup) -> bool:
+        requests = (self._replies.pending_requests.get(each.spuid) for each in group.subscriptions)
+        return all(request is not None and not request.is_internal for request in requests)
 
     def _start_on_core(
         self, subscriptions: Iterable[tuple[Subscription, NaiveSpu | None]], results: BindingsDelta

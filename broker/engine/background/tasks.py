@@ -30,6 +30,9 @@ from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.units.unit import BackgroundLoad, Spu
 
 _MAX_TRIAL_DURATION_S = 3.0  # its snapshot limits the processor time of each query, but not the work between those
+# The state of an aggregate can take ten times as long to load as its results. So if it times out, a full evaluation
+# gets this share of the timeout, and a client whose query is too slow does not wait twice.
+_TIMEOUT_SHARE_OF_SECOND_ATTEMPT = 0.25
 
 
 class DatasetSnapshot(DatasetView, Protocol):
@@ -105,8 +108,8 @@ class BackgroundQueryTask(ABC):
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
         """Evaluate the task's queries on an evaluator thread, and store their results."""
 
-    def _restart_timeout(self) -> None:
-        self._started_at = time.monotonic()
+    def _restart_timeout(self, share: float = 1.0) -> None:
+        self._started_at = time.monotonic() - (1 - share) * self._timeout_s
 
     def _raise_if_canceled_or_timed_out(self) -> None:
         """Raise an error if the task was canceled or has timed out."""
@@ -238,7 +241,8 @@ class FullEvaluationTask(BackgroundQueryTask):
 
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
         for group in self.query_groups:
-            self._restart_timeout()
+            self._restart_timeout(_TIMEOUT_SHARE_OF_SECOND_ATTEMPT if group.has_timed_out else 1.0)
+            group.has_timed_out = False
             self.current_query_group = group
             self._query = group.query
             if group.spu.stored_results is None:

@@ -25,6 +25,7 @@ from triplewire.broker.readers import pool
 from triplewire.broker.store import evaluator
 from triplewire.spu.dataflow import codegen, loading, unit
 from triplewire.spu.dataflow.program import Program
+from triplewire.spu.units.naive import NaiveSpu
 
 OBSERVATIONS = [observation(sensor, minute) for sensor in range(300) for minute in range(4)]
 LATEST = "SELECT * { { SELECT ?s (MAX(?u) AS ?t) { ?p :by ?s ; :at ?u } GROUP BY ?s } ?o :by ?s ; :at ?t ; :v ?v }"
@@ -135,32 +136,49 @@ def test_core_does_not_kill_a_reader_for_each_of_many_similar_queries_with_full_
     ],
     ids=["aggregate", "ranking", "join"],
 )
-def test_clients_wait_for_only_one_evaluation_that_times_out(broker, text):
+def test_clients_are_told_which_setting_their_query_exceeds(broker, text):
     broker.timeout_errors = []
     subscribe(broker, text, text)
-    (task,) = broker.tasks
-    task.run()
-    broker.take(OffloadedTaskDone(broker.tasks.pop()))
-    assert broker.tasks == []
+    while broker.tasks:
+        broker.tasks[0].run()
+        broker.take(OffloadedTaskDone(broker.tasks.pop(0)))
     assert ["limits.query_s" in error.description for error in broker.timeout_errors] == [True, True]
     broker.check_state_is_freed()
 
 
 @pytest.mark.parametrize(
-    ("text", "is_internal"),
+    ("text", "is_internal", "evaluation_s", "is_served"),
     [
-        ("SELECT * { ?o :by ?s { SELECT ?s (COUNT(*) AS ?n) { [] :by ?s } GROUP BY ?s } }", False),
-        ("SELECT (SUM(?v) AS ?sum) { ?o :v ?v }", True),
+        ("SELECT (SUM(?v) AS ?sum) { ?o :v ?v }", False, 10, True),
+        ("SELECT (SUM(?v) AS ?sum) { ?o :v ?v }", False, 20, False),
+        ("SELECT (SUM(?v) AS ?sum) { ?o :v ?v }", True, 50, True),
+        ("SELECT * { ?o :by ?s { SELECT ?s (COUNT(*) AS ?n) { [] :by ?s } GROUP BY ?s } }", False, 50, True),
     ],
-    ids=["the results were in time", "no client waits"],
+    ids=["quick query", "slow query", "no client waits", "the results were in time"],
 )
-def test_full_evaluation_serves_a_query_whose_state_times_out(broker, monkeypatch, text, is_internal):
+def test_client_whose_state_times_out_waits_only_briefly_for_a_full_evaluation(  # noqa: PLR0917
+    broker, monkeypatch, text, is_internal, evaluation_s, is_served
+):
+    clock = Mock(**{"monotonic.return_value": 0})
+    evaluate = NaiveSpu.current_results
+
+    def evaluate_slowly(spu, dataset):
+        if spu.stored_results is None:
+            clock.monotonic.return_value += evaluation_s
+            broker.tasks[0]._raise_if_canceled_or_timed_out()  # as a snapshot does while it waits
+        return evaluate(spu, dataset)
+
+    monkeypatch.setattr(background_tasks, "time", clock)
+    monkeypatch.setattr(NaiveSpu, "current_results", evaluate_slowly)
     monkeypatch.setattr(Program, "create_state", Mock(side_effect=DeadlineExceeded("simulated timeout")))
     monkeypatch.setattr(loading.StateLoader, "try_rules", lambda *_: None)
     broker.timeout_probability = 1.0
+    broker.timeout_errors = []
     broker.subscribe(Query(PROLOGUE + text), is_internal=is_internal)
-    broker.check()
-    assert len(broker.results_by_spuid) == 1
+    while broker.tasks:
+        broker.tasks[0].run()
+        broker.take(OffloadedTaskDone(broker.tasks.pop(0)))
+    assert (len(broker.results_by_spuid), len(broker.timeout_errors)) == (is_served, not is_served)
 
 
 def test_rules_load_a_query_about_one_resource_in_the_background_too(broker, monkeypatch):
