@@ -286,7 +286,9 @@ def _progress_bar(files: Iterable[RdfFile]) -> Iterator[Callable[[int], None]]:
     from rich.console import Console
     from rich.progress import Progress
 
-    with Progress(console=Console(stderr=True)) as progress:
+    from .progress_columns import RunningTimeColumn
+
+    with Progress(*Progress.get_default_columns(), RunningTimeColumn(), console=Console(stderr=True)) as progress:
         task = progress.add_task("loading", total=total_bytes)
         yield lambda size: progress.advance(task, size)
 

@@ -10,28 +10,15 @@ from rich.console import Console
 from rich.progress import (
     BarColumn,
     Progress,
-    ProgressColumn,
     SpinnerColumn,
-    Task,
     TaskProgressColumn,
     TextColumn,
     TimeElapsedColumn,
     TimeRemainingColumn,
 )
-from rich.text import Text
 
 from triplewire.broker.runtime.progress import print_progress
-
-
-class _RateColumn(ProgressColumn):
-    """Progress column that shows units per second."""
-
-    def __init__(self, unit: str) -> None:
-        super().__init__()
-        self._unit = unit
-
-    def render(self, task: Task) -> Text:
-        return Text(f"{task.speed or 0:,.0f} {self._unit}/s")
+from triplewire.clients.commands.progress_columns import RateColumn, RunningTimeColumn
 
 
 @contextmanager
@@ -61,8 +48,9 @@ def progress_bar(description: str, total: int, unit: str) -> Iterator[Callable[[
         TextColumn("{task.description}"),
         BarColumn(),
         TaskProgressColumn(),
-        _RateColumn(unit),
+        RateColumn(unit),
         TimeRemainingColumn(),
+        RunningTimeColumn(),
     )
     with Progress(*columns, console=Console(stderr=True)) as progress:
         task = progress.add_task(description, total=total, start=False)
