@@ -13,10 +13,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import chain, islice, takewhile
+from typing import Final
 from urllib.parse import urlsplit
 
+from .corrections import HAS_RESULT, NUMERIC_VALUE, SIMPLE_RESULT
 from .import_log import ImportRecord
 from .stored_readings import QuadLookup, batch_readings, fetch_subjects, parse_lines
+
+_VALUE_PREDICATES: Final = (SIMPLE_RESULT, HAS_RESULT, NUMERIC_VALUE)
 
 
 def recognize_imports(
@@ -75,6 +79,7 @@ def _has_added_line(
     """Return whether the dataset has a line that an import has added, and that is in none of the `known` imports.
 
     An import can bring back a value of an `earlier` one. Such a line counts only if the import has added no others.
+    In a dataset that is known, only values count, because the undo of another import can have left the other lines.
     """
     if not record.knows_present_lines:
         return False
@@ -83,7 +88,10 @@ def _has_added_line(
     for batch in islice(batch_readings(record.read_owned_readings()), max_batches):
         added.update(map(hash, chain.from_iterable(batch)))
         if (quads := fetch_subjects(batch, lookup)) is not None:
-            stored.update(hash(line) for line, quad in parse_lines(batch).items() if quad in quads)
+            lines = {line: quad for line, quad in parse_lines(batch).items() if quad in quads}
+            stored.update(
+                hash(line) for line, quad in lines.items() if not known or quad.predicate in _VALUE_PREDICATES
+            )
         if stored and not (known or earlier):
             return True
     for other in known:

@@ -97,6 +97,7 @@ class Withdrawal:
         self._later_imports: list[_LaterImport] = []
         self.final_results: dict[Observation, Result] = {}
         self._known_quads: dict[Observation, Result] = {}
+        self._withdrawn_results: dict[Observation, Result] = {}
         previous_results = read_previous_results(record)
         later_previous_results = [read_previous_results(other) for other in later_records]
         corrected = set(previous_results).union(*later_previous_results)
@@ -138,6 +139,7 @@ class Withdrawal:
             result = (result - select_replaced(result, later.results[observation], linked)) | later.results[observation]
         self.final_results[observation] = result
         self._known_quads[observation] = known_quads
+        self._withdrawn_results[observation] = withdrawn
         self.kept_quads.extend(result)
 
     def find_corrections(self, lookup: QuadLookup) -> Iterator[Correction]:
@@ -145,7 +147,9 @@ class Withdrawal:
         for observation, stored in fetch_results(self.final_results, lookup):
             result, known_quads = self.final_results[observation], self._known_quads[observation]
             old = omit_other_quantities(stored, known_quads)
-            if old != result and old <= known_quads:
+            # The value of another import differs from the replay if a restore has lost a later run. It stays.
+            is_foreign = old - result and self._withdrawn_results[observation].isdisjoint(old - result)
+            if old != result and old <= known_quads and not is_foreign:
                 yield Correction(observation, old, result)
 
     def update_later_records(self) -> None:

@@ -138,9 +138,14 @@ class ImportModel:
         self.move_count += 1
 
     def restore_backup(self):
-        """Make a backup, import a source, and restore the backup. The log still has that import."""
-        backup, rows = self.export_readings(), list(self.rows)
-        path = self.write_source(self.site.url, [target for target in self.targets if target in GRAPHS])
+        """Make a backup, run a new or an earlier import, and restore the backup. The log still has that run."""
+        backup, rows, unfinished = self.export_readings(), list(self.rows), set(self.unfinished)
+        paths = [path for path in self.list_repeatable_paths() if path in self.ids]
+        paths = [path for path in paths if self.sources[path].target in GRAPHS]
+        is_new = not paths or self.rng.random() < 0.5
+        if is_new:
+            paths = [self.write_source(self.site.url, [target for target in self.targets if target in GRAPHS])]
+        path = self.rng.choice(paths)
         self.run_import(path)
         self.finish(path)
         quads = self.export_readings()
@@ -149,14 +154,20 @@ class ImportModel:
         self.move()
         if quads != backup:
             log.info("the restore has removed %s", path)
-            self.rows = rows
-            self.lost_ids[path] = self.ids.pop(path)
+            self.rows, self.unfinished = rows, unfinished
+            if is_new:
+                self.lost_ids[path] = self.ids.pop(path)
+            else:  # The manual says to repeat a run that a restore has lost.
+                self.run_import(path)
+                self.finish(path)
 
     def repeat_import(self):
         """Resume an import, or run one again that has finished or has been undone."""
-        paths = [path for path, source in self.sources.items() if source and not self.revives_shared_row(path)]
-        if paths := paths + 3 * sorted(self.unfinished):
+        if paths := self.list_repeatable_paths() + 3 * sorted(self.unfinished):
             self.run_import(self.rng.choice(paths))
+
+    def list_repeatable_paths(self):
+        return [path for path, source in self.sources.items() if source and not self.revives_shared_row(path)]
 
     def revives_shared_row(self, path):
         """Return whether a repetition would revive a row that others have stated too, which its undo would keep."""
@@ -210,10 +221,6 @@ class ImportModel:
         if self.ids:
             path = self.rng.choice(list(self.ids))
             log.info("undo %s", path)
-            # What an unfinished import has replaced or taken over is certain only once it is finished.
-            for other in sorted(self.unfinished - {path}):
-                if self.have_shared_readings(path, other):
-                    self.finish(other)
             id_ = self.ids.pop(path)
             if self.site.run("undo", id_) != 0:  # An import that has stored no observation has left no trace in a copy.
                 assert self.move_count
@@ -221,11 +228,6 @@ class ImportModel:
                 self.lost_ids[path] = id_
             self.unfinished.discard(path)
             self.rows = [row for row in self.rows if row.source != path]
-
-    def have_shared_readings(self, *paths):
-        first, second = map(self.sources.get, paths)
-        share_quantities = first.mapping == second.mapping == "rml.yml"
-        return first.target == second.target != "history" and (share_quantities or first.values.keys() & second.values)
 
     def finish(self, path):
         while path in self.unfinished:

@@ -215,6 +215,47 @@ def test_imports_can_be_undone_in_a_copy_of_the_dataset(site, monkeypatch, steps
     assert sorted(row["v"] for row in rows) == values
 
 
+def import_values(site, name, values):
+    """Import the readings of one room by hour, and return the ID of the newest import."""
+    rows = "".join(f"lab,2024-07-01 0{hour}:00,{value}\n" for hour, value in values.items())
+    Path(f"{name}.csv").write_text(f"room,time,t\n{rows}")
+    site.import_file(name, "bare")
+    return site.list_ids()[-1]
+
+
+def set_value(site, old, new):
+    old, new = (f"{{ ?o sosa:hasSimpleResult {value}e0 }}" for value in (old, new))
+    site.client.update(f"{SOSA} DELETE {old} INSERT {new} WHERE {old}")
+
+
+def list_values(site):
+    return sorted(row["v"] for row in site.client.rows(f"{SOSA} SELECT ?v {{ ?o sosa:hasSimpleResult ?v }}"))
+
+
+def test_undo_does_not_apply_a_repeated_run_that_a_restore_has_lost(site, monkeypatch):
+    import_values(site, "a", {1: 1})
+    second_id = import_values(site, "b", {1: 2})
+    import_values(site, "c", {1: 3})
+    import_values(site, "a", {1: 1})
+    set_value(site, 1, 3)  # as a backup from before the last run has it
+    monkeypatch.setattr(SparqlClient, "dataset_facts", lambda _: DatasetFacts("restored", has_union=False))
+    assert site.run("undo", second_id) == 0
+    assert list_values(site) == [3]
+
+
+def test_lines_that_an_undo_has_left_are_no_trace_of_an_import_that_a_restore_has_lost(site, monkeypatch):
+    first_id = import_values(site, "a", {1: 1})
+    import_values(site, "lost", {1: 2, 2: 7})
+    set_value(site, 2, 1)
+    site.client.update(f"{SOSA} DELETE WHERE {{ ?o sosa:hasSimpleResult 7e0 ; ?p ?x }}")
+    monkeypatch.setattr(SparqlClient, "dataset_facts", lambda _: DatasetFacts("restored", has_union=False))
+    last_id = import_values(site, "c", {2: 8})
+    set_value(site, 8, 9)
+    assert site.run("undo", last_id) == 0
+    assert site.run("undo", first_id) == 0
+    assert list_values(site) == [9]
+
+
 def test_undo_in_an_older_backup_says_how_to_forget_the_import_that_it_lacks(site, monkeypatch):
     for name, hour in ("a", 2), ("b", 3):
         Path(f"{name}.csv").write_text(f"room,time,t\nlab,2024-07-01 01:00,1\nlab,2024-07-01 0{hour}:00,9\n")
