@@ -215,7 +215,7 @@ def _list_later_imports(
     own_ids = record.read_dataset_ids()
     own_lines = _hash_lines(record.read_readings()) if candidates else set()
     reached, undecided = [], []
-    for other in candidates:
+    for other in sorted(candidates, key=lambda other: other.last_run_ns):  # The first one inherits a shared line.
         if not own_lines.isdisjoint(_hash_all_lines(other)):
             if has_reached := other.has_reached(dataset_id or own_ids[-1], record.destination, url):
                 reached.append(other)

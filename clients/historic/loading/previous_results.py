@@ -100,7 +100,9 @@ class Withdrawal:
         self._withdrawn_results: dict[Observation, Result] = {}
         previous_results = read_previous_results(record)
         later_previous_results = [read_previous_results(other) for other in later_records]
-        corrected = set(previous_results).union(*later_previous_results)
+        corrected = set(previous_results)
+        for results in later_previous_results:  # A repeated import is later, but its corrections can be earlier.
+            corrected.update(key for key, previous in results.items() if previous.time_ns > record.created_ns)
         if observations is not None:
             corrected.intersection_update(observations)
         if not corrected:

@@ -215,6 +215,30 @@ def test_imports_can_be_undone_in_a_copy_of_the_dataset(site, monkeypatch, steps
     assert sorted(row["v"] for row in rows) == values
 
 
+def test_undos_leave_nothing_of_repeated_imports_that_differ_only_in_their_units(site):
+    Path("celsius.toml").write_text(Path("utc.toml").read_text("utf-8").replace("°F", "°C"), "utf-8")
+    for name in "abcbab":
+        Path(f"{name}.csv").write_text(f"room,time,t\nlab,2024-07-01 01:00,1\n{name},2024-07-01 01:00,5\n")
+        site.import_file(name, "celsius" if name == "b" else "utc")
+    a_id, b_id, c_id = site.list_ids()
+    for id_ in b_id, c_id, a_id:
+        assert site.run("undo", id_) == 0
+    assert list_values(site) == []
+
+
+def test_undo_keeps_the_shared_quantity_of_a_result_that_a_repeated_import_has_corrected_before(site):
+    simple_result = "[a, sosa:Observation]\n      - [sosa:hasSimpleResult, $(t), xsd:double]"
+    Path("rml.yml").write_text(RML_MAPPING.replace("[a, sosa:Observation]", simple_result))
+    for name, values in {"a": (9, 9), "b": (2, 2), "c": (2, 3)}.items():
+        rows = "".join(f"lab,2024-07-01T0{hour}:00:00Z,{value}\n" for hour, value in enumerate(values))
+        Path(f"{name}.csv").write_text(f"room,time,t\n{rows}")
+    for name in "abcbc":
+        assert site.run(f"{name}.csv", "--mapping", "rml.yml", "--no-spark") == 0
+    assert site.run("undo", site.list_ids()[-1]) == 0
+    query = "SELECT ?n { ?o sosa:hasResult/<http://qudt.org/schema/qudt/numericValue> ?n }"
+    assert [row["n"] for row in site.client.rows(SOSA + query)] == [2, 2]
+
+
 def import_values(site, name, values):
     """Import the readings of one room by hour, and return the ID of the newest import."""
     rows = "".join(f"lab,2024-07-01 0{hour}:00,{value}\n" for hour, value in values.items())
