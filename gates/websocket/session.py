@@ -377,7 +377,7 @@ class BackgroundUnsubscriber:
             try:
                 await self._scheduler.submit(request)
             except ShuttingDown:
-                pass
+                self._queued_subscription_ids.clear()
             except Overloaded:
                 await asyncio.sleep(_UNSUBSCRIBE_RETRY_DELAY_S)
                 continue
