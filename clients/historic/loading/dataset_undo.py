@@ -24,7 +24,7 @@ from pyoxigraph import NamedNode, Quad, Store
 from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.lexical import SOSA
-from triplewire.clients.historic.short_mapping.names import QUDT
+from triplewire.clients.historic.units import QUDT
 
 from .copied_datasets import recognize_imports
 from .corrections import (
@@ -93,17 +93,17 @@ def record_overlap(
     for other in undecided:
         if other.knows_present_lines and has_stored_line(other.read_owned_readings(), lookup):
             reached.append(other)
-    confirmed_results = _move_above_later_imports(record, overlap, reached, lookup) if has_run else {}
+    replayed_results = _move_above_later_imports(record, overlap, reached, lookup) if has_run else {}
     is_first_run = not has_run or not has_stored_line(record.read_owned_readings(), lookup)
     if is_first_run and record.knows_present_lines:  # The dataset has nothing that an earlier run has added.
         record.created_ns = record.last_run_ns
         record.save()
-    previous_results = {} if is_first_run else read_previous_results(record) | confirmed_results
+    previous_results = {} if is_first_run else read_previous_results(record) | replayed_results
     # If the result of an earlier run is intact, it is not a previous result, or the undo would restore it.
     intact = set() if is_first_run else {each.observation for each in overlap.corrections if not each.added_quads}
     original_results = read_original_results(record, intact)
     for correction in overlap.corrections:
-        previous = PreviousResult(correction.old, record.last_run_ns)
+        previous = replayed_results.get(correction.observation, PreviousResult(correction.old, record.last_run_ns))
         if correction.observation in intact:
             earlier = previous_results.get(correction.observation, original_results[correction.observation])
             previous = PreviousResult(earlier.quads | correction.removed_quads, earlier.time_ns)
@@ -119,7 +119,8 @@ def _move_above_later_imports(
 ) -> dict[Observation, PreviousResult]:
     """Put a further run above the imports that have corrected its earlier run.
 
-    Return the results that those imports have changed, and that this run does not correct, because it agrees with them.
+    Return the results that those imports have changed, as they would be without the earlier run. Of the results that
+    this run corrects, return only those that would differ from the stored ones.
     """
     own_times = {observation: result.time_ns for observation, result in read_previous_results(record).items()}
     changed = {
@@ -140,13 +141,14 @@ def _move_above_later_imports(
         for later in later_records:
             owned -= _transfer_shared_lines(owned, later)
     own = read_results(record.open_quads(), subjects) if changed - corrected else {}
-    return {
-        observation: PreviousResult(
-            withdrawal.final_results.get(observation) or omit_other_quantities(stored, own[observation]),
-            record.last_run_ns,
-        )
+    results = {
+        observation: withdrawal.final_results.get(observation) or omit_other_quantities(stored, own[observation])
         for observation, stored in fetch_results((changed - corrected).intersection(own), lookup)
     }
+    for correction in withdrawal.find_corrections(lookup) if changed & corrected else ():
+        if correction.observation in changed and correction.observation in corrected:
+            results[correction.observation] = correction.new
+    return {observation: PreviousResult(quads, record.last_run_ns) for observation, quads in results.items()}
 
 
 def has_unreplaced_readings(earlier: ImportRecord, record: ImportRecord, overlap: Overlap, lookup: QuadLookup) -> bool:

@@ -18,11 +18,11 @@ from triplewire.clients.historic.plan import (
     TermMap,
 )
 from triplewire.clients.historic.short_mapping.column_units import UNIT_BY_AMBIGUOUS_SYMBOL
-from triplewire.clients.historic.short_mapping.names import QUDT
 from triplewire.clients.historic.units import (
+    QUDT,
     QUDT_UNIT,
-    SYMBOL_BY_UNIT_IRI,
     UNIT_IRI_BY_SYMBOL,
+    format_units,
     normalize_unit_symbol,
 )
 
@@ -78,13 +78,13 @@ def describe_mixed_units(mapped_units: Mapping[str, set[str]], live_units: Mappi
         if live_unit := _find_unit_iri(live_symbol):
             if other_units := stated_units - {live_unit}:
                 yield (
-                    f"the mapping gives <{property_}> in {_join_symbols(other_units)}, but the inputs record it in "
+                    f"the mapping gives <{property_}> in {format_units(other_units)}, but the inputs record it in "
                     f'{live_symbol}, so totals would mix the two. Write unit = "{live_symbol}" with the `factor` and '
                     "`offset` that convert to it"
                 )
         elif len(stated_units) > 1:
             yield (
-                f"the mapping gives <{property_}> in {_join_symbols(stated_units)}, and a history keeps no units. "
+                f"the mapping gives <{property_}> in {format_units(stated_units)}, and a history keeps no units. "
                 "Write one `unit`, with the `factor` and `offset` that convert to it"
             )
 
@@ -100,7 +100,3 @@ def _find_unit_iri(symbol: str) -> str:
     if symbol in UNIT_BY_AMBIGUOUS_SYMBOL:
         return QUDT_UNIT + UNIT_BY_AMBIGUOUS_SYMBOL[symbol].removeprefix("unit:")
     return UNIT_IRI_BY_SYMBOL.get(normalize_unit_symbol(symbol), "")
-
-
-def _join_symbols(units: set[str]) -> str:
-    return " and ".join(sorted(SYMBOL_BY_UNIT_IRI.get(unit, unit) for unit in units))

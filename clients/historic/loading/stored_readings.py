@@ -24,7 +24,7 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store, parse
 from triplewire.broker.model.dataset_facts import DatasetFacts
 from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic.lexical import SOSA
-from triplewire.clients.historic.short_mapping.names import QUDT
+from triplewire.clients.historic.units import QUDT
 from triplewire.clients.solutions import Solution
 from triplewire.clients.sparql import SparqlClient
 

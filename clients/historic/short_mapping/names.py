@@ -37,11 +37,10 @@ from triplewire.clients.historic.plan import (
     TermType,
 )
 from triplewire.clients.historic.references import parse_json_path, parse_template
-from triplewire.clients.historic.units import QUDT_UNIT
+from triplewire.clients.historic.units import QUDT, QUDT_UNIT
 
 from .table import ConfigTable
 
-QUDT = "http://qudt.org/schema/qudt/"
 OWL_TIME = "http://www.w3.org/2006/time#"
 WGS84_GEO_NAMESPACE = "http://www.w3.org/2003/01/geo/wgs84_pos#"
 

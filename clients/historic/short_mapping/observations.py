@@ -32,12 +32,11 @@ from triplewire.clients.historic.plan import (
     list_field_references,
 )
 from triplewire.clients.historic.references import parse_template
-from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL
+from triplewire.clients.historic.units import QUDT, UNIT_IRI_BY_SYMBOL
 
 from .names import (
     OWL_TIME,
     PARSE_ERROR_PLACEHOLDER_IRI,
-    QUDT,
     IriPathParts,
     ResourceIriResolver,
     ResourceIriSpec,

@@ -21,6 +21,7 @@ from io import StringIO
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
+from triplewire.broker.values.missing import DEFAULT_MISSING_VALUE_MARKERS, build_missing_value_pattern
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import (
     FILE_NAME_FIELD,
@@ -35,8 +36,9 @@ from triplewire.clients.historic.plan import (
     list_field_references,
     list_optional_fields,
 )
+from triplewire.clients.historic.units import find_column_units, find_stated_units, format_units
 
-from .header_lines import MAX_LINES_BELOW_NAMES, Header, find_full_names, normalize_name
+from .header_lines import HEADER_WARNINGS, MAX_LINES_BELOW_NAMES, Header, find_full_names, normalize_name
 
 if TYPE_CHECKING:
     from _csv import Reader
@@ -62,6 +64,7 @@ _MAX_KINDS_OF_CONTROL_CHARACTERS: Final = 3
 # Survey, or a zone with its offset.
 _TIME_COLUMN_LABEL_REGEX: Final = re.compile(r"[0-9]+[a-z]|\W*(?:UTC|GMT|[A-Z]\w+/[A-Za-z_/-]+) ?\(?[+-][0-9:.]+\W*")
 _POSITIONAL_NAME_REGEX: Final = re.compile(r".* \([0-9]+\)|column [0-9]+")
+_MISSING_TIME_REGEX: Final = re.compile(build_missing_value_pattern(DEFAULT_MISSING_VALUE_MARKERS))
 _NUMERIC_CELL_REGEX: Final = re.compile(r"\s*[+-]?[0-9][0-9., ]*(?:[eE][+-]?[0-9]+)?\s*")
 
 
@@ -77,6 +80,8 @@ class ExpectedColumns:
     times: frozenset[tuple[SourceFieldReference, TimeFormat]] = frozenset()
     has_short_rows: bool = False
     ordered_names: tuple[str, ...] = ()
+    units: frozenset[tuple[str, str]] = frozenset()
+    """Pairs of a column's name and the IRI of the unit that the mapping gives its numbers."""
 
     def count_required_cells(self, columns: Sequence[str], delimiter: str) -> int:
         """Return the fewest cells that a valid row can have.
@@ -155,9 +160,9 @@ def _list_layouts(lines: Sequence[str], delimiter: str, quote: str, expected: Ex
         if span:
             yield build_layout(max(span, key=ranks.__getitem__), span.stop, full_names)
         if len(full_names) < len(missing) and not may_select_by_position(missing):
-            ordered = [name for name in expected.ordered_names if name in missing]
-            unused = [index for index, name in enumerate(layout.columns[: len(table[main])]) if name not in names]
-            yield build_layout(main, len(layout.preamble_cells), layout.header.find_outdated_names(ordered, unused))
+            ordered = [name for name in expected.ordered_names if name not in expected.time_column_names - missing]
+            outdated = layout.header.find_outdated_names(ordered, layout.columns[: len(table[main])])
+            yield build_layout(main, len(layout.preamble_cells), outdated)
 
 
 def may_select_by_position(names: Iterable[str]) -> bool:
@@ -208,7 +213,33 @@ def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedCo
             "and this file has another header. Draft a mapping for it. If the columns still mean the same, write "
             f"expected_header = {json.dumps(layout.labels, ensure_ascii=False):.1000} under [source]"
         )
+    for doubt in _describe_doubts(layout, source, expected):
+        HEADER_WARNINGS.report(doubt)
     return layout
+
+
+def _describe_doubts(layout: CsvLayout, source: MappingSource, expected: ExpectedColumns) -> Iterator[str]:
+    """Yield a warning for each part of an accepted header by which readings may be lost or misread."""
+    for name, unit in sorted(expected.units):
+        if name in layout.columns:
+            stated = find_stated_units(layout.preamble_cells, layout.columns, name)
+            if stated and unit not in stated:
+                yield (
+                    f"a header gives the column {name!r} in {format_units(stated)}, but the mapping's `unit` is "
+                    f"{format_units([unit])}, and the numbers are not converted"
+                )
+    header = layout.header
+    for name, cells in zip(layout.columns, header.columns, strict=False):
+        for caption, cell in list(zip(header.columns[0], cells, strict=True))[header.main + 1 :]:
+            if name in expected.names and _NUMERIC_CELL_REGEX.fullmatch(cell) and cell not in name.split():
+                yield f"a line above the first time has numbers, but is skipped as a header. It starts with {caption!r}"
+    names = [cells[header.main] for cells in header.columns]
+    needed = header.select_needed_lines(range(len(names)), header.main)
+    keys = [[cells[at] for at in needed] for cells in header.columns]
+    for name, key, label, earlier in zip(names, keys, layout.labels, source.expected_header, strict=False):
+        # Only the position tells such columns apart, and other numbers can mean other heights or devices.
+        if keys.count(key) > 1 and earlier != name and re.findall(r"\d+", label) != re.findall(r"\d+", earlier):
+            yield f"the column {label!r} is read as {earlier!r}"
 
 
 def _has_many_control_characters(text: str) -> bool:
@@ -317,7 +348,7 @@ def _count_unit_rows(lines: Sequence[Sequence[str]], columns: Sequence[str], exp
         times = [row.get(name, "").strip() for name in expected.time_column_names]
         if any(re.search("[0-9]", time) and not _TIME_COLUMN_LABEL_REGEX.fullmatch(time) for time in times):
             return max(count, caption_count)
-        if takes_numbers or any(times):
+        if takes_numbers or not all(map(_MISSING_TIME_REGEX.match, times)):
             caption_count = number
         if not any(_NUMERIC_CELL_REGEX.fullmatch(row.get(name, "")) for name in expected.names):
             count = number
@@ -346,7 +377,10 @@ def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedC
     times -= {field.name for rule in mapping.rules if rule.source_name == source for field in rule.skip_if_null_fields}
     has_entities = any(isinstance(field, FilteredField) for field in list_optional_fields(mapping, source))
     ordered = tuple(name for name in dict.fromkeys(names) if name != FILE_NAME_FIELD)
-    return ExpectedColumns(frozenset(ordered), frozenset(times), frozenset(formatted_times), has_entities, ordered)
+    units = find_column_units(mapping, source)
+    return ExpectedColumns(
+        frozenset(ordered), frozenset(times), frozenset(formatted_times), has_entities, ordered, units
+    )
 
 
 def _iter_mapping_expressions(

@@ -24,7 +24,7 @@ _MAX_NAME_LINES: Final = 4
 # Matches `51 kWh`, `Total 51.5`, `14/05` and `May 2026`, but no name such as `Inverter 2`, `PM2.5` or `1/min`.
 _NUMBER_OR_DATE_REGEX: Final = re.compile(r"^\W*\d+(?![\w/])|(?<![\w.])\d+[-.,:/]\d|\b(?:19|20)\d\d\b")
 _PUNCTUATION_REGEX: Final = re.compile(r"[\s()\[\]\ufeff]+")
-_WARNINGS: Final = WarningLog()
+HEADER_WARNINGS: Final = WarningLog()
 
 
 class Header:
@@ -57,9 +57,11 @@ class Header:
             self._build_regex(index, needed, is_name=False).fullmatch(_pad(label)) for index, label in labels.items()
         )
 
-    def find_outdated_names(self, names: Sequence[str], indexes: Collection[int]) -> dict[int, str]:
-        """Return all `names` by index if they fit apart from a status or numbers, which 1.1.0 put into names."""
-        # That version could also take a status above the names for the main line.
+    def find_outdated_names(self, mapped: Sequence[str], columns: Sequence[str]) -> dict[int, str]:
+        """Return by index the `mapped` names that `columns` lack, if only a status or numbers in them differ."""
+        names = [name for name in mapped if name not in columns]
+        indexes = [index for index, name in enumerate(columns) if name not in mapped]
+        # Version 1.1.0 drafted such names, and could also take a status above the names for the main line.
         main = max([self.main, *self._word_lines], key=lambda at: bool(TIME_NAME_REGEX.match(self.columns[0][at])))
         needed = self.select_needed_lines(range(len(self.columns)), main)
         regexes = {index: self._build_regex(index, needed, is_name=True) for index in indexes}
@@ -68,12 +70,14 @@ class Header:
         result = dict(zip(indexes, names, strict=False))
         if len(indexes) != len(names) or self._has_moved_cells(result):
             return {}
+        is_in_order = list(mapped) == [name for name in starmap(result.get, enumerate(columns)) if name in mapped]
         for at, name in result.items():
-            has_rival = len(fitting[at]) > 1 and not re.search(r"\d", name)  # Only totals may be told apart by order.
+            # Only totals may be told apart by their order, and only if no other column has moved.
+            has_rival = len(fitting[at]) > 1 and not (is_in_order and re.search(r"\d", name))
             if name not in fitting[at] or has_rival or (name.endswith(")") and not self.unit_lines):
                 return {}
         for at, name in result.items():
-            _WARNINGS.report(f"the column {self.labels[at]!r} is read as {name!r}")
+            HEADER_WARNINGS.report(f"the column {self.labels[at]!r} is read as {name!r}")
         return result
 
     def _build_regex(self, index: int, needed: Collection[int], *, is_name: bool) -> re.Pattern[str]:

@@ -222,12 +222,60 @@ def test_status_that_tells_columns_apart_by_chance_is_no_part_of_a_name(tmp_path
 
 
 @pytest.mark.parametrize(
-    ("lines", "rejected_count"), [("Unit,kWh,kWh|Total,51.5,52.5", 0), ("Total,51.5,52.5", 0), (",51.5,52.5", 1)]
+    ("lines", "rejected_count"),
+    [("Unit,kWh,kWh|Total,51.5,52.5", 0), ("Total,51.5,52.5", 0), (",51.5,52.5", 1), ("n/a,1,2", 1)],
 )
 def test_totals_directly_above_the_rows_are_no_row_if_they_have_a_caption(tmp_path, lines, rejected_count):
     write_export(tmp_path / "may.csv", f"time,A,B|{lines}")
     preview = preview_files(read_mapping(write_mapping(tmp_path, ["A", "B"])))
     assert (len(preview.readings), len(preview.rejections)) == (4, rejected_count)
+
+
+@pytest.mark.parametrize(
+    ("header", "values", "caption"),
+    [("time,A,B|#REF!,1,2", ["A", "B"], "#REF!"), ("time,A,B|NaT,1,2|?,-,-", ["A", "B"], "NaT"),
+     ("time,T,T|--,1,2", ["T (1)", "T (2)"], "--")],
+)  # fmt: skip
+def test_first_row_that_is_taken_for_a_header_is_reported(tmp_path, caplog, header, values, caption):
+    assert len(read_properties(write_mapping(tmp_path, values), write_export(tmp_path / "may.csv", header))) == 2
+    assert any(repr(caption) in message for message in caplog.messages)
+
+
+@pytest.mark.parametrize(
+    ("header", "old", "new"),
+    [("time,Level,Tide|,{},m", "m", "cm"), ("Unit,{},kW|time,Gas,Heat", "kWh", "MWh"),
+     ("time,Sun,Wind|Status,ok,ok|Unit,{},kW", "W", "kW"), ("time,T,T|,{},degC|,Avg,Max", "degC", "degF")],
+)  # fmt: skip
+def test_changed_unit_in_a_line_of_units_is_reported_unless_the_mapping_converts(tmp_path, caplog, header, old, new):
+    mapping = tmp_path / "m.toml"
+    draft = draft_mapping(write_export(tmp_path / "may.csv", header.format(old))).text
+    june = write_export(tmp_path / "june.csv", header.format(new))
+    mapping.write_text(draft.replace("\nunit =", "\nfactor = 0.5\nunit =", 1))
+    read_properties(mapping, june)
+    mapping.write_text(draft)
+    read_properties(mapping, tmp_path / "may.csv")
+    assert not caplog.records
+    read_properties(mapping, june)
+    assert len(caplog.records) == 1
+
+
+def test_other_numbers_above_columns_that_nothing_else_tells_apart_are_reported(tmp_path, caplog):
+    mapping = tmp_path / "m.toml"
+    mapping.write_text(draft_mapping(write_export(tmp_path / "may.csv", ",Room 1.01,Room 1.02|time,T,T")).text)
+    read_properties(mapping, write_export(tmp_path / "june.csv", ",Room 1.01,Room 1.02|time,T,T|Status,new,new"))
+    assert not caplog.records
+    read_properties(mapping, write_export(tmp_path / "june.csv", ",Room 1.01,Room 2.07|time,T,T"))
+    (message,) = caplog.messages
+    assert "Room 2.07" in message and "Room 1.02" in message
+
+
+def test_outdated_names_are_not_told_apart_by_order_once_another_column_has_moved(tmp_path):
+    mapping, june = write_mapping(tmp_path, ["P 5 May", "P 11 May", "Level"]), tmp_path / "june.csv"
+    june.write_text("time,P,P,Level\nChecked,5 June,11 June,16 June\n2026-06-14T01:00:00Z,1,2,3\n")
+    assert read_properties(mapping, june) == {(1, "p0", ""), (2, "p1", ""), (3, "p2", "")}
+    june.write_text("time,Level,P,P\nChecked,16 June,11 June,5 June\n2026-06-14T01:00:00Z,3,2,1\n")
+    with pytest.raises(SourceError):
+        read_properties(mapping, june)
 
 
 def test_rows_of_a_file_without_any_time_are_rejected_and_not_taken_for_totals(tmp_path):
