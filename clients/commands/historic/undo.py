@@ -85,6 +85,11 @@ def _undo_import(id_: str, destination: LoadDestination, client: SparqlClient) -
         if counts.restored_results:
             summary += f", {format_count(counts.restored_results, 'result')} restored"
         has_changes = counts.removed_quads or counts.restored_results
+        if counts.lost_ids and has_changes:
+            print_warning(
+                f"this copy of the dataset has nothing that the later imports {' '.join(counts.lost_ids)} have added, "
+                "so the undo has not kept the readings that they share. If you need those, import their files again"
+            )
         if counts.undecided_observations:
             outcome = f"is only partly undone ({summary})" if has_changes else "is not undone, and nothing has changed"
             raise click.ClickException(

@@ -70,12 +70,16 @@ _PREDICATES_THAT_VALUES_NEED: Final = frozenset(
 
 
 class UndoCounts(NamedTuple):
-    """The outcome of an undo. The `undecided_observations` stay, because `undecided_ids` may have stated them too."""
+    """The outcome of an undo. The `undecided_observations` stay, because `undecided_ids` may have stated them too.
+
+    The `lost_ids` are later, overlapping imports into the dataset's origin, of which this copy has no trace.
+    """
 
     removed_quads: int
     restored_results: int
     undecided_observations: int
     undecided_ids: Sequence[str]
+    lost_ids: Sequence[str]
 
 
 def record_overlap(
@@ -202,28 +206,43 @@ def undo_import(
     for later in later_records:
         owned -= _transfer_shared_lines(owned, later)
     removed_count = _Remover(owned, withdrawal.kept_quads, lookup).remove_readings(record)
-    return UndoCounts(removed_count, len(corrections), len(undecided), [other.id for other in undecided_records])
+    undecided_ids = [other.id for other in undecided_records]
+    lost_ids = _list_lost_ids(record, all_records, lookup.facts.id)
+    return UndoCounts(removed_count, len(corrections), len(undecided), undecided_ids, lost_ids)
+
+
+def _list_lost_ids(record: ImportRecord, all_records: Sequence[ImportRecord], dataset_id: str) -> list[str]:
+    """Return the IDs of the later imports that overlap `record` in its other datasets, but are not in this one."""
+    other_ids = set(record.read_dataset_ids()) - {dataset_id}
+    absent = [other for other in all_records if other.has_reached(dataset_id) is False]
+    candidates = [other for other in absent if other_ids.intersection(other.read_dataset_ids())]
+    return [other.id for other in _list_overlapping_imports(record, candidates)]
 
 
 def _list_later_imports(
     record: ImportRecord, all_records: Sequence[ImportRecord], dataset_id: str, url: str
 ) -> tuple[list[ImportRecord], list[ImportRecord]]:
     """Return the later imports that overlap `record`: those that have reached the dataset, and those that may have."""
+    own_ids = record.read_dataset_ids()
+    reached, undecided = [], []
+    for other in _list_overlapping_imports(record, all_records):
+        if has_reached := other.has_reached(dataset_id or own_ids[-1], record.destination, url):
+            reached.append(other)
+        elif has_reached is None:
+            undecided.append(other)
+    return reached, undecided
+
+
+def _list_overlapping_imports(record: ImportRecord, all_records: Sequence[ImportRecord]) -> list[ImportRecord]:
+    """Return the later imports that share a line with `record`, in the order of their last runs."""
     candidates = [
         other
         for other in all_records
         if other.last_run_ns > record.created_ns and other.content_key != record.content_key and not other.history
     ]
-    own_ids = record.read_dataset_ids()
     own_lines = _hash_lines(record.read_readings()) if candidates else set()
-    reached, undecided = [], []
-    for other in sorted(candidates, key=lambda other: other.last_run_ns):  # The first one inherits a shared line.
-        if not own_lines.isdisjoint(_hash_all_lines(other)):
-            if has_reached := other.has_reached(dataset_id or own_ids[-1], record.destination, url):
-                reached.append(other)
-            elif has_reached is None:
-                undecided.append(other)
-    return reached, undecided
+    candidates.sort(key=lambda other: other.last_run_ns)  # The first one inherits a shared line.
+    return [other for other in candidates if not own_lines.isdisjoint(_hash_all_lines(other))]
 
 
 def _transfer_shared_lines(owned: set[int], later: ImportRecord) -> set[int]:

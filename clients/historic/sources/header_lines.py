@@ -18,7 +18,7 @@ from typing import Final
 from triplewire.clients.historic.units import measure_unit_fraction
 from triplewire.clients.protocol.broker_warnings import WarningLog
 
-TIME_NAME_REGEX: Final = re.compile(r"\W*(?:time|date|zeit|datum)(?! ?zone)", re.IGNORECASE)
+TIME_NAME_REGEX: Final = re.compile(r"\W*(?:time|date|zeit|datum)(?! ?(?:zone|step|range))", re.IGNORECASE)
 MAX_LINES_BELOW_NAMES: Final = 6
 _MAX_NAME_LINES: Final = 4
 # Matches `51 kWh`, `Total 51.5`, `14/05` and `May 2026`, but no name such as `Inverter 2`, `PM2.5` or `1/min`.

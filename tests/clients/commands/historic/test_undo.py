@@ -293,6 +293,18 @@ def test_lines_that_an_undo_has_left_are_no_trace_of_an_import_that_a_restore_ha
     assert list_values(site) == [9]
 
 
+def test_undo_in_a_copy_names_a_later_import_whose_only_new_value_was_replaced_by_hand(site, monkeypatch):
+    first_id = import_values(site, "a", {1: 1, 2: 2})
+    second_id = import_values(site, "b", {1: 1, 2: 22})
+    set_value(site, 22, 5)
+    monkeypatch.setattr(SparqlClient, "dataset_facts", lambda _: DatasetFacts("moved", has_union=False))
+    site.capsys.readouterr()
+    assert site.run("undo", first_id) == 0
+    assert second_id in site.capsys.readouterr().err
+    import_values(site, "b", {1: 1, 2: 22})
+    assert list_values(site) == [1, 22]
+
+
 def test_undo_in_an_older_backup_says_how_to_forget_the_import_that_it_lacks(site, monkeypatch):
     for name, hour in ("a", 2), ("b", 3):
         Path(f"{name}.csv").write_text(f"room,time,t\nlab,2024-07-01 01:00,1\nlab,2024-07-01 0{hour}:00,9\n")

@@ -278,6 +278,13 @@ def test_outdated_names_are_not_told_apart_by_order_once_another_column_has_move
         read_properties(mapping, june)
 
 
+@pytest.mark.parametrize("metadata", ["Time step,hourly,mean", "Date range,From,To"])
+def test_metadata_about_the_times_is_not_taken_for_the_names(tmp_path, metadata):
+    may = write_export(tmp_path / "may.csv", f"{metadata}|Position,17.5,3.5|Fecha,Level,Flow")
+    (tmp_path / "m.toml").write_text(draft_mapping(may).text)
+    assert read_properties(tmp_path / "m.toml", may) == {(1.5, "Level", ""), (2.5, "Flow", "")}
+
+
 def test_rows_of_a_file_without_any_time_are_rejected_and_not_taken_for_totals(tmp_path):
     (tmp_path / "may.csv").write_text("time,A,B\nMonday,1.5,2.5\n")
     assert preview_files(read_mapping(write_mapping(tmp_path, ["A", "B"]))).rejections
