@@ -163,8 +163,9 @@ def compare_brokers(leader, follower):
 def measure_size(folder, table):
     """Fill the table, and return the CPU time of an order under the subscriptions in ms."""
     table.add("load", *folder.build_once(folder.leader, folder.load))
-    table.add("size on disk", None, None, folder.measure_leader_mb())
     run = Run(folder, table)
+    run.start(folder.leader)[0].close()  # after a load, the store may still rewrite files in the background
+    table.add("size on disk", None, None, folder.measure_leader_mb())
     leader, cost = run.start(folder.leader)
     with closing(leader):
         table.add("start", *cost)
