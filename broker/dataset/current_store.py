@@ -41,6 +41,10 @@ from .lookup_cache import LookupCache
 _DUMP_BUFFER_BYTES = 1024 * 1024
 
 
+class StoreClosing(StoreError):
+    """Background work on the store has been canceled, because the broker is shutting down."""
+
+
 class OxigraphStoreHolder:
     """A replaceable reference to the Oxigraph store, shared by the parts of a `Dataset`.
 
@@ -147,9 +151,9 @@ class OxigraphStoreHolder:
             listener()
 
     def raise_if_closing(self) -> None:
-        """Raise `StoreError` if the broker is shutting down."""
+        """Raise `StoreClosing` if the broker is shutting down."""
         if self.is_closing:
-            raise StoreError("the broker is shutting down")
+            raise StoreClosing("the broker is shutting down")
 
     def write_snapshot_draft(self, directory: Path, store: pyoxigraph.Store, sequence: int) -> SnapshotDraft:
         """Write the data files of a snapshot of `store`, without the manifest. Do not call this on the core thread."""

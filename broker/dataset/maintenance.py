@@ -12,6 +12,7 @@ from triplewire.broker.model import QuadDelta
 
 from .churn import DeletedQuadTracker
 from .compaction import MemoryStoreCompactor
+from .current_store import StoreClosing
 from .disk_copy import DiskCopy
 from .persistence import DurableWriter
 
@@ -168,6 +169,9 @@ class DatasetMaintenance:
         """Run a task and return whether it succeeded. Log a failure unless it repeats the previous one."""
         try:
             task()
+        except StoreClosing:
+            log.info("%s has been canceled", description)
+            return False
         except Exception as error:
             reason = f"{type(error).__name__}: {error!s:.300}"
             if isinstance(error, StoreError):

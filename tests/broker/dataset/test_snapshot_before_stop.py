@@ -46,7 +46,7 @@ def test_stop_writes_a_snapshot_only_if_the_start_would_replay_much(open_data, t
         assert frozenset(dataset.store) == replacement(count).inserted
 
 
-def test_stop_does_not_wait_for_the_rest_of_a_snapshot_on_disk(open_data, tmp_path, monkeypatch):
+def test_stop_does_not_wait_for_the_rest_of_a_snapshot_on_disk(open_data, tmp_path, monkeypatch, caplog):
     monkeypatch.setattr(snapshot_writer, "_COMPRESSION_BUFFER_BYTES", 1)
     monkeypatch.setattr(snapshot_writer, "_UNCOMPRESSED_BYTES_PER_PART_FILE", 1)
     quads = frozenset(Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(number)) for number in range(2000))
@@ -62,6 +62,7 @@ def test_stop_does_not_wait_for_the_rest_of_a_snapshot_on_disk(open_data, tmp_pa
         monkeypatch.setattr(snapshot_writer, "write_and_fsync", begin_to_stop)
         dataset.run_maintenance()
     assert (len(written_paths), list((tmp_path / SNAPSHOTS_FOLDER).iterdir())) == (1, [])
+    assert "ERROR" not in [record.levelname for record in caplog.records]
     with open_data("disk") as dataset:
         assert frozenset(dataset.store) == quads
 
