@@ -168,7 +168,7 @@ def test_query_waiting_for_the_store_lock_fails_at_its_deadline(memory):
 def test_query_that_times_out_waiting_for_the_disk_store_lock_leaves_no_process(tmp_path):
     before = children()
     world = World(tmp_path / "store", [])
-    with world.quiet, pytest.raises(DeadlineExceeded):
+    with world.write_lock, pytest.raises(DeadlineExceeded):
         world.answer("ASK {}", check=deadline(0.1))
     assert children() == before
     assert world.answer("ASK {}", CSV_RESULTS_FORMAT) == b"true"
@@ -181,7 +181,8 @@ def test_query_fails_while_the_store_files_are_missing_and_succeeds_once_they_ex
     import pyoxigraph
 
     world = World(tmp_path / "store", [])
-    world.source._store_path, world.source._create_private_store_copy = tmp_path / "other", lambda _: False
+    copier = world.source._copier
+    copier.store_path, copier._try_back_up = tmp_path / "other", lambda _: False
     with pytest.raises(OSError, match="No such file"):
         world.answer("ASK {}")
     store = pyoxigraph.Store(str(tmp_path / "other"))

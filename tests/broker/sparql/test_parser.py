@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from random import Random
 
 import pytest
@@ -129,7 +130,10 @@ def accepted_by_parser(text, is_update):
 @pytest.mark.needs_data("w3c")
 @pytest.mark.hypothesis
 def test_parser_and_oxigraph_agree_on_w3c_queries_with_a_token_dropped_or_doubled():
-    """Oxigraph is known to be more lenient in updates, and about a space after the sign of a number."""
+    """Oxigraph is known to be more lenient in updates, and about a space after the sign of a number.
+
+    It refuses a variable that is selected twice, which the standard allows.
+    """
     rng = Random(0)
     texts = [path.read_text(encoding="utf-8", errors="replace") for path in sorted(W3C_DATA.rglob("*.rq"))]
     texts = [
@@ -147,4 +151,7 @@ def test_parser_and_oxigraph_agree_on_w3c_queries_with_a_token_dropped_or_double
                 )
             ],
         )
+        projection = re.split("(?i)SELECT", text[: token.start_offset])[-1]
+        if token.text[0] in "?$" and "{" not in projection and projection.count("(") == projection.count(")"):
+            continue
         assert accepted_by_parser(changed, False) == accepted_by_oxigraph(changed, False), changed

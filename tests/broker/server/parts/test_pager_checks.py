@@ -7,6 +7,7 @@ from support.alarms import TOO_WARM, in_any_graph
 from support.guide import read_settings
 
 from triplewire.broker.config import Config, build_section
+from triplewire.broker.config.short_form import add_input_histories
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.server.settings.checking import check_settings
 
@@ -79,6 +80,6 @@ def test_invalid_pager_keeps_its_own_error(mistake):
 @pytest.mark.slow
 @pytest.mark.parametrize("page", ["use/alarms.md", "use/on-call.md"])
 def test_pagers_of_the_manual_get_no_warning_and_outlast_a_404(page):
-    config = build_section(Config, read_settings(page))
+    config = add_input_histories(build_section(Config, read_settings(page)))
     assert not check_settings(config).warnings
     assert {output.not_found_s for output in config.outputs.values()} == {0}
