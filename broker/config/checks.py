@@ -60,7 +60,8 @@ def _check_follower(config: Config) -> None:
     if config.is_copy and config.store.data and config.store.engine != "disk":
         setting = "follow.url" if config.follow.url else "journal.kafka"
         raise ConfigError(
-            f'{setting} excludes store.data unless store.engine = "disk": a copy in memory is fetched at each start'
+            f'{setting} excludes store.data unless store.engine = "disk": add --set store.engine=disk, or leave out '
+            "--data to fetch a copy into memory at each start"
         )
 
 

@@ -69,11 +69,11 @@ class HistoryDestination:
             click.UsageError: An option or the mapping's language does not apply to a history.
             ClientError: The history does not exist, or the mapping does not fit it.
         """
+        if broker.data is not None:
+            raise click.UsageError(f"--history needs a running broker, and none runs on --data {broker.data}")
         for option in _OPTIONS_FOR_QUADS:
             if is_option_given(option):
                 raise click.UsageError(f"--history cannot be combined with --{option.replace('_', '-')}")
-        if broker.data is not None:
-            raise click.UsageError(f"--history needs a running broker, and none runs on --data {broker.data}")
         if mapping_file.suffix.lower() != ".toml":
             raise click.UsageError("--history needs a short mapping (.toml), which names the sensor, time and value")
         with broker.create_client() as client:
