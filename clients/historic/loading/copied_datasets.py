@@ -16,7 +16,9 @@ from itertools import chain, islice, takewhile
 from typing import Final
 from urllib.parse import urlsplit
 
-from .corrections import HAS_RESULT, NUMERIC_VALUE, SIMPLE_RESULT
+from pyoxigraph import Quad
+
+from .corrections import HAS_RESULT, NUMERIC_VALUE, SIMPLE_RESULT, UNIT
 from .import_log import ImportRecord
 from .stored_readings import QuadLookup, batch_readings, fetch_subjects, parse_lines
 
@@ -79,7 +81,7 @@ def _has_added_line(
     """Return whether the dataset has a line that an import has added, and that is in none of the `known` imports.
 
     An import can bring back a value of an `earlier` one. Such a line counts only if the import has added no others.
-    In a dataset that is known, only values count, because the undo of another import can have left the other lines.
+    In a dataset that is known, only results count, because the undo of another import can have left the other lines.
     """
     if not record.knows_present_lines:
         return False
@@ -88,10 +90,8 @@ def _has_added_line(
     for batch in islice(batch_readings(record.read_owned_readings()), max_batches):
         added.update(map(hash, chain.from_iterable(batch)))
         if (quads := fetch_subjects(batch, lookup)) is not None:
-            lines = {line: quad for line, quad in parse_lines(batch).items() if quad in quads}
-            stored.update(
-                hash(line) for line, quad in lines.items() if not known or quad.predicate in _VALUE_PREDICATES
-            )
+            lines = _select_results(parse_lines(batch)) if known else parse_lines(batch)
+            stored.update(hash(line) for line, quad in lines.items() if quad in quads)
         if stored and not (known or earlier):
             return True
     for other in known:
@@ -101,6 +101,14 @@ def _has_added_line(
         if stored:
             added.difference_update(_hash_readings(other))
     return not stored.isdisjoint(added or stored)
+
+
+def _select_results(lines: dict[bytes, Quad]) -> dict[bytes, Quad]:
+    """Return the lines that state a value, and those that correct only a quantity's unit."""
+    values = {line: quad for line, quad in lines.items() if quad.predicate in _VALUE_PREDICATES}
+    subjects = {quad.subject for quad in values.values()}
+    units = {line: quad for line, quad in lines.items() if quad.predicate == UNIT and quad.subject not in subjects}
+    return values | units
 
 
 def _hash_readings(record: ImportRecord) -> Iterator[int]:

@@ -52,9 +52,9 @@ from .stored_readings import (
 HAS_RESULT: Final = NamedNode(f"{SOSA}hasResult")
 SIMPLE_RESULT: Final = NamedNode(f"{SOSA}hasSimpleResult")
 NUMERIC_VALUE: Final = NamedNode(f"{QUDT}numericValue")
-_UNIT: Final = NamedNode(f"{QUDT}unit")
+UNIT: Final = NamedNode(f"{QUDT}unit")
 _QUANTITY_CLASS: Final = (NamedNode(f"{RDF}type"), NamedNode(f"{QUDT}QuantityValue"))
-_SINGLE_VALUED_PREDICATES: Final = (SIMPLE_RESULT, HAS_RESULT, NUMERIC_VALUE, _UNIT)
+_SINGLE_VALUED_PREDICATES: Final = (SIMPLE_RESULT, HAS_RESULT, NUMERIC_VALUE, UNIT)
 _OWN_QUANTITY_RENAMING: Final = ("observation/", "result/")
 _NUMBER_REGEX: Final = re.compile(r"[+-]?[0-9]+(?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?")
 _OBSERVATIONS_PER_QUERY: Final = 1000
@@ -168,7 +168,7 @@ def _has_same_unit(link: Quad, old: Result, new: Result) -> bool:
     """Return whether the quantity at the end of a link in `old` has the unit of a quantity in `new`, or both none."""
 
     def find_units(link: Quad, result: Result) -> set[object]:
-        return {quad.object for quad in result if (quad.subject, quad.predicate) == (link.object, _UNIT)}
+        return {quad.object for quad in result if (quad.subject, quad.predicate) == (link.object, UNIT)}
 
     return any(find_units(other, new) == find_units(link, old) for other in _select_links(new))
 
@@ -224,7 +224,7 @@ def build_removal(triples: Sequence[tuple[str, ...]]) -> str:
         for subject, predicate, value in triples
         if predicate == simple_result
     )
-    quantity = f"?o {link} ?r . ?r a {_QUANTITY_CLASS[1]} ; {NUMERIC_VALUE} ?number ; {_UNIT} ?unit"
+    quantity = f"?o {link} ?r . ?r a {_QUANTITY_CLASS[1]} ; {NUMERIC_VALUE} ?number ; {UNIT} ?unit"
     is_own = 'REPLACE(STR(?o), "{0}", "{1}") = REPLACE(STR(?r), "{0}", "{1}")'.format(*_OWN_QUANTITY_RENAMING)
     return (
         f"DELETE {{ ?o {simple_result} ?old . {quantity} }} WHERE {{ VALUES (?o ?new) {{ {rows} }} "
@@ -282,7 +282,7 @@ def _can_be_deleted(quad: Quad) -> bool:
 
 
 def _describes_quantity(quad: Quad) -> bool:
-    if quad.predicate in (NUMERIC_VALUE, _UNIT):
+    if quad.predicate in (NUMERIC_VALUE, UNIT):
         return _can_be_deleted(quad)
     return (quad.predicate, quad.object) == _QUANTITY_CLASS
 

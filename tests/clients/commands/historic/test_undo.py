@@ -305,6 +305,21 @@ def test_undo_in_a_copy_names_a_later_import_whose_only_new_value_was_replaced_b
     assert list_values(site) == [1, 22]
 
 
+def test_import_that_has_corrected_only_the_unit_keeps_its_readings_in_a_copy(site, monkeypatch):
+    Path("celsius.toml").write_text(Path("utc.toml").read_text("utf-8").replace("°F", "°C"), "utf-8")
+    Path("a.csv").write_text("room,time,t\nlab,2024-07-01 01:00,21\n")
+    site.import_file("a", "utc")
+    site.import_file("a", "celsius")
+    wrong_id, _ = site.list_ids()
+    monkeypatch.setattr(SparqlClient, "dataset_facts", lambda _: DatasetFacts("moved", has_union=False))
+    # Version 1.1.0 has recorded imports into a copy without a search for the earlier ones.
+    monkeypatch.setattr(ImportRecorder, "recognize_earlier_imports", lambda *_: None)
+    import_values(site, "later", {5: 30})
+    assert site.run("undo", wrong_id) == 0
+    assert list_values(site) == [21, 30]
+    assert site.client.ask("ASK { ?result ?p <http://qudt.org/vocab/unit/DEG_C> }")
+
+
 def test_undo_in_an_older_backup_says_how_to_forget_the_import_that_it_lacks(site, monkeypatch):
     for name, hour in ("a", 2), ("b", 3):
         Path(f"{name}.csv").write_text(f"room,time,t\nlab,2024-07-01 01:00,1\nlab,2024-07-01 0{hour}:00,9\n")
