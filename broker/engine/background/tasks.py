@@ -80,6 +80,7 @@ class BackgroundQueryTask(ABC):
         self._query = query
         self._timeout_s = timeout_s
         self._started_at: float | None = None
+        self._is_second_attempt = False
         self._is_canceled = False
         self._dataset_snapshot: DatasetSnapshot | None = take_snapshot(self._raise_if_canceled_or_timed_out)
         self._snapshot_time_ns = self._dataset_snapshot.now_ns
@@ -108,7 +109,9 @@ class BackgroundQueryTask(ABC):
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
         """Evaluate the task's queries on an evaluator thread, and store their results."""
 
-    def _restart_timeout(self, share: float = 1.0) -> None:
+    def _restart_timeout(self, *, is_second_attempt: bool = False) -> None:
+        self._is_second_attempt = is_second_attempt
+        share = _TIMEOUT_SHARE_OF_SECOND_ATTEMPT if is_second_attempt else 1.0
         self._started_at = time.monotonic() - (1 - share) * self._timeout_s
 
     def _raise_if_canceled_or_timed_out(self) -> None:
@@ -119,8 +122,9 @@ class BackgroundQueryTask(ABC):
         if self.is_short and elapsed_s > _MAX_TRIAL_DURATION_S:
             raise EvaluationTooSlow("the query takes too long for a trial")
         if elapsed_s > self._timeout_s:
+            work = "the start of the subscription" if self._is_second_attempt else "the query"
             raise DeadlineExceeded(
-                f"the query ran longer than {self._timeout_s:g} s (limits.query_s): "
+                f"{work} ran longer than {self._timeout_s:g} s (limits.query_s): "
                 f"{_suggest_faster_query(self._query)}; otherwise raise that setting"
             )
 
@@ -241,7 +245,7 @@ class FullEvaluationTask(BackgroundQueryTask):
 
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
         for group in self.query_groups:
-            self._restart_timeout(_TIMEOUT_SHARE_OF_SECOND_ATTEMPT if group.has_timed_out else 1.0)
+            self._restart_timeout(is_second_attempt=group.has_timed_out)
             group.has_timed_out = False
             self.current_query_group = group
             self._query = group.query

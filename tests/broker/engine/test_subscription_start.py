@@ -179,6 +179,7 @@ def test_client_whose_state_times_out_waits_only_briefly_for_a_full_evaluation( 
         broker.tasks[0].run()
         broker.take(OffloadedTaskDone(broker.tasks.pop(0)))
     assert (len(broker.results_by_spuid), len(broker.timeout_errors)) == (is_served, not is_served)
+    assert all("subscription" in error.description for error in broker.timeout_errors)  # its query alone may be in time
 
 
 def test_rules_load_a_query_about_one_resource_in_the_background_too(broker, monkeypatch):
