@@ -7,8 +7,6 @@ import unicodedata
 from collections.abc import Iterable, Sequence
 from typing import Final
 
-from .plan import ConstantTerm, MappingPlan, NumberFormat, SourceFieldReference
-
 QUDT = "http://qudt.org/schema/qudt/"
 QUDT_UNIT = "http://qudt.org/vocab/unit/"
 
@@ -136,33 +134,12 @@ def measure_unit_fraction(record: Sequence[str]) -> float:
     return unit_count / max(1, len(labels))
 
 
+def is_unit_line(record: Sequence[str]) -> bool:
+    """Return whether a line has mostly units, which are not all single letters or digits as in `Station,A`."""
+    has_distinct_symbol = any(len(cell) > 1 or not cell.isalnum() for cell in map(str.strip, record[1:]) if cell)
+    return has_distinct_symbol and measure_unit_fraction(record) > 0.5
+
+
 def format_units(iris: Iterable[str]) -> str:
     """Join the symbols of some units for a message."""
     return " and ".join(sorted(SYMBOL_BY_UNIT_IRI.get(iri, iri) for iri in iris))
-
-
-def find_stated_units(lines: Iterable[Sequence[str]], columns: Sequence[str], name: str) -> set[str]:
-    """Return the IRIs of the known units that the lines of a header state for the column `name`."""
-    index = columns.index(name)
-    cells = (line[index].strip() for line in lines if index < len(line) and measure_unit_fraction(line) > 0.5)
-    symbols = (normalize_unit_symbol(cell) for cell in cells if cell != name)
-    return {UNIT_IRI_BY_SYMBOL[symbol] for symbol in symbols if symbol in UNIT_IRI_BY_SYMBOL}
-
-
-def find_column_units(mapping: MappingPlan, source: str) -> frozenset[tuple[str, str]]:
-    """Return each column whose numbers a mapping does not convert, with the IRI of the unit that it gives them."""
-    objects = {
-        (rule.subject, rule.predicate.expression.value): rule.object
-        for rule in mapping.rules
-        if rule.source_name == source and isinstance(rule.predicate.expression, ConstantTerm)
-    }
-    pairs = set()
-    for (subject, predicate), value in objects.items():
-        unit = objects.get((subject, f"{QUDT}unit"))
-        if predicate != f"{QUDT}numericValue" or unit is None:
-            continue
-        if isinstance(number := value.value_format, NumberFormat) and (number.scale_factor or number.offset):
-            continue
-        if isinstance(value.expression, SourceFieldReference) and isinstance(unit.expression, ConstantTerm):
-            pairs.add((value.expression.name, unit.expression.value))
-    return frozenset(pairs)

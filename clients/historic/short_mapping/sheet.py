@@ -32,7 +32,7 @@ from triplewire.clients.historic.sources.header_lines import TIME_NAME_REGEX, He
 from triplewire.clients.historic.sources.spreadsheets import UNCALCULATED_FORMULA
 from triplewire.clients.historic.sources.stacked_tables import find_labeled_sensor_name
 from triplewire.clients.historic.sources.unpacked import open_source_file
-from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL, measure_unit_fraction
+from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL, is_unit_line, measure_unit_fraction
 
 GROUPING_CHARACTERS: Final = " \u00a0\u202f'\u2019"
 """The thousands separators that cannot be decimal separators."""
@@ -367,7 +367,7 @@ def _parse_with_delimiter(lines: list[str], delimiter: str, encoding: str, named
         rows,
         short_names=make_unique_column_names(header) if full_names else (),
         metadata_above_header=_parse_metadata_above_header(above),
-        unit_line=next((line for line in (*below, *above[-1:]) if len(line) == width and _is_unit_line(line)), ()),
+        unit_line=next((line for line in (*below, *above[-1:]) if len(line) == width and is_unit_line(line)), ()),
     )
 
 
@@ -435,7 +435,7 @@ def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
 def _choose_header(lines: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
     """Choose the header among the lines above the data. A line of units yields to a line of names above or below it."""
     # The header may be the last comment, or the last but one if a comment with units follows.
-    last_comments = lines[-2 if _is_unit_line(lines[-1]) else -1 :]
+    last_comments = lines[-2 if is_unit_line(lines[-1]) else -1 :]
     lines = [line for line in lines if len(line[0]) < 2 or not line[0].startswith("#")] or last_comments
     # Station metadata may form a separate table above the header. Numbers below the name of the time are totals.
     end = max((at for at, line in enumerate(lines) if TIME_NAME_REGEX.match(line[0])), default=None)
@@ -458,12 +458,6 @@ def _choose_header(lines: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
 def _is_name_and_value(record: Sequence[str]) -> bool:
     """Return whether a line states a sensor or a time, and so is not the header of a table with two columns."""
     return bool(find_labeled_sensor_name(record)) or (not any(record[2:]) and has_time_cell(record))
-
-
-def _is_unit_line(record: Sequence[str]) -> bool:
-    """Return whether a line has mostly units, which are not all single letters or digits as in `Station,A`."""
-    has_distinct_symbol = any(len(cell) > 1 or not cell.isalnum() for cell in map(str.strip, record[1:]) if cell)
-    return has_distinct_symbol and measure_unit_fraction(record) > 0.5
 
 
 def _score_header_candidate(record: Sequence[str]) -> tuple[bool, int, bool]:

@@ -18,7 +18,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from io import StringIO
-from itertools import islice
+from itertools import chain, islice, repeat, takewhile
 from typing import TYPE_CHECKING, Any, Final
 
 from triplewire.broker.values.missing import DEFAULT_MISSING_VALUE_MARKERS, build_missing_value_pattern
@@ -36,9 +36,10 @@ from triplewire.clients.historic.plan import (
     list_field_references,
     list_optional_fields,
 )
-from triplewire.clients.historic.units import find_column_units, find_stated_units, format_units
+from triplewire.clients.historic.units import is_unit_line
 
 from .header_lines import HEADER_WARNINGS, MAX_LINES_BELOW_NAMES, Header, find_full_names, normalize_name
+from .unit_check import describe_contradicting_units, find_column_units
 
 if TYPE_CHECKING:
     from _csv import Reader
@@ -80,6 +81,8 @@ class ExpectedColumns:
     times: frozenset[tuple[SourceFieldReference, TimeFormat]] = frozenset()
     has_short_rows: bool = False
     ordered_names: tuple[str, ...] = ()
+    key_names: frozenset[str] = frozenset()
+    """The columns that identify a reading, such as its time and sensor. The mapping's order says nothing about them."""
     units: frozenset[tuple[str, str]] = frozenset()
     """Pairs of a column's name and the IRI of the unit that the mapping gives its numbers."""
 
@@ -160,7 +163,7 @@ def _list_layouts(lines: Sequence[str], delimiter: str, quote: str, expected: Ex
         if span:
             yield build_layout(max(span, key=ranks.__getitem__), span.stop, full_names)
         if len(full_names) < len(missing) and not may_select_by_position(missing):
-            ordered = [name for name in expected.ordered_names if name not in expected.time_column_names - missing]
+            ordered = [name for name in expected.ordered_names if name not in expected.key_names - missing]
             outdated = layout.header.find_outdated_names(ordered, layout.columns[: len(table[main])])
             yield build_layout(main, len(layout.preamble_cells), outdated)
 
@@ -220,19 +223,15 @@ def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedCo
 
 def _describe_doubts(layout: CsvLayout, source: MappingSource, expected: ExpectedColumns) -> Iterator[str]:
     """Yield a warning for each part of an accepted header by which readings may be lost or misread."""
-    for name, unit in sorted(expected.units):
-        if name in layout.columns:
-            stated = find_stated_units(layout.preamble_cells, layout.columns, name)
-            if stated and unit not in stated:
-                yield (
-                    f"a header gives the column {name!r} in {format_units(stated)}, but the mapping's `unit` is "
-                    f"{format_units([unit])}, and the numbers are not converted"
-                )
     header = layout.header
-    for name, cells in zip(layout.columns, header.columns, strict=False):
-        for caption, cell in list(zip(header.columns[0], cells, strict=True))[header.main + 1 :]:
-            if name in expected.names and _NUMERIC_CELL_REGEX.fullmatch(cell) and cell not in name.split():
-                yield f"a line above the first time has numbers, but is skipped as a header. It starts with {caption!r}"
+    columns = layout.columns[: len(header.columns)]
+    yield from describe_contradicting_units(layout.preamble_cells, columns, expected.units)
+    # No row comes before a line of units, or has the numbers that the mapping expects in the header.
+    lines = list(zip(*header.columns, strict=True))
+    for line in takewhile(lambda line: not is_unit_line(line), reversed(lines[header.main + 1 :])):
+        for name, cell, label in zip(columns, line, chain(source.expected_header, repeat("")), strict=False):
+            if name in expected.names and _NUMERIC_CELL_REGEX.fullmatch(cell) and cell not in f"{name} {label}".split():
+                yield f"a line above the first time has numbers, but is skipped as a header. It starts with {line[0]!r}"
     names = [cells[header.main] for cells in header.columns]
     needed = header.select_needed_lines(range(len(names)), header.main)
     keys = [[cells[at] for at in needed] for cells in header.columns]
@@ -377,9 +376,11 @@ def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedC
     times -= {field.name for rule in mapping.rules if rule.source_name == source for field in rule.skip_if_null_fields}
     has_entities = any(isinstance(field, FilteredField) for field in list_optional_fields(mapping, source))
     ordered = tuple(name for name in dict.fromkeys(names) if name != FILE_NAME_FIELD)
+    subjects = (rule.subject.expression for rule in mapping.rules if rule.source_name == source)
+    keys = frozenset(times).union(field.name for subject in subjects for field in list_field_references(subject))
     units = find_column_units(mapping, source)
     return ExpectedColumns(
-        frozenset(ordered), frozenset(times), frozenset(formatted_times), has_entities, ordered, units
+        frozenset(ordered), frozenset(times), frozenset(formatted_times), has_entities, ordered, keys, units
     )
 
 

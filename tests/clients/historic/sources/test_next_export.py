@@ -1,6 +1,7 @@
 """Next month's export is read with this month's mapping, unless its columns have really moved."""
 
 import json
+import re
 from dataclasses import dataclass
 from random import Random
 from urllib.parse import unquote
@@ -237,14 +238,16 @@ def test_totals_directly_above_the_rows_are_no_row_if_they_have_a_caption(tmp_pa
      ("time,T,T|--,1,2", ["T (1)", "T (2)"], "--")],
 )  # fmt: skip
 def test_first_row_that_is_taken_for_a_header_is_reported(tmp_path, caplog, header, values, caption):
-    assert len(read_properties(write_mapping(tmp_path, values), write_export(tmp_path / "may.csv", header))) == 2
+    mapping = write_mapping(tmp_path, values, expected_header=header.partition("|")[0].split(","))
+    assert len(read_properties(mapping, write_export(tmp_path / "may.csv", header))) == 2
     assert any(repr(caption) in message for message in caplog.messages)
 
 
 @pytest.mark.parametrize(
     ("header", "old", "new"),
     [("time,Level,Tide|,{},m", "m", "cm"), ("Unit,{},kW|time,Gas,Heat", "kWh", "MWh"),
-     ("time,Sun,Wind|Status,ok,ok|Unit,{},kW", "W", "kW"), ("time,T,T|,{},degC|,Avg,Max", "degC", "degF")],
+     ("time,Sun,Wind|Status,ok,ok|Unit,{},kW", "W", "kW"), ("time,T,T|,{},degC|,Avg,Max", "degC", "degF"),
+     ("time,Level,Current|Unit,{},A", "cm", "m")],
 )  # fmt: skip
 def test_changed_unit_in_a_line_of_units_is_reported_unless_the_mapping_converts(tmp_path, caplog, header, old, new):
     mapping = tmp_path / "m.toml"
@@ -257,6 +260,23 @@ def test_changed_unit_in_a_line_of_units_is_reported_unless_the_mapping_converts
     assert not caplog.records
     read_properties(mapping, june)
     assert len(caplog.records) == 1
+
+
+@pytest.mark.parametrize(
+    ("header", "drafted_unit", "mapped_unit"),
+    [("Logger,HOBO|Channel,1|time,Temp (°C),RH (%)", "°C", "°C"), ("Elevation unit,ft|time,Temp (°C),RH (%)", "%", "%"),
+     ("time,P1 (kW),P2 (kW)|Phase,A,A", "kW", "kW"), ("time,Temp,RH|,°C,%", "%", "%RH"),
+     ("time,Temp,Pressure|,°C,mbar", "mbar", "hPa"), ("time,Temp,Pressure|,degrees,mbar", "degrees", "°C"),
+     ("time,Temp,RH|,°C,%", "%", "http://example.org/percent"), ("time,Temp,Salinity|UTC,degC,1", "1", "1"),
+     ("time,Temp,RH|Serial,4711,4712|Unit,°C,%", "%", "%"), ("time,T,T|Unit,°C,°C|Depth,10,30", "°C", "°C")],
+)  # fmt: skip
+def test_correct_header_is_not_reported(tmp_path, caplog, header, drafted_unit, mapped_unit):
+    mapping, may = tmp_path / "m.toml", write_export(tmp_path / "may.csv", header)
+    draft = draft_mapping(may).text
+    assert f'unit = "{drafted_unit}"' in draft
+    mapping.write_text(draft.replace(f'unit = "{drafted_unit}"', f'unit = "{mapped_unit}"'), "utf-8")
+    assert len(read_properties(mapping, may)) == 2
+    assert caplog.messages == []
 
 
 def test_other_numbers_above_columns_that_nothing_else_tells_apart_are_reported(tmp_path, caplog):
@@ -283,6 +303,13 @@ def test_metadata_about_the_times_is_not_taken_for_the_names(tmp_path, metadata)
     may = write_export(tmp_path / "may.csv", f"{metadata}|Position,17.5,3.5|Fecha,Level,Flow")
     (tmp_path / "m.toml").write_text(draft_mapping(may).text)
     assert read_properties(tmp_path / "m.toml", may) == {(1.5, "Level", ""), (2.5, "Flow", "")}
+
+
+def test_outdated_names_are_read_if_the_sensor_follows_the_values(tmp_path):
+    mapping, june = write_mapping(tmp_path, ["P 5 May", "P 11 May"]), tmp_path / "june.csv"
+    mapping.write_text(re.sub(r"(?m)^sensor *=.*", 'sensor = { column = "station" }', mapping.read_text()))
+    june.write_text("time,P,P,station\nChecked,5 June,11 June,\n2026-06-14T01:00:00Z,1,2,roof\n")
+    assert read_properties(mapping, june) == {(1, "p0", ""), (2, "p1", "")}
 
 
 def test_rows_of_a_file_without_any_time_are_rejected_and_not_taken_for_totals(tmp_path):
