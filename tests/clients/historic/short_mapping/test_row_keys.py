@@ -89,7 +89,7 @@ FILES = {
     "names above units": (
         ",Inverter 1,Inverter 1\n,Yield,GridFeed\n,Analog,Analog\nDD.MM.YYYY hh:mm:ss,[Wh],[Wh]\n"
         "01.03.2025 08:00:00,1200,700\n",
-        [("data", "GridFeed%20Analog", T8, 700, "W-HR"), ("data", "Yield%20Analog", T8, 1200, "W-HR")],
+        [("data", "GridFeed", T8, 700, "W-HR"), ("data", "Yield", T8, 1200, "W-HR")],
     ),
     "a line break in a cell": (f't,v,note\n{T8},5,"two\nlines"\n', [("data", "v", T8, 5, "")]),
     "an error cell": (f"t,v\n{T8},#DIV/0!\n{T9},2\n", [("data", "v", T9, 2, "")]),
@@ -129,6 +129,7 @@ def write_workbook(path, *sheets):
 
 
 @pytest.mark.slow
+@pytest.mark.promise
 @pytest.mark.parametrize("name", FILES)
 def test_draft_gives_the_right_readings(write_csv, name):
     text, expected = FILES[name]
