@@ -138,7 +138,9 @@ class JournalWriter:
             state = b"".join([self._queued_state.popleft() for _ in range(len(self._queued_state))])
             messages = split_into_messages(STATE_KEY, state, self._queue.max_record_bytes)
             messages += [TopicMessage(None, write.encoded_record) for write in writes]
-            messages = messages or [create_mark()]
+            # A broker that starts from the snapshot needs a later message that no other topic has, for its checkpoint.
+            if not messages or (manifest is not None and not writes):
+                messages.append(create_mark())
             try:
                 offsets, manifest_offset = await self._send_transaction(messages, manifest)
             except Exception as error:

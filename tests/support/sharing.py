@@ -65,11 +65,11 @@ class SharedDatasetCluster:
     def health(self, broker):
         return httpx.get(f"{broker.http}/health", headers=self.headers, timeout=30).json()
 
-    def start(self, count=1, port=0, data=None):
+    def start(self, count=1, port=0, data=None, env=None):
         """Start brokers, and return the last one. With the directory `data`, it uses the disk engine."""
         options = [f"--set=http.port={port}", *(list_disk_options(data) if data else ())]
         for _ in range(count):
-            self.brokers.append(RunningBroker.start(*self.settings, *options, memory=False))
+            self.brokers.append(RunningBroker.start(*self.settings, *options, env=env, memory=False))
         return self.brokers[-1]
 
     def writer(self, within_s=120.0, but=None):

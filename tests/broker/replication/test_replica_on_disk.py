@@ -23,6 +23,19 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 DATA = "INSERT DATA { :a :p [ :q 1 ] . GRAPH :g { :b :p 'x'@en } } ; CREATE GRAPH :empty"
 COUNTED = "SELECT ?n { ?s :n ?n }"
+# A change of the shared state, such as a login, arrives just before each snapshot is committed.
+CHANGE_STATE_WITH_SNAPSHOT = """
+from triplewire.broker.replication.writer import JournalWriter
+
+commit = JournalWriter.commit
+
+async def commit_with_state(writer, manifest=None):
+    if manifest is not None:
+        writer.queue_state_changes("test", {"key": "value"})
+    return await commit(writer, manifest)
+
+JournalWriter.commit = commit_with_state
+"""
 
 
 @pytest.fixture
@@ -112,6 +125,15 @@ def test_replica_continues_with_the_shared_logins(sharing, copy, tmp_path):
     sharing.headers = log_in(replica, operator)
     assert log_in(replica, sensor)
     assert sharing.health(replica)["following"]["snapshots"] == 0
+
+
+def test_replica_continues_from_a_snapshot_that_was_committed_with_shared_state_alone(sharing, copy, tmp_path):
+    (tmp_path / "sitecustomize.py").write_text(CHANGE_STATE_WITH_SNAPSHOT)
+    writer = sharing.start(env={"PYTHONPATH": str(tmp_path)})
+    wait_until(lambda: following(writer)["snapshots"])
+    stop(sharing, sharing.start(data=copy))
+
+    assert_continued(sharing.start(data=copy))
 
 
 @contextlib.contextmanager
