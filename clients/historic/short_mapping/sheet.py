@@ -435,7 +435,7 @@ def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
 def _choose_header(lines: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
     """Choose the header among the lines above the data. A line of units yields to a line of names above or below it."""
     # The header may be the last comment, or the last but one if a comment with units follows.
-    ends_with_units = sum(cell.strip() in UNIT_IRI_BY_SYMBOL for cell in lines[-1]) > 1
+    ends_with_units = is_unit_line(lines[-1]) or sum(cell.strip() in UNIT_IRI_BY_SYMBOL for cell in lines[-1]) > 1
     last_comments = lines[-2 if ends_with_units else -1 :]
     lines = [line for line in lines if len(line[0]) < 2 or not line[0].startswith("#")] or last_comments
     # Station metadata may form a separate table above the header. Numbers below the name of the time are totals.

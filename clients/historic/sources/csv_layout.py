@@ -18,7 +18,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from io import StringIO
-from itertools import chain, islice, repeat, takewhile
+from itertools import chain, islice, repeat
 from typing import TYPE_CHECKING, Any, Final
 
 from triplewire.broker.values.missing import DEFAULT_MISSING_VALUE_MARKERS, build_missing_value_pattern
@@ -225,10 +225,11 @@ def _describe_doubts(layout: CsvLayout, source: MappingSource, expected: Expecte
     """Yield a warning for each part of an accepted header by which readings may be lost or misread."""
     header = layout.header
     columns = layout.columns[: len(header.columns)]
-    yield from describe_contradicting_units(layout.preamble_cells, columns, expected.units)
-    # No row comes before a line of units, or has the numbers that the mapping expects in the header.
-    lines = list(zip(*header.columns, strict=True))
-    for line in takewhile(lambda line: not is_unit_line(line), reversed(lines[header.main + 1 :])):
+    lines = list(zip(*header.columns, strict=True))[header.main + 1 :]
+    yield from describe_contradicting_units([*layout.preamble_cells, *lines], columns, expected.units)
+    # No row comes before the first line of units, or has the numbers that the mapping expects in the header.
+    start = next((at for at, line in enumerate(lines, start=1) if _has_units_of_rows(line, layout.first_rows)), 0)
+    for line in lines[start:]:
         for name, cell, label in zip(columns, line, chain(source.expected_header, repeat("")), strict=False):
             if name in expected.names and _NUMERIC_CELL_REGEX.fullmatch(cell) and cell not in f"{name} {label}".split():
                 yield f"a line above the first time has numbers, but is skipped as a header. It starts with {line[0]!r}"
@@ -239,6 +240,15 @@ def _describe_doubts(layout: CsvLayout, source: MappingSource, expected: Expecte
         # Only the position tells such columns apart, and other numbers can mean other heights or devices.
         if keys.count(key) > 1 and earlier != name and re.findall(r"\d+", label) != re.findall(r"\d+", earlier):
             yield f"the column {label!r} is read as {earlier!r}"
+
+
+def _has_units_of_rows(line: Sequence[str], rows: Sequence[Sequence[str]]) -> bool:
+    """Return whether a line has units for the numbers of `rows`. A damaged row has none, although `1` is a unit."""
+    return is_unit_line(line) and any(
+        cell.strip("-0123456789.,") and _NUMERIC_CELL_REGEX.fullmatch(below)
+        for row in rows
+        for cell, below in zip(line[1:], row[1:], strict=False)
+    )
 
 
 def _has_many_control_characters(text: str) -> bool:

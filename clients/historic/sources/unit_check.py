@@ -37,10 +37,9 @@ def describe_contradicting_units(
 
 
 def _states_units(line: Sequence[str]) -> bool:
-    """Return whether a line has units. Single letters need a fitting caption, because `Phase,A,A` has none."""
-    return is_unit_line(line) or (
-        line[0].strip().lower() in ("unit", "units", "") and measure_unit_fraction(line) > 0.5
-    )
+    """Return whether a line has units. Single capitals need a fitting caption, because `Phase,A,A` has none."""
+    is_plausible = line[0].strip().lower() in ("unit", "units", "") or "".join(line[1:]).islower()
+    return is_unit_line(line) or (is_plausible and measure_unit_fraction(line) > 0.5)
 
 
 def _is_compatible(stated: str, mapped: str) -> bool:

@@ -377,6 +377,10 @@ FILES_BY_PRODUCER = {
         "#YY MM DD hh mm GST PRES\n#yr mo dy hr mn m/s hPa\n2024 01 01 00 00 MM 1011.1\n",
         [("data", "PRES", NEW_YEAR, 1011.1, "HectoPA")],
     ),
+    "comments with one unit": (
+        "#time,Level\n#UTC,[cm]\n2024-01-01T00:00:00Z,5\n",
+        [("data", "Level", NEW_YEAR, 5, "CentiM")],
+    ),
     "year and month": ("t,G(h)\n2024-01,5\n", [("data", "G", NEW_YEAR, 5, "")]),
     "monthly": ("yyyy mm rain\n2024 1 61.0\n", [("data", "rain", NEW_YEAR, 61, "")]),
     "Unix time with a fraction": (

@@ -17,9 +17,16 @@ from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.run import run_mapping_without_spark
 from triplewire.clients.historic.plan import override_source_paths
 from triplewire.clients.historic.short_mapping.drafting import draft_mapping
+from triplewire.clients.historic.sources.header_lines import HEADER_WARNINGS
 
 UNITS = {"Level": "m", "Flow": "m3/s", "Power": "kW"}
 MONTHS = {5: "May", 6: "June"}
+
+
+@pytest.fixture(autouse=True)
+def forget_warnings():
+    """A process logs each warning once, so an earlier test could hide one."""
+    HEADER_WARNINGS._log_once.cache_clear()
 
 
 @dataclass
@@ -235,7 +242,8 @@ def test_totals_directly_above_the_rows_are_no_row_if_they_have_a_caption(tmp_pa
 @pytest.mark.parametrize(
     ("header", "values", "caption"),
     [("time,A,B|#REF!,1,2", ["A", "B"], "#REF!"), ("time,A,B|NaT,1,2|?,-,-", ["A", "B"], "NaT"),
-     ("time,T,T|--,1,2", ["T (1)", "T (2)"], "--")],
+     ("time,T,T|--,1,2", ["T (1)", "T (2)"], "--"), ("time,A,B|ERR,1,1|ERR,1,-", ["A", "B"], "ERR"),
+     ("time,A,B|,°C,%|NOTSET,20.5,41|time,A,B|,°C,%", ["A", "B"], "NOTSET")],
 )  # fmt: skip
 def test_first_row_that_is_taken_for_a_header_is_reported(tmp_path, caplog, header, values, caption):
     mapping = write_mapping(tmp_path, values, expected_header=header.partition("|")[0].split(","))
@@ -247,7 +255,7 @@ def test_first_row_that_is_taken_for_a_header_is_reported(tmp_path, caplog, head
     ("header", "old", "new"),
     [("time,Level,Tide|,{},m", "m", "cm"), ("Unit,{},kW|time,Gas,Heat", "kWh", "MWh"),
      ("time,Sun,Wind|Status,ok,ok|Unit,{},kW", "W", "kW"), ("time,T,T|,{},degC|,Avg,Max", "degC", "degF"),
-     ("time,Level,Current|Unit,{},A", "cm", "m")],
+     ("time,Level,Current|Unit,{},A", "cm", "m"), ("time,Level,Tide|UTC,{},m", "cm", "m")],
 )  # fmt: skip
 def test_changed_unit_in_a_line_of_units_is_reported_unless_the_mapping_converts(tmp_path, caplog, header, old, new):
     mapping = tmp_path / "m.toml"
@@ -260,6 +268,13 @@ def test_changed_unit_in_a_line_of_units_is_reported_unless_the_mapping_converts
     assert not caplog.records
     read_properties(mapping, june)
     assert len(caplog.records) == 1
+
+
+def test_changed_unit_is_reported_if_the_line_of_units_lacks_its_last_cell(tmp_path, caplog):
+    mapping = tmp_path / "m.toml"
+    mapping.write_text(draft_mapping(write_export(tmp_path / "may.csv", "time,Level,Count|,cm,")).text)
+    read_properties(mapping, write_export(tmp_path / "june.csv", "time,Level,Count|,m"))
+    assert ["'Level' in m," in message for message in caplog.messages] == [True]
 
 
 @pytest.mark.parametrize(
