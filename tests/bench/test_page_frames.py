@@ -82,7 +82,7 @@ def test_reports_browser_frame_times_of_a_map_with_10000_places_and_100_changes_
     with chromium() as browser, open_page(browser, broker.http, route) as page:
         expect(markers(page).first).to_be_visible()
         report_frames(page, broker, change_station)
-        expect(page.locator(".map-legend .entry").first).to_contain_text("99")
+        expect(page.locator(".map-legend")).to_contain_text("to 99")
         zoom = "button => { const start = performance.now(); button.click(); return performance.now() - start; }"
         for _ in range(6):
             duration = page.get_by_role("button", name="Zoom in").evaluate(zoom)
