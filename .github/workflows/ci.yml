@@ -74,7 +74,7 @@ jobs:
       - name: Fetch the last release, for the rolling upgrade
         uses: actions/checkout@v7
         with:
-          ref: a771281ea6e488c94c67daceddf5f4dc626694c1 # 1.1.0
+          ref: 5661289029d43376705dfc0d146647c7d965e0f2 # 1.2.0
           path: release
       - name: Install the last release
         working-directory: release
