@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 import time
 from datetime import UTC, datetime, timedelta
 from uuid import uuid4
@@ -53,6 +55,13 @@ def start(clock):
     for broker in brokers:
         if broker.alive:
             broker.kill()
+
+
+def test_program_under_the_wrong_clock_can_sleep(clock):
+    clock.set("+10y")
+    program = "import time; time.sleep(0.01); print(time.gmtime().tm_year)"
+    year = subprocess.check_output([sys.executable, "-c", program], env=clock.env)
+    assert int(year) >= datetime.now(UTC).year + 9
 
 
 def fill(broker):

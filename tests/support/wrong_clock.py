@@ -6,6 +6,16 @@ from pathlib import Path
 
 from .requirements import missing
 
+# Python sleeps until a monotonic deadline, which libfaketime 0.9.10 turns into an invalid one.
+_SLEEP_HOOK = """
+import select, time
+
+def sleep(seconds):
+    select.select([], [], [], seconds)
+
+time.sleep = sleep
+"""
+
 
 class WrongClock:
     """The offset in the file `path`. Programs that get the variables `env` follow it at once."""
@@ -15,7 +25,11 @@ class WrongClock:
         if library is None:
             missing("libfaketime")
         self._path = path
+        hook = path.with_suffix(".hook")
+        hook.mkdir(exist_ok=True)
+        (hook / "sitecustomize.py").write_text(_SLEEP_HOOK)
         self.env = {
+            "PYTHONPATH": str(hook),
             "LD_PRELOAD": str(library),
             "FAKETIME_TIMESTAMP_FILE": str(path),
             "FAKETIME_NO_CACHE": "1",

@@ -124,6 +124,7 @@ def observe_pager(version):
     """Restart a broker with a pager, under a clock that is first right, then behind, ahead and right again."""
     clock, pager = WrongClock(version.folder / "clock"), WebhookServer().start()
     settings = f"[inputs.plain]\n{INPUTS['input']}values.v = {{}}\n{INPUTS['alarms']}{INPUTS['pager']}"
+    settings += '\n[scheduler]\nreader_isolation = "thread"\n'  # A fork can inherit the held lock of libfaketime.
     seen_ids = set()  # A message whose response is lost in a stop is sent again with its ID.
     try:
         for run, days in enumerate([-10, -5, 0, -14, 0, 20, 0]):

@@ -57,6 +57,8 @@ class Version:
     def serve(self, settings: str, env: dict[str, str] | None = None):
         """Run a broker during a `with` block, and yield an HTTP client. `FOLDER` in the settings is `folder`."""
         path = self.write("broker.toml", settings.replace("FOLDER", str(self.folder)))
-        broker = RunningBroker.start("--config", path, env=self._env | (env or {}), memory=False)
+        env = env or {}
+        python_path = os.pathsep.join(each["PYTHONPATH"] for each in (self._env, env) if "PYTHONPATH" in each)
+        broker = RunningBroker.start("--config", path, env=self._env | env | {"PYTHONPATH": python_path}, memory=False)
         with stopping(broker), httpx.Client(base_url=broker.http) as http:
             yield http
