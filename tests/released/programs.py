@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 from support.running import RunningBroker
 
 from .brokers import serve_with_open_registration, serve_with_settings
+from .intended import apply_upgrade_steps
 from .releases import Release
 
 # The folder with the `python` and the `triplewire` that the programs use.
@@ -27,7 +28,7 @@ def run_program(release: Release, program: Path) -> str:
     with _serve_for(release, program) as broker, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))  # reserves a port that refuses connections
         ports = _map_default_ports(broker) | {21699: closed.getsockname()[1]}
-        source = _replace_ports(program.read_text(encoding="utf-8"), ports)
+        source = _replace_ports(apply_upgrade_steps(program), ports)
         copy = Path("program", program.name)
         copy.parent.mkdir()
         copy.write_text(source, encoding="utf-8")

@@ -1,4 +1,4 @@
-"""Programs that were written for a release print what they printed then."""
+"""Recorded programs that follow the last release's manual print what they printed, after the listed upgrade steps."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Everything that a release offered to programs is still there: commands, Python names, settings and protocols."""
+"""What the last release offered to programs is still there, except for the breaks in `intended.toml`."""
 
 from __future__ import annotations
 
@@ -8,8 +8,9 @@ from importlib.resources import files
 import pytest
 
 from .compatibility import list_breaking_changes
+from .intended import check_differences
 from .package_surface import describe_object, describe_package, list_public_names
-from .releases import RELEASES, require_recordings
+from .releases import NEWEST_RELEASE, RELEASES, require_recordings
 from .server_surface import describe_broker, describe_complete_broker, describe_secure_broker, describe_tracker
 from .user import enter_home
 
@@ -23,14 +24,12 @@ def common_surface(tmp_path_factory):
         return describe_package() | describe_tracker() | describe_secure_broker() | describe_complete_broker()
 
 
-@pytest.mark.parametrize("release", RELEASES or [None], ids=str)
-def test_released_surface_has_no_breaking_changes(release, common_surface, tmp_path):
+def test_surface_of_the_last_release_has_only_intended_breaks(common_surface, tmp_path):
     require_recordings()
-    old = release.read_surface()
+    old = NEWEST_RELEASE.read_surface()
     with enter_home(tmp_path):
         new = common_surface | describe_broker(old["settings"], common_surface["http"])
-    changes = list_breaking_changes(old, new)
-    assert not changes, "\n".join(changes)
+    check_differences("surface", list_breaking_changes(old, new))
 
 
 def test_each_name_of_the_manual_exists(common_surface):

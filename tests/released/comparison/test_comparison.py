@@ -3,23 +3,19 @@
 from __future__ import annotations
 
 import os
-import re
-import tomllib
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 from released.comparison import scenarios
 from released.comparison.versions import Version
+from released.intended import INTENDED, LAST_RELEASE_COMMIT, UNRELEASED_CHANGES, check_differences
 from support import requirements
 from support.checkout import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(900)]
 
-UNRELEASED, _, RELEASED = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8").partition("\nCommit `")
-COMMITS = os.environ.get("TRIPLEWIRE_COMPARE", f"{RELEASED.partition('`')[0]}..").split("..")
-INTENDED = tomllib.loads(Path(__file__).with_name("intended.toml").read_text(encoding="utf-8"))
+COMMITS = os.environ.get("TRIPLEWIRE_COMPARE", f"{LAST_RELEASE_COMMIT}..").split("..")
 SCENARIOS = [name.removeprefix("observe_") for name in vars(scenarios) if name.startswith("observe_")]
 
 
@@ -41,16 +37,11 @@ def test_only_intended_differences_occur(versions, scenario):
     assert old
     lines = [f"{case}: -{observation}" for case, observation in old - new]
     lines += [f"{case}: +{observation}" for case, observation in new - old]
-
-    patterns = [entry["pattern"] for entry in INTENDED.get(scenario, [])]
-    faults = sorted(line for line in lines if not any(re.search(pattern, line) for pattern in patterns))
-    faults += [f"no longer occurs: {each}" for each in patterns if not any(re.search(each, line) for line in lines)]
-    if faults:
-        pytest.fail("\n".join(faults), pytrace=False)
+    check_differences(scenario, lines)
 
 
 def test_each_intended_difference_is_in_the_changelog():
-    assert INTENDED.keys() <= set(SCENARIOS)
+    assert INTENDED.keys() <= {"surface", "programs", *SCENARIOS}
     for entries in INTENDED.values():
         for entry in entries:
-            assert entry["changelog"] in " ".join(UNRELEASED.split())
+            assert entry["changelog"] in " ".join(UNRELEASED_CHANGES.split())
