@@ -17,7 +17,7 @@ unexport PYTHONDONTWRITEBYTECODE
   bench figures reference docs lock clean
 
 run: $(VENV)/run.ok           ## start a broker that other sites' web pages cannot use
-	$(BIN)/triplewire serve --allow-origin local
+	$(BIN)/triplewire serve
 
 demo: $(VENV)/run.ok          ## a bike-share network on generated data
 	$(BIN)/triplewire demo

@@ -20,7 +20,7 @@ from typing import Unpack
 
 from triplewire.broker.config import Config, load_with_keywords
 from triplewire.broker.config.derived import select_source_graphs
-from triplewire.broker.config.origins import ANY_ORIGIN
+from triplewire.broker.config.origins import is_explicit_choice
 from triplewire.broker.errors import (
     BrokerError,
     ClientError,
@@ -47,12 +47,10 @@ from triplewire.gates.http.origin_check import (
     ProxyLoginCheckMiddleware,
     refuse_request,
 )
-from triplewire.gates.origins import OriginPolicy, create_cookie_policy, describe_exposure_to_web_pages
+from triplewire.gates.origins import create_cookie_policy, create_origin_policy
 from triplewire.gates.tls import ServerCertificate
 
 __all__ = ["BrokerApplication", "Grant", "create_app"]
-
-log = logging.getLogger("triplewire.broker.app")
 
 _NOT_RUNNING = "the broker is not running; start it with the application, as in FastAPI(lifespan=broker.lifespan)"
 
@@ -161,14 +159,11 @@ class BrokerApplication:
 
     @contextlib.asynccontextmanager
     async def _open_gates(self, broker: Broker, tls: ServerCertificate | None) -> AsyncIterator[ListeningAddresses]:
-        warning = describe_exposure_to_web_pages(broker.config) if self._authorize is None else ""
-        if warning:
-            log.warning("Triplewire: %s", warning)
-        router = routes.create_router(broker, warning)
+        router = routes.create_router(broker)
         public = HostedGates(router, routes.create_websocket_gate(broker).serve_asgi, self._config.limits)
         private = routes.create_in_process_gates(broker)
         async with broker.streams.serve(tls, open_port=self._open_stream_port) as stream_addresses:
-            self._gates = self._add_access_checks(public, broker.origin_policy)
+            self._gates = self._add_access_checks(public)
             self._transport = InProcessTransport(private)
             try:
                 yield ListeningAddresses("", "", **stream_addresses._asdict())
@@ -178,17 +173,18 @@ class BrokerApplication:
                 public.abort_all()
                 private.abort_all()
 
-    def _add_access_checks(self, gates: AsgiApplication, origin_policy: OriginPolicy | None) -> AsgiApplication:
+    def _add_access_checks(self, gates: AsgiApplication) -> AsgiApplication:
         """Wrap the gates in the checks of a request's origin, of its cookies, and of `authorize`, in that order."""
         config = self._config
         if self._authorize is not None:
             gates = AdmissionMiddleware(gates, self._authorize, select_source_graphs(config))
             gates = CookieCheckMiddleware(gates, create_cookie_policy(config), checks_http_logins=True)
-        elif ANY_ORIGIN in config.http.allowed_origins and not config.security.enabled:
+        elif not is_explicit_choice(config.http.allowed_origins) and not config.security.enabled:
             # The host's middleware may have admitted the client by a cookie.
             gates = CookieCheckMiddleware(gates, create_cookie_policy(config), checks_http_logins=False)
         if config.security.provider:
             gates = ProxyLoginCheckMiddleware(gates, create_cookie_policy(config))
+        origin_policy = create_origin_policy(config, has_authorize_function=self._authorize is not None)
         return gates if origin_policy is None else OriginCheckMiddleware(gates, origin_policy)
 
     async def _serve_lifespan(self, receive: Receive, send: Send) -> None:

@@ -1,25 +1,41 @@
-"""Which web pages may use the broker (`http.allowed_origins`). The HTTP, WebSocket and stream ports share the policy.
+"""Which web pages may use the broker (`http.allowed_origins`). All its ports share the policy.
 
 CORS headers alone would not protect the data, because browsers send form posts and open WebSockets without asking
 first. So the broker refuses the request itself, by two rules:
 
 - The Origin header, if there is one, must be listed or be the broker's own.
-- On a connection to a loopback address, the Host header must name this machine or a configured host. Otherwise a site
-  could point its own name at 127.0.0.1, and its pages would have the broker's own origin (DNS rebinding).
+- The Host header must not be a name that another site controls. That site could point its name at the broker, and its
+  pages would then have the broker's own origin (DNS rebinding). An IP address, this machine's name and a configured
+  host are always accepted. Other names depend on the address at which the request arrives:
+
+  | address  | a browser with a private name | a program with a public name | a browser with a public name |
+  |----------|-------------------------------|------------------------------|------------------------------|
+  | loopback | refused                       | refused                      | refused                      |
+  | other    | accepted                      | accepted                     | refused, if without logins   |
+
+  A private name, such as `nas` or `nas.local`, cannot be registered on the internet, so a program may always use one.
 
 Both rules ignore Forwarded and X-Forwarded-Host, because such a page can set those headers.
 """
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from functools import lru_cache
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config import Config
-from triplewire.broker.config.origins import ANY_ORIGIN, LOCAL_ORIGINS, WebOrigin, parse_origin
+from triplewire.broker.config.origins import ANY_ORIGIN, AUTOMATIC_ORIGINS, LOCAL_ORIGINS, WebOrigin, parse_origin
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.runtime.loopback import is_loopback
+
+if TYPE_CHECKING:
+    from websockets.http11 import Request
+
+_PRIVATE_DOMAINS = (".local", ".internal", ".home.arpa")  # RFC 6762, ICANN's resolution 2024.07.29.06, and RFC 8375
 
 
 @dataclass(slots=True)
@@ -30,6 +46,7 @@ class OriginPolicy:
         listed_origins: The origins that the setting names.
         allows_local_pages: Whether pages from any port of this machine are allowed.
         known_hostnames: The names that a Host header may have, besides those of the loopback interface.
+        has_logins: Whether clients log in. A page with a rebound name has no login.
         web_interface_ports: The broker's HTTP and HTTPS ports, once they are bound. Their pages may use its other
             ports.
     """
@@ -37,16 +54,20 @@ class OriginPolicy:
     listed_origins: frozenset[WebOrigin]
     allows_local_pages: bool
     known_hostnames: frozenset[str]
+    has_logins: bool = False
     web_interface_ports: set[int] = field(default_factory=set)
 
-    def find_refusal(self, origin: str | None, host: str | None, local_address: Any) -> Forbidden | None:
-        """Return the error for a request with these Origin and Host headers, or None if the request is allowed.
+    def find_refusal(self, headers: Mapping[str, str], local_address: Any) -> Forbidden | None:
+        """Return the error for a request with these headers, or None if the request is allowed.
 
         `local_address` is the socket address at which the request arrived.
         """
-        if local_address and is_loopback(local_address[0]) and not self.knows_host(host):
+        origin = headers.get("origin")
+        host = headers.get("host")
+        if not self.allows_host(headers, is_on_loopback=bool(local_address) and is_loopback(local_address[0])):
             return Forbidden(
-                f"the host {host!r:.100} is not this machine: to use that name, add its origin to http.allowed_origins",
+                f"the host {host!r:.100} is not known as this broker's: to use that name, add its origin to"
+                " http.allowed_origins",
                 code="host_not_allowed",
             )
         if not self.allows_origin(origin, host):
@@ -76,30 +97,44 @@ class OriginPolicy:
         # Where the browser says that the origin differs, the Host header must not overrule that.
         return self.allows_origin(origin, headers.get("host") if site is None else None)
 
-    def knows_host(self, host: str | None) -> bool:
-        """Return whether a Host header is absent, or names this machine or a configured host."""
+    def allows_host(self, headers: Mapping[str, str], *, is_on_loopback: bool) -> bool:
+        """Return whether a request's Host header is safe from DNS rebinding, by the table of this module."""
+        host = headers.get("host")
         if not host:
             return True
         target = parse_origin(f"http://{host}")
-        return target is not None and (target.hostname in self.known_hostnames or is_loopback(target.hostname))
+        if target is not None and (target.hostname in self.known_hostnames or _is_fixed_address(target.hostname)):
+            return True
+        is_private = target is not None and _is_private_name(target.hostname)
+        is_program = not _may_be_from_browser(headers)
+        if is_on_loopback:
+            return is_private and is_program
+        return is_private or is_program or self.has_logins
 
     def allows_origin(self, origin: str | None, host: str | None) -> bool:
         """Return whether a page from `origin` may send a request to `host`."""
-        if origin is None:
+        if origin is None or origin == host:  # Some WebSocket libraries omit the scheme, which a browser never does.
             return True
         page = parse_origin(origin)
         if page is None:
             return False
-        if page in self.listed_origins or (self.allows_local_pages and is_loopback(page.hostname)):
+        if page in self.listed_origins or (self.allows_local_pages and _is_this_machine(page.hostname)):
             return True
         # Assume the page's scheme, because a proxy in front may have ended the TLS connection.
         target = parse_origin(f"{page.scheme}://{host or ''}")
         if target is None:
             return False
+        if self.allows_local_pages and page.hostname == target.hostname:
+            return True
         is_same_machine = page.hostname == target.hostname or (
             page.hostname == "localhost" and is_loopback(target.hostname)
         )
         return page == target or (is_same_machine and page.port in self.web_interface_ports)
+
+
+def read_handshake_headers(request: Request) -> dict[str, str]:
+    """Return the headers of a WebSocket handshake by their names in lowercase, with repeated ones joined."""
+    return {name: ", ".join(request.headers.get_all(name)) for name in request.headers}
 
 
 def is_from_browser(headers: Mapping[str, str]) -> bool:
@@ -109,30 +144,56 @@ def is_from_browser(headers: Mapping[str, str]) -> bool:
     return "sec-fetch-site" in headers or "origin" in headers or "Gecko" in headers.get("user-agent", "")
 
 
-def create_origin_policy(config: Config) -> OriginPolicy | None:
-    """Create the policy that the settings specify, or return None if every origin is allowed."""
-    entries = config.http.allowed_origins
+def _may_be_from_browser(headers: Mapping[str, str]) -> bool:
+    """Return whether a browser may have sent a request, also if its page has tried to pass for a program."""
+    if "sec-fetch-site" in headers or "Gecko" in headers.get("user-agent", ""):
+        return True
+    if "sec-fetch-mode" in headers:  # Only Node.js sends this header without the other, and no page can set it.
+        return False
+    # In Firefox, a page can replace User-Agent, but cannot remove Accept-Language. WebSocket libraries send an Origin.
+    return "accept-language" in headers or ("origin" in headers and "upgrade" not in headers)
+
+
+@lru_cache(maxsize=64)
+def _is_fixed_address(hostname: str) -> bool:
+    """Return whether no name server decides where a host is."""
+    try:
+        ip_address(hostname)
+    except ValueError:
+        return is_loopback(hostname)
+    return True
+
+
+def _is_this_machine(hostname: str) -> bool:
+    # Simple web servers print the wildcard address as theirs.
+    return is_loopback(hostname) or hostname in {"0.0.0.0", "::", socket.gethostname().lower()}  # noqa: S104
+
+
+def _is_private_name(hostname: str) -> bool:
+    return "." not in hostname or hostname.endswith(_PRIVATE_DOMAINS)
+
+
+def create_origin_policy(config: Config, *, has_authorize_function: bool = False) -> OriginPolicy | None:
+    """Create the policy that the settings specify, or return None if every origin is allowed.
+
+    `has_authorize_function` says that the application in which the broker is mounted logs the clients in.
+    """
+    has_logins = config.security.enabled or has_authorize_function
+    entries = set(config.http.allowed_origins)
+    if AUTOMATIC_ORIGINS in entries:
+        entries.add(ANY_ORIGIN if has_logins else LOCAL_ORIGINS)
     if ANY_ORIGIN in entries:
         return None
     origins = frozenset(filter(None, map(parse_origin, entries)))
-    own_urls = config.stream.url, config.journal.url, config.relay.streams_at
+    own_urls = config.stream.url, config.journal.url, config.relay.streams_at, config.relay.links_at
     own_origins = (parse_origin("/".join(url.split("/")[:3])) for url in own_urls)
     hostnames = {origin.hostname for origin in (*origins, *own_origins) if origin is not None}
     hostnames |= {section.host.lower() for section in (config.http, config.websocket, config.stream, config.tls)}
-    return OriginPolicy(origins, LOCAL_ORIGINS in entries, frozenset(hostnames))
+    hostnames.add(socket.gethostname().lower())
+    return OriginPolicy(origins, LOCAL_ORIGINS in entries, frozenset(hostnames), has_logins)
 
 
 def create_cookie_policy(config: Config) -> OriginPolicy:
     """Create the policy for requests with the browser's login: only the broker's own and listed origins pass."""
     origins = frozenset(filter(None, map(parse_origin, config.http.allowed_origins)))
     return OriginPolicy(origins, allows_local_pages=False, known_hostnames=frozenset())
-
-
-def describe_exposure_to_web_pages(config: Config) -> str:
-    """Return a warning if the broker has no authentication and allows every origin, or else an empty string."""
-    if config.security.enabled or ANY_ORIGIN not in config.http.allowed_origins:
-        return ""
-    return (
-        "any web page that you open can read and change this broker's data;"
-        f" to prevent that, set http.allowed_origins={LOCAL_ORIGINS} (triplewire serve --allow-origin {LOCAL_ORIGINS})"
-    )

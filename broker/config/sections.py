@@ -29,7 +29,7 @@ class HttpConfig:
     gzip_bytes: int = 4096
     event_ping_s: float = 15.0
     trusted_proxies: tuple[str, ...] = ()
-    allowed_origins: tuple[str, ...] = ("*",)
+    allowed_origins: tuple[str, ...] = ("auto",)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -23,7 +23,6 @@ from triplewire.broker.runtime.file_guard import FileGuard
 from triplewire.broker.runtime.sqlite import is_database_damage
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.store.protocol import Store
-from triplewire.gates.origins import describe_exposure_to_web_pages
 from triplewire.gates.tls import ServerCertificate
 
 from . import programs, routes
@@ -69,7 +68,7 @@ async def _open_ports(broker: Broker, tls: ServerCertificate | None) -> AsyncIte
             broker.streams.serve(tls) as stream_addresses,
             open_http_ports(
                 config,
-                routes.create_router(broker, describe_exposure_to_web_pages(config)),
+                routes.create_router(broker),
                 websockets,
                 tls,
                 broker.quotas,

@@ -6,7 +6,6 @@ import shlex
 
 from triplewire.broker.config import Config
 from triplewire.broker.values.redaction import redact_url, redact_url_credentials
-from triplewire.gates.origins import describe_exposure_to_web_pages
 
 from .ports import ListeningAddresses
 
@@ -39,8 +38,6 @@ def format_startup_banner(config: Config, addresses: ListeningAddresses) -> list
         lines.append(f"login      required; for a link: triplewire invite NAME --data {shlex.quote(config.store.data)}")
     else:
         lines.append("login      required")
-    if warning := describe_exposure_to_web_pages(config):
-        lines.append(f"warning    {warning}")
     return [*map(redact_url_credentials, lines), "ready"]
 
 

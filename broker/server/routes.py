@@ -72,7 +72,7 @@ def create_in_process_gates(broker: Broker) -> HostedGates:
     config = broker.config
     paths = PathsConfig()
     authority = AllowAllAuthority()
-    router = Router(config.http, config.limits, authority, _create_pages(broker, ""))
+    router = Router(config.http, config.limits, authority, _create_pages(broker))
     for part in broker.applier.parts:
         part.add_in_process_routes(router)
     query_gate = query.QueryGate(broker.engine.scheduler, config.limits, config.dataset, broker.dataset_facts)
@@ -93,8 +93,8 @@ def create_in_process_gates(broker: Broker) -> HostedGates:
     return HostedGates(router, websocket_gate.serve_asgi, config.limits)
 
 
-def create_router(broker: Broker, warning: str = "") -> Router:
-    """Create the ASGI application of the HTTP port. The web interface shows `warning`."""
+def create_router(broker: Broker) -> Router:
+    """Create the ASGI application of the HTTP port."""
     config = broker.config
     paths = broker.config.paths
     access_control = broker.access_control
@@ -109,7 +109,7 @@ def create_router(broker: Broker, warning: str = "") -> Router:
         http_config=config.http,
         limits=config.limits,
         authority=authority,
-        fallback_app=_create_pages(broker, warning),
+        fallback_app=_create_pages(broker),
         open_paths=unprotected_paths,
         quotas=broker.quotas,
         logins=HttpLogins(authority, access_control.passwords, create_cookie_policy(config)),
@@ -237,8 +237,8 @@ def _add_explain_routes(broker: Broker, router: Router) -> None:
     router.add_route(explain.REMOVALS_URL_PATH, removals_gate, update.METHODS, Scope.UPDATE)
 
 
-def _create_pages(broker: Broker, warning: str) -> LazyApplication:
-    pages = LazyApplication(partial(_create_web_application, broker, warning))
+def _create_pages(broker: Broker) -> LazyApplication:
+    pages = LazyApplication(partial(_create_web_application, broker))
 
     def discard_if_outdated(changes: SectionChanges) -> None:
         if changes.affect("validation", "alarms"):  # the page has a view for each
@@ -248,7 +248,7 @@ def _create_pages(broker: Broker, warning: str) -> LazyApplication:
     return pages
 
 
-def _create_web_application(broker: Broker, warning: str) -> AsgiApplication:
+def _create_web_application(broker: Broker) -> AsgiApplication:
     """Create the FastAPI application.
 
     This happens at its first request, because it would double the startup time.
@@ -263,7 +263,6 @@ def _create_web_application(broker: Broker, warning: str) -> AsgiApplication:
         units=partial(broker.engine.subscriptions.describe_largest_query_groups, _MAX_QUERIES_IN_WEB_INTERFACE),
         streams=broker.streams.get_stream_port_url_origin,
         count_alarms=_get_alarm_counter(broker),
-        warning=warning,
         session_path=broker.access_control.session_path,
         validates=bool(broker.config.validation.shapes),
         has_alarms=any(alarm.is_enabled for alarm in broker.config.alarms.values()),

@@ -29,25 +29,24 @@ class OriginCheckMiddleware:
 
     async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
         """Respond with 403 if the policy refuses the request, and otherwise call the application."""
-        origin, host = _read_origin_and_host(scope)
-        error = self._policy.find_refusal(origin, host, scope.get("server"))
+        error = self._policy.find_refusal(RequestHead(scope).headers, scope.get("server"))
         if error is None:
             await self._application(scope, receive, send)
         else:
             await refuse_request(scope, send, error)
 
     def create_fast_path_handler(self, scope: AsgiScope) -> FastPathRequestHandler | None:
-        """Return the application's handler for a request head, or None if the head's origin is not allowed.
+        """Return the application's handler for a request head, or None if the head is not allowed.
 
         A handler serves only identical heads, so the headers are checked once and not for each request.
         """
-        origin, host = _read_origin_and_host(scope)
-        if not self._policy.allows_origin(origin, host):
+        headers = RequestHead(scope).headers
+        if self._policy.find_refusal(headers, local_address=None) is not None:
             return None
         handler: FastPathRequestHandler | None = self._application.create_fast_path_handler(scope)
-        if handler is None or self._policy.knows_host(host):
+        if handler is None or self._policy.allows_host(headers, is_on_loopback=True):
             return handler
-        # All connections share the handler, and only those from other machines may use an unknown host name.
+        # All connections share the handler, and only those from other machines may use this host name.
         return lambda body, address, may_wait: (
             FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
             if address is None or is_loopback(address)
@@ -128,16 +127,6 @@ class ProxyLoginCheckMiddleware:
         if is_foreign and "origin" not in headers and headers.get("sec-fetch-dest") != "document":
             return Forbidden("another page may not embed responses with the browser's login", code="origin_not_allowed")
         return self._policy.find_login_refusal(headers)
-
-
-def _read_origin_and_host(scope: AsgiScope) -> tuple[str | None, str | None]:
-    """Return the Origin and Host headers. A repeated header is joined, so it matches nothing that is allowed."""
-    values: dict[bytes, str] = {}
-    for name, value in scope["headers"]:
-        if name in {b"origin", b"host"}:
-            text = value.decode("latin-1")
-            values[name] = f"{values[name]}, {text}" if name in values else text
-    return values.get(b"origin"), values.get(b"host")
 
 
 def report_refusal(protocol: str, error: BrokerError) -> None:

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import NamedTuple
 from urllib.parse import quote
 
-from triplewire.broker.config.origins import ANY_ORIGIN
+from triplewire.broker.config.origins import ANY_ORIGIN, is_explicit_choice
 from triplewire.broker.errors import (
     BrokerError,
     Forbidden,
@@ -190,12 +190,14 @@ def build_error_headers(error: BrokerError) -> list[tuple[str, str]]:
 def choose_allowed_origin(request: HttpRequest) -> str | None:
     """Return the value of Access-Control-Allow-Origin, or None if the request does not come from a web page.
 
-    `origin_check.py` has already refused the origins that are not allowed. If all are, the value is `*` and not the
-    request's origin, because a browser does not accept `*` for a request with cookies (Fetch, 4.10), even if a proxy
-    or a host application adds Access-Control-Allow-Credentials.
+    `origin_check.py` has already refused the origins that are not allowed. Unless the operator has chosen the others,
+    the value is `*` and not the request's origin, because a browser does not accept `*` for a request with cookies
+    (Fetch, 4.10), even if a proxy or a host application adds Access-Control-Allow-Credentials.
     """
     origin = request.parsed_head.headers.get("origin")
-    return ANY_ORIGIN if origin is not None and ANY_ORIGIN in request.http_config.allowed_origins else origin
+    if origin is None or is_explicit_choice(request.http_config.allowed_origins):
+        return origin
+    return ANY_ORIGIN
 
 
 def add_common_headers(headers: Iterable[tuple[str, str]], allowed_origin: str | None) -> list[tuple[str, str]]:

@@ -49,7 +49,6 @@ def create_application(
     streams: Callable[[str | None, str], str],
     count_alarms: AlarmCounter,
     routers: Iterable[APIRouter],
-    warning: str,
     validates: bool,
     has_alarms: bool,
     describes_dataset: bool,
@@ -70,7 +69,6 @@ def create_application(
         streams: Returns the stream port's URL for the host name and scheme of a request.
         count_alarms: Returns the fields of each alarm rule in /health that depend on the client's rights.
         routers: Additional routes.
-        warning: A warning to show at the top of the web interface.
         validates: Whether validation is on. Only then does the web interface look for reports.
         has_alarms: Whether the settings have an alarm rule. Only then does the web interface have the tab Alarms.
         describes_dataset: Whether the settings describe the dataset. The page itself is public, so the web interface
@@ -83,7 +81,6 @@ def create_application(
     app = FastAPI(title="Triplewire", version=version("triplewire"), docs_url=None, redoc_url=None)
     html = _render_index(
         paths,
-        warning,
         session_path,
         map_config,
         validates=validates,
@@ -231,7 +228,6 @@ def _add_page_routes(
 
 def _render_index(
     paths: PathsConfig,
-    warning: str,
     session_path: str,
     map_config: MapConfig,
     *,
@@ -240,7 +236,7 @@ def _render_index(
     describes_dataset: bool,
     has_own_streams: bool,
 ) -> str:
-    """Fill in the settings, the warning and the links to styles and modules in index.html."""
+    """Fill in the settings and the links to styles and modules in index.html."""
     page = files(__package__).joinpath("index.html").read_text(encoding="utf-8")
     placeholders = {
         "QUERY": paths.query,
@@ -258,10 +254,6 @@ def _render_index(
     }
     for name, value in placeholders.items():
         page = page.replace(f"__{name}__", escape(value))
-    notice = (
-        f'<aside id="warning" class="notice warning" aria-label="Warning"><b>Warning:</b> {escape(warning)}</aside>\n'
-    )
-    page = page.replace("<!-- warning -->\n", notice if warning else "")
     return page.replace("<!-- assets -->\n", "".join(_build_asset_links()))
 
 

@@ -160,11 +160,20 @@ async def test_second_broker_on_a_data_directory_starts_only_after_the_first_has
 @pytest.mark.slow
 @pytest.mark.promise
 @pytest.mark.parametrize(("is_open", "status"), [(False, 403), (True, 200)])
-async def test_network_address_needs_open_to_network(is_open, status, caplog):
+async def test_network_address_needs_open_to_network(is_open, status):
     app = create_app(security__open_to_network=is_open)
     async with app.lifespan():
         assert (await get(app, "http://192.0.2.1/query?query=ASK{}")).status_code == status
-    assert "http.allowed_origins" in caplog.text
+
+
+@pytest.mark.parametrize(("authorize", "status"), [(None, 403), (lambda _: True, 200)])
+async def test_other_sites_are_refused_unless_the_application_has_logins(authorize, status):
+    app = create_app(authorize=authorize, security__open_to_network=True)
+    page = {"Origin": "https://elsewhere.example"}
+    rebound_page = {"Host": "rebound.example", "Accept-Language": "en"}
+    async with app.lifespan(), httpx.AsyncClient(transport=httpx.ASGITransport(app)) as client:
+        for headers in (page, rebound_page):
+            assert (await client.get("http://192.0.2.1/query?query=ASK{}", headers=headers)).status_code == status
 
 
 @pytest.mark.parametrize("is_open", [False, True])

@@ -29,7 +29,7 @@ write = ["urn:east"]
 
 @pytest.fixture
 def site(tmp_path):
-    broker = ReloadableBroker(tmp_path / "broker.toml", "--allow-origin=local", alarms={"too_warm": RULE})
+    broker = ReloadableBroker(tmp_path / "broker.toml", alarms={"too_warm": RULE})
     yield broker
     assert broker.running.stop() == 0
 

@@ -37,7 +37,7 @@ def broker(request, tmp_path_factory):
     folder = tmp_path_factory.mktemp("catalogue")
     broker = ReloadableBroker(
         folder / "broker.toml",
-        *("--allow-origin=local", "--data", folder / "data"),
+        *("--data", folder / "data"),
         inference={"rules": ["rdfs-plus"], "graphs": ["*"], "hide_derived": request.param},
         validation={"shapes": [str(write_shapes(folder, SHAPES))], "graphs": ["*"]},
         history={"states": {"query": "SELECT * { ?valve :state ?state }", "key": "valve", "value": "state"}},

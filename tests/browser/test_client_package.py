@@ -77,6 +77,7 @@ def test_hook_hydrates_and_commits_each_update_in_one_step_without_rendering_oth
     with browser.new_page() as page:
         page.on("pageerror", lambda error: problems.append(str(error)))
         page.on("console", lambda message: message.type == "error" and problems.append(message.text))
+        page.goto(f"{broker.http}/health")  # A blank page has the origin null, which the broker refuses.
         page.set_content(f"<main>{html}</main><script>brokerUrl = '{broker.http}'</script>")
         page.add_script_tag(path=project / "bundle.js")
         expect(page.locator("ul.live")).to_have_count(2)

@@ -74,9 +74,7 @@ SET_VISIBILITY = """isHidden => {
 @pytest.fixture
 def site(tmp_path):
     (tmp_path / "broker.toml").write_text(SETTINGS, encoding="utf-8")
-    running = RunningBroker.start(
-        "--allow-origin=local", f"--config={tmp_path}/broker.toml", f"--data={tmp_path}/data", memory=False
-    )
+    running = RunningBroker.start(f"--config={tmp_path}/broker.toml", f"--data={tmp_path}/data", memory=False)
     yield running
     assert running.stop() == 0
 

@@ -88,7 +88,7 @@ def broker(tmp_path_factory, town):
         settings += 'max_hold = "2h"\n' if name == "bikes" else ""
     (folder / "broker.toml").write_text(settings, encoding="utf-8")
     paths = ("--config", str(folder / "broker.toml"), "--data", str(folder / "data"))
-    running = RunningBroker.start(*paths, "--allow-origin", "local", memory=False)
+    running = RunningBroker.start(*paths, memory=False)
     try:
         model = [
             f"ex:s{n} a ex:School ; ex:district ex:{DISTRICTS[n % 4]} ; ex:id {n} ; ex:tag 1, 2 ." for n in SCHOOLS

@@ -38,9 +38,7 @@ HISTORIES = {"temperatures": READINGS | {"key": "room"}, "pairs": READINGS | {"k
 def broker(tmp_path_factory):
     """Start a broker with two histories. Their points outlast a test, so each test has its own rooms."""
     folder = tmp_path_factory.mktemp("history")
-    broker = ReloadableBroker(
-        folder / "broker.toml", "--allow-origin=local", "--data", folder / "data", history=HISTORIES
-    )
+    broker = ReloadableBroker(folder / "broker.toml", "--data", folder / "data", history=HISTORIES)
     yield broker
     assert broker.running.stop() == 0
 

@@ -101,7 +101,7 @@ def test_sensors_of_the_floor_and_of_the_air_handler_are_left_out(page, empty_br
 
 
 def test_room_with_inference_has_a_card_for_each_sensor(browser, axe):
-    running = RunningBroker.start("--allow-origin=local", "--set=inference.rules=rdfs-plus")
+    running = RunningBroker.start("--set=inference.rules=rdfs-plus")
     try:
         load_building(running)
         insert(running, "brick:Room rdfs:subClassOf brick:Space")
@@ -161,9 +161,7 @@ def test_resource_with_a_number_is_a_sensor_only_if_a_history_records_it(browser
     (tmp_path / "broker.toml").write_text(
         f'[history.bikes]\nquery = "SELECT ?s ?n {{ ?s <{HQ}bikes> ?n }}"\nkey = "s"\nvalue = "n"\n', encoding="utf-8"
     )
-    running = RunningBroker.start(
-        "--allow-origin=local", f"--config={tmp_path / 'broker.toml'}", f"--data={tmp_path / 'data'}", memory=False
-    )
+    running = RunningBroker.start(f"--config={tmp_path / 'broker.toml'}", f"--data={tmp_path / 'data'}", memory=False)
     try:
         insert(
             running,

@@ -70,7 +70,7 @@ def connected_broker(tmp_path, mosquitto, webhook):
         "outputs.co2-webhook.query": f"{PREFIXES}SELECT * {{ {stuffy} }}",
         "triggers.ventilate.update": f"{PREFIXES}INSERT {{ ?sensor hq:needsAir true }} WHERE {{ {stuffy} }}",
     }
-    broker = RunningBroker.start("--allow-origin=local", *(f"--set={name}={value}" for name, value in settings.items()))
+    broker = RunningBroker.start(*(f"--set={name}={value}" for name, value in settings.items()))
     load_building(broker)
     wait_until(lambda: "SUBACK" in mosquitto.log.read_text())
     yield broker
@@ -264,7 +264,7 @@ def test_bytes_and_rates_are_rounded_for_reading(call):
 
 def test_overview_shows_the_last_reload_and_its_result(browser, tmp_path):
     trigger = {"update": "INSERT { ?s :seen true } WHERE { ?s :value ?v }"}
-    broker = ReloadableBroker(tmp_path / "broker.toml", "--allow-origin=local")
+    broker = ReloadableBroker(tmp_path / "broker.toml")
     try:
         with open_page(browser, broker.http, "operations") as page:
             summary = page.locator("#reload-summary")

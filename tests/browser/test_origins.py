@@ -7,8 +7,8 @@ import pytest
 from browser.actions import result_cells, subscribe
 from playwright.sync_api import expect
 from support.mounted import mounted_broker
-from support.pages import open_page
-from support.running import RunningBroker
+from support.pages import CHROMIUM_FLAGS, find_chromium, open_page
+from support.running import RunningBroker, free_port
 
 pytestmark = pytest.mark.slow
 
@@ -40,6 +40,38 @@ def test_page_updates_and_subscribes_only_if_its_origin_is_listed(browser, broke
             assert page.evaluate(USE_BROKER, [target.http, target.ws]) == [is_listed] * 3
         results = httpx.get(f"{target.http}/query", params={"query": "SELECT * { ?s ?p ?o }"}, timeout=30)
         assert len(results.json()["results"]["bindings"]) == (2 if is_listed else 0)
+    finally:
+        target.stop()
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("page_host", ["elsewhere.example", "rebound.example", "localhost"])
+def test_default_broker_admits_only_pages_of_this_machine(browser, page_host):
+    """The test supplies the page itself. Chromium's own protection of local addresses is off."""
+    target = RunningBroker.start()
+    http, ws = target.http, target.ws
+    origin = f"http://{page_host}:{free_port()}"
+    if page_host == "rebound.example":
+        http, ws = (url.replace("127.0.0.1", page_host) for url in (http, ws))
+        origin = http
+    is_allowed = page_host == "localhost"
+    flags = [
+        *CHROMIUM_FLAGS,
+        "--host-resolver-rules=MAP *.example 127.0.0.1",
+        "--disable-features=LocalNetworkAccessChecks",
+    ]
+    try:
+        with (
+            browser.browser_type.launch(executable_path=find_chromium(), args=flags) as own_browser,
+            own_browser.new_page() as page,
+        ):
+            page.route(f"{origin}/page", lambda route: route.fulfill(content_type="text/html", body=""))
+            page.goto(f"{origin}/page")
+            assert page.evaluate(USE_BROKER, [http, ws]) == [is_allowed] * 3
+            read = "(url) => fetch(`${url}/query?query=ASK{}`).then(({ ok }) => ok, () => false)"
+            assert page.evaluate(read, http) == is_allowed
+        results = httpx.get(f"{target.http}/query", params={"query": "SELECT * { ?s ?p ?o }"}, timeout=30)
+        assert len(results.json()["results"]["bindings"]) == (2 if is_allowed else 0)
     finally:
         target.stop()
 
@@ -130,4 +162,3 @@ def test_web_interface_uses_the_login_of_the_host_application(browser, tmp_path)
         update = {"update": "INSERT DATA { <urn:a> <urn:p> 7 }"}
         httpx.post(f"{url}/update", data=update, headers={"Cookie": "user=ann"}, timeout=30)
         expect(result_cells(page).first).to_have_text("7")
-        expect(page.locator("#warning")).to_have_count(0)

@@ -31,9 +31,7 @@ LOOP = (
 @pytest.fixture
 def automated_broker():
     updates = {"alarm": ALARM, "clear": CLEAR, "loop": LOOP}
-    running = RunningBroker.start(
-        "--allow-origin=local", *(f"--set=triggers.{name}.update={text}" for name, text in updates.items())
-    )
+    running = RunningBroker.start(*(f"--set=triggers.{name}.update={text}" for name, text in updates.items()))
     yield running
     running.stop()
 

@@ -33,7 +33,7 @@ def broker(tmp_path_factory):
     """Start a broker that infers in all graphs, and refuses invalid setpoints."""
     shapes = write_shapes(tmp_path_factory.mktemp("shapes"), SHAPES)
     settings = f"validation.shapes={shapes} validation.refuse=true inference.rules=rdfs-plus inference.graphs=*"
-    running = RunningBroker.start("--allow-origin=local", *(f"--set={setting}" for setting in settings.split()))
+    running = RunningBroker.start(*(f"--set={setting}" for setting in settings.split()))
     yield running
     running.stop()
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import socket
+
 import httpx
 import pytest
 from support.raw import RawHttpConnection, exchange
@@ -16,10 +18,17 @@ UPGRADE = (
     "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
     "Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n"
 )
+LOOPBACK, NETWORK = ("127.0.0.1", 8000), ("192.0.2.1", 8000)
+CLIENTS = {
+    "chromium": {"user-agent": "Mozilla/5.0 AppleWebKit/537.36 (KHTML, like Gecko)", "accept-language": "en"},
+    "disguised page": {"user-agent": "curl/8", "accept-language": "*"},
+    "curl": {"user-agent": "curl/8"},
+    "node": {"user-agent": "node", "accept-language": "*", "sec-fetch-mode": "cors"},
+}
 
 
-def create_policy(setting):
-    return create_origin_policy(load(overrides=[f"http.allowed_origins={setting}"], environment={}))
+def create_policy(setting, *overrides):
+    return create_origin_policy(load(overrides=[f"http.allowed_origins={setting}", *overrides], environment={}))
 
 
 @pytest.mark.parametrize(
@@ -30,6 +39,9 @@ def create_policy(setting):
         ("", "http://localhost:8080", "localhost:8000", False),
         ("local", "http://localhost:8080", "127.0.0.1:8000", True),
         ("local", "https://[::1]", "[::1]:8000", True),
+        ("local", "http://0.0.0.0:8080", "localhost:8000", True),
+        ("local", "http://192.0.2.1:8080", "192.0.2.1:8000", True),
+        ("local", "http://192.0.2.2:8080", "192.0.2.1:8000", False),
         ("local", "null", "localhost", False),
         ("local", "", "localhost", False),
         ("local", "http://localhost.example", "localhost", False),
@@ -43,11 +55,45 @@ def create_policy(setting):
     ],
 )
 def test_policy_on_a_loopback_address(setting, origin, host, is_allowed):
-    assert (create_policy(setting).find_refusal(origin, host, ("127.0.0.1", 8000)) is None) == is_allowed
+    headers = {"host": host} if origin is None else {"host": host, "origin": origin}
+    assert (create_policy(setting).find_refusal(headers, LOOPBACK) is None) == is_allowed
 
 
-def test_any_host_name_is_allowed_on_a_network_address():
-    assert create_policy("").find_refusal("http://broker:8000", "broker:8000", ("192.0.2.1", 8000)) is None
+@pytest.mark.parametrize(
+    ("address", "host", "allowed_clients"),
+    [
+        (LOOPBACK, "rebound.example:8000", set()),
+        (LOOPBACK, "host.docker.internal:8000", {"curl", "node"}),
+        (LOOPBACK, f"{socket.gethostname()}:8000", CLIENTS.keys()),
+        (NETWORK, "rebound.example:8000", {"curl", "node"}),
+        (NETWORK, "rebound.example.:8000", {"curl", "node"}),
+        (NETWORK, "local.rebound.example", {"curl", "node"}),
+        (NETWORK, "app.example", CLIENTS.keys()),
+        (NETWORK, "nas:8000", CLIENTS.keys()),
+        (NETWORK, "nas.local:8000", CLIENTS.keys()),
+        (NETWORK, "192.0.2.7:8000", CLIENTS.keys()),
+        (NETWORK, "[2001:db8::7]:8000", CLIENTS.keys()),
+        (NETWORK, "localhost:8000", CLIENTS.keys()),
+    ],
+)
+def test_browser_cannot_use_a_name_that_another_site_controls(address, host, allowed_clients):
+    policy = create_policy(f"auto,{LISTED}")
+    refusals = {name: policy.find_refusal(headers | {"host": host}, address) for name, headers in CLIENTS.items()}
+    assert {name for name, refusal in refusals.items() if refusal is None} == allowed_clients
+
+
+@pytest.mark.parametrize("origin", ["http://sepa.example:9000", "sepa.example:9000"])
+def test_websocket_library_may_name_the_broker_as_its_origin(origin):
+    headers = {"host": "sepa.example:9000", "origin": origin, "upgrade": "websocket"}
+    assert create_policy("auto").find_refusal(headers, NETWORK) is None
+
+
+def test_broker_with_logins_admits_all_pages_unless_origins_are_chosen():
+    logins = "security.enabled=true", "security.directory=keys"
+    assert create_policy("auto", *logins) is None
+    policy = create_policy("local", *logins)
+    assert policy.find_refusal(CLIENTS["chromium"] | {"host": "broker.example"}, NETWORK) is None
+    assert policy.find_refusal({"host": "broker.example", "origin": FOREIGN}, NETWORK).code == "origin_not_allowed"
 
 
 @pytest.mark.parametrize("entry", ["app.example", f"{LISTED}/page", "https://*.example", "null"])
@@ -103,9 +149,16 @@ def test_repeated_form_post_is_refused_on_the_fast_path_too(restricted, headers)
     assert not httpx.get(f"{restricted.http}/query?query=ASK{{?s ?p ?o}}", timeout=30).json()["boolean"]
 
 
-@pytest.mark.slow
-@pytest.mark.promise_cases(1)
-def test_only_an_unrestricted_broker_warns_at_its_start_and_on_its_page(broker, restricted):
-    for running, warns in ((broker, True), (restricted, False)):
-        assert ("http.allowed_origins" in "".join(running.lines)) == warns
-        assert ("http.allowed_origins" in httpx.get(running.http, timeout=30).text) == warns
+@pytest.mark.parametrize(("port", "path"), [("http", "/health"), ("ws", "/subscribe"), ("streams", "/")])
+def test_default_settings_admit_only_pages_of_this_machine(broker, port, path):
+    url = getattr(broker, port)
+    start = f"GET {path} HTTP/1.1\r\n{UPGRADE if port == 'ws' else ''}"
+    for headers, is_allowed in [
+        ("Host: localhost\r\nOrigin: http://localhost:5173", True),
+        (f"Host: localhost\r\nOrigin: {FOREIGN}", False),
+        ("Host: localhost\r\nOrigin: null", False),
+        ("Host: rebound.example", False),
+    ]:
+        with RawHttpConnection(url) as raw:
+            raw.send(start, headers, "\r\n\r\n")
+            assert (int(raw.line().split()[1]) != 403) == is_allowed, headers

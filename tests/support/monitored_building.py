@@ -101,7 +101,7 @@ class MonitoredBuilding:
 
     def serve(self, *arguments):
         """Start another broker with the settings file, and return it."""
-        arguments = ("--allow-origin", "local", "--config", self.settings, *arguments)
+        arguments = ("--config", self.settings, *arguments)
         self._brokers.append(RunningBroker.start(*map(str, arguments), env=self.env, memory=False))
         return self._brokers[-1]
 

@@ -26,10 +26,15 @@ EXPECT_TIMEOUT_MS = 30_000  # the default of 5 s is too short for a busy machine
 expect.set_options(timeout=EXPECT_TIMEOUT_MS)
 
 
+def find_chromium():
+    """Return the path of Chromium."""
+    return next(filter(None, map(shutil.which, CHROMIUM_PROGRAMS)), None) or missing("the program chromium")
+
+
 @contextmanager
 def chromium():
     """Launch a headless Chromium."""
-    path = next(filter(None, map(shutil.which, CHROMIUM_PROGRAMS)), None) or missing("the program chromium")
+    path = find_chromium()
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=path, args=CHROMIUM_FLAGS)
         yield browser

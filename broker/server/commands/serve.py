@@ -65,7 +65,7 @@ def defer_sighup() -> Iterator[None]:
     "allowed_origins",
     metavar="ORIGIN",
     multiple=True,
-    help="Allow only web pages from this origin; `local` means this machine. Can be repeated.  [any]",
+    help="Allow only web pages from this origin. Can be repeated.  [local: this machine; with --secure, any]",
 )
 @click.option(
     "--host",

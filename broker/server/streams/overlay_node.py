@@ -13,6 +13,7 @@ from triplewire.broker.security.authority import Authority, authenticate
 from triplewire.broker.telemetry import metrics
 from triplewire.gates.bearer import parse_bearer_token
 from triplewire.gates.identity import create_token_source
+from triplewire.gates.origins import create_origin_policy
 from triplewire.gates.tls import ServerCertificate
 
 _JSON_MEDIA_TYPE = "application/json"
@@ -56,6 +57,7 @@ class MonitoredRelayNode:
                 tls=tls.context if tls is not None else None,
                 tokens=create_token_source(config.relay.login, config.relay, config.paths),
                 pages={"/health": self._serve_health, "/metrics": self._serve_metrics},
+                origin_policy=create_origin_policy(config),
             )
         except ClientError as error:
             raise ConfigError(f"relay.ca: {error}") from error

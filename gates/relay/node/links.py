@@ -29,6 +29,7 @@ from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.tls import client_context
 from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 from triplewire.broker.wire.subscribe import encode_failure
+from triplewire.gates.origins import OriginPolicy, read_handshake_headers
 from triplewire.gates.relay.chains.counts import RelayNodeCounters
 from triplewire.gates.relay.protocol.messages import DEFAULT_LINK_FRAME_LIMITS
 from triplewire.gates.relay.protocol.statuses import NeighborContact
@@ -92,6 +93,7 @@ class LinkManager:
         server_tls: ssl.SSLContext | None = None,
         client_tls: ssl.SSLContext | None = None,
         pages: HttpGetHandlersByPath | None = None,
+        origin_policy: OriginPolicy | None = None,
         create_link: Callable[..., RelayLink] = RelayLink,
     ) -> None:
         """Prepare the links of `node_id`.
@@ -105,6 +107,7 @@ class LinkManager:
         self._server_tls = server_tls
         self._client_tls = client_tls
         self._http_handlers_by_path = pages or {}
+        self._origin_policy = origin_policy
         self._create_link = create_link
         self._links_by_peer: dict[str, RelayLink] = {}
         self._dial_tasks: dict[str, asyncio.Task[None]] = {}
@@ -188,6 +191,9 @@ class LinkManager:
             return response
 
     async def _route_request(self, connection: ServerConnection, request: Request) -> Response | None:
+        policy = self._origin_policy
+        if policy and (error := policy.find_refusal(read_handshake_headers(request), connection.local_address)):
+            raise error
         path = request.path.partition("?")[0]
         if path in self._http_handlers_by_path:
             media_type, body = await self._http_handlers_by_path[path](request.headers.get("Authorization"))

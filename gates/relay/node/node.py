@@ -30,6 +30,7 @@ from triplewire.broker.errors import (
 from triplewire.broker.runtime.token_source import TokenSource
 from triplewire.broker.telemetry.logs import FAILED_REQUEST_LOG_EXTRA
 from triplewire.broker.wire.items import Item
+from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.relay.chains.checkpoints import PublisherChainCheckpoints
 from triplewire.gates.relay.chains.counts import RelayNodeCounters
 from triplewire.gates.relay.chains.forwarding import StreamForwarder
@@ -86,6 +87,7 @@ class RelayNode:
         tls: ssl.SSLContext | None = None,
         tokens: TokenSource | None = None,
         pages: HttpGetHandlersByPath | None = None,
+        origin_policy: OriginPolicy | None = None,
         create_link: Callable[..., RelayLink] = RelayLink,
     ) -> None:
         """Create a node that is not listening yet.
@@ -95,6 +97,7 @@ class RelayNode:
             tls: Server context for the link port.
             tokens: Source of the access tokens for the trackers.
             pages: Handlers for GET requests to the link port.
+            origin_policy: The web pages that may use the link port, or None for all.
             create_link: Factory for links, such as a subclass of `RelayLink`.
 
         Raises:
@@ -118,6 +121,7 @@ class RelayNode:
             server_tls=tls,
             client_tls=self._tracker_sessions.client_tls,
             pages=pages,
+            origin_policy=origin_policy,
             create_link=create_link,
         )
         self._link_idle_since_by_peer: dict[str, float] = {}

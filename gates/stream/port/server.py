@@ -224,9 +224,8 @@ class StreamServer:
     def _check_origin(self, connection: StreamPortConnection, request: StreamRequest) -> None:
         if self._origin_policy is None:
             return
-        headers = request.headers
         local_address = connection.transport.get_extra_info("sockname")
-        if error := self._origin_policy.find_refusal(headers.get("origin"), headers.get("host"), local_address):
+        if error := self._origin_policy.find_refusal(request.headers, local_address):
             raise error
 
     def _build_error_response(

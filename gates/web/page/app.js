@@ -13,7 +13,6 @@ import { loadValue } from "./ui/storage.js";
 import { Tabs } from "./ui/tabs.js";
 import { createThemeSwitch } from "./ui/theme.js";
 import { DashboardsView } from "./dashboards/dashboards_view.js";
-import { installWarningDismissal } from "./shell/warning.js";
 import { DataBrowser } from "./data/data_view.js";
 import { createJsapView } from "./jsap/jsap_view.js";
 import { createLoginView } from "./shell/login_view.js";
@@ -56,7 +55,6 @@ const views = [
 const isUsed = id => ({ streams: hasOwnStreams, jsap: loadValue("profile") !== null })[id] ?? true;
 const tabs = new Tabs(document.getElementById("tabs"), document.querySelector("main"), views, isUsed);
 installUserFrame(tabs);
-installWarningDismissal();
 
 // Import a file wherever it is dropped. Otherwise the browser would navigate to it, or an editor would insert its text.
 for (const eventType of ["dragover", "drop"]) {

@@ -73,7 +73,7 @@ def test_kill_at_any_moment_neither_loses_nor_repeats_the_document(reloadable, f
 
 def test_open_broker_checks_posts(reloadable, secret_file):
     inputs = {"p": build_post_settings(secret=str(secret_file)), "open": build_post_settings()}
-    broker = reloadable("--allow-origin=local", "--set=limits.body_bytes=10000", inputs=inputs)
+    broker = reloadable("--set=limits.body_bytes=10000", inputs=inputs)
     url = f"{broker.http}/inputs/p"
     assert post(broker, 1, 2).json().items() >= {"applied": 2, "skipped": 0, "replayed": False}.items()
     assert ["idempotent-replayed" in post(broker, 3, key="k").headers for _ in range(2)] == [False, True]

@@ -212,7 +212,7 @@ async def test_plain_function_replaces_open_to_network_and_basic_login_is_treate
     [({"Cookie": "a=b"}, 403), ({"Authorization": "Bearer t"}, 200), ({"Authorization": "Basic dDp0"}, 200)],
 )
 async def test_without_a_function_a_foreign_page_may_send_authorization_but_no_cookie(headers, status):
-    async with call_directly(create_app(security__open_to_network=True)) as http:
+    async with call_directly(create_app(security__open_to_network=True, http__allowed_origins=["*"])) as http:
         response = await http.get("/query?query=ASK{}", headers=headers | {"Origin": FOREIGN})
     assert response.status_code == status
     assert response.headers.get("access-control-allow-origin") == ("*" if status == 200 else None)

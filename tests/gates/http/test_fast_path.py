@@ -38,7 +38,7 @@ UPDATES = [
     "INSERT { <urn:s#> <urn:p> # } WHERE { OPTIONAL { <urn:a> <urn:b>+ ?x } }",
     "INSERT DATA { <urn:s#> }",
 ]
-RARE_HEADERS = ["Origin: http://page.example", "Accept: image/png", "Authorization: Bearer", "Priority: u=6"]
+RARE_HEADERS = ["Origin: http://page.localhost", "Accept: image/png", "Authorization: Bearer", "Priority: u=6"]
 
 
 def generate_request(rng: Random) -> bytes:

@@ -109,7 +109,7 @@ def test_status_and_cors_headers_are_not_carried_over_from_the_previous_request(
         status, fields, body = raw.response()
         assert (status, "Access-Control-Allow-Origin" in fields) == (400, False)
         assert json.loads(body)["status_code"] == 400
-        raw.send(build_post("/update", "INSERT DATA { <urn:s> <urn:p> 3 }", "Origin: http://a.example"))
+        raw.send(build_post("/update", "INSERT DATA { <urn:s> <urn:p> 3 }", "Origin: http://localhost:3000"))
         status, fields, _ = raw.response()
         assert (status, fields["Access-Control-Allow-Origin"]) == (200, "*")
 

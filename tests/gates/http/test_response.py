@@ -6,7 +6,7 @@ import gzip
 
 import pytest
 
-ORIGIN = {"Origin": "https://dashboard.example.org"}
+ORIGIN = {"Origin": "http://localhost:3000"}
 PATHS = [
     "/query",
     "/update",
@@ -23,14 +23,13 @@ LARGE_RESULTS_QUERY = (
 )
 
 
-@pytest.mark.parametrize("origin", ["https://dashboard.example.org", "null", "http://localhost:3000"])
 @pytest.mark.parametrize("path", PATHS)
-def test_preflight_allows_any_origin_method_and_header(sparql, path, origin):
+def test_preflight_allows_any_method_and_header(sparql, path):
     """SEPA's engine responded with 500 (vaimee/SEPA#12)."""
     response = sparql.http.options(
         path,
         headers={
-            "Origin": origin,
+            **ORIGIN,
             "Access-Control-Request-Method": "POST",
             "Access-Control-Request-Headers": "content-type,authorization",
         },

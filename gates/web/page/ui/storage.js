@@ -6,7 +6,7 @@
 const BROWSER_PREFIX = "triplewire-";
 const USER_MARK = "user/";
 const HAS_USERS_KEY = "has-users";
-const BROWSER_KEYS = /^(theme|dismissed-warning|pending-logout:.*|user\/.*)$/;
+const BROWSER_KEYS = /^(theme|pending-logout:.*|user\/.*)$/;
 /** The keys of what a user has written or imported. All others are removed when the login ends. */
 const WORK_KEYS = /^(query-.*|dashboard-.*|update|profile|prefixes)$/;
 
