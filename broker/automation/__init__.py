@@ -12,6 +12,7 @@ A trigger takes this path:
    selects runs that cannot affect each other.
 4. `Core.execute_write` writes those runs as one update, whose notifications remove and add solutions as in step 2.
    Steps 3 and 4 repeat until no solution is pending or the request's time is used up. The rest runs on clock ticks.
+5. A solution that outlasts its run gets a mark in that same update, so that a restart does not repeat it (`marks.py`).
 
 An alarm rule expands to triggers and a retention policy (`alarms/`).
 

@@ -200,6 +200,7 @@ class Automation:
         if self._constraints is not None and not self._list_stale_kinds():
             self._constraints.run(may_subscribe=may_subscribe)
             self._chain_of_results = NO_CHAIN
+            self._runner.save_marks()
 
     def _write_results(self, write: Callable[[BeforeWriteCallback], None]) -> None:
         """Write results as part of the chain that has caused them, so that a loop through a report is stopped."""

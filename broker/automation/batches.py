@@ -25,7 +25,7 @@ from typing import Any, NamedTuple, TypeAlias
 from pyoxigraph import BlankNode, NamedNode, Quad, Variable
 
 from triplewire.broker.model import QuadDelta, Term
-from triplewire.broker.model.derived_graphs import DerivedKind, parse_derived_graph
+from triplewire.broker.model.derived_graphs import DerivedKind, is_derived_graph, parse_derived_graph
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import Reasoner
 from triplewire.broker.update.canonical import canonicalize_quads
@@ -64,6 +64,36 @@ def choose_batch(update: TriggerUpdate, runs: Sequence[Run], store: EmbeddedStor
         return Batch([runs[0]], runs[0].deleted, runs[0].inserted)
     with store.store_lock:
         return _BatchChooser(update, runs, store, now_ns).choose()
+
+
+def list_remaining_runs(update: TriggerUpdate, batch: Batch, store: EmbeddedStore) -> list[Run]:
+    """Return the runs of a batch whose solutions may still hold after its write.
+
+    Raises:
+        BrokerError: A run has an illegal term, or the consequences of the runs cannot be inferred.
+    """
+    inserted = set(canonicalize_quads(batch.inserted))
+    runs = [
+        run
+        for run in map(_canonicalize_run, batch.runs)
+        if not update.conditions.is_broken_by_insertion(run.solution, inserted.intersection(run.inserted))
+    ]
+    if not runs or not batch.deleted:
+        return runs
+    lost: Collection[Quad] = set(canonicalize_quads(batch.deleted)) - inserted
+    if (reasoner := store.derivers.reasoner) is not None:  # a deleted triple stays if it can be inferred
+        with store.store_lock:
+            lost = reasoner.add_consequences(_build_delta(store, batch.deleted, inserted)).deleted
+    else:
+        lost = {quad for quad in lost if not is_derived_graph(quad.graph_name)}
+    return [run for run in runs if not update.conditions.is_broken_by_deletion(run.solution, run.deleted, lost)]
+
+
+def _build_delta(store: EmbeddedStore, deleted: Iterable[Quad], inserted: Iterable[Quad]) -> QuadDelta:
+    staged = PendingQuadChanges(store.derivers.view_asserted_quads())
+    staged.delete(deleted)
+    staged.insert(inserted)
+    return staged.build_delta()
 
 
 def can_match_report(pattern: AnalyzedTriplePattern) -> bool:
@@ -188,21 +218,15 @@ class _BatchChooser:
             for quad in deleted | inserted
             if any(pattern.match_quad(quad) is not None for pattern in patterns) and not self._is_new(quad.subject)
         ]
-        probe = self._build_delta(deleted.intersection(matching), inserted.intersection(matching))
+        probe = _build_delta(self._store, deleted.intersection(matching), inserted.intersection(matching))
         if reasoner.add_consequences(probe) is not probe:  # the rules use or produce such quads
             return set(range(len(self._runs)))
         changed: set[Quad] = set()
-        for change in (self._build_delta(deleted, ()), self._build_delta((), inserted)):
+        for change in (_build_delta(self._store, deleted, ()), _build_delta(self._store, (), inserted)):
             # A named graph gains an inferred triple that the default graph loses, and the reverse.
             delta = reasoner.add_consequences(change)
             changed.update(delta.deleted, delta.inserted)
         return self._find_affected_by_quads(changed - deleted - inserted, patterns)
-
-    def _build_delta(self, deleted: Iterable[Quad], inserted: Iterable[Quad]) -> QuadDelta:
-        staged = PendingQuadChanges(self._store.derivers.view_asserted_quads())
-        staged.delete(deleted)
-        staged.insert(inserted)
-        return staged.build_delta()
 
     def _find_affected_by_quads(self, quads: Collection[Quad], patterns: Iterable[AnalyzedTriplePattern]) -> set[int]:
         affected: set[int] = set()

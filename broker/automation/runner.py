@@ -5,7 +5,8 @@ through the runner, which gives the triggers their messages and keeps the rest f
 
 The newest solutions run first. Triggers that cause each other thus reach their depth limit quickly, even if each run
 doubles the solutions, and a backlog does not delay the reaction to a new reading. `batches.py` decides which runs
-are written together, and `loops.py` which solutions must not run.
+are written together, and `loops.py` which solutions must not run. Before each write, and at the end of each request,
+the runner brings the stored marks of the handled solutions up to date (`marks.py`).
 
 A chain of runs also continues where a solution does not come directly from a write: through a background evaluation,
 through a time that is due at once, and through the deletion of a time that had expired when it was written.
@@ -35,12 +36,15 @@ from triplewire.broker.model import (
     SubscribeRequest,
     SubscriberId,
     SubscriberLeft,
+    Term,
 )
+from triplewire.broker.model.derived_graphs import HANDLED_GRAPH
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import BeforeWriteCallback
 
-from .batches import choose_batch
+from .batches import Batch, choose_batch, list_remaining_runs
 from .loops import NO_CHAIN, TriggerChain
+from .marks import MAX_MARKS_PER_WRITE, MarkChanges, Marks
 from .retry import is_due
 from .trigger import Cause, Trigger
 
@@ -76,6 +80,8 @@ class TriggerRunner:
         self.triggers: dict[SubscriberId, Trigger] = {}
         self.busy_triggers: set[Trigger] = set()
         self._positions: dict[Trigger, int] = {}  # in the settings
+        self._marks: dict[Trigger, Marks] = {}  # alarm rules have none
+        self._last_chain = NO_CHAIN  # of the current request's last write
         self._core = core
         self._store = store
         self._on_run = on_run
@@ -87,6 +93,9 @@ class TriggerRunner:
     def receive_request_outcome(self, outcome: CoreRequestOutcome) -> _AddressedMessages:
         """Give the triggers their messages from the outcome of a new request, and return those for clients."""
         self._request_serial_number = next(self._serial_numbers)
+        self._last_chain = NO_CHAIN
+        if self._marks and outcome.update_result is not None:
+            self._check_for_changed_marks(outcome.update_result.delta)
         outcome = self._filter_outcome(outcome)
         messages = self._route_messages(outcome, NO_CHAIN)
         self._route_follow_up(outcome.follow_up)
@@ -94,7 +103,12 @@ class TriggerRunner:
 
     def write(self, write: Callable[[BeforeWriteCallback], None], chain: TriggerChain = NO_CHAIN) -> QuadDelta:
         """Let the core execute a write of the broker itself, which `chain` has led to, and return its delta."""
+        self.save_marks()
+        return self._write(write, chain)
+
+    def _write(self, write: Callable[[BeforeWriteCallback], None], chain: TriggerChain) -> QuadDelta:
         outcome = self._core.execute_write(write)
+        self._last_chain = chain
         self._route_own_outcome(outcome, chain)
         assert outcome.update_result is not None
         assert outcome.update_result.delta is not None, "the embedded store reports exact deltas"
@@ -134,6 +148,7 @@ class TriggerRunner:
         self.triggers = {trigger.subscriber_id: trigger for trigger in triggers}
         self.busy_triggers = set(triggers)
         self._positions = positions
+        self._marks = {trigger: trigger.marks for trigger in triggers if trigger.marks is not None}
 
     def _list_busy_triggers(self) -> list[Trigger]:
         return sorted(self.busy_triggers, key=self._positions.__getitem__)
@@ -173,6 +188,7 @@ class TriggerRunner:
         """Run the triggers for the current request's solutions, or for all pending ones, until the time is used up."""
         if not self.busy_triggers:
             return
+        self._read_marks()
         deadline = 0.0
         finished: set[Trigger] = set()
         elapsed_deadline = time.monotonic() + _MAX_ELAPSED_TO_CPU_RATIO * _MAX_TRIGGER_CPU_S
@@ -195,6 +211,7 @@ class TriggerRunner:
                 finished.add(trigger)
             if time.thread_time() > deadline or time.monotonic() > elapsed_deadline:
                 break
+        self.save_marks()
         for trigger in self.busy_triggers:
             trigger.record_backlog(self._core.clock())
         self.busy_triggers = {trigger for trigger in self.busy_triggers if not trigger.is_idle}
@@ -204,13 +221,14 @@ class TriggerRunner:
         if cause.upload is not None and not cause.upload.is_released:
             trigger.record_unconfirmed(rows, cause, self._core.clock())
             return
+        self.save_marks(running=trigger)
         # Each subscription has its own NOW(), and one tick may not reach them all. Two triggers with opposite
         # conditions would undo each other's runs for as long as their times differ.
         if (outcome := self._core.advance_overdue_clock(trigger.spuid)) is not None:
             self._route_own_outcome(outcome, NO_CHAIN)
-            rows[:] = filter(trigger.is_pending, rows)
-            if not rows:
-                return
+        rows[:] = filter(trigger.is_pending, rows)
+        if not rows:
+            return
         store = self._store
         now_ns = self._core.clock()
         with store.store_lock:
@@ -222,12 +240,13 @@ class TriggerRunner:
         if not rows:
             return
         candidates = trigger.update.build_runs(trigger.to_solutions(rows), now_ns)
-        runs, deleted, inserted = choose_batch(trigger.update, candidates, store, now_ns)
+        batch = choose_batch(trigger.update, candidates, store, now_ns)
+        runs, deleted, inserted = batch
         rows[:] = (tuple(run.solution.values()) for run in runs)
         with store.store_lock:
             chain = cause.chain.add_runs(trigger.section, rows, inserted, store.match_quads, now_ns)
         trigger.start_runs(rows, runs, len(candidates))
-        delta = self.write(partial(store.write_quads, deleted, inserted, author=trigger.section), chain)
+        delta = self._write_batch(trigger, batch, chain)
         applied_rows = rows.copy()
         rows.clear()  # a later error must not cause another run
         try:
@@ -236,6 +255,24 @@ class TriggerRunner:
             self._confirm_solutions(trigger, applied_rows, cause._replace(chain=chain))
         finally:
             trigger.record_runs(applied_rows)
+
+    def _write_batch(self, trigger: Trigger, batch: Batch, chain: TriggerChain) -> QuadDelta:
+        """Write some runs together with their marks."""
+        write_quads = partial(self._store.write_quads, author=trigger.section)
+        if trigger.marks is None:
+            return self._write(partial(write_quads, batch.deleted, batch.inserted), chain)
+        remaining_runs = list_remaining_runs(trigger.update, batch, self._store)
+        remaining_rows = {tuple(run.solution.values()) for run in remaining_runs}
+        replacing_values: set[Term] = set()
+        for run in batch.runs:
+            if values := trigger.update.find_replacing_values(run):
+                replacing_values |= values
+                remaining_rows.add(tuple(run.solution.values()))
+        changes = trigger.marks.plan_run(remaining_rows, replacing_values)
+        deleted, inserted = [*batch.deleted, *changes.deleted], [*batch.inserted, *changes.inserted]
+        delta = self._write(partial(write_quads, deleted, inserted), chain)
+        trigger.marks.record_write(changes)
+        return delta
 
     def _record_written_times(self, delta: QuadDelta, chain: TriggerChain, now_ns: int) -> None:
         """Let a chain continue through the times that it has written, if the clock or retention reacts at once."""
@@ -253,6 +290,48 @@ class TriggerRunner:
             current_rows = set(self._store.queries.evaluate_within_update_limits(query))
         trigger.record_unconfirmed((row for row in rows if row not in current_rows), cause, self._core.clock())
         return [row for row in rows if row in current_rows]
+
+    # --- marks --------------------------------------------------------------------------------------------------
+
+    def save_marks(self, running: Trigger | None = None) -> None:
+        """Bring the stored marks up to date, except for a few that the `running` trigger can write with its runs."""
+        if not self._marks:
+            return
+        for trigger in self._list_busy_triggers():
+            marks = self._marks.get(trigger)
+            limit = MAX_MARKS_PER_WRITE if trigger is running else 0
+            while marks is not None and marks.change_count > limit:
+                changes = marks.plan_changes()
+                if error := call_core_catching_errors(trigger.section, partial(self._write_marks, trigger, changes)):
+                    marks.retry.record_failure(error, self._core.clock())
+                    break
+                marks.record_write(changes)
+
+    def _write_marks(self, trigger: Trigger, changes: MarkChanges) -> None:
+        write = partial(
+            self._store.write_quads, changes.deleted, changes.inserted, is_refusable=False, author=trigger.section
+        )
+        self._write(write, self._last_chain)  # a trigger that counts all quads can be in a loop through the marks
+
+    def _check_for_changed_marks(self, delta: QuadDelta | None) -> None:
+        if delta and HANDLED_GRAPH in delta.list_changed_graphs():
+            for trigger, marks in self._marks.items():
+                if trigger.spuid:
+                    marks.must_read = True
+                    self.busy_triggers.add(trigger)
+
+    def _read_marks(self) -> None:
+        """Read the marks that may have changed. A subscription that lags may not have their solutions yet."""
+        for trigger in self.busy_triggers:
+            marks = self._marks.get(trigger)
+            if marks is None or not marks.must_read or not trigger.spuid:
+                continue
+            if trigger.subscriber_id not in self._core.list_outdated_subscribers():
+                self._read_marks_of(marks)
+
+    def _read_marks_of(self, marks: Marks) -> None:
+        with self._store.store_lock:
+            marks.read(self._store.match_quads, {each.owner for each in self._marks.values()})
 
     # --- messages -----------------------------------------------------------------------------------------------
 
@@ -317,5 +396,7 @@ class TriggerRunner:
         self.busy_triggers.add(trigger)
         if isinstance(message, Notification):
             trigger.receive(message, cause)
+            if trigger.marks is not None and trigger.marks.must_read:
+                self._read_marks_of(trigger.marks)
         elif isinstance(message, Failure | BrokerError):
             trigger.record_subscription_failure(BrokerError(message.description), self._core.clock())

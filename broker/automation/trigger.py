@@ -14,15 +14,14 @@ sensor is unconfirmed too, while its upload is being applied.
 A run that stores NOW() in place of an old time changes its own solution, if that has the old time. The changed solution
 stays done, because each further run would only replace the time again.
 
-None of this is stored. After a restart or a takeover, all solutions are pending.
+Only which solutions are done is stored (`marks.py`). After a restart or a takeover, all others are pending.
 """
 
 from __future__ import annotations
 
-import logging
 from collections import Counter, OrderedDict, deque
-from collections.abc import Iterable, Iterator
-from itertools import compress, islice, takewhile
+from collections.abc import Collection, Iterable, Iterator
+from itertools import chain, compress, islice, takewhile
 from typing import Any, NamedTuple
 
 from triplewire.broker.errors import BrokerError, RequestError
@@ -32,11 +31,10 @@ from triplewire.broker.update.plan import Solution
 from triplewire.spu.deadlines import NS_PER_SECOND
 
 from .loops import NO_CHAIN, TriggerChain
-from .retry import RetrySchedule
+from .marks import Marks, is_about_marks
+from .retry import RetrySchedule, find_earliest
 from .run_log import RunLog
 from .trigger_update import Run, TriggerUpdate
-
-log = logging.getLogger("triplewire.broker.automation")
 
 _MAX_BATCH_SIZE = 100
 _MAX_ACCUMULATING_BATCH_SIZE = 1000
@@ -62,6 +60,7 @@ class Trigger:
     Attributes:
         section: The full name of the trigger's section, by which messages and the journal refer to it.
         subscriber_id: The section's name, followed by the `transition` if the section has several triggers.
+        marks: The stored record of the solutions that are done, or None if the update removes its own solutions.
         is_subscribed: Whether a subscription exists or has been requested.
         spuid: The ID of the subscription, once it has delivered its initial results.
         chain_of_unseen_write: The chain of the last write that the lagging subscription has not yet reported.
@@ -75,6 +74,7 @@ class Trigger:
         self.subscriber_id = f"{section} {transition}" if transition else section
         self.update = update
         self.max_depth = max_depth
+        self.marks = None if update.removes_own_solutions else Marks(self)
         self.is_subscribed = False
         self.spuid = ""
         self.chain_of_unseen_write = NO_CHAIN
@@ -95,7 +95,7 @@ class Trigger:
         self._smallest_backlog = self._backlog_shrank_at_ns = 0
         self.is_catching_up = False
         self._recheck_at_ns = 0
-        self._retries_singly = self._has_warned_of_repeats = False
+        self._retries_singly = False
         self._run_count = self._solution_count = 0
 
     def receive(self, notification: Notification, cause: Cause) -> None:
@@ -106,6 +106,10 @@ class Trigger:
             self.variables = delta.vars
             self.subscribe_retry.reset()
             delta = BindingsDelta.between(delta.vars, self._rows, delta.added)
+        if self.marks is not None and any(map(is_about_marks, chain(delta.added, delta.removed))):
+            delta = BindingsDelta(
+                delta.vars, _drop_rows_about_marks(delta.added), _drop_rows_about_marks(delta.removed)
+            )
         new_rows = [row for row in delta.added if row not in self._rows]
         if self._new_values and delta.removed:
             new_rows = self._drop_replacements_of_done_rows(new_rows, delta.removed)
@@ -117,6 +121,9 @@ class Trigger:
                     rows.pop(row, None)
                 self._stopped.discard(row)
         self._clear_error_if_recovered()
+        if self.marks is not None:
+            self.marks.must_read |= not notification.sequence
+            self.marks.follow(chain(delta.added, delta.removed))
 
     def _drop_replacements_of_done_rows(self, new_rows: list[Row], removed_rows: Iterable[Row]) -> list[Row]:
         """Leave out the solutions that differ from done ones only by a value with which a run has replaced another."""
@@ -153,6 +160,25 @@ class Trigger:
             rows.clear()
         self._run_retry.reset()
         self.subscribe_retry.reset()
+        if self.marks is not None:
+            self.marks.reset()
+
+    @property
+    def rows(self) -> Collection[Row]:
+        """The current solutions."""
+        return self._rows.keys()
+
+    def is_done(self, row: Row) -> bool:
+        """Check whether a solution holds, and has had its run."""
+        unfinished = (self._pending, self._failed, self._unconfirmed, self._stopped)
+        return row in self._rows and not any(row in rows for rows in unfinished)
+
+    def skip_run(self, row: Row) -> None:
+        """Count a solution as done, because its mark shows that it has had its run."""
+        for rows in (self._pending, self._failed, self._unconfirmed):
+            rows.pop(row, None)
+        self._stopped.discard(row)
+        self._clear_error_if_recovered()
 
     @property
     def newest_cause(self) -> Cause | None:
@@ -162,6 +188,11 @@ class Trigger:
     @property
     def next_work_at_ns(self) -> int | None:
         """The time at which the trigger has something to do, or None if it waits for new solutions."""
+        if self.marks is not None and self.marks.change_count:
+            return find_earliest((self.marks.retry.retry_at_ns, self._find_next_run_ns()))
+        return self._find_next_run_ns()
+
+    def _find_next_run_ns(self) -> int | None:
         if not self.spuid:
             return None if self.is_subscribed else self.subscribe_retry.retry_at_ns
         if self._pending:
@@ -174,6 +205,8 @@ class Trigger:
     @property
     def is_idle(self) -> bool:
         """Whether the trigger has nothing to do until it receives a message."""
+        if self.marks is not None and (self.marks.must_read or self.marks.change_count):
+            return False
         return self.is_subscribed and not (self._pending or self._failed or self._unconfirmed)
 
     def list_newest_rows(self, cause: Cause) -> list[Row]:
@@ -207,17 +240,12 @@ class Trigger:
         self._batch_size = min(size, max(_MAX_BATCH_SIZE, min(backlog_share, _MAX_ACCUMULATING_BATCH_SIZE)))
 
     def record_runs(self, rows: list[Row]) -> None:
-        """Count a written batch, and warn once if a restart would repeat its effect."""
+        """Count a written batch."""
         self._run_count += 1
         self._solution_count += len(rows)
         self._clear_error_if_recovered()
-        if self.update.creates_new_values and not self._has_warned_of_repeats and self._count_remaining():
-            self._has_warned_of_repeats = True
-            log.warning(
-                "a solution of %s remains after its update, so a restart will repeat that update; "
-                "add a FILTER NOT EXISTS for what it inserts",
-                self.section,
-            )
+        if self.marks is not None:
+            self.marks.follow(rows)
 
     def record_backlog(self, now_ns: int) -> None:
         """Note since when solutions have been left pending at the end of each request."""
@@ -261,6 +289,8 @@ class Trigger:
             if row in self._rows:
                 self._pending.pop(row, None)
                 causes_by_row[row] = cause
+                if self.marks is not None:
+                    self.marks.follow([row])
 
     def requeue_due_solutions(self, serial_numbers: Iterator[int], now_ns: int) -> None:
         """Make the failed and the unconfirmed solutions pending again, behind all others, if their time has come."""
@@ -284,14 +314,15 @@ class Trigger:
 
     def health(self, now_ns: int) -> dict[str, Any]:
         """Return the trigger's counters and its current problem. Any thread may call this."""
+        retries = [self.subscribe_retry, self._run_retry, *([] if self.marks is None else [self.marks.retry])]
         return {
             "runs": self._run_count,
             "solutions": self._solution_count,
             "waiting": len(self._pending) + len(self._failed),
             "remaining": self._count_remaining(),
-            "failures": self._run_retry.failure_count + self.subscribe_retry.failure_count,
+            "failures": sum(retry.failure_count for retry in retries),
             "stopped": bool(self._stopped),
-            "trouble": join_problems((self.subscribe_retry.error, self._run_retry.error, self._describe_delay(now_ns))),
+            "trouble": join_problems((*(retry.error for retry in retries), self._describe_delay(now_ns))),
         }
 
     def _describe_delay(self, now_ns: int) -> str:
@@ -301,3 +332,7 @@ class Trigger:
         if since_ns is not None and now_ns - since_ns > _MAX_HEALTHY_BACKLOG_S * NS_PER_SECOND:
             return f"solutions have been waiting for more than {_MAX_HEALTHY_BACKLOG_S} s"
         return ""
+
+
+def _drop_rows_about_marks(rows: Counter[Row]) -> Counter[Row]:
+    return Counter({row: count for row, count in rows.items() if not is_about_marks(row)})

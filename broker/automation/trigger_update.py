@@ -36,6 +36,7 @@ from triplewire.spu.dataflow.aligned_queries import align_choices
 from triplewire.spu.deadlines import now_comparison_deadlines
 
 from .binds import BindEvaluator, cut_bind, find_changing_binds
+from .run_effects import SolutionConditions
 from .variables import find_accumulators, find_replaced_variables, find_star_variables
 
 
@@ -79,7 +80,7 @@ class TriggerUpdate:
         query: The query whose rows are those solutions.
         analysis: The analysis of that query.
         written_predicates: The IRIs and variables that are predicates in the templates.
-        creates_new_values: Whether two runs for the same solution insert different quads.
+        conditions: The quads that a solution requires and forbids.
         replaced_variables, star_variables, accumulators: The variables with the roles that `variables.py` describes.
 
     Raises:
@@ -88,6 +89,7 @@ class TriggerUpdate:
 
     def __init__(self, update: Update, config: Config, *, removes_own_solutions: bool = False) -> None:
         text = self.text = update.sparql
+        self.removes_own_solutions = removes_own_solutions
         self._base_iri = config.sparql.base_iri
         prologue = Prologue.get_cached(self._base_iri, config.sparql.prefixes)
         validate_update(text, update, config.limits)
@@ -115,7 +117,14 @@ class TriggerUpdate:
         self._pattern = rewriter.text_between(where.start_offset + 1, where.end_offset - 1)
         default_graphs = update.using_graphs or tuple(graph.value for graph in operation.using_graphs)
         named_graphs = update.using_named_graphs or tuple(graph.value for graph in operation.using_named_graphs)
-        if operation.with_graph is not None and not (default_graphs or named_graphs):
+        has_dataset = bool(default_graphs or named_graphs)
+        default_graph: NamedNode | DefaultGraph | None = operation.with_graph or DefaultGraph()
+        if has_dataset:
+            default_graph = NamedNode(default_graphs[0]) if len(default_graphs) == 1 else None
+        elif config.sparql.union_default_graph:
+            default_graph = operation.with_graph
+        self.conditions = SolutionConditions(where, self._base_iri, default_graph, sees_named_graphs=not has_dataset)
+        if operation.with_graph is not None and not has_dataset:
             # Unlike a dataset clause, WITH leaves the named graphs visible.
             if any(isinstance(node, tree.NamedGraphPattern) for node in tree.walk(where)):
                 self._pattern = f"GRAPH {operation.with_graph} {{ {self._pattern} }}"
@@ -138,9 +147,6 @@ class TriggerUpdate:
         self._deferred_binds = BindEvaluator(parsed, deferred, operation.base_declaration, self._base_iri)
         accumulating = find_changing_binds(where, self.accumulators)
         self._accumulating_binds = BindEvaluator(parsed, accumulating, operation.base_declaration, self._base_iri)
-        self.creates_new_values = bool(deferred) or any(
-            template.blank_node_variables for template in operation.templates
-        )
 
     def _format_select(self, columns: str, values_block: str = "") -> str:
         return f"{self._operation.base_declaration} SELECT {columns} WHERE {{ {values_block}{self._pattern} }}".lstrip()
@@ -186,6 +192,18 @@ class TriggerUpdate:
         return Run(
             solution, fill(operation.delete_template), inserted, [values[name] for name in self._deferred_binds.outputs]
         )
+
+    def find_replacing_values(self, run: Run) -> set[Term]:
+        """Return the new values of a run that become part of a solution, in place of a value that runs replace."""
+        if not (self.replaced_variables and run.new_values):
+            return set()
+        values = set()
+        for quad in run.inserted:
+            for pattern in self.analysis.triple_patterns:
+                for variable, term in (pattern.match_quad(quad) or {}).items():
+                    if variable.value in self.replaced_variables and term in run.new_values:
+                        values.add(term)
+        return values
 
     def has_deadline_between(self, quads: Iterable[Quad], start_ns: int, end_ns: int) -> bool:
         """Check whether the time in one of the quads can change the solutions in a period, through NOW()."""

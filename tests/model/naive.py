@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from http import HTTPStatus
 from typing import NamedTuple
 
-from .rdf import DEFAULT, View
+from .rdf import DEFAULT, HANDLED, View
 
 
 class Client(NamedTuple):
@@ -101,7 +101,8 @@ class Model:
             return True
         deleted, inserted = map(set, request.plan(self, client))
         require(all(client.may_write(quad[3]) for quad in deleted))
-        require(all(client.may_append(quad[3]) and not quad[3].startswith("tw:") for quad in inserted))
+        require(all(client.may_append(quad[3]) for quad in inserted))
+        require(not any(quad[3].startswith("tw:") and quad[3] != HANDLED for quad in inserted))
         asserted = (self.asserted - deleted) | inserted
         view = self._build_view(asserted)
         for feature in self.features:

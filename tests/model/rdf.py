@@ -21,6 +21,7 @@ PREFIXES = {
 PROLOGUE = "".join(f"PREFIX {prefix}: <{iri}>\n" for prefix, iri in PREFIXES.items())
 DEFAULT = ""
 TYPE = "rdf:type"
+HANDLED = "tw:handled"  # the graph in which triggers mark the solutions that outlast their run
 
 _blank_node_numbers = count()
 

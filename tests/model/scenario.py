@@ -19,6 +19,7 @@ from .naive import CLIENTS, EDITOR, OPERATOR, Change, Model, RefusedError
 from .queries import QUERIES
 from .rdf import (
     DEFAULT,
+    HANDLED,
     PREFIXES,
     PROLOGUE,
     describe_blank_nodes,
@@ -237,8 +238,11 @@ class Scenario:
         options = ["--url", self._url(self._draw_broker()), "--token", OPERATOR.name]
         if self._rng.random() < 0.6:
             options += ["--batch-bytes", self._rng.choice([300, 1500])]
-            lines = [line for line in file.text.splitlines(keepends=True) if expand(ALARM_IN) not in line]
-            file = RdfFile("".join(lines), {quad for quad in file.asserted if quad[1] != ALARM_IN}, file.suffix)
+            # A trigger could run for a solution before its alarm or its mark has arrived.
+            lines = file.text.splitlines(keepends=True)
+            lines = [line for line in lines if expand(ALARM_IN) not in line and expand(HANDLED) not in line]
+            quads = {quad for quad in file.asserted if quad[1] != ALARM_IN and quad[3] != HANDLED}
+            file = RdfFile("".join(lines), quads, file.suffix)
         self._load([file], *options)
         if file.asserted:
             for feature in self._model.features:

@@ -6,15 +6,16 @@ chosen to reach the same state in every order.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable
 from functools import partial
+from hashlib import blake2b
 from typing import NamedTuple
 
 from .inference import ROOMS, SENSORS
 from .naive import Change, Feature
-from .rdf import DEFAULT, TYPE, format_time, parse_time, rename_blank_nodes
+from .rdf import DEFAULT, HANDLED, TYPE, expand, format_time, parse_time, rename_blank_nodes
 
-# A load in several requests must leave this predicate out. The alarm trigger could run before the alarm has arrived.
 ALARM_IN = ":alarmIn"
 _MAX_DEPTH = 5  # less than the longest backlog, which must not count as a loop
 _HOT_SENSOR = "?sensor a :Sensor ; :in ?room ; :temperature ?t FILTER(?t > 30)"
@@ -86,7 +87,7 @@ def unmark_silent(model):
 
 @_trigger("INSERT { GRAPH :log { ?part :wasPartOf ?whole } } WHERE { ?part :partOf ?whole }")
 def log_parts(model):
-    """Leave the solution as it is, so that it runs again only if it returns or the broker restarts."""
+    """Leave the solution as it is, so that it runs again only if it returns."""
     for part, whole in model.view.pairs(":partOf"):
         yield (part, whole), Change(inserted=[(part, ":wasPartOf", whole, ":log")])
 
@@ -99,6 +100,17 @@ def finish_task(model):
         if parse_time(time) <= model.now_s:
             finished = (task, "sosa:resultTime", format_time(model.now_s), DEFAULT)
             yield (task, time), Change([(task, ":due", time, DEFAULT)], [finished])
+
+
+def _build_mark(part, whole):
+    """Return the quad that is stored for a solution of `log_parts`, the only trigger whose solutions outlast a run."""
+
+    def digest(value):
+        return blake2b(json.dumps(value, sort_keys=True).encode(), digest_size=16).hexdigest()
+
+    update = digest([log_parts.update, [], []])
+    solution = digest({"part": ["iri", expand(part)], "whole": ["iri", expand(whole)]})
+    return f"{HANDLED}:trigger:log_parts", f"{HANDLED}:update:{update}", f"{HANDLED}:{solution}", HANDLED
 
 
 # A trigger that undoes another must come with it. Otherwise the result would depend on short-lived states.
@@ -141,6 +153,12 @@ class Triggers(Feature):
     def react(self, model):
         changes = {(name, row): change for name, t in self._triggers.items() for row, change in t.solve(model)}
         self._handled &= changes.keys()
+        marks = {_build_mark(*row): (name, row) for name, row in changes if name == "log_parts"}
+        stored_marks = {quad for quad in model.asserted if quad[3] == HANDLED}
+        self._handled.update(marks[mark] for mark in stored_marks & marks.keys())
+        due_marks = {mark for mark, solution in marks.items() if solution in self._handled}
+        if "log_parts" in self._triggers and stored_marks != due_marks:  # the marks of a removed trigger stay
+            return Change(stored_marks, due_marks)
         solution = min(changes.keys() - self._handled, default=None)
         if solution is None:
             return None

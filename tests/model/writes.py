@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from .inference import INFERRED, SENSORS
 from .naive import Change, require
-from .rdf import DEFAULT, PROLOGUE, TYPE, expand, format_quads, is_ground, rename_blank_nodes
+from .rdf import DEFAULT, HANDLED, PROLOGUE, TYPE, expand, format_quads, is_ground, rename_blank_nodes
 
 GRAPH_STORE = "/rdf-graph-store"
 _COPIES = {DEFAULT: ":defaultCopy", ":m": ":mCopy"}
@@ -67,7 +67,8 @@ def _update(sparql, plan):
 
 
 def _sample_ground_quads(rng, quads, count):
-    candidates = sorted(filter(is_ground, quads))
+    # A deleted mark is written again in the next record, so a kill between the two would repeat its run.
+    candidates = sorted(quad for quad in quads if is_ground(quad) and quad[3] != HANDLED)
     return rng.sample(candidates, min(count, len(candidates)))
 
 

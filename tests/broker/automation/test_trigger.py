@@ -61,14 +61,13 @@ def test_earlier_trigger_can_remove_the_solution_of_a_later_one():
         assert broker.select("SELECT ?who { ?job :by ?who }") == ["first"]
 
 
-def test_solution_that_remains_is_not_run_again_but_reported(caplog):
+def test_solution_that_remains_is_counted_and_not_run_again():
     with AutomatedBroker(triggers=triggers(log="INSERT { [] :of ?s } WHERE { ?s :value ?v }")) as broker:
         set_value(broker, "a", 1)
         set_value(broker, "b", 1)
         broker.advance(100)
         assert broker.select(ALARMS) == ["a", "b"]
         assert broker.core.status().report["triggers"]["of"]["log"]["remaining"] == 2
-        assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
 def test_backlog_runs_in_batches_behind_new_solutions(monkeypatch):
