@@ -388,6 +388,13 @@ def post_late_readings(client, sensor):
         post_reading(client, sensor, 35 if hour in {10, 11} else 20, _format_hour(hour))
 
 
+def write_handled():
+    """Write the marks of triggers whose solutions outlast their runs, with each kind of term."""
+    with serve("--config", "broker.toml") as broker:
+        faults = """<urn:leak>, [], 1.5, "hot"@en, "2025-05-04T12:00:00Z"^^xsd:dateTime, <<( <urn:a> <urn:b> 1 )>>"""
+        Client(broker.http).update(f"INSERT DATA {{ <urn:pump> <urn:fault> {faults} }}")
+
+
 def write_unpaged():
     """Write the state of a removed pager, the quantities that an input has seen, and a pending alarm of two results."""
     pager = WebhookServer().start()
@@ -489,6 +496,7 @@ WRITERS = {
     "imported": write_imported,
     "copied": write_copied,
     "late": write_late,
+    "handled": write_handled,
     "unpaged": write_unpaged,
     "undoing": write_undoing,
     "followed": write_followed,
