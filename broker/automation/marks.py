@@ -29,7 +29,7 @@ import json
 from collections.abc import Collection, Container, Iterable, Sequence
 from hashlib import blake2b
 from itertools import islice
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 from urllib.parse import quote
 
 from pyoxigraph import Literal, NamedNode, Quad, Triple
@@ -38,13 +38,26 @@ from triplewire.broker.model import QuadMatcher, Row, Term
 from triplewire.broker.model.derived_graphs import HANDLED_GRAPH
 
 from .retry import RetrySchedule
-
-if TYPE_CHECKING:
-    from .trigger import Trigger
+from .trigger_update import TriggerUpdate
 
 _PREFIX = f"{HANDLED_GRAPH.value}:"
 _DIGEST_SEPARATOR = "-"
 MAX_MARKS_PER_WRITE = 10_000
+
+
+class _Trigger(Protocol):
+    """The part of a `Trigger` that its marks follow."""
+
+    section: str
+    update: TriggerUpdate
+    variables: tuple[str, ...]
+
+    @property
+    def rows(self) -> Collection[Row]: ...
+
+    def is_done(self, row: Row) -> bool: ...
+
+    def skip_run(self, row: Row) -> None: ...
 
 
 class MarkChanges(NamedTuple):
@@ -82,7 +95,7 @@ class Marks:
         retry: The schedule for another attempt, if the marks could not be written.
     """
 
-    def __init__(self, trigger: Trigger) -> None:
+    def __init__(self, trigger: _Trigger) -> None:
         self._trigger = trigger
         query = trigger.update.query
         update_digest = _digest([trigger.update.text, query.default_graphs, query.named_graphs])

@@ -10,6 +10,7 @@ from support.automation import PREFIXES, AutomatedBroker
 
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import ClockTick
+from triplewire.broker.model.derived_graphs import HANDLED_GRAPH
 
 DATA = "INSERT DATA { :a :p 1, 2 ; :q :b . [] :p 3 GRAPH :g { :c :p 4 } GRAPH :h { :c :q 5 } }"
 
@@ -44,7 +45,7 @@ def test_trigger_changes_what_the_update_changes_in_oxigraph(update):
         assert broker.quads != set(expected)
         broker.core.start_term()
         broker.execute(ClockTick())
-        assert broker.quads == set(expected)
+        assert {quad for quad in broker.quads if quad.graph_name != HANDLED_GRAPH} == set(expected)
 
 
 @pytest.mark.parametrize(
