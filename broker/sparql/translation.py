@@ -30,7 +30,12 @@ from .shapes import SparqlTextShape, split_into_shape_and_constants
 from .tree import BinaryOperationChain, Expression, FunctionCall, GroupGraphPattern, Select, Term, TreeNode, walk
 from .workarounds.blank_nodes import BlankNodeRewriter
 from .workarounds.casts import may_name_cast, rewrite_cast
-from .workarounds.columns import SelectAliasInliner, expand_select_star, rewrite_renamed_group_keys
+from .workarounds.columns import (
+    SelectAliasInliner,
+    expand_select_star,
+    hide_added_variables,
+    rewrite_renamed_group_keys,
+)
 from .workarounds.copies import OperandCopier
 from .workarounds.datasets import BasicGraphPatternRewriter
 from .workarounds.functions import (
@@ -42,6 +47,7 @@ from .workarounds.functions import (
 from .workarounds.graphs import rename_shadowing_variables, rewrite_group_in_graph
 from .workarounds.jena import FUNCTIONS_BY_JENA_IRI, JenaExtensionRewriter
 from .workarounds.long_lists import rewrite_long_in_list
+from .workarounds.minus import MinusRewriter
 from .workarounds.products import rewrite_product
 from .workarounds.regex import ConstantPattern, list_pattern_placeholders, rewrite_regex, translate_pattern_constants
 from .workarounds.time_arithmetic import DateTimeSumRewriter
@@ -260,6 +266,7 @@ def _rewrite(
 ) -> TranslatedQuery:
     rewriter = SparqlTextRewriter(parsed)
     expand_select_star(parsed, rewriter)
+    hide_added_variables(parsed, rewriter)
     for node in walk(parsed.syntax_tree):
         if isinstance(node, FunctionCall) and node.name == "NOW":
             rewriter.replace_expression(node, NOW_PLACEHOLDER)
@@ -269,6 +276,7 @@ def _rewrite(
     extensions = JenaExtensionRewriter(nodes, copier)
     sums = DateTimeSumRewriter(nodes, copier, extensions.string_sums)
     blank_nodes = BlankNodeRewriter(parsed, rewriter)
+    minuses = MinusRewriter(parsed, rewriter)
     contexts = joins.contexts
     patterns = BasicGraphPatternRewriter(parsed, rewriter, contexts)
     # With FROM or FROM NAMED, Oxigraph goes through the listed graphs anyway.
@@ -303,6 +311,7 @@ def _rewrite(
         elif isinstance(node, GroupGraphPattern) and node.end_offset:  # else it only joins a trailing VALUES
             patterns.rewrite_group(node)
             rewrite_group_in_graph(node, contexts[node.start_offset], rewriter)
+            minuses.rewrite_group(node, contexts[node.start_offset])
             blank_nodes.bind_seed_of_columns(node)
             plans.write_group(node)  # last, because it moves the elements away from their offsets
     if joins.can_start_from_given:

@@ -122,11 +122,10 @@ class RepeatedPath:
 
 @dataclass(frozen=True, slots=True)
 class NegatedPropertySet:
-    """A negated property set, `!(p|^q)`, and the directions in which it matches other predicates."""
+    """A negated property set, `!(p|^q)`. It matches other predicates in each direction for which it lists some."""
 
-    has_forward_predicates: bool
-    has_inverse_predicates: bool
-    text: str = field(default="", compare=False)
+    forward_predicates: tuple[Constant, ...]
+    inverse_predicates: tuple[Constant, ...] = ()
 
 
 PropertyPath: TypeAlias = (
@@ -175,19 +174,15 @@ def path_always_matches_quad(path: PropertyPath) -> bool:
     return True
 
 
-def match_count_depends_on_bindings(path: PropertyPath) -> bool:
-    """Check whether Oxigraph's number of matches for a property path depends on whether its ends are bound.
-
-    Such a path yields a pair of ends once if both are bound, but once for each route otherwise.
-    """
+def list_alternatives(path: PropertyPath) -> tuple[PropertyPath, ...]:
+    """Return the paths of which a path is the union (SPARQL 1.1 Query, 18.2.2.3), or nothing if it is no union."""
     match path:
-        case NegatedPropertySet():
-            return True
-        case InversePath(inner):
-            return match_count_depends_on_bindings(inner)
-        case SequencePath(parts):
-            return any(map(match_count_depends_on_bindings, parts))
-    return False
+        case AlternativePath(paths):
+            return paths
+        case NegatedPropertySet(forward, inverse) if inverse:
+            backwards = InversePath(NegatedPropertySet(inverse))
+            return (NegatedPropertySet(forward), backwards) if forward else (backwards,)
+    return ()
 
 
 def split_sequence_path(triple: Triple, blank_nodes: Iterator[str]) -> Iterator[Triple]:
@@ -698,3 +693,15 @@ def variables_in_scope(node: TreeNode) -> set[str]:
         case Filter() | Minus():
             return set()
     return set().union(*map(variables_in_scope, children_of(node)))
+
+
+def list_required_variables(node: TreeNode) -> set[str]:
+    """Return the variables that each solution of a pattern binds by a triple pattern."""
+    match node:
+        case TriplesBlock():
+            return variables_in_scope(node)
+        case GroupGraphPattern() | NamedGraphPattern():
+            return set[str]().union(*map(list_required_variables, children_of(node)))
+        case UnionPattern(branches):
+            return set.intersection(*map(list_required_variables, branches))
+    return set()

@@ -240,16 +240,12 @@ class TripleParser(TermParser):
         return InversePath(path) if is_inverse else path
 
     def _read_negated_property_set(self) -> NegatedPropertySet:
-        first_piece = len(self.normalized_token_texts) - 1
-        inverted: list[bool] = []
+        forward: list[Constant] = []
+        inverse: list[Constant] = []
         is_bracketed = self.accept("(")
-        while not inverted or (is_bracketed and self.accept("|")):
-            inverted.append(self.accept("^"))
-            self._read_predicate_iri()
+        while not (forward or inverse) or (is_bracketed and self.accept("|")):
+            predicates = inverse if self.accept("^") else forward
+            predicates.append(self._read_predicate_iri())
         if is_bracketed:
             self.expect(")", "| or )")
-        return NegatedPropertySet(
-            has_forward_predicates=not all(inverted),
-            has_inverse_predicates=any(inverted),
-            text=self.normalized_text_since(first_piece),
-        )
+        return NegatedPropertySet(tuple(forward), tuple(inverse))

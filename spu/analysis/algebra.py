@@ -51,7 +51,6 @@ from triplewire.broker.sparql.tree import (
     TripleTerm,
     UnionPattern,
     Values,
-    match_count_depends_on_bindings,
     path_always_matches_quad,
     split_sequence_path,
     unused_blank_nodes,
@@ -423,7 +422,7 @@ class TriplePatternCollector:
             if path_always_matches_quad(step):
                 result.node_variables |= {end for end in (first, last) if isinstance(end, str)}
 
-    def _visit_property_path(  # noqa: C901 - one case for each kind of path
+    def _visit_property_path(
         self,
         path: PropertyPath,
         subject: SubjectOrObject,
@@ -431,8 +430,6 @@ class TriplePatternCollector:
         result: GroupPatternAnalysis,
         context: GraphContext,
     ) -> None:
-        if match_count_depends_on_bindings(path):
-            result.unsubstitutable_variables |= {end for end in (subject, object_) if isinstance(end, str)}
         match path:
             case PredicatePath(predicate):
                 self._add_pattern(subject, predicate, object_, result, context)

@@ -127,7 +127,7 @@ def _approximate_steps(path: PropertyPath) -> list[tuple[DirectedPredicates, boo
         case PredicatePath(predicate):
             return [(((None if isinstance(predicate, str) else predicate, False),), False)]
         case NegatedPropertySet(forward, backward):
-            return [(((None, False),) * forward + ((None, True),) * backward, False)]
+            return [(((None, False),) * bool(forward) + ((None, True),) * bool(backward), False)]
         case InversePath(inner):
             return [(_reverse(predicates), repeats) for predicates, repeats in reversed(_approximate_steps(inner))]
         case RepeatedPath(inner):

@@ -36,6 +36,12 @@ _PATHS = [
     ("room", "!(:adjacentTo|^:in)", "unknown"),
     ("floor", "!:level|^:partOf", "unknown"),
     ("class", "!^a", "unknown"),
+    # Paths that often link two nodes by several routes
+    *[("sensor", path, "sensor") for path in [":feeds|:feeds+", ":feeds?|^:feeds*", "!:in", "!(:in|^:by)", "!^:by"]],
+    *[("sensor", path, "room") for path in [":in|:feeds/:in", "(:feeds|^:feeds)/:in", ":in/(:adjacentTo*|!:partOf)"]],
+    *[("room", path, "room") for path in ["^(:adjacentTo|^:adjacentTo)", ":adjacentTo|(:adjacentTo|^:in/:in)"]],
+    ("observation", ":pulses|:value|:pulses", "reading"),
+    ("room", ":area|:partOf/:level|:area", "reading"),
 ]
 _LINKS = [(property_.subject, property_.name, property_.object) for property_ in PROPERTIES]
 _SORTABLE = ["number", "string", "dateTime", "date", "time", "dayTimeDuration", "boolean", "resource"]
@@ -77,7 +83,8 @@ class PatternGenerator:
         for _ in range(random.choice([0, 0, 1] if anchor else [0, 1, 1, 2, 3])):
             elements = [self._draw_filter, self._draw_filter, self._draw_bind, self._draw_values, self._draw_triple]
             if depth and random.random() < 0.6:
-                parts.append(self._draw_nested(scope, depth - 1))
+                is_minus = random.random() < 0.1
+                parts.append(self._draw_loose_minus(scope) if is_minus else self._draw_nested(scope, depth - 1))
             else:
                 parts.append(random.choice(elements)(scope))
         # Engines differ in what an inner group of an EXISTS sees, and the standard is unclear about it.
@@ -162,6 +169,23 @@ class PatternGenerator:
                 return f"FILTER(!BOUND({variable}))"
         return f"MINUS {{ {triple} }}"
 
+    def _draw_loose_minus(self, scope: Scope) -> str:
+        """Draw a MINUS whose sides share no variable, or only some that either side may leave unbound."""
+        random = self._random
+        anchors = {variable: kind for variable, kind in scope.items() if is_resource(kind)}
+        inner: Scope = {}
+        right = self.draw_group(inner, 0) if random.random() < 0.7 else ""
+        left = ""
+        for _ in range(random.choice([0, 1, 1, 2]) if right else 1):
+            anchor = random.choice(list(anchors))
+            links = [(path, end) for start, path, end in _LINKS if start == anchors[anchor] and is_resource(end)]
+            if links:
+                path, kind = random.choice(links)
+                shared = self.new_variable(scope, kind)
+                left += f" OPTIONAL {{ {anchor} {path} {shared} FILTER({shared} != {draw_term(random, 'room')}) }}"
+                right += f" {random.choice(['', 'OPTIONAL'])} {{ {self._draw_triple({shared: kind})} }}"
+        return f"{left} MINUS {{ {right} }}"
+
     def _draw_nested(self, scope: Scope, depth: int) -> str:
         random = self._random
         inner: Scope = {}
@@ -170,6 +194,8 @@ class PatternGenerator:
         self._exists_depth += "EXISTS" in form
         group = self.draw_group(inner, depth, scope)
         self._exists_depth -= "EXISTS" in form
+        if form in {"EXISTS", "GRAPH"} and random.random() < 0.15:
+            group += " " + self._draw_loose_minus(inner)
         if form in {"OPTIONAL", "EXISTS"} and random.random() < 0.4:
             group += " " + self._draw_filter(scope | inner)
         match form:

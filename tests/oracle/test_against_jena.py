@@ -98,13 +98,25 @@ def test_generated_rankings_give_jenas_results(broker, jena):
     assert comparison.counts["results with rows"] > 150
 
 
-@pytest.mark.parametrize("form", [r"HAVING[^{}]*\?(integer|decimal)\d", "afn:", r'\+ "-" \+|"#" \+'])
-def test_generated_queries_with_jenas_extensions_give_jenas_results(broker, jena, form):
+RARE_FORMS = {
+    "column in HAVING": r"HAVING[^{}]*\?(integer|decimal)\d",
+    "Jena's functions": "afn:",
+    "sum of strings": r'\+ "-" \+|"#" \+',
+    "alternative": r"\w\|[:^]",
+    "alternative in a merge": r"FROM :\w+ FROM :.*\w\|[:^]",
+    "negated set": r" !\(?\^?:",
+    "MINUS in GRAPH": r"WHERE \{ GRAPH \?.* MINUS",
+    "MINUS in EXISTS": r"EXISTS \{[^{}]*(OPTIONAL \{[^{}]*\} *)*MINUS",
+}
+
+
+@pytest.mark.parametrize("form", RARE_FORMS)
+def test_generated_queries_with_rare_forms_give_jenas_results(broker, jena, form):
     random = Random(0)
     queries = (draw_select(random) for _ in range(100_000))
     with closing(Comparison(broker, jena)) as comparison:
         comparison.load(draw_dataset(random))
-        for query in islice((query for query in queries if re.search(form, query.text)), 40):
+        for query in islice((query for query in queries if re.search(RARE_FORMS[form], query.text)), 40):
             comparison.query(query)
             comparison.subscribe(query)
         for update in ("DELETE WHERE { :sensor0 ?p ?o }", "INSERT { :sensor0 ?p ?o } WHERE { :sensor1 ?p ?o }"):

@@ -18,7 +18,7 @@ from triplewire.broker.sparql.workarounds.paths import may_match_absent_constant
 from triplewire.broker.sparql.workarounds.patterns import GroupContext
 
 from .conditions import list_selective_tests
-from .scopes import commutes, list_mentioned_variables, list_required_variables
+from .scopes import commutes, list_mentioned_variables
 from .seeds import FilterSeed, can_move_values, list_equalities
 
 
@@ -239,4 +239,4 @@ def _is_seed(
 
 def list_matched_variables(operand: Operand) -> AbstractSet[str]:
     """Return the variables that each row of an operand binds by a triple pattern."""
-    return list_required_variables(operand.node) if isinstance(operand, Element) else list_variables(operand)
+    return tree.list_required_variables(operand.node) if isinstance(operand, Element) else list_variables(operand)

@@ -76,7 +76,7 @@ class QueryJoins:
         With `for_rankings`, a query without a join also needs figures if `list_large_rankings` needs them.
         """
         needs_figures = self._has_join() or (for_rankings and any(map(_is_ranking, self._nodes)))
-        if not (self._can_rewrite and needs_figures and _can_plan(self._query, is_in_exists=False)):
+        if not (self._can_rewrite and needs_figures and _can_plan(self._query)):
             return None
         query = self._query
         keys = list_pattern_keys(query, self.contexts)
@@ -109,7 +109,7 @@ class QueryJoins:
         planner = JoinPlanner(self._parsed, self.contexts, figures, merges_graphs=self._merges_graphs)
         try:
             needs_plan = self._given or (marks_scans and not self._has_join())
-            if figures is not None or (needs_plan and _can_plan(self._query, is_in_exists=False)):
+            if figures is not None or (needs_plan and _can_plan(self._query)):
                 return planner.plan_query(self._given)
             if not any(isinstance(node, tree.Exists) for node in self._nodes):
                 return []
@@ -176,7 +176,7 @@ def _list_own_triples(group: GroupGraphPattern) -> Iterator[tree.Triple]:
             yield from element.triple_patterns
 
 
-def _can_plan(root: TreeNode, *, is_in_exists: bool) -> bool:
+def _can_plan(root: TreeNode) -> bool:
     """Check that a query or a pattern is of ordinary size, and that its results do not depend on its plan."""
     operand_count = 0
     for node in tree.walk(root, services=False):
@@ -189,11 +189,8 @@ def _can_plan(root: TreeNode, *, is_in_exists: bool) -> bool:
                 return False
             case tree.TriplesBlock(triples):
                 operand_count += len(triples)
-                for subject, path, object_ in triples:
+                for subject, _, object_ in triples:
                     if isinstance(subject, tree.TripleTerm) or isinstance(object_, tree.TripleTerm):
-                        return False
-                    # EXISTS asks only whether there is a match, so the number of matches does not matter there.
-                    if tree.match_count_depends_on_bindings(path) and not is_in_exists:
                         return False
     return operand_count <= _MAX_OPERANDS
 
@@ -205,7 +202,7 @@ def _can_name_columns(select: Select) -> bool:
 
 def _find_exists(node: TreeNode, bound: AbstractSet[str]) -> Iterator[tuple[GroupGraphPattern, AbstractSet[str]]]:
     """Yield the outermost patterns of EXISTS that can be planned, each with the variables of the rows that it tests."""
-    if isinstance(node, tree.Exists) and _can_plan(node, is_in_exists=True):
+    if isinstance(node, tree.Exists) and _can_plan(node):
         yield node.group_pattern, bound
     elif not isinstance(node, tree.Service):
         if isinstance(node, GroupGraphPattern):

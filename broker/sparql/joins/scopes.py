@@ -34,7 +34,7 @@ from triplewire.broker.sparql.tree import (
     Values,
     Variable,
     calls_volatile_function,
-    children_of,
+    list_required_variables,
     variables_in_scope,
     walk,
 )
@@ -47,18 +47,6 @@ def list_inner_groups(element: GroupElement) -> list[GroupGraphPattern]:
     if isinstance(element, UnionPattern):
         return element.branches
     return [element.group_pattern] if isinstance(element, OptionalPattern | NamedGraphPattern) else []
-
-
-def list_required_variables(node: TreeNode) -> set[str]:
-    """Return the variables that each solution of a pattern binds by a triple pattern."""
-    match node:
-        case TriplesBlock():
-            return variables_in_scope(node)
-        case GroupGraphPattern() | NamedGraphPattern():
-            return set[str]().union(*map(list_required_variables, children_of(node)))
-        case UnionPattern(branches):
-            return set.intersection(*map(list_required_variables, branches))
-    return set()
 
 
 def list_mentioned_variables(root: TreeNode) -> set[str]:

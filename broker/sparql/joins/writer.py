@@ -60,8 +60,6 @@ class PlanWriter:
         # Each LATERAL starts a new group, and two groups cannot share a blank node. So blank nodes become variables.
         names = unused_variable_names("blank", parsed.variable_names())
         self._variable_by_blank_node: dict[str, str] = defaultdict(lambda: f"?{next(names)}")
-        if self._plan_by_offset:
-            self._expand_inner_stars(parsed.syntax_tree)
 
     def _add_barriers(self, query: Select) -> None:
         for node in tree.walk(query, services=False):
@@ -69,14 +67,6 @@ class PlanWriter:
                 for group, position in find_barriers(node):
                     if not isinstance(group.elements[0], tree.SubSelect):  # which Oxigraph never looks up
                         self._barrier_positions_by_offset[group.start_offset].add(position)
-
-    def _expand_inner_stars(self, query: Select) -> None:
-        """Name the columns of each nested `SELECT *`, which would otherwise include the variables for blank nodes."""
-        for node in tree.walk(query, services=False):
-            if isinstance(node, tree.SubSelect) and (span := node.select.star_text_span):
-                names = sorted(name for name in tree.variables_in_scope(node.select) if not name.startswith("_:"))
-                if names and not node.select.has_grouping:  # `*` with GROUP BY is an error that Oxigraph must see
-                    self._rewriter.replace(*span, " ".join(f"?{name}" for name in names))
 
     def write_group(self, group: GroupGraphPattern) -> None:
         """Replace the content of a group with its plan, or add its barriers. Call this after all edits inside it."""

@@ -7,9 +7,10 @@
 | `columns`         | Sorts the columns of `SELECT *`. Refuses some names in queries with aggregates.              |
 | `datasets`        | Matches a triple once for each default graph that has it.                                    |
 | `functions`       | Fails on `IN ()`, errors in COUNT and non-strings in GROUP_CONCAT. Miscounts `DISTINCT *`.   |
-| `graphs`          | Does not evaluate a sub-SELECT, VALUES or MINUS in each graph of `GRAPH ?g`.                 |
+| `graphs`          | Does not evaluate a sub-SELECT or VALUES in each graph of `GRAPH ?g`.                        |
 | `long_lists`      | Compares each solution with every entry of an `IN`, however long the list is.                |
-| `paths`           | Finds no path of length zero at an absent constant. Repeats matches of `+` in `GRAPH ?g`.    |
+| `minus`           | Counts the variables from outside EXISTS or `GRAPH ?g` as shared by both sides of a MINUS.   |
+| `paths`           | Miscounts the matches of alternatives, negated sets, `+`, and paths of length zero.          |
 | `products`        | Leaves many products and quotients of decimals without a value.                              |
 | `regex`           | Reads patterns and replacement strings in another syntax. Finds short patterns too large.    |
 | `time_arithmetic` | Adds a duration to a time, but not a time to a duration.                                     |

@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 from triplewire.broker.sparql.diagnosis import syntax_error
-from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter
+from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
 from triplewire.broker.sparql.tree import (
     AGGREGATES,
     VOLATILE_FUNCTIONS,
     Column,
     Expression,
     FunctionCall,
+    PredicatePath,
     Select,
     TreeNode,
+    TriplesBlock,
     Variable,
+    list_alternatives,
     variables_in_scope,
     walk,
 )
 
 from .copies import OperandCopier
+from .paths import needs_union_or_filter
 
 # Columns that each use the one before twice would double in length each time. What other workarounds add to a column
 # does not count, so that they cannot get a query refused.
@@ -45,6 +49,31 @@ def expand_select_star(parsed: ParsedSparql[Select], rewriter: SparqlTextRewrite
         and (names := select_star_columns(parsed))
     ):
         rewriter.replace(*select.star_text_span, " ".join(f"?{name}" for name in names))
+
+
+def hide_added_variables(parsed: ParsedSparql[Select], rewriter: SparqlTextRewriter) -> None:
+    """Name the columns of each `*`, which would otherwise include the variables that the translation adds."""
+    query = parsed.syntax_tree
+    for node in walk(query, services=False):
+        # `*` with GROUP BY is an error that Oxigraph must see.
+        if not isinstance(node, Select) or node.star_text_span is None or node.has_grouping:
+            continue
+        names = sorted(name for name in variables_in_scope(node) if not name.startswith("_:"))
+        if not names:
+            if _needs_variables_for_paths(node):
+                # SPARQL cannot list no columns, so this one is always unbound.
+                rewriter.replace(*node.star_text_span, f"?{next(unused_variable_names('_', parsed.variable_names()))}")
+        elif node is not query or node.form != "SELECT":  # `expand_select_star` keeps the order of the outermost
+            rewriter.replace(*node.star_text_span, " ".join(f"?{name}" for name in names))
+
+
+def _needs_variables_for_paths(select: Select) -> bool:
+    """Check whether the workaround for paths may add variables to a query that has none."""
+    blocks = [node for node in walk(select, services=False) if isinstance(node, TriplesBlock)]
+    paths = [path for block in blocks for _, path, _ in block.triple_patterns if needs_union_or_filter(path)]
+    if paths and variables_in_scope(select):  # its blank nodes
+        return True
+    return not all(isinstance(branch, PredicatePath) for path in paths for branch in list_alternatives(path) or [path])
 
 
 def rewrite_renamed_group_keys(node: TreeNode, rewriter: SparqlTextRewriter) -> None:

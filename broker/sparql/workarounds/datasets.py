@@ -27,17 +27,15 @@ from triplewire.broker.sparql.tree import (
     SubSelect,
     TreeNode,
     Triple,
-    TriplesBlock,
     UnionPattern,
     Values,
     calls_volatile_function,
-    split_sequence_path,
     unused_blank_nodes,
     variables_in_scope,
     walk,
 )
 
-from .paths import format_triples, may_match_absent_constant, needs_path_workaround
+from .paths import PathWriter, may_match_absent_constant, needs_path_workaround, needs_union_or_filter
 from .patterns import GroupContext, list_basic_graph_patterns, replace_basic_graph_pattern, reuses_blank_node_label
 
 # Oxigraph moves filters into a DISTINCT, where a random one would give each copy a chance. It does not pass a LIMIT.
@@ -64,11 +62,12 @@ class BasicGraphPatternRewriter:
         self._inside_distinct: set[int] = set()
         self._distinct_by_pattern: set[int] = set()
         self._distinct_modifier = ""
+        self._reuses_blank_node_label = reuses_blank_node_label(self._query)
 
     def plan_merged_default_graph(self) -> None:
         """Choose the places for DISTINCT, so that a triple which is in several default graphs matches once."""
-        if self._query.is_construct_where or reuses_blank_node_label(self._query):
-            return  # the first has no place for it, and Oxigraph must refuse the second
+        if self._query.is_construct_where:
+            return  # its pattern is also its template, and may contain only triples
         for node in walk(self._query, services=False):
             if isinstance(node, Filter) and calls_volatile_function(node):
                 self._distinct_modifier = FILTER_BARRIER
@@ -87,6 +86,8 @@ class BasicGraphPatternRewriter:
 
     def rewrite_group(self, group: GroupGraphPattern) -> None:
         """Rewrite the basic graph patterns of a group that need it."""
+        if self._reuses_blank_node_label:
+            return  # Oxigraph must see that, and refuse the query
         offset = group.start_offset
         context = self._contexts[offset]
         for blocks in list_basic_graph_patterns(group):
@@ -96,11 +97,11 @@ class BasicGraphPatternRewriter:
                 # The workaround for an absent constant adds VALUES, which Oxigraph may refuse inside a LATERAL.
                 needs_values = any(may_match_absent_constant(triple, context.graph_nodes) for triple in triples)
                 join = "" if needs_values else "LATERAL"
-                text = f"{join} {{ {opening} {self._format_with_hidden_variables(blocks, context)} {closing} }}"
-            elif offset in self._inside_distinct:
-                text = self._format_with_hidden_variables(blocks, context)
+                text = f"{join} {{ {opening} {self._format_with_hidden_variables(triples, offset)} {closing} }}"
+            elif offset in self._inside_distinct or any(needs_union_or_filter(path) for _, path, _ in triples):
+                text = self._format_with_hidden_variables(triples, offset)
             elif any(needs_path_workaround(triple, context) for triple in triples):
-                text = format_triples(triples, context, self._format_blank_node, self._new_names)
+                text = self._create_writer(offset, self._format_blank_node).format_triples(triples)
             else:
                 continue
             replace_basic_graph_pattern(blocks, text, self._rewriter)
@@ -116,20 +117,20 @@ class BasicGraphPatternRewriter:
 
         The pattern must not be a sequence path, and `format_blank_node` must return a variable.
         """
-        text = format_triples([triple], self._contexts[group.start_offset], format_blank_node, self._new_names)
+        text = self._create_writer(group.start_offset, format_blank_node).format_triples([triple])
         return f"{{ SELECT DISTINCT * {{ {text} }} }}" if group.start_offset in self._distinct_by_pattern else text
 
     def _format_blank_node(self, name: str) -> str:
         return f"_:{self._hidden_names[name]}"
 
-    def _format_with_hidden_variables(self, blocks: Sequence[TriplesBlock], context: GroupContext) -> str:
-        steps = [
-            step
-            for block in blocks
-            for triple in block.triple_patterns
-            for step in split_sequence_path(triple, self._inner_path_nodes)
-        ]
-        return format_triples(steps, context, lambda name: f"?{self._hidden_names[name]}", self._new_names)
+    def _format_with_hidden_variables(self, triples: Sequence[Triple], offset: int) -> str:
+        return self._create_writer(offset, lambda name: f"?{self._hidden_names[name]}").format_triples(triples)
+
+    def _create_writer(self, offset: int, format_blank_node: Callable[[str], str]) -> PathWriter:
+        """Return a writer for the group at an offset."""
+        has_distinct = offset in self._inside_distinct or offset in self._distinct_by_pattern
+        context = self._contexts[offset]
+        return PathWriter(context, format_blank_node, self._new_names, self._inner_path_nodes, has_distinct)
 
     def _record_union_branches(self, group: GroupGraphPattern) -> None:
         for element in group.elements:

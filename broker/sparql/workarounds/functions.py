@@ -8,6 +8,7 @@ from triplewire.broker.sparql.parser import SparqlTextRewriter
 from triplewire.broker.sparql.tree import (
     Expression,
     FunctionCall,
+    Minus,
     PredicatePath,
     Select,
     TreeNode,
@@ -98,7 +99,7 @@ def _may_hide_variables(node: TreeNode) -> bool:
     if isinstance(node, TriplesBlock):
         has_path = not all(isinstance(path, PredicatePath) for _, path, _ in node.triple_patterns)
         return has_path or any(name.startswith("_:") for name in variables_in_scope(node))
-    return isinstance(node, FunctionCall) and node.name == "BNODE"
+    return isinstance(node, Minus) or (isinstance(node, FunctionCall) and node.name == "BNODE")
 
 
 def compute_solution_key(*terms: object) -> Literal:

@@ -1,14 +1,13 @@
-"""The workarounds for sub-SELECT, VALUES and MINUS inside GRAPH.
+"""The workarounds for sub-SELECT and VALUES inside GRAPH.
 
 The standard evaluates the pattern of `GRAPH ?g` in each named graph (SPARQL 1.1 Query, 18.5). Oxigraph instead adds
-`?g` to each triple pattern inside. That goes wrong in three cases:
+`?g` to each triple pattern inside. That goes wrong in two cases:
 
 - A group without triples of its own does not bind `?g`, and does not check that the graph exists. But the empty pattern
   does both, and Oxigraph keeps it in front of a LATERAL. So such a group gets `MATCH_ACTIVE_GRAPH` at its start.
 - A sub-SELECT hides `?g`, and so groups and limits the solutions of all graphs together. It is put into a LATERAL,
   which evaluates it for each graph, and gets the column `?g`, through which the graph's name reaches its patterns.
   If it has a `?g` of its own, that is renamed first.
-- Both sides of a MINUS share `?g`, so it removes rows even if they share no other variable. Such a MINUS is disabled.
 """
 
 from __future__ import annotations
@@ -72,8 +71,6 @@ def rewrite_group_in_graph(group: GroupGraphPattern, context: GroupContext, rewr
             rewriter.enclose_content(group, "LATERAL {", "}")
         case [Values() | Service() | NamedGraphPattern(), *_] if not _starts_with_triples(group):
             rewriter.insert_after(group.start_offset, MATCH_ACTIVE_GRAPH)
-    if isinstance(name, str) and any(isinstance(element, Minus) for element in group.elements):
-        _disable_disjoint_minus(group, rewriter)
 
 
 def _starts_with_triples(group: GroupGraphPattern) -> bool:
@@ -113,11 +110,3 @@ def _add_graph_column(select: Select, name: str, context: GroupContext, rewriter
         # GROUP BY would lose the row of a graph without solutions. This column has no value, so ?g keeps its own.
         column = f"( COALESCE( ) AS {column} )"
     rewriter.insert_before(select.columns[0].start_offset, column)
-
-
-def _disable_disjoint_minus(group: GroupGraphPattern, rewriter: SparqlTextRewriter) -> None:
-    variables: set[str] = set()
-    for element in group.elements:
-        if isinstance(element, Minus) and variables.isdisjoint(variables_in_scope(element.group_pattern)):
-            rewriter.enclose_content(element.group_pattern, "{", "} FILTER ( false )")
-        variables |= variables_in_scope(element)

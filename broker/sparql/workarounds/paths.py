@@ -1,4 +1,8 @@
-"""The workarounds for paths of length zero at a constant that is not in the data, and for `+` inside `GRAPH ?g`.
+"""The workarounds for property paths: alternatives, negated sets, paths of length zero, and `+` inside `GRAPH ?g`.
+
+`:gas|:power` matches a pair of nodes twice if both predicates link them (SPARQL 1.1 Query, 18.4), and so does
+`!:water`. Oxigraph returns such a pair once. So an alternative is written as a UNION, and a negated set as a pattern
+with a *hidden* variable for its predicate. Under `*`, `+` and `?`, each pair does count once, so the path stays.
 
 `:Sensor rdfs:subClassOf* ?class` has the solution `:Sensor`, whatever the data is (SPARQL 1.1 Query, 18.5). Oxigraph
 finds it only if some triple has `:Sensor` as its subject or object. So a second branch supplies it otherwise:
@@ -9,18 +13,20 @@ finds it only if some triple has `:Sensor` as its subject or object. So a second
 Most such paths need no rewrite, because another triple pattern requires one of their ends to be in the data.
 
 If both ends of `:p+` are known but its graph is not, Oxigraph returns a match once for each first step that leads to
-it. It does remove the duplicates of an alternative, so the path becomes `:p+|:absent`.
+it. It removes the duplicates of an alternative, so the path becomes `:p+|:absent`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 
 from triplewire.broker.sparql.placeholders import ABSENT_IRI
 from triplewire.broker.sparql.tree import (
     AlternativePath,
     Constant,
     InversePath,
+    NegatedPropertySet,
     PredicatePath,
     PropertyPath,
     RepeatedPath,
@@ -28,6 +34,8 @@ from triplewire.broker.sparql.tree import (
     SubjectOrObject,
     TermKind,
     Triple,
+    list_alternatives,
+    split_sequence_path,
 )
 
 from .graphs import MATCH_ACTIVE_GRAPH
@@ -59,9 +67,24 @@ def _matches_any_constant(path: PropertyPath) -> bool:
     return False  # the steps of a sequence are joined by variables, which match only nodes of the graph
 
 
+def needs_union_or_filter(path: PropertyPath) -> bool:
+    """Check whether a path has an alternative or a negated set whose matches all count."""
+    match path:
+        case InversePath(inner):
+            return needs_union_or_filter(inner)
+        case SequencePath(steps):
+            return any(map(needs_union_or_filter, steps))
+    return isinstance(path, AlternativePath | NegatedPropertySet)
+
+
 def needs_path_workaround(triple: Triple, context: GroupContext) -> bool:
-    """Check whether `format_triples` changes a pattern."""
-    return may_match_absent_constant(triple, context.graph_nodes) or _avoid_duplicates(triple[1], context) != triple[1]
+    """Check whether `PathWriter` changes a pattern."""
+    path = triple[1]
+    return (
+        needs_union_or_filter(path)
+        or may_match_absent_constant(triple, context.graph_nodes)
+        or _avoid_duplicates(path, context) != path
+    )
 
 
 def _avoid_duplicates(path: PropertyPath, context: GroupContext) -> PropertyPath:
@@ -77,19 +100,62 @@ def _avoid_duplicates(path: PropertyPath, context: GroupContext) -> PropertyPath
     return path
 
 
-def format_triples(
-    triples: Sequence[Triple], context: GroupContext, format_blank_node: Callable[[str], str], new_names: Iterator[str]
-) -> str:
-    """Write a basic graph pattern, with the workarounds for its paths."""
-    plain, unions = [], []
-    for triple in triples:
-        subject, path, object_ = triple
-        text = format_triple((subject, _avoid_duplicates(path, context), object_), format_blank_node)
-        if may_match_absent_constant(triple, context.graph_nodes):
-            unions.append(f"{{ {text} }} UNION {{ {_format_absent_constant_branch(triple, context, new_names)} }}")
-        else:
-            plain.append(f"{text} .")
-    return " ".join(plain + unions)
+@dataclass(frozen=True, slots=True)
+class PathWriter:
+    """A writer of one group's triple patterns, with the workarounds for their paths.
+
+    Attributes:
+        context: The context of the group.
+        format_blank_node: A function that returns the text for a blank node. If a path `needs_union_or_filter`, that
+            must be a variable, because two groups cannot share a blank node.
+        new_names: The names for hidden variables.
+        new_nodes: The labels for the inner nodes of sequence paths.
+        records_branches: Whether a hidden variable records the branch of each UNION, so that DISTINCT keeps all.
+    """
+
+    context: GroupContext
+    format_blank_node: Callable[[str], str]
+    new_names: Iterator[str]
+    new_nodes: Iterator[str]
+    records_branches: bool = False
+
+    def format_triples(self, triples: Iterable[Triple]) -> str:
+        """Write a basic graph pattern."""
+        plain, groups = [], []
+        for triple in self._split_sequences(triples):
+            subject, path, object_ = triple
+            if alternatives := list_alternatives(path):
+                groups.append(self._format_union([(subject, alternative, object_) for alternative in alternatives]))
+            elif isinstance(path, NegatedPropertySet):
+                groups.append(self._format_negated_set(subject, path, object_))
+            else:
+                text = format_triple((subject, _avoid_duplicates(path, self.context), object_), self.format_blank_node)
+                if may_match_absent_constant(triple, self.context.graph_nodes):
+                    branch = _format_absent_constant_branch(triple, self.context, self.new_names)
+                    groups.append(f"{{ {text} }} UNION {{ {branch} }}")
+                else:
+                    plain.append(f"{text} .")
+        return " ".join(plain + groups)
+
+    def _split_sequences(self, triples: Iterable[Triple]) -> Iterator[Triple]:
+        for triple in triples:
+            if self.records_branches or needs_union_or_filter(triple[1]):
+                yield from split_sequence_path(triple, self.new_nodes)
+            else:
+                yield triple
+
+    def _format_union(self, triples: Sequence[Triple]) -> str:
+        branches = [self.format_triples([triple]) for triple in triples]
+        if self.records_branches:
+            name = next(self.new_names)
+            branches = [f"{branch} BIND ( {number} AS ?{name} )" for number, branch in enumerate(branches)]
+        return " UNION ".join(f"{{ {branch} }}" for branch in branches)
+
+    def _format_negated_set(self, subject: SubjectOrObject, path: NegatedPropertySet, object_: SubjectOrObject) -> str:
+        name = next(self.new_names)
+        pattern = format_triple((subject, PredicatePath(name), object_), self.format_blank_node)
+        excluded = " , ".join(predicate.text for predicate in path.forward_predicates)
+        return f"{{ {pattern} FILTER ( ?{name} NOT IN ( {excluded} ) ) }}"
 
 
 def _format_absent_constant_branch(triple: Triple, context: GroupContext, new_names: Iterator[str]) -> str:

@@ -42,11 +42,14 @@ class GroupContext(NamedTuple):
         graph_name: The name after the innermost enclosing GRAPH, or None in the default graph.
         lateral_variables: The variables before an enclosing LATERAL. Oxigraph refuses AS and VALUES for them.
         graph_nodes: The variables and constants that every solution has as the subject or object of a triple.
+        has_outer_row: Whether the group is inside EXISTS, LATERAL or `GRAPH ?g`, where Oxigraph adds the variables from
+            outside to all solutions.
     """
 
     graph_name: str | Constant | None = None
     lateral_variables: frozenset[str] = frozenset()
     graph_nodes: frozenset[SubjectOrObject] = frozenset()
+    has_outer_row: bool = False
 
 
 def find_group_contexts(query: Select) -> dict[int, GroupContext]:
@@ -61,9 +64,10 @@ def find_group_contexts(query: Select) -> dict[int, GroupContext]:
             pending += _enter_elements(node, context)
         elif not isinstance(node, Service):
             if isinstance(node, NamedGraphPattern):
-                context = context._replace(graph_name=node.graph_name)
+                has_outer_row = context.has_outer_row or isinstance(node.graph_name, str)
+                context = context._replace(graph_name=node.graph_name, has_outer_row=has_outer_row)
             elif isinstance(node, Exists):
-                context = context._replace(lateral_variables=frozenset())
+                context = context._replace(lateral_variables=frozenset(), has_outer_row=True)
             pending += [(child, context) for child in children_of(node)]
     return contexts
 
@@ -73,7 +77,7 @@ def _enter_elements(group: GroupGraphPattern, context: GroupContext) -> Iterator
     variables = context.lateral_variables
     for element in group.elements:
         if isinstance(element, Lateral):
-            yield element, context._replace(lateral_variables=variables)
+            yield element, context._replace(lateral_variables=variables, has_outer_row=True)
         else:
             yield element, context._replace(graph_nodes=frozenset())
         if has_lateral:
@@ -149,5 +153,6 @@ def _format_path(path: PropertyPath) -> str:
             return f"( {' | '.join(map(_format_path, paths))} )"
         case RepeatedPath(inner, allows_zero_length, is_transitive):
             return f"( {_format_path(inner)} {('*' if allows_zero_length else '+') if is_transitive else '?'} )"
-        case NegatedPropertySet():
-            return f"( {path.text} )"
+        case NegatedPropertySet(forward, inverse):
+            members = [predicate.text for predicate in forward] + [f"^ {predicate.text}" for predicate in inverse]
+            return f"( ! ( {' | '.join(members)} ) )"

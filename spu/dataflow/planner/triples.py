@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
-from itertools import islice, pairwise
+from itertools import islice
 from typing import NamedTuple, TypeAlias
 
 from pyoxigraph import NamedNode
 
 from triplewire.broker.model import Query, Term
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.workarounds.paths import may_match_absent_constant
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.join_paths import GraphContext
 from triplewire.spu.analysis.occurrence import UnsupportedQuery, parse_canonical_term
@@ -226,13 +225,14 @@ class TriplePlanner:
     ) -> list[Item]:
         subject, path, object_ = triple
         ends, graph = (get_slot(subject), get_slot(object_)), context.graph_slots
+        if tree.list_alternatives(path):
+            return [self._plan_alternatives(triple, get_slot, context)]
         match path:
             case tree.PredicatePath(str(name)):
                 return [Lookup(self.create_source(None, context), (*ends, get_slot(name), *graph))]
             case tree.PredicatePath(tree.Constant() as predicate):
                 return [Lookup(self.create_source(predicate, context), (*ends, *graph))]
-            case tree.NegatedPropertySet(forward, inverse) if forward != inverse:
-                self._check_negated_path(subject, object_, context)
+            case tree.NegatedPropertySet():
                 return self._plan_negated_path(ends, path, context)
         source = PathSource(self._convert_path(path, context), not tree.path_always_matches_quad(path))
         return [Lookup(source, (*ends, *graph))]
@@ -260,49 +260,48 @@ class TriplePlanner:
                 return Choice(tuple(self._convert_path(inner, context) for inner in paths))
             case tree.RepeatedPath(inner, allows_zero_length, is_transitive):
                 return Repetition(self._convert_path(inner, context), allows_zero_length, is_transitive)
-        return Choice(tuple(self._list_negated_links(path, context)))
+        source = self.create_source(None, context)
+        directions = {False: path.forward_predicates, True: path.inverse_predicates}
+        links = [
+            Link(source, is_backwards, frozenset(map(self.resolve, predicates)))
+            for is_backwards, predicates in directions.items()
+            if predicates
+        ]
+        return Choice(tuple(links))
 
-    def _list_negated_links(self, path: tree.NegatedPropertySet, context: Context) -> Iterator[Link]:
-        excluded: dict[bool, set[Term]] = {}
-        for previous, text in pairwise(path.text.split()):
-            if text[0] in "<a":
-                iri = tree.Constant(tree.TermKind.IRI, tree.RDF_TYPE if text == "a" else text)
-                excluded.setdefault(previous == "^", set()).add(self.resolve(iri))
-        for is_backwards, predicates in excluded.items():
-            yield Link(self.create_source(None, context), is_backwards, frozenset(predicates))
+    def _plan_alternatives(
+        self, triple: tree.Triple, get_slot: Callable[[tree.SubjectOrObject], Slot], context: Context
+    ) -> Union:
+        """Plan an alternative path as a union, so that a pair of nodes matches once for each branch that links it."""
+        subject, path, object_ = triple
+        slots = {end: get_slot(end) for end in (subject, object_)}
+        first = self.next_slot
 
-    def _check_negated_path(self, subject: tree.SubjectOrObject, object_: tree.SubjectOrObject, at: Context) -> None:
-        """Raise UnsupportedQuery for a path such as `!:p` if the number of its matches depends on the order of joins.
+        def get_own_slot(node: tree.SubjectOrObject) -> Slot:
+            if node not in slots:
+                slots[node] = self.create_slot()
+            return slots[node]
 
-        The plan has one match for each linking predicate. Oxigraph is sure to agree only if an end of the path is a
-        variable that nothing else binds, and the path is not matched in a merge of several graphs.
-        """
-        source = self.create_source(None, at)
-        is_merged = source.mode is GraphMode.MERGE and not source.graphs.is_single_graph
-        if is_merged or not any(isinstance(end, str) and self._binding_counts[end] == 1 for end in (subject, object_)):
-            raise UnsupportedQuery("a negated path whose ends may both be known")
-
-    @cached_property
-    def _binding_counts(self) -> Counter[str]:
-        """The number of places that bind each variable."""
-        counts: Counter[str] = Counter()
-        for node in tree.walk(self.parsed.syntax_tree):
-            if isinstance(node, tree.TriplesBlock):
-                counts.update(part for triple in node.triple_patterns for part in triple[::2] if isinstance(part, str))
-            elif isinstance(node, tree.Bind | tree.Values):
-                counts.update(tree.variables_in_scope(node))
-            elif isinstance(node, tree.Select):
-                counts.update(column.variable for column in node.columns if column.expression is not None)
-        return counts
+        branches = []
+        for alternative in tree.list_alternatives(path):
+            branch = (subject, alternative, object_)
+            steps = tree.split_sequence_path(branch, self._hidden_nodes)
+            items = [item for step in steps for item in self._plan_triple(step, get_own_slot, context)]
+            if may_match_absent_constant(triple, ()):
+                # Another branch may match a constant that is no node, so the group does not test that for all.
+                for constant in GraphNodes([branch]).required_constants:
+                    items += self._plan_node_test(slots[constant], context)
+            branches.append(items)
+        return self.create_union(branches, first, ())
 
     def _plan_negated_path(
         self, ends: tuple[Slot, Slot], path: tree.NegatedPropertySet, context: Context
     ) -> list[Item]:
-        (link,) = self._list_negated_links(path, context)
-        predicate, graph = self.create_slot(), context.graph_slots
-        excluded = map(self.add_constant, sorted(link.excluded_predicates, key=str))
+        """Plan a negated set without inverse predicates. It has one match for each predicate that links its ends."""
+        predicate = self.create_slot()
+        excluded = [self.add_constant(self.resolve(constant)) for constant in path.forward_predicates]
         return [
-            Lookup(link.source, (*(ends[::-1] if link.is_backwards else ends), predicate, *graph)),
+            Lookup(self.create_source(None, context), (*ends, predicate, *context.graph_slots)),
             Filter(Call("NOT IN", (predicate, *excluded))),
         ]
 

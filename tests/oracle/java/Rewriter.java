@@ -77,13 +77,6 @@ final class Rewriter {
         }
 
         @Override
-        public Op transform(OpPath op) {
-            TriplePath pattern = op.getTriplePath();
-            var path = Tolerances.mergeAlternatives(pattern.getPath());
-            return new OpPath(new TriplePath(pattern.getSubject(), path, pattern.getObject()));
-        }
-
-        @Override
         public Op transform(OpTable op) {
             if (op.isJoinIdentity()) return op;
             var table = new TableN(op.getTable().getVars());
@@ -93,12 +86,6 @@ final class Rewriter {
                 table.addBinding(builder.build());
             });
             return OpTable.create(table);
-        }
-
-        @Override
-        public Op transform(OpGraph op, Op pattern) {
-            if (op.getNode().isVariable()) Tolerances.checkMinusInGraph(pattern);
-            return super.transform(op, pattern);
         }
 
         @Override

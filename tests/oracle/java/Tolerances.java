@@ -2,18 +2,14 @@
 
 import java.math.BigDecimal;
 import java.math.RoundingMode;
-import java.util.Collections;
 import java.util.List;
 import java.util.Locale;
 import java.util.Set;
 import org.apache.jena.datatypes.xsd.XSDDatatype;
 import org.apache.jena.graph.Node;
 import org.apache.jena.sparql.SystemARQ;
-import org.apache.jena.sparql.algebra.*;
-import org.apache.jena.sparql.algebra.op.*;
 import org.apache.jena.sparql.expr.*;
 import org.apache.jena.sparql.expr.nodevalue.NodeValueOps;
-import org.apache.jena.sparql.path.*;
 
 final class Tolerances {
     private static final int DECIMAL_PLACES = 18;
@@ -88,28 +84,6 @@ final class Tolerances {
                 isUndetermined = true;
             }
         }
-    }
-
-    /** Returns a path that matches as often as the given path does in the broker. */
-    static Path mergeAlternatives(Path path) {
-        if (path instanceof P_Seq sequence) {
-            return new P_Seq(mergeAlternatives(sequence.getLeft()), mergeAlternatives(sequence.getRight()));
-        }
-        boolean hasAlternatives = path instanceof P_Alt
-            || path instanceof P_NegPropSet set && !set.getFwdNodes().isEmpty() && !set.getBwdNodes().isEmpty();
-        return hasAlternatives && allows("distinct-alternatives") ? new P_Distinct(path) : path;
-    }
-
-    /** Notes whether the pattern of `GRAPH ?g` has a MINUS whose sides need not share a bound variable. */
-    static void checkMinusInGraph(Op pattern) {
-        if (!allows("minus-in-graph")) return;
-        OpWalker.walk(pattern, new OpVisitorBase() {
-            @Override
-            public void visit(OpMinus minus) {
-                var left = OpVars.fixedVars(minus.getLeft());
-                if (Collections.disjoint(left, OpVars.fixedVars(minus.getRight()))) isUndetermined = true;
-            }
-        });
     }
 
     private static NodeValue lowercaseLanguage(Call call) {

@@ -27,7 +27,6 @@ QUERIES = {
     "own LATERAL": "SELECT * { ?s :n ?n LATERAL { SELECT ?s ?o { ?s :p ?o } ORDER BY ?o LIMIT 1 } ?o :n ?m }",
     "annotation": "SELECT ?s ?t { ?s :in ?o {| :since ?t |} . ?o :n ?n }",
     "blank node in two groups": "SELECT ?s { ?s :p _:x OPTIONAL { _:x :n ?n } }",
-    "negated path": "SELECT * { ?s :q ?o . ?s !:n ?o }",
     "star without columns": "SELECT * { :a :p [ :n [] ] }",
     "DESCRIBE with a star": "DESCRIBE * { ?s :q [ :n 2 ] }",
     "triple term": "SELECT * { ?x :says <<( ?s :p ?o )>> . ?o :n ?n }",
@@ -44,6 +43,8 @@ QUERIES = {
     "that path in an OPTIONAL": "SELECT * { VALUES ?c { :absent } OPTIONAL { :absent :p* ?c BIND(1 AS ?m) } }",
     "that path in another graph": "SELECT * { ?s :n 2 GRAPH :h { :absent :p* ?c . :a :n ?n } }",
     "repeated path in any graph": "SELECT * { VALUES (?s ?o) { (:a :c) } GRAPH ?g { ?s (:p|:q)+ ?o } }",
+    "negated path": "SELECT * { ?s :q ?o . ?s !:n ?o }",
+    "alternative with a blank node": "SELECT * { { SELECT DISTINCT * { ?s :p|:q [ :n ?n ] } } ?s :n [] }",
     # Seeds
     "equal numbers": "SELECT * { ?s :n ?n FILTER(?n = 1) }",
     "equal typed strings": "SELECT * { ?s :n ?n FILTER(?n = '1.0'^^<http://www.w3.org/2001/XMLSchema#decimal>) }",
