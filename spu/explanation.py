@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Query
-from triplewire.broker.sparql.inferred_graphs import hide_inferred_graphs
 from triplewire.broker.sparql.mistakes import Findings
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import AnalyzedTriplePattern, UnsupportedQuery
@@ -21,11 +20,6 @@ NO_EXACT_DELTAS_REASON = "the store does not report its changes"
 # The default interval between evaluations of a query whose next change with time cannot be predicted.
 DEFAULT_REEVALUATION_INTERVAL_S = 10.0
 _DURATION_UNITS = ((86400, "d"), (3600, "h"), (60, "min"), (1, "s"))
-_INFERRED_GRAPHS_WARNING = CostWarning(
-    WarningKind.INFERRED_GRAPHS,
-    "A variable after GRAPH also matches the graphs that repeat the inferred triples, so it can find a triple twice."
-    " Set inference.hide_derived = true.",
-)
 
 
 def describe_time_dependence(timing: QueryTimeDependence | None, poll_interval_s: float) -> str:
@@ -86,7 +80,6 @@ def explain_query(
     poll_interval_s: float = DEFAULT_REEVALUATION_INTERVAL_S,
     *,
     has_exact_deltas: bool = True,
-    has_inference: bool = False,
 ) -> QueryExplanation:
     """Report how a subscription to a query would be evaluated and which writes would affect it.
 
@@ -105,8 +98,6 @@ def explain_query(
     if not has_exact_deltas:
         return QueryExplanation(f"full: {NO_EXACT_DELTAS_REASON}{time_suffix}", touched_by)
     warnings = _list_mistake_warnings(analysis)
-    if has_inference and analysis.form is not None and hide_inferred_graphs(analysis.query) != analysis.query:
-        warnings += (_INFERRED_GRAPHS_WARNING,)
     try:
         planned = plan_query(analysis)
     except UnsupportedQuery as reason:

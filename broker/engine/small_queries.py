@@ -83,7 +83,7 @@ class SmallQueryEvaluator:
         return self._prepared.try_answer_query(query.sparql, self._store.match_quads)
 
     def _try_rules(self, query: Query) -> Bindings | None:
-        if self._store.hides_derived and len(query.sparql) <= MAX_CACHEABLE_TEXT_CHARS:
+        if len(query.sparql) <= MAX_CACHEABLE_TEXT_CHARS:
             query = hide_inferred_graphs(query)  # plans are cached by the shape that the analysis sees
         shaped = split_into_shape_and_constants(query.sparql, self._prologue)
         if shaped is None:

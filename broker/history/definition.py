@@ -83,7 +83,7 @@ class HistoryDefinition:
         self.restarts = None if settings.restarts == "auto" else settings.restarts
         self.graphs = analysis.list_graphs()
         sparql = config.sparql
-        text = add_graph_filters(settings.query) if config.inference.hide_derived else settings.query
+        text = add_graph_filters(settings.query)
         self.fingerprint = json.dumps(
             [
                 *(text, self.key_variables, self.value_variable, self.time_variable),
@@ -94,8 +94,13 @@ class HistoryDefinition:
         )
 
     def has_same_meaning(self, fingerprint: str) -> bool:
-        """Check whether a fingerprint differs at most in prefixes that the query does not use."""
-        return bool(fingerprint) and _remove_unused_prefixes(fingerprint) == _remove_unused_prefixes(self.fingerprint)
+        """Check whether a fingerprint differs at most in unused prefixes, or in filters that remove nothing."""
+        if not fingerprint:
+            return False
+        # Before 2.0, `GRAPH ?g` could match the graphs of inferred triples, and then the query had no filters.
+        inference = self._config.inference
+        normalize = partial(_normalize_fingerprint, adds_filters=not (inference.rules or inference.graphs))
+        return normalize(fingerprint) == normalize(self.fingerprint)
 
     def with_meaning(self, fingerprint: str) -> HistoryDefinition | None:
         """Return a definition with these settings, but with the query, key, value and time of another fingerprint.
@@ -171,8 +176,9 @@ class HistoryDefinition:
         return InvalidSetting(f"history.{self.name}.{setting}", reason)
 
 
-def _remove_unused_prefixes(fingerprint: str) -> object:
+def _normalize_fingerprint(fingerprint: str, *, adds_filters: bool) -> object:
     match json.loads(fingerprint):
         case [query, key, value, time, base_iri, prefixes, *rest]:
+            query = add_graph_filters(query) if adds_filters else query
             return [query, key, value, time, base_iri, select_used_prefixes(dict(prefixes), query), *rest]
     return fingerprint

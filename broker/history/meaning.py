@@ -6,6 +6,7 @@ import json
 import re
 from typing import NamedTuple
 
+from triplewire.broker.sparql.inferred_graphs import add_graph_filters
 from triplewire.broker.sparql.prologue import select_used_prefixes
 
 _IRI_PATTERN = re.compile(r"<[^<>\x00-\x20]*>")
@@ -29,6 +30,7 @@ class Meaning(NamedTuple):
         """Parse a `HistoryDefinition.fingerprint`. Return None for an empty one, or one in an unknown form."""
         try:
             query, key, value, time, base_iri, all_prefixes, union_default_graph, *_ = json.loads(fingerprint)
+            query = add_graph_filters(query)  # which a file or a broker of an earlier version may lack
             prefixes = select_used_prefixes(dict(all_prefixes), query)
             if not _EMPTY_PREFIX_PATTERN.search(query):
                 prefixes.pop("", None)

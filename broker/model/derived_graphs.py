@@ -90,12 +90,10 @@ def refuse_derived_graphs(graphs: Iterable[object]) -> None:
             raise Forbidden(f"only the broker writes the graph {graph}; write to {source} instead")
 
 
-def select_tagged_graphs(graph: str | None, rights: Rights, *, hides_derived: bool) -> GraphSet:
+def select_tagged_graphs(graph: str | None, rights: Rights) -> GraphSet:
     """Return the graphs whose digest is the entity tag of a graph. None stands for all that the client may read."""
     if graph is None:
         return rights.readable_graphs
-    if not hides_derived:
-        return frozenset({graph})
     # Asserting an inferred triple changes the result of a GET, but of the stored graphs only the derived one.
     source = graph_name_to_term(graph)
     return frozenset({graph, DerivedKind.INFERRED.name_graph(source).value})

@@ -72,7 +72,7 @@ class Query:
     query sees only the part of that dataset that is in `readable_graphs`; None means all graphs. If the broker has
     added sort columns or `tables`, `original_sparql` is the client's text. A query that `has_own_clock` shares its
     NOW() with no client's subscription (`engine/clock_hold.py`). In a query that `sees_inferred_graphs`, a variable
-    matches those graphs despite `inference.hide_derived`.
+    also matches the graphs of inferred triples.
 
     Exports use three further fields. With `ignores_union`, the embedded store reads its own default graph despite
     `sparql.union_default_graph`. A query that `is_unlimited` may exceed `limits.query_s` and `limits.result_bytes`.

@@ -75,7 +75,7 @@ class Engine:
         self.core = Core(store, self.subscriptions, background)
         self.executor: RequestExecutor = self.core
         if isinstance(store, EmbeddedStore):
-            self.core.add_write_check(partial(check_precondition, store.dataset, hides_derived=store.hides_derived))
+            self.core.add_write_check(partial(check_precondition, store.dataset))
         else:
             from triplewire.broker.remote_store.refresh import RefreshingExecutor
 

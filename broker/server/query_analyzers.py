@@ -18,11 +18,7 @@ def choose_query_analyzer(config: Config, store: Store | None = None) -> Callabl
     With a `store`, the function also knows the prefixes that reloads give that store later.
     """
     if not config.store.query_endpoint:
-        analyze = partial(
-            analyze_query,
-            union_default_graph=config.sparql.union_default_graph,
-            hides_derived=config.inference.hide_derived,
-        )
+        analyze = partial(analyze_query, union_default_graph=config.sparql.union_default_graph)
     elif config.store.endpoint_routing:
         analyze = partial(analyze_query_for_remote_store, separate_graphs=config.store.endpoint_separate_graphs)
     else:

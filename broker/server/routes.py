@@ -121,7 +121,6 @@ def create_router(broker: Broker) -> Router:
     if store is not None:
         digests = DigestReader(
             store.dataset.graph_digests,
-            hides_derived=store.hides_derived,
             forwards_writes=broker.replication.forwarder is not None,
         )
     union_default_graph = config.sparql.union_default_graph
@@ -132,7 +131,6 @@ def create_router(broker: Broker) -> Router:
         query_gate,
         digests=digests,
         has_union_default_graph=union_default_graph,
-        hides_derived=config.inference.hide_derived,
         contexts=UploadContexts(config.sparql.load_hosts),
     )
     graph_store_gate = create_graph_gate(paths.graph_store)

@@ -93,7 +93,6 @@ def open_store_without_derivers(
         readers,
         evaluators,
         idempotency=config.idempotency,
-        hides_derived=config.inference.hide_derived,
     )
 
 

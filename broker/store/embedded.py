@@ -77,7 +77,6 @@ class EmbeddedStore:
         reader_pool: The processes that evaluate clients' queries.
         query_evaluator: The evaluator for subscriptions and for the WHERE clauses of updates.
         idempotency: How many idempotency keys to remember, and for how long.
-        hides_derived: The setting `inference.hide_derived`, which a reload cannot change.
 
     Without `reader_pool` or `query_evaluator`, the calling thread evaluates those queries, and nothing can stop them.
     """
@@ -91,9 +90,7 @@ class EmbeddedStore:
         query_evaluator: TimeLimitedQueryEvaluator | None = None,
         *,
         idempotency: IdempotencyConfig | None = None,
-        hides_derived: bool = False,
     ) -> None:
-        self.hides_derived = hides_derived
         self.dataset = dataset
         self.reader_pool = reader_pool
         self.query_evaluator = query_evaluator
@@ -117,7 +114,6 @@ class EmbeddedStore:
             figure_supply=self.figure_supply,
             reader_pool=self.reader_pool,
             evaluator=self.query_evaluator,
-            hides_derived=self.hides_derived,
         )
         self._planning = UpdatePlanning(
             self.dataset,
@@ -125,7 +121,6 @@ class EmbeddedStore:
             self._limits,
             figure_supply=self.figure_supply,
             evaluator=self.query_evaluator,
-            hides_derived=self.hides_derived,
         )
 
     @property

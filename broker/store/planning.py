@@ -33,13 +33,10 @@ class UpdatePlanning:
         *,
         figure_supply: FigureSupply,
         evaluator: TimeLimitedQueryEvaluator | None,
-        hides_derived: bool,
     ) -> None:
         self._dataset = dataset
         self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
-        planners = build_update_planners(
-            sparql_config, limits, evaluator, partial(FigureReader, figure_supply), hides_derived=hides_derived
-        )
+        planners = build_update_planners(sparql_config, limits, evaluator, partial(FigureReader, figure_supply))
         self._fast_planners = planners[:-1]
         self._prepared_planner, self._general_planner = planners[-2:]
         self._refusal_checker = RefusalChecker(self._prepared_planner, self._general_planner, sparql_config, limits)

@@ -15,9 +15,7 @@ NO_STRONG_TAG_REASON = (
 )
 
 
-def check_precondition(
-    dataset: Dataset, _delta: QuadDelta, write: Update | GraphStoreWrite, *, hides_derived: bool
-) -> None:
+def check_precondition(dataset: Dataset, _delta: QuadDelta, write: Update | GraphStoreWrite) -> None:
     """Raise `PreconditionFailed` if a write has a condition that the dataset does not meet (RFC 9110, 13.2.2).
 
     The caller holds the store's lock.
@@ -27,7 +25,7 @@ def check_precondition(
     # The default graph and the dataset always exist.
     exists = not precondition.graph or dataset.store.contains_named_graph(NamedNode(precondition.graph))
     current = {ANY_DIGEST} if exists else set()
-    graphs = select_tagged_graphs(precondition.graph, write.rights, hides_derived=hides_derived)
+    graphs = select_tagged_graphs(precondition.graph, write.rights)
     if exists and (version := dataset.graph_digests.find_version(graphs)) is not None:
         current.add(version.digest)
     if exists and precondition.compares_digests:

@@ -50,14 +50,13 @@ class QueryRunner:
         figure_supply: FigureSupply,
         reader_pool: ReaderProcessPool | None,
         evaluator: TimeLimitedQueryEvaluator | None,
-        hides_derived: bool,
     ) -> None:
         self._dataset = dataset
         self._limits = limits
         self._figure_supply = figure_supply
         self._reader_pool = reader_pool
         self._evaluator = evaluator
-        self._preparer = QueryPreparer(sparql_config, limits, figure_supply, hides_derived=hides_derived)
+        self._preparer = QueryPreparer(sparql_config, limits, figure_supply)
 
     def evaluate(self, query: Query, given: Sequence[VariableValues] | None, now_ns: int) -> Bindings:
         """Evaluate a query on the core thread, with `now_ns` as NOW(), and return its rows.

@@ -44,10 +44,7 @@ class _CacheSlot:
 class QueryPreparer:
     """A preparer of queries under one set of settings. Any thread may use it. Its methods raise `RequestError`."""
 
-    def __init__(
-        self, config: SparqlConfig, limits: LimitsConfig, supply: FigureSupply, *, hides_derived: bool = False
-    ) -> None:
-        self._hides_derived = hides_derived
+    def __init__(self, config: SparqlConfig, limits: LimitsConfig, supply: FigureSupply) -> None:
         self._config = config
         self._limits = limits
         self._supply = supply
@@ -149,7 +146,7 @@ class QueryPreparer:
             find_figures=find_figures,
             storage=self._storage,
         )
-        rewritten = hide_inferred_graphs(query) if self._hides_derived else query
+        rewritten = hide_inferred_graphs(query)
         try:
             translated = translate(rewritten.sparql)
         except SparqlSyntaxError:

@@ -84,7 +84,6 @@ class GeneralUpdatePlanner:
         where_evaluator: Evaluates WHERE clauses. Without it they are evaluated on the calling thread, without a time
             limit.
         create_figure_reader: Creates the source of figures for one update. Without it, Oxigraph orders the joins.
-        hides_derived: The setting `inference.hide_derived`. The other planners decline to read a derived graph.
     """
 
     def __init__(
@@ -94,10 +93,7 @@ class GeneralUpdatePlanner:
         load_document: Callable[[str], list[Quad]],
         where_evaluator: WhereClauseEvaluator | None = None,
         create_figure_reader: Callable[[], UpdateFigures] | None = None,
-        *,
-        hides_derived: bool = False,
     ) -> None:
-        self._hides_derived = hides_derived
         self._create_figure_reader = create_figure_reader
         self._load_document = load_document
         self._where_evaluator = where_evaluator
@@ -135,9 +131,7 @@ class GeneralUpdatePlanner:
             for operation in authorized:
                 for graph in find_unreadable_delete_targets(operation, update.rights):
                     self._warn_once(update.sender_client_id or update.author, graph)
-        resolved = [self._convert_load_to_insert_data(operation) for operation in authorized]
-        if self._hides_derived:
-            resolved = list(map(_hide_inferred_graphs, resolved))
+        resolved = [_hide_inferred_graphs(self._convert_load_to_insert_data(operation)) for operation in authorized]
         figures = None if self._create_figure_reader is None else self._create_figure_reader()
         solvers = None
         if evaluator is not None:
@@ -208,6 +202,7 @@ def _warn_of_unreadable_target(client: str, graph: str) -> None:
 
 
 def _hide_inferred_graphs(operation: Operation) -> Operation:
+    """Keep the variables of an operation from matching inferred graphs. The other planners decline to read those."""
     if isinstance(operation, ModifyOperation) and not operation.using_named_graphs:
         return replace(operation, where_text=add_graph_filters(operation.where_text))
     return operation

@@ -295,8 +295,8 @@ class UpdateDeltaBuilder:
     def _simulate_add_copy_or_move(self, operation: GraphTransferOperation) -> None:
         """Add the effect of an ADD, COPY or MOVE to the pending changes (SPARQL 1.1 Update, 3.2.3 to 3.2.5).
 
-        Nothing changes if both graphs are the same, or if the source does not exist. The inferred triples of a named
-        graph are left out.
+        Nothing changes if both graphs are the same, or if the source does not exist. Inferred triples are left
+        out.
         """
         source, target = operation.source, operation.target
         if source == target:
@@ -315,8 +315,8 @@ class UpdateDeltaBuilder:
             self._pending_changes.drop_graph(source)
 
     def _has_inferred_triples(self, graph: GraphRef) -> bool:
-        """Return whether a graph is a named one that can have inferred triples in the store."""
-        return isinstance(graph, NamedNode) and self._store.contains_named_graph(DerivedKind.INFERRED.name_graph(graph))
+        """Return whether a graph can have inferred triples in the store."""
+        return self._store.contains_named_graph(DerivedKind.INFERRED.name_graph(graph))
 
     def _require_graph_exists(self, graph: GraphRef) -> None:
         if not self._pending_changes.has_graph(graph):

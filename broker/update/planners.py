@@ -55,14 +55,10 @@ def build_update_planners(
     limits: LimitsConfig,
     evaluator: WhereClauseEvaluator | None = None,
     create_figure_reader: Callable[[], UpdateFigures] | None = None,
-    *,
-    hides_derived: bool = False,
 ) -> tuple[UpdatePlanner, UpdatePlanner, PreparedUpdatePlanner, LoggingPlanner]:
     """Build the strategies that compute an update's changes, fastest first. The last one accepts every update."""
     load = partial(load_document, limits=limits, context_hosts=config.load_hosts)
-    general = GeneralUpdatePlanner(
-        config.base_iri, config.prefixes, load, evaluator, create_figure_reader, hides_derived=hides_derived
-    )
+    general = GeneralUpdatePlanner(config.base_iri, config.prefixes, load, evaluator, create_figure_reader)
     return (
         ShortInsertDataPlanner(config, limits.nesting),
         InsertOrDeleteDataPlanner(config, limits, None if evaluator is None else evaluator.release_store_lock_briefly),

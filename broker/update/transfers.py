@@ -32,7 +32,7 @@ def serialize_with_markers(
     match operation:
         case GraphTransferOperation():
             texts = [serialize_transfer(operation, sources)]
-        case ClearOperation(target_graph=NamedNode() as graph) if graph in sources:
+        case ClearOperation(target_graph=NamedNode() | DefaultGraph() as graph) if graph in sources:
             texts = [serialize(operation), f"DROP SILENT GRAPH {_name_marker_graph(graph)}"]
         case InsertOrDeleteDataOperation(is_insert=True, quad_template=template):
             markers = _add_marker_deletions(_EMPTY_TEMPLATE, template, None, sources)
@@ -83,13 +83,13 @@ def _add_marker_deletions(
     """
     markers = []
     for subject, predicate, object_, template_graph in inserted.quads:
-        graph = with_graph if isinstance(template_graph, DefaultGraph) else template_graph
+        graph = (with_graph or template_graph) if isinstance(template_graph, DefaultGraph) else template_graph
         can_have_marker = all(
             term.name in inserted.variables
             if isinstance(term, TemplateVariable)
             else isinstance(term, NamedNode | Literal | Triple)
             for term in (subject, object_)
         )
-        if can_have_marker and isinstance(graph, NamedNode) and graph in sources:
+        if can_have_marker and isinstance(graph, NamedNode | DefaultGraph) and graph in sources:
             markers.append((subject, predicate, object_, _name_marker_graph(graph)))
     return replace(deleted, quads=(*deleted.quads, *markers))

@@ -69,8 +69,7 @@ class DigestReader:
     A broker that `forwards_writes` is a follower or a broker on Kafka.
     """
 
-    def __init__(self, source: DigestSource, *, hides_derived: bool = False, forwards_writes: bool = False) -> None:
-        self._hides_derived = hides_derived
+    def __init__(self, source: DigestSource, *, forwards_writes: bool = False) -> None:
         self._forwards_writes = forwards_writes
         self._source = source
         self._quick_scan_slots = asyncio.Semaphore(_MAX_CONCURRENT_SCANS)
@@ -82,7 +81,7 @@ class DigestReader:
 
         None stands for all graphs that the client may read. Only a digest in If-Match makes this wait for a long scan.
         """
-        graphs = select_tagged_graphs(graph, request.client_access.rights, hides_derived=self._hides_derived)
+        graphs = select_tagged_graphs(graph, request.client_access.rights)
         reading = self._source.read_if_known(graphs) or self._source.find_version(graphs)
         if reading is None:
             reading = await self._read_quickly(graphs)
@@ -103,7 +102,7 @@ class DigestReader:
         precondition = write.precondition
         if precondition is None:
             return write
-        graphs = select_tagged_graphs(precondition.graph, write.rights, hides_derived=self._hides_derived)
+        graphs = select_tagged_graphs(precondition.graph, write.rights)
         version = self._source.find_version(graphs)
         if self._forwards_writes and version is not None and version.digest in precondition.digests:
             reading = await self._wait_for_digest(graphs)

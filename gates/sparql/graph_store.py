@@ -6,8 +6,7 @@ stands for the whole dataset, as in Apache Jena. Of a dump with inferred triples
 `triplewire export` adds `?export`, or `?export=IRI` or `?export=default` for one graph with its graph of inferred
 triples. Such a dump has the default graph as it is stored, and no entity tag.
 
-A GET of one graph has its inferred triples too, unless `inference.hide_derived` is set. A PUT of that document would
-assert them, so its response has a warning.
+A GET of one graph leaves out its inferred triples, because a PUT of that document would assert them.
 """
 
 from __future__ import annotations
@@ -24,7 +23,7 @@ from urllib.parse import urljoin
 from uuid import uuid4
 
 import pyoxigraph
-from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat
+from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
 from triplewire.broker.engine.result_stream import QueryResultStream
 from triplewire.broker.engine.scheduler import Scheduler
@@ -33,13 +32,11 @@ from triplewire.broker.errors import (
     GraphNotFound,
     MalformedRequest,
     MethodNotAllowed,
-    NotEnoughMemory,
     RequestTooLarge,
     UnsupportedOperation,
 )
-from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, QuadDelta, QuadDump, Query
-from triplewire.broker.model.derived_graphs import DerivedKind, SourceGraph, parse_derived_graph
-from triplewire.broker.model.quad_sets import list_graphs
+from triplewire.broker.model import GraphPrecondition, GraphStoreOperation, GraphStoreWrite, QuadDump, Query
+from triplewire.broker.model.derived_graphs import DerivedKind, SourceGraph
 from triplewire.broker.rdf_files.documents import (
     RdfDocument,
     extract_rdf_documents,
@@ -47,11 +44,11 @@ from triplewire.broker.rdf_files.documents import (
     to_asserted_nquads,
     to_ntriples,
 )
-from triplewire.broker.rights import DEFAULT_GRAPH, Rights, Scope, graph_name_for_rights, unite_names
+from triplewire.broker.rights import DEFAULT_GRAPH, Scope, graph_name_for_rights, unite_names
 from triplewire.broker.update.document_lines import can_skip_parsing, read_document_lines
 from triplewire.broker.wire.media import GRAPH_FORMATS, N_QUADS, TRIG, ResponseFormat, negotiate_response_format
 from triplewire.gates.http.request import HttpRequest
-from triplewire.gates.http.response import HttpResponse, build_warning_headers
+from triplewire.gates.http.response import HttpResponse
 
 from .authors import attach_author
 from .conditional import ConditionalRead, DigestReader, read_write_precondition
@@ -72,10 +69,6 @@ _IRI_SCHEME = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*:")
 _ALL_QUADS_QUERY = "SELECT ?s ?p ?o ?g { { ?s ?p ?o %s} UNION { GRAPH ?g { ?s ?p ?o } } }"
 _NOT_IN_NAMED_GRAPH_FILTER = "FILTER NOT EXISTS { GRAPH ?any { ?s ?p ?o } } "
 _TSV_QUAD_ROW = re.compile(rb"^([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)\t([^\t\n]*)$", re.MULTILINE)
-_ASSERTION_WARNING = (
-    "this PUT has asserted triples that were only inferred, so they now stay when their reasons are gone; "
-    "set inference.hide_derived = true, so that a GET of a graph returns only its asserted triples"
-)
 
 
 class _Upload(NamedTuple):
@@ -104,7 +97,6 @@ class GraphStoreGate:
         *,
         digests: DigestReader | None = None,
         has_union_default_graph: bool = False,
-        hides_derived: bool = False,
         contexts: UploadContexts | None = None,
     ) -> None:
         """Serve `url_path`. With `has_union_default_graph`, the default graph is the union of all graphs.
@@ -115,7 +107,6 @@ class GraphStoreGate:
         self._contexts = contexts or UploadContexts()
         self._digests = digests
         self._has_union_default_graph = has_union_default_graph
-        self._hides_derived = hides_derived
         self._scheduler = scheduler
         self._write_executor = write_executor
         self._query_gate = query_gate
@@ -212,9 +203,9 @@ class GraphStoreGate:
         await self._check_graph_is_readable(request, graph)
         pattern = "?s ?p ?o" if graph is None else f"GRAPH <{graph}> {{ ?s ?p ?o }}"
         readable_graphs = request.client_access.rights.readable_graphs
-        if self._hides_derived:
+        if self._digests is not None:  # only a remote store has no digests, and it has no inference either
             _, markers = _list_exported_graphs(graph)
-            pattern += f" FILTER NOT EXISTS {{ GRAPH {markers} {{ ?s ?p ?o }} }}"
+            pattern += f" MINUS {{ GRAPH {markers} {{ ?s ?p ?o }} }}"
             readable_graphs = unite_names(readable_graphs, frozenset({markers.value}))
         sparql = f"CONSTRUCT {{ ?s ?p ?o }} WHERE {{ {pattern} }}"
         query = Query(sparql, readable_graphs=readable_graphs, is_download=True)
@@ -394,9 +385,6 @@ class GraphStoreGate:
             location = updated.created_graph_iri  # the name that the first request generated
         headers = build_write_response_headers(updated) + ([("Location", location)] if location else [])
         rights = request.client_access.rights
-        is_put = write.operation is GraphStoreOperation.REPLACE
-        if is_put and not self._hides_derived and await _has_asserted_inferred_triples(updated.delta, rights):
-            headers += build_warning_headers(_ASSERTION_WARNING)
         created = updated.was_graph_created and rights.may_read(write.graph or DEFAULT_GRAPH)
         await response.send(
             201 if created else 204,
@@ -405,30 +393,6 @@ class GraphStoreGate:
             headers,
             get_journal_sequence_if_permitted(updated, rights.readable_graphs),
         )
-
-
-async def _has_asserted_inferred_triples(delta: QuadDelta | None, rights: Rights) -> bool:
-    """Return whether a write has deleted a triple's marker but not the triple, as far as the client may know that."""
-    if delta is None:
-        return False
-    source_by_marker_graph: dict[object, SourceGraph] = {}
-    for graph in list_graphs(delta.deleted):
-        derived = parse_derived_graph(graph)
-        is_readable = rights.may_read(graph_name_for_rights(graph))
-        if derived is not None and derived.kind is DerivedKind.INFERRED and is_readable:
-            source_by_marker_graph[graph] = derived.source
-
-    def has_kept_triple() -> bool:
-        for quad in delta.deleted:
-            source = source_by_marker_graph.get(quad.graph_name)
-            if source is not None and Quad(quad.subject, quad.predicate, quad.object, source) not in delta.deleted:
-                return True
-        return False
-
-    try:
-        return bool(source_by_marker_graph) and await asyncio.to_thread(has_kept_triple)
-    except NotEnoughMemory:  # the write has been applied, so only its warning may be missing
-        return False
 
 
 def _format_graph_for_error(graph: str | None) -> str:

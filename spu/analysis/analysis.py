@@ -202,25 +202,24 @@ def analyze_query(
     prefixes: Mapping[str, str] | None = None,
     *,
     union_default_graph: bool = False,
-    hides_derived: bool = False,
 ) -> QueryAnalysis:
     """Find out which writes can affect a query's results.
 
-    This never raises. A query that is not understood counts as affected by every write.
+    This never raises. A query that is not understood counts as affected by every write. The result's `query` has the
+    filters of `hide_inferred_graphs`.
 
     Args:
         query: The query to analyze.
         base_iri: The default base IRI.
         prefixes: The prefixes that queries may use without declaring them.
         union_default_graph: Whether the default graph is the union of all graphs.
-        hides_derived: The setting `inference.hide_derived`. With it, the result's `query` can have further filters.
     """
     defaults = Prologue.get_cached(base_iri, prefixes)
     try:
         if len(query.sparql) > _MAX_ANALYZED_QUERY_CHARS:
             shape_or_error: QueryShapeAnalysis | str = f"more than {_MAX_ANALYZED_QUERY_CHARS} characters"
         else:
-            rewritten = hide_inferred_graphs(query) if hides_derived else query
+            rewritten = hide_inferred_graphs(query)
             query_shape, constants = split_into_shape_and_constants(rewritten.sparql, defaults) or (
                 SparqlTextShape.from_fixed_text(rewritten.sparql),
                 (),

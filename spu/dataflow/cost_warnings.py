@@ -82,7 +82,6 @@ class WarningKind(StrEnum):
     GROUP_COMPARISON = auto()
     OPEN_PATH = auto()
     UNRESTRICTED_AGGREGATE = auto()  # a cost that grows with the number of similar queries
-    INFERRED_GRAPHS = auto()  # not a cost, but a pattern that matches inferred triples twice
     BACKGROUND = auto()  # not from the plan, but from a running subscription
 
 

@@ -32,13 +32,13 @@ GRAPH :west {{ [] a :Dataset ; :keyword "green" ; :size 7 }}
 """
 
 
-@pytest.fixture(scope="module", params=[True, False], ids=["hide_derived", "default"])
-def broker(request, tmp_path_factory):
+@pytest.fixture(scope="module")
+def broker(tmp_path_factory):
     folder = tmp_path_factory.mktemp("catalogue")
     broker = ReloadableBroker(
         folder / "broker.toml",
         *("--data", folder / "data"),
-        inference={"rules": ["rdfs-plus"], "graphs": ["*"], "hide_derived": request.param},
+        inference={"rules": ["rdfs-plus"], "graphs": ["*"]},
         validation={"shapes": [str(write_shapes(folder, SHAPES))], "graphs": ["*"]},
         history={"states": {"query": "SELECT * { ?valve :state ?state }", "key": "valve", "value": "state"}},
     )

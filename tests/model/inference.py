@@ -18,8 +18,7 @@ _OWN_RULE = "CONSTRUCT { ?thing :in ?whole } WHERE { ?thing :in ?part . ?part :p
 class Inference(Feature):
     """The rule set `rdfs-plus`, and one rule from a file, for the default graph and usually for some named graphs."""
 
-    def __init__(self, *, hides_derived):
-        self.hides_derived = hides_derived
+    def __init__(self):
         self.is_enabled = True  # this takes effect with a restart or a reload
         self.graphs = GRAPH_LISTS[0]  # likewise
 
@@ -27,11 +26,11 @@ class Inference(Feature):
         (directory / "site.rq").write_text(PROLOGUE + _OWN_RULE)
         rules = ["rdfs-plus", str(directory / "site.rq")] if self.is_enabled else []
         graphs = list(map(expand, self.graphs))
-        return {"inference": {"rules": rules, "graphs": graphs, "hide_derived": self.hides_derived}}
+        return {"inference": {"rules": rules, "graphs": graphs}}
 
     def restrict_view(self, view):
         """Return the quads that a query sees which names no graph of inferred triples."""
-        return View(quad for quad in view.quads if not (self.hides_derived and quad[3].startswith(INFERRED)))
+        return View(quad for quad in view.quads if not quad[3].startswith(INFERRED))
 
     def draw_quads(self, rng, model):
         c, d = rng.sample([":Thermometer", ":Probe", ":Sensor"], 2)

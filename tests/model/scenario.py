@@ -70,14 +70,14 @@ class Scenario:
     The leader always listens on `port`, so that the follower finds it after a restart.
     """
 
-    def __init__(self, rng, directory, leader, follower, port, *, hides_derived):
+    def __init__(self, rng, directory, leader, follower, port):
         self._rng = rng
         self._directory = directory
         self._leader = leader
         self._follower = follower
         self._port = port
         self._numbers = count(1)
-        self._inference = Inference(hides_derived=hides_derived)
+        self._inference = Inference()
         self._validation = Validation(rng)
         self._triggers = Triggers(rng)
         self._retention = Retention()
@@ -98,7 +98,7 @@ class Scenario:
         if restarts_follower or self._rng.random() < 0.25:
             print("start a follower")
             settings = self._build_settings() | {"follow": {"url": self._url(self._leader)}}
-            settings["inference"] = {"hide_derived": self._inference.hides_derived}
+            settings["inference"] = {}
             if restarts_follower or self._rng.random() < 0.6:
                 flush_s = self._rng.choice([0.01, 30])
                 settings["store"] = {"data": str(self._name_path("copy")), "engine": "disk", "flush_s": flush_s}
@@ -145,8 +145,7 @@ class Scenario:
         assert health["dataset"]["quads"] == len(quads)
         for feature in model.features:
             feature.check_health(model, health)
-        if self._inference.hides_derived:
-            self._check_hidden_inference(sequence)
+        self._check_hidden_inference(sequence)
 
     def _check_hidden_inference(self, sequence):
         """Check that `GRAPH ?g` gives each triple once, and that a GET and an unchanged PUT change nothing."""

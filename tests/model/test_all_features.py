@@ -56,7 +56,7 @@ def test_follower_on_disk_equals_the_naive_model_after_each_restart(seed, broker
 def run_scenario(seed, brokers, port, tmp_path, step_count, **options):
     leader, follower = brokers
     try:
-        scenario = Scenario(Random(seed), tmp_path, leader, follower, port, hides_derived=seed % 3 == 1)
+        scenario = Scenario(Random(seed), tmp_path, leader, follower, port)
         scenario.run(step_count, **options)
         follower.stop()
         leader.stop()

@@ -149,8 +149,7 @@ def _draw_transfer(rng, _):
         emptied = {"ADD": [], "COPY": [target], "MOVE": [source, target]}[verb]
         require(all(map(client.may_write, emptied)))
         deleted = [quad for quad in model.asserted if quad[3] in emptied]
-        quads = model.view.quads if source == DEFAULT else model.asserted
-        return Change(deleted, [(*quad[:3], target) for quad in _select_graph(quads, source)])
+        return Change(deleted, [(*quad[:3], target) for quad in _select_graph(model.asserted, source)])
 
     creation = f"CREATE SILENT GRAPH {source} ; " if source else ""  # the model does not know which graphs exist
     return _update(f"{creation}{verb} {source or 'DEFAULT'} TO {target or 'DEFAULT'}", plan)

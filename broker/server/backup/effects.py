@@ -91,7 +91,7 @@ def _compare_results(
     if snapshots and Snapshot.open(source, snapshots[-1]).manifest.quads > _MAX_EVALUATED_QUADS:
         raise StoreError(f"the dataset has more than {_MAX_EVALUATED_QUADS:,} quads")
     dataset = open_dataset(StoreConfig(), JournalConfig())
-    store = EmbeddedStore(dataset, config.sparql, config.limits, hides_derived=config.inference.hide_derived)
+    store = EmbeddedStore(dataset, config.sparql, config.limits)
     store.now_ns = time.time_ns()
     last_sequence = recover(source, dataset.store).last_sequence_number
     present_results = {name: _evaluate(store, name, output) for name, output in outputs.items()}

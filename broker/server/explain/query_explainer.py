@@ -66,7 +66,6 @@ class QueryExplainer:
             self._analyze_query,
             reevaluation_interval_s,
             has_exact_deltas=not config.store.query_endpoint,
-            has_inference=bool(config.inference.rules or config.inference.graphs),  # a follower needs no rules
         )
         description = asdict(explanation.add_background_reason(self._find_background_reason(query)))
         next_change = (

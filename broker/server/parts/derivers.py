@@ -52,12 +52,6 @@ class DeriversPart(Part[DeriverSections]):
             "validation": SectionTotals(counters=("busy_s", "background", "refused", "over_limit")),
         }
 
-    @classmethod
-    def take_settings(cls, running: Config, loaded: Config) -> Config:
-        """Keep `inference.hide_derived`, because it decides the meaning of queries that clients have subscribed to."""
-        inference = replace(loaded.inference, hide_derived=running.inference.hide_derived)
-        return replace(running, inference=inference, validation=loaded.validation)
-
     @staticmethod
     def check(config: Config, problems: ProblemCollector, digests: SectionDigests) -> DeriverSections:
         """Read the rules and the shapes."""

@@ -8,6 +8,7 @@ from typing import Any
 
 from pyoxigraph import NamedNode, QueryBoolean, QuerySolutions, QueryTriples, Store
 
+from triplewire.broker.sparql.inferred_graphs import skip_needless_filters
 from triplewire.broker.sparql.sort_keys import SORT_KEY_FUNCTION, compute_key_part
 
 from .choices import CHOICE_FUNCTIONS
@@ -84,6 +85,7 @@ def run_translated_query(
         for keys_query, keys in options.pop(EXPECTED_KEYS_OPTION).items():
             if not _has_only_keys(store, keys_query, options, keys):
                 raise ValueError(KEYS_CHANGED_MESSAGE)
+    text = skip_needless_filters(text, store)
     return store.query(text, **add_workaround_functions(text, options))
 
 

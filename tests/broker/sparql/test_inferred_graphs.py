@@ -1,4 +1,4 @@
-"""With `inference.hide_derived`, a variable matches no graph of inferred triples, on any path."""
+"""A variable matches no graph of inferred triples, on any path."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from dataclasses import replace
 from random import Random
 
 import pytest
+from pyoxigraph import NamedNode, Store
 from support.examples import examples, slow_after
 from support.grammar import expand_rule
 from support.stores import EX, PROLOGUE, ask, embedded
@@ -21,11 +22,13 @@ from triplewire.broker.model import Query, SubscribeRequest, Update
 from triplewire.broker.rights import DEFAULT_GRAPH, Rights
 from triplewire.broker.server.parts.deriver_swap import DeriverSections, start_derivers
 from triplewire.broker.server.query_analyzers import choose_query_analyzer
-from triplewire.broker.sparql.inferred_graphs import add_graph_filters
+from triplewire.broker.sparql.inferred_graphs import add_graph_filters, skip_needless_filters
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.explanation import explain_query
 
-CONFIG = Config(inference=InferenceConfig(rules=("rdfs-plus",), graphs=("*",), hide_derived=True))
+CONFIG = Config(inference=InferenceConfig(rules=("rdfs-plus",), graphs=("*",)))
 RULES = load_rules(CONFIG.inference.rules, CONFIG.sparql, CONFIG.limits)
 ANALYZE = choose_query_analyzer(CONFIG)
 G, H = f"{EX}g", f"{EX}h"
@@ -35,10 +38,10 @@ SOURCE_GRAPHS = frozenset({DEFAULT_GRAPH, G, H})
 
 
 class Site:
-    """A core with inference and the setting."""
+    """A core with inference."""
 
     def __init__(self):
-        self.store = EmbeddedStore(embedded().dataset, CONFIG.sparql, CONFIG.limits, hides_derived=True)
+        self.store = EmbeddedStore(embedded().dataset, CONFIG.sparql, CONFIG.limits)
         start_derivers(self.store, CONFIG, DeriverSections(RULES))
         self._core = Core(self.store, SubscriptionRegistry(CONFIG.limits, analyze_query=ANALYZE))
         self._rows = {}
@@ -154,12 +157,10 @@ def test_stored_state_of_a_subscription_follows_the_removal_of_inferred_triples(
 
 
 def test_syntax_error_has_its_position_in_the_text_of_the_client():
-    errors = []
-    for store in (Site().store, embedded()):
-        with pytest.raises(SparqlSyntaxError) as caught:
-            ask(store, "SELECT * { GRAPH ?g { ?s ?p } }")
-        errors.append(str(caught.value))
-    assert errors[0] == errors[1]
+    text = "SELECT * { GRAPH ?g { ?s ?p } }"
+    with pytest.raises(SparqlSyntaxError) as caught:
+        ask(Site().store, text)
+    assert caught.value.offset == (PROLOGUE + text).index("}")
 
 
 def test_patterns_of_other_endpoints_and_texts_with_filters_are_left_alone():
@@ -168,3 +169,26 @@ def test_patterns_of_other_endpoints_and_texts_with_filters_are_left_alone():
     assert remote in rewritten
     assert "FILTER" in rewritten
     assert add_graph_filters(rewritten) == rewritten
+
+
+def test_filters_are_skipped_only_if_the_store_is_sure_to_have_no_graph_of_inferred_triples():
+    text = add_graph_filters("SELECT * { GRAPH ?g { ?s ?p ?o } GRAPH $h { } }")
+    text = translate_query_for_oxigraph(text, Prologue.get_cached()).build_text()
+    store = Store()
+    store.add_graph(NamedNode(G))
+    assert "inferred" not in skip_needless_filters(text, store)
+    store.add_graph(NamedNode(MARKERS))
+    assert skip_needless_filters(text, store) == text
+    for number in range(5000):
+        store.add_graph(NamedNode(f"{G}{number}"))
+    assert skip_needless_filters(text, store) == text
+
+
+@pytest.mark.parametrize(
+    "later_operation", ["", "; INSERT { GRAPH :copy { ?s :saw ?o } } WHERE { GRAPH :copy { ?s :q ?o } }"]
+)
+def test_copy_of_the_default_graph_has_only_its_asserted_triples(later_operation):
+    site = Site()
+    site.update(f"COPY DEFAULT TO :copy {later_operation}")
+    site.update("DELETE DATA { :a :p :b GRAPH :copy { :a :p :b } } ; COPY :copy TO DEFAULT")
+    assert ask(site.store, "SELECT ?p { :a ?p ?o }") == []

@@ -193,7 +193,7 @@ def compare_with_general_planner(seed, *, has_dataset=False):
     """Check random updates, and count the outcomes."""
     rng, outcomes = Random(seed), Counter()
     planners = [
-        (PreparedUpdatePlanner(CONFIG, limits), build_update_planners(CONFIG, limits, hides_derived=seed % 2)[-1])
+        (PreparedUpdatePlanner(CONFIG, limits), build_update_planners(CONFIG, limits)[-1])
         for limits in (LimitsConfig(), LimitsConfig(nesting=4, operators=3, joins=4))
     ]
     for _ in range(EXAMPLES_PER_SEED):

@@ -1,6 +1,5 @@
 // The reasons why a triple pattern has no matches. Each check returns a finding, { title, text, fixes }, or null.
 
-import { omitInferredGraphs } from "../rdf/derived_graphs.js";
 import { checkNames } from "./near_names.js";
 import { RDF_TYPE, inGraphOf, isIri, termTexts } from "./probe.js";
 import { createFix, excerpt, listTerms, spellTerm } from "./query_text.js";
@@ -36,7 +35,7 @@ async function checkGraphs(probe, step) {
       fixes: outline.dataset ? [] : [createFix("Search the default graph", sparql, step.graph.span, "")],
     };
   }
-  const inNamedGraph = `GRAPH ?_graph { ${triple} } ${omitInferredGraphs("?_graph")}`;
+  const inNamedGraph = `GRAPH ?_graph { ${triple} }`;
   const graphs = await probe.values("_graph", inNamedGraph, MAX_EXAMPLES, "");
   if (!graphs?.length) return null;
   const title = `The data is in ${step.graph ? "another" : "a"} named graph`;
@@ -118,7 +117,7 @@ export async function checkInference(probe, step, context = "") {
       title: `${step.label} needs inference`,
       text:
         `The data has ${description}: ${name}. To infer the missing triples in the embedded store, set ` +
-        'inference.rules = ["rdfs-plus"], inference.hide_derived = true and sparql.union_default_graph = false.' +
+        'inference.rules = ["rdfs-plus"] and sparql.union_default_graph = false.' +
         (step.graph || probe.outline.dataset ? " A named graph must also be listed in inference.graphs." : ""),
       fixes: [
         buildPath && createFix("Use a property path instead", probe.sparql, step.predicates[0].span, buildPath(name)),

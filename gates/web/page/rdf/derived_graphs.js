@@ -1,7 +1,6 @@
 // The graphs that the broker derives from the user's graphs. broker/model/derived_graphs.py defines their names.
 //
-// With inference.hide_derived, an inferred graph matches only where a query names it. Without that setting, it also
-// matches a variable. So a query must name the inferred graphs that it needs, and filter out the others.
+// An inferred graph matches only where a query names it, and never matches a variable.
 
 import { isValidIri } from "./prefixes.js";
 
@@ -15,14 +14,11 @@ const isOfKind = (variable, name) => `STRSTARTS(CONCAT(STR(${variable}), ":"), "
 /** Filter that keeps only validation reports in ?report. */
 export const REPORT_FILTER = `FILTER(${isOfKind("?report", REPORT_GRAPH)})`;
 
-/** Expression that is true if ?graph is one of the user's own. An inferred graph only repeats triples of its source. */
-export const DATA_GRAPH_TEST = `isBlank(?graph) || !(${isOfKind("?graph", REPORT_GRAPH)} || ${isOfKind("?graph", INFERRED_GRAPH)} || ?graph = <${DASHBOARDS_GRAPH}>)`;
+/** Expression that is true if ?graph is one of the user's own. */
+export const DATA_GRAPH_TEST = `isBlank(?graph) || !(${isOfKind("?graph", REPORT_GRAPH)} || ?graph = <${DASHBOARDS_GRAPH}>)`;
 
 /** Filter that keeps only the user's own graphs in ?graph. */
 export const DATA_GRAPH_FILTER = `FILTER(${DATA_GRAPH_TEST})`;
-
-/** Write a filter that keeps all graphs but the inferred ones in a variable. */
-export const omitInferredGraphs = variable => `FILTER(isBlank(${variable}) || !${isOfKind(variable, INFERRED_GRAPH)})`;
 
 /**
  * Write the expression that says whether a triple is only inferred in ?graph, or in the default graph if that is unbound.
