@@ -16,7 +16,7 @@ unexport PYTHONDONTWRITEBYTECODE
 .PHONY: run demo test test-middle test-all test-lower-bounds interop soak check lint format types typing-links \
   bench figures reference docs lock clean
 
-run: $(VENV)/run.ok           ## start a broker that other sites' web pages cannot use
+run: $(VENV)/run.ok           ## start a broker, with its data in triplewire-data
 	$(BIN)/triplewire serve
 
 demo: $(VENV)/run.ok          ## a bike-share network on generated data

@@ -100,7 +100,7 @@ class JournalReplicationGate:
             raise MethodNotAllowed(f"{request.method} is not allowed for the journal", allowed_methods=METHODS)
         persistence = self._dataset.persistent_storage
         if persistence is None:
-            raise NotFound("there is no journal to follow here: start with --data")
+            raise NotFound("there is no journal to follow here, because this broker has no data directory")
         if self.follower_count >= self._config.followers:
             raise TooManyRequests(f"{self.follower_count} brokers follow already (journal.followers)")
         self.follower_count += 1

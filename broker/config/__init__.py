@@ -10,11 +10,13 @@ field declares its bounds or choices (see `schema.py`).
 
 import os
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import fields
+from dataclasses import fields, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from triplewire.broker.errors import ConfigError
+from triplewire.broker.runtime.owner_file import DEFAULT_DATA_DIRECTORY
 
 from .automation import AlarmConfig, InferenceConfig, RetentionConfig, TriggerConfig
 from .checks import check_config
@@ -89,6 +91,7 @@ __all__ = [
     "TriggerConfig",
     "ValidationConfig",
     "WebSocketConfig",
+    "add_default_directory",
     "build_section",
     "load",
     "load_with_keywords",
@@ -109,10 +112,13 @@ def load(
     engine_jpar: Path | None = None,
     endpoint_jpar: Path | None = None,
     check_remainder: Callable[[Config], object] | None = None,
+    keeps_data: bool = False,
 ) -> Config:
     """Read, merge and validate the settings from all sources. Each of `overrides` is `section.key=value`.
 
     A file that a setting names is looked for in the working directory, and then beside `path`.
+
+    With `keeps_data`, a broker that would have its dataset nowhere else gets the default data directory.
 
     If only some inputs, triggers or similar sections are invalid, `check_remainder` is called with the settings without
     them, so that its `ConfigError` is reported together with theirs.
@@ -123,10 +129,11 @@ def load(
     table = read_settings(
         path, environment=environment, overrides=overrides, engine_jpar=engine_jpar, endpoint_jpar=endpoint_jpar
     )
+    build = partial(_build_config, path=path, keeps_data=keeps_data)
     try:
-        return _build_config(table, path)
+        return build(table)
     except ConfigError as error:
-        raise _add_remaining_problems(error, table, path, check_remainder) from None
+        raise _add_remaining_problems(error, table, build, check_remainder) from None
 
 
 def read_settings(
@@ -150,8 +157,18 @@ def read_settings(
     return add_input_prefixes(merge_settings_sources(layers))
 
 
-def _build_config(table: dict[str, Any], path: Path | None) -> Config:
+def add_default_directory(config: Config) -> Config:
+    """Return the settings with the default data directory, unless they name another place for the dataset."""
+    store = config.store
+    if store.data or store.query_endpoint or (config.is_copy and store.engine != "disk"):
+        return config
+    return replace(config, store=replace(store, data=DEFAULT_DATA_DIRECTORY))
+
+
+def _build_config(table: dict[str, Any], path: Path | None, *, keeps_data: bool) -> Config:
     config = add_input_histories(build_section(Config, table))
+    if keeps_data:
+        config = add_default_directory(config)
     if path is not None:
         config = find_named_files(config, path.absolute().parent)
     check_config(config)
@@ -159,14 +176,17 @@ def _build_config(table: dict[str, Any], path: Path | None) -> Config:
 
 
 def _add_remaining_problems(
-    error: ConfigError, table: dict[str, Any], path: Path | None, check_remainder: Callable[[Config], object] | None
+    error: ConfigError,
+    table: dict[str, Any],
+    build: Callable[[dict[str, Any]], Config],
+    check_remainder: Callable[[Config], object] | None,
 ) -> ConfigError:
     """Remove the invalid sections and check the rest, until that passes or has a problem that concerns all sections."""
     problems = ProblemCollector()
     problems.add(error)
     while remove_invalid_sections(table, error, _INDEPENDENT_SECTION_KINDS):
         try:
-            remainder = _build_config(table, path)
+            remainder = build(table)
         except ConfigError as next_error:
             error = next_error
             problems.add(error)

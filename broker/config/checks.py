@@ -57,11 +57,11 @@ def check_config(config: Config) -> None:
 def _check_follower(config: Config) -> None:
     if config.follow.url and config.store.query_endpoint:
         raise ConfigError("follow.url excludes store.query_endpoint: a follower copies its leader's dataset")
-    if config.is_copy and config.store.data and config.store.engine != "disk":
+    if config.is_copy and config.store.data and config.store.engine == "memory":
         setting = "follow.url" if config.follow.url else "journal.kafka"
         raise ConfigError(
-            f'{setting} excludes store.data unless store.engine = "disk": add --set store.engine=disk, or leave out '
-            "--data to fetch a copy into memory at each start"
+            f'with {setting}, store.data needs the disk engine: remove store.engine = "memory", or leave out --data to'
+            " fetch a copy into memory at each start"
         )
 
 
@@ -162,7 +162,7 @@ def _check_histories(config: Config) -> None:
         if config.store.query_endpoint:
             raise InvalidSetting(path, "requires the embedded store; remove this setting or store.query_endpoint")
         if not (config.store.data or config.store.history_directory):
-            setting = "store.history_directory" if config.is_copy else "store.data (--data DIR)"
+            setting = "store.history_directory" if config.is_copy else "store.data"
             raise InvalidSetting(path, f"needs a directory for its file; set {setting}")
 
 

@@ -65,7 +65,7 @@ _UNSUPPORTED_SECURITY_SETTINGS = {
     "acl.enabled": "security.permissions, a file with the rights of each client",
 }
 _DATA_PERSISTENCE_HINT_MESSAGE = (
-    "SEPA keeps its dataset in files, and this broker with --data DIR; `triplewire load` brings a dump into it"
+    "SEPA keeps its dataset in files, and this broker in its data directory; `triplewire load` brings a dump into it"
 )
 
 

@@ -122,7 +122,7 @@ class StoreConfig:
     """Settings of the store: in memory, persistent in the directory `data`, or a remote SPARQL 1.1 endpoint."""
 
     data: str = ""
-    engine: Annotated[str, one_of("memory", "disk")] = "memory"
+    engine: Annotated[str, one_of("auto", "memory", "disk")] = "auto"
     flush_s: float = 30.0
     history_directory: str = ""
     min_free_bytes: int = 1024 * 1024 * 1024

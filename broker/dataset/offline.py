@@ -31,7 +31,7 @@ from triplewire.broker.rdf_files.dumps import build_marker
 from .delta_writer import write_delta
 from .epochs import forget_epochs
 from .first_snapshot import FirstSnapshot
-from .opening import has_disk_store, open_dataset
+from .opening import open_dataset
 from .own_files import LOADING_FOLDER, check_store_folder, remove_store
 
 JOURNAL_CLIENT_NAME = "load"
@@ -43,15 +43,14 @@ class OfflineRdfLoader:
     """A context manager that locks a data directory and loads RDF files into it."""
 
     def __init__(self, directory: Path, engine: str | None = None) -> None:
-        """Open the directory. By default, use the disk engine if its files exist, and the memory engine otherwise.
+        """Open the directory. By default, use the engine that it remembers.
 
         Raises:
             StoreError: A broker is using the directory, or its files can't be read or written.
             JournalDamaged: The stored data can't be trusted.
         """
         self._directory = directory
-        engine = engine or ("disk" if has_disk_store(directory) else "memory")
-        self._dataset = open_dataset(StoreConfig(data=str(directory), engine=engine), JournalConfig())
+        self._dataset = open_dataset(StoreConfig(data=str(directory), engine=engine or "auto"), JournalConfig())
         assert self._dataset.persistent_storage is not None
         journal = self._dataset.persistent_storage.journal
         # A dataset without a history needs no records, only a snapshot.

@@ -35,6 +35,7 @@ from .copy_files import CopyFiles
 from .copying import copy_store
 from .dataset import Dataset
 from .disk_engine import DiskStoreManager
+from .engine_file import choose_engine, has_disk_store, remember_engine
 from .epochs import JournalEpochHistory, forget_epochs, read_sequence_at_last_opening
 from .own_files import check_no_foreign_files, remove_store, remove_temporary_files
 from .persistence import PersistentStorage
@@ -83,13 +84,11 @@ def open_dataset(
     try:
         remove_temporary_files(directory)
         _resume_clock(clock, directory, journal)
-        is_on_disk = config.engine == "disk"
+        engine = choose_engine(config)
+        is_on_disk = engine == "disk"
         if not is_on_disk and has_disk_store(directory):
             log.warning(
-                '%s has the files of the disk engine, but is read into memory; set store.engine = "disk" to use those '
-                "files, or delete %s once the broker has started",
-                directory,
-                directory / "store",
+                "%s is unused with the memory engine; delete it once the broker has started", directory / "store"
             )
         is_state_certain = not is_on_disk or _is_disk_store_within_journal(directory, journal)
         position = read_journal_position(directory) if is_on_disk else None
@@ -104,7 +103,8 @@ def open_dataset(
         epochs = JournalEpochHistory.plan_new_epoch(directory, journal.last_sequence_number)
         try:
             epochs.save(directory)
-        except StoreError as error:
+            remember_engine(directory, engine)
+        except (StoreError, OSError) as error:
             if not (allows_full_disk and is_out_of_space(error)):
                 raise
         continued_epoch_id = epochs.previous_epoch_id if is_state_certain else None
@@ -131,11 +131,6 @@ def open_dataset(
     if isinstance(dataset.disk_store_manager, DiskStoreManager):
         dataset.disk_store_manager.needs_reopening = is_read_only
     return dataset
-
-
-def has_disk_store(directory: Path) -> bool:
-    """Check whether the disk engine has written a data directory."""
-    return (directory / "store").is_dir()
 
 
 def describe_missing_journal(directory: Path) -> str:

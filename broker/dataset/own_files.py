@@ -14,9 +14,19 @@ from triplewire.broker.journal.segment import SEGMENTS_FOLDER
 from triplewire.broker.journal.snapshot import SNAPSHOT_DRAFT_GLOB, SNAPSHOTS_FOLDER
 from triplewire.broker.runtime.files import fsync_folder
 
+from .engine_file import ENGINE_FILE_NAME
+
 LOADING_FOLDER: Final = "loading"  # a store that is being filled, before it replaces the directory's store
 
-_STATE_FILES: Final = ("ages.json", "clock.json", "count.json", "epochs.json", "repeats.json", "store.json")
+_STATE_FILES: Final = (
+    "ages.json",
+    "clock.json",
+    "count.json",
+    ENGINE_FILE_NAME,
+    "epochs.json",
+    "repeats.json",
+    "store.json",
+)
 # The files of RocksDB, and those of Oxigraph's bulk loader, which have a long random number.
 _STORE_FILE_REGEX: Final = re.compile(
     r"(?:CURRENT|IDENTITY|LOCK|LOG|(?:MANIFEST|OPTIONS)-\d+)(?:\.old\.\d+|\.dbtmp)?"

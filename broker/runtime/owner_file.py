@@ -18,6 +18,7 @@ from pathlib import Path
 from triplewire.broker.errors import ConfigError
 
 OWNER_FILE_NAME = "owner.json"
+DEFAULT_DATA_DIRECTORY = "triplewire-data"  # in the working directory
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import shlex
 
 from triplewire.broker.config import Config
+from triplewire.broker.dataset.engine_file import choose_engine
+from triplewire.broker.runtime.owner_file import DEFAULT_DATA_DIRECTORY
 from triplewire.broker.values.redaction import redact_url, redact_url_credentials
 
 from .ports import ListeningAddresses
@@ -35,7 +37,8 @@ def format_startup_banner(config: Config, addresses: ListeningAddresses) -> list
         url_option = "" if http.endswith(":8000") else f" --url http://{http}"
         lines.append(f"try        triplewire subscribe{url_option} 'SELECT * {{ ?s ?p ?o }}'")
     elif config.store.data and not config.security.provider:
-        lines.append(f"login      required; for a link: triplewire invite NAME --data {shlex.quote(config.store.data)}")
+        data_option = "" if config.store.data == DEFAULT_DATA_DIRECTORY else f" --data {shlex.quote(config.store.data)}"
+        lines.append(f"login      required; for a link: triplewire invite NAME{data_option}")
     else:
         lines.append("login      required")
     return [*map(redact_url_credentials, lines), "ready"]
@@ -50,5 +53,7 @@ def _describe_data_location(config: Config) -> str:
     if config.journal.kafka:
         return f"in the topic {config.journal.topic} at {config.journal.kafka}, shared with other brokers{copy}"
     if config.store.data:
-        return f"in the directory {config.store.data}" + (", queried on disk" if config.store.engine == "disk" else "")
-    return "in memory only, and lost when the broker stops (use --data DIR to persist it)"
+        return f"in the directory {config.store.data}" + (
+            ", queried on disk" if choose_engine(config.store) == "disk" else ""
+        )
+    return "in memory only, and lost when the broker stops"

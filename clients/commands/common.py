@@ -19,7 +19,7 @@ import click
 from click.core import ParameterSource
 
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.runtime.owner_file import OwnerFile
+from triplewire.broker.runtime.owner_file import DEFAULT_DATA_DIRECTORY, OwnerFile
 from triplewire.broker.runtime.tasks import call_on_stop_signal
 from triplewire.broker.runtime.text_files import decode_text
 from triplewire.broker.values.durations import parse_duration_ns
@@ -30,6 +30,7 @@ from triplewire.clients.settings import ClientSettings
 
 from .broker_lists import SeveralUrls, find_responding_broker, split_urls
 from .broker_requests import BrokerRequests
+from .default_directory import find_default_directory
 from .help import SectionOption
 from .waiting import WaitingTransport
 
@@ -106,7 +107,8 @@ def owner_directory_option(command: C) -> C:
         "--data",
         metavar="DIR",
         type=click.Path(file_okay=False, path_type=Path),
-        help="The running broker's data directory, or its security.directory. Access to it authorizes you.",
+        help="The running broker's data directory, or its security.directory. Access to it authorizes you."
+        f"  [{DEFAULT_DATA_DIRECTORY}]",
     )(command)
 
 
@@ -278,7 +280,7 @@ def broker_options(
     def add_options(command: C) -> C:
         @functools.wraps(command)
         def with_broker(*, data: Path | None, url: str, access: CredentialAndTlsOptions, **options: Any) -> object:
-            if data is not None:
+            if data := data or find_default_directory():
                 url, access = find_owner_access(data, access)
                 # Like --url, it overrides the address in a profile, which must never get the owner's key.
                 click.get_current_context().set_parameter_source("url", ParameterSource.COMMANDLINE)

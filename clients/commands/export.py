@@ -37,6 +37,7 @@ from .common import (
     timeout_option,
     url_option,
 )
+from .default_directory import find_default_directory
 from .export_content import ExportContent
 from .export_sources import Selection, download_quads, has_journal, read_directory
 from .format_choice import FormatChoice
@@ -92,7 +93,7 @@ def export(  # noqa: PLR0917 - one for each option
     N-Quads, TriG and JSON-LD keep the names of graphs. For other formats, choose one graph with --graph.
     """
     format_ = _choose_format(file, format_name)
-    source = _find_source(url, access, data)
+    source = _find_source(url, access, data or find_default_directory(may_be_stopped=True))
     needs_prefixes = format_ in PREFIXED_FORMATS or source.url is None
     prefixes = source.read_prefixes(config_path) if needs_prefixes else {}
     selection = _parse_selection(graph, source, prefixes)

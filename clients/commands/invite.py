@@ -64,7 +64,7 @@ def _administrator_options(command: Callable[..., None]) -> Callable[..., None]:
     return broker_options()(with_administrator)
 
 
-@click.command(cls=SectionedCommand, epilog=format_examples("triplewire invite ann --data data"))
+@click.command(cls=SectionedCommand, epilog=format_examples("triplewire invite ann"))
 @click.argument("name")
 @click.option("--editor", is_flag=True, help="Also let the person change the data and the dashboards.")
 @click.option("--admin", is_flag=True, help="As --editor, and also let the person open Operations and administer.")
@@ -120,7 +120,7 @@ def invite(
         )
 
 
-@click.command(cls=SectionedCommand, epilog=format_examples("triplewire invitations --data data"))
+@click.command(cls=SectionedCommand, epilog=format_examples("triplewire invitations"))
 @_administrator_options
 def invitations(administrator: _Administrator) -> None:
     """List the invited people, and whether each link is open, accepted, expired or revoked."""
@@ -134,7 +134,7 @@ def invitations(administrator: _Administrator) -> None:
         click.echo(f"{name:{width}}  {role:6}  {link}")
 
 
-@click.command(cls=SectionedCommand, epilog=format_examples("triplewire uninvite ann --data data"))
+@click.command(cls=SectionedCommand, epilog=format_examples("triplewire uninvite ann"))
 @click.argument("name")
 @_administrator_options
 def uninvite(administrator: _Administrator, name: str) -> None:

@@ -36,6 +36,7 @@ from .common import (
     url_option,
     warn_of_expired_times,
 )
+from .default_directory import find_default_directory
 from .dump_files import may_be_dump, read_asserted_quads
 from .format_choice import FormatChoice
 from .graph_options import resolve_graph_option
@@ -86,7 +87,7 @@ def _check_base_option(_: click.Context, __: click.Parameter, iri: str | None) -
 @click.option(
     "--engine",
     type=click.Choice(["memory", "disk"]),
-    help="With --data: store.engine of a stopped broker.  [the directory's current engine; memory for a new one]",
+    help="The engine of a stopped broker.  [the directory's current engine; memory for a new one]",
 )
 @click.option("--graph", metavar="IRI", help="Put triples that name no graph into this one, not the default graph.")
 @click.option(
@@ -161,6 +162,7 @@ def load(  # noqa: PLR0917 - one for each option
     """
     with closing(FilePreparer(format_, context_files, skip_invalid=skip_invalid, base_iri=base_iri)) as preparer:
         formats = preparer.prepare(files)
+        data = data or find_default_directory(may_be_stopped=True)
         url, access, data = choose_load_target(url, access, data, engine)
         graph = resolve_graph_option(graph, url if data is None else None, access)
         if data is not None and graph is not None and not is_absolute_iri(graph):

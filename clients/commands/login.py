@@ -23,6 +23,7 @@ from .common import (
     require_one_broker,
     url_option,
 )
+from .default_directory import find_default_directory
 from .help import SectionedCommand, format_examples
 
 
@@ -38,10 +39,11 @@ def register(url: str, data: Path | None, access: CredentialAndTlsOptions, *, sh
     """Register a client at a broker.
 
     The secret is stored in ~/.config/triplewire/credentials.json (or under $XDG_CONFIG_HOME), which only you can read.
-    Most brokers register a name only once. With --data, the name need not be in the permissions file.
+    Most brokers register a name only once. With access to the broker's data directory, the name need not be in the
+    permissions file.
     """
     owner_key = None
-    if data is not None:
+    if data := data or find_default_directory(choices=("url",)):
         owner = OwnerFile.find_running_broker(data)
         if not owner.key:
             raise click.UsageError(f"the broker on {data} has no authentication: start it with --secure")

@@ -34,9 +34,7 @@ _LABELS_BY_KEY = {
 }
 
 
-@click.command(
-    cls=SectionedCommand, epilog=format_examples("triplewire reload --dry-run", "triplewire reload --data data")
-)
+@click.command(cls=SectionedCommand, epilog=format_examples("triplewire reload --dry-run", "triplewire reload"))
 @click.option("--dry-run", "is_dry_run", is_flag=True, help="Only check the files, and print what would change.")
 @click.option(
     "--yes", "is_confirmed", is_flag=True, help="Also apply changes that can harm data, as a shorter max_age."

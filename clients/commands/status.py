@@ -37,7 +37,7 @@ _SECTION_KINDS = (
 )
 
 
-@click.command(cls=SectionedCommand, epilog=format_examples("triplewire status --data data"))
+@click.command(cls=SectionedCommand, epilog=format_examples("triplewire status"))
 @broker_options(several_urls=SeveralUrls.REFUSE)
 def status(url: str, access: CredentialAndTlsOptions) -> int:
     """Print whether a broker is ok, degraded or stuck, then its problems, and what it has done since its start.

@@ -94,7 +94,7 @@ def _check_feed_url(settings_path: Path) -> None:
 
 
 async def _run_example(shell: _Shell, http_port: int, feed_url: str) -> int:
-    serve = "serve --config broker.toml --data data"
+    serve = "serve --config broker.toml"
     serve += f" --http-port {http_port} --ws-port 0 --stream-port 0"
     if feed_url != format_feed_url(DEFAULT_FEED_PORT):
         serve += f" --set inputs.status.url={feed_url}"

@@ -48,7 +48,7 @@ def back_up_topics(config: Config, out: Path) -> BackupReport:
     with create_backup_directory(out):
         copier.copy_first(out)
         copier.copy_before_cut(out)
-        content = asyncio.run(load_topics(config.journal, out if config.store.engine == "disk" else None))
+        content = asyncio.run(load_topics(config.journal, out if config.store.data else None))
         with contextlib.closing(content.draft):
             copier.copy_after_cut(out)
             sequence = content.position.sequence

@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
-from triplewire.broker.config import Config, build_section, read_settings
+from triplewire.broker.config import Config, add_default_directory, build_section, read_settings
 from triplewire.broker.config.file_names import find_named_files
 from triplewire.broker.config.short_form import add_input_histories
 from triplewire.broker.errors import ConfigError
@@ -56,6 +56,8 @@ class BackupSettings:
             table = read_settings(None, overrides=overrides)
             settings.location_errors.append(str(error))
         settings.config = add_input_histories(build_section(Config, settings._select_valid(table, ())))
+        if not settings.location_errors:  # An invalid setting may name another directory.
+            settings.config = add_default_directory(settings.config)
         if path is not None:
             settings.config = find_named_files(settings.config, path.absolute().parent)
         return settings

@@ -14,6 +14,7 @@ import click
 
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.runtime.extras import describe_missing_extra
+from triplewire.broker.runtime.owner_file import DEFAULT_DATA_DIRECTORY
 from triplewire.broker.values.times import parse_time_option
 from triplewire.clients.commands.common import format_count
 from triplewire.clients.commands.help import format_examples
@@ -44,6 +45,9 @@ def _parse_point_in_time(_: click.Context, __: click.Parameter, text: str | None
 
 
 directory_argument = click.argument("directory", metavar="DIR", type=_EXISTING_DIRECTORY)
+default_directory_argument = click.argument(
+    "directory", metavar="[DIR]", type=_EXISTING_DIRECTORY, default=DEFAULT_DATA_DIRECTORY
+)
 at_option = click.option(
     "--at",
     metavar="TIME",
@@ -52,13 +56,13 @@ at_option = click.option(
 )
 
 
-@click.command(epilog=format_examples("triplewire backup monday --data data --config broker.toml"))
+@click.command(epilog=format_examples("triplewire backup monday --config broker.toml"))
 @click.argument("out", type=_NEW_DIRECTORY)
 @click.option(
     "--data",
     metavar="DIR",
     type=_EXISTING_DIRECTORY,
-    help="The broker's data directory, or with --config its security.directory.  [store.data]",
+    help="The broker's data directory, or with --config its security.directory.  [store.data, or triplewire-data]",
 )
 @config_option
 @config_override_option
@@ -87,11 +91,11 @@ def backup(out: Path, data: Path | None, config_path: Path | None, settings: tup
 
 
 @click.command(epilog=format_examples("triplewire verify monday"))
-@directory_argument
+@default_directory_argument
 @config_option
 @config_override_option
 def verify(directory: Path, config_path: Path | None, settings: tuple[str, ...]) -> int:
-    """Check a backup, or the data directory of a broker, which can keep running.
+    """Check a backup, or the data directory of a broker, which can keep running. DIR defaults to triplewire-data.
 
     The exit code is 1 if a file is damaged, or missing from a backup. With the broker's settings, the check of a data
     directory includes the state that they place elsewhere.
@@ -107,11 +111,17 @@ def verify(directory: Path, config_path: Path | None, settings: tuple[str, ...])
 
 @click.command(
     epilog=format_examples(
-        "triplewire restore monday --data restored", "triplewire restore data --data earlier --at 2026-05-04T12:00"
+        "triplewire restore monday --data restored",
+        "triplewire restore triplewire-data --data earlier --at 2026-05-04T12:00",
     )
 )
 @click.argument("source", type=_EXISTING_DIRECTORY)
-@click.option("--data", metavar="DIR", type=_NEW_DIRECTORY, help="The new or empty data directory.  [store.data]")
+@click.option(
+    "--data",
+    metavar="DIR",
+    type=_NEW_DIRECTORY,
+    help="The new or empty data directory.  [store.data, or triplewire-data]",
+)
 @at_option
 @click.option("--partial", is_flag=True, help="Restore the rest if a file, such as a history, is missing or damaged.")
 @config_option
@@ -158,7 +168,7 @@ def restore(
         report = move_to_topics(config, source, at, partial=partial)
     else:
         target = str(_get_data_directory(loaded))
-        next_step = f"start with --data {target}"
+        next_step = "start the broker" if data is None else f"start with --data {target}"
         if config.journal.kafka:
             next_step += " as a single broker; to restore the topics instead, replace --data with --set store.data=DIR"
         _warn_of_effects(source, at, config)

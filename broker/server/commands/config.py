@@ -67,7 +67,7 @@ def config(
 
 @click.command(
     epilog=format_examples(
-        "triplewire check broker.toml --data data",
+        "triplewire check broker.toml",
         "triplewire check broker.toml --input sensors --topic sensors/park < message.json",
     )
 )
@@ -123,6 +123,7 @@ def _load_and_check(
             engine_jpar=engine_jpar,
             endpoint_jpar=endpoint_jpar,
             check_remainder=check_settings,
+            keeps_data=True,
         )
         warnings = check_settings(loaded).warnings
     for warning in warnings:

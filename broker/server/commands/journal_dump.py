@@ -25,7 +25,7 @@ from triplewire.clients.commands.common import CredentialAndTlsOptions, broker_o
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.commands.journal_requests import JournalEndpoint, journal_path_option
 
-from .backup import directory_argument
+from .backup import default_directory_argument
 
 if TYPE_CHECKING:
     from triplewire.broker.journal.search import RecordSearch
@@ -56,9 +56,9 @@ _format_option = click.option(
 @click.command(
     cls=SectionedCommand,
     short_help="Print the changes in order",
-    epilog=format_examples("triplewire journal dump data --after 1200"),
+    epilog=format_examples("triplewire journal dump --after 1200"),
 )
-@directory_argument
+@default_directory_argument
 @click.option("--after", default=0, show_default=True, metavar="N", help="Start after this record.")
 @_up_to_option
 @_format_option
@@ -77,7 +77,7 @@ def dump(directory: Path, after: int, up_to: int | None, format_: str) -> None:
     cls=SectionedCommand,
     short_help="Find changes by time, client or subject",
     epilog=format_examples(
-        "triplewire journal search --data data --subject urn:kitchen --since 2d",
+        "triplewire journal search --subject urn:kitchen --since 2d",
         "triplewire journal search --url https://broker.example --identity admin --client ann",
     ),
 )

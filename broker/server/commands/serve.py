@@ -12,6 +12,8 @@ from pathlib import Path
 
 import click
 
+from triplewire.broker.errors import DirectoryInUse
+from triplewire.broker.runtime.owner_file import DEFAULT_DATA_DIRECTORY
 from triplewire.broker.runtime.privacy import tighten_umask
 from triplewire.clients.commands.help import format_examples
 
@@ -43,15 +45,15 @@ def defer_sighup() -> Iterator[None]:
         signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
 
 
-@click.command(epilog=format_examples("triplewire serve --data data", "triplewire serve rooms.ttl"))
+@click.command(epilog=format_examples("triplewire serve --config broker.toml", "triplewire serve rooms.ttl"))
 @config_option
 @click.option(
     "--data",
     metavar="DIR",
-    help="Store the dataset in this directory. Without it, the data is lost on exit.",
+    help=f"Store the dataset in this directory.  [{DEFAULT_DATA_DIRECTORY}]",
 )
 @click.option("--follow", metavar="URL", help="Replicate the dataset of this broker.")
-@click.option("--memory", is_flag=True, help="Keep the dataset in memory only.")
+@click.option("--memory", is_flag=True, help="Keep the dataset in memory only, and lose it on exit.")
 @click.option("--secure", is_flag=True, help="Require a login, except for what the permissions make public.")
 @click.option(
     "--tls",
@@ -118,7 +120,7 @@ def serve(
     """Run a broker, until Ctrl+C or SIGTERM.
 
     With FILES, the broker serves those RDF files from memory, and queries can use their prefixes. Updates do not change
-    the files, and are lost on exit. To keep the data, use --data and `triplewire load` instead.
+    the files, and are lost on exit. To keep the data, use `triplewire load` instead.
     """
     if memory and data is not None:
         raise click.UsageError("--data and --memory exclude each other")
@@ -148,7 +150,7 @@ def serve(
     from triplewire.broker.server.settings.source import SettingsSource
 
     overrides = build_config_overrides(option_values, settings)
-    source = SettingsSource(config_path, tuple(overrides), engine_jpar, endpoint_jpar)
+    source = SettingsSource(config_path, tuple(overrides), engine_jpar, endpoint_jpar, keeps_data=not (memory or files))
     with locate_invalid_setting(config_path, overrides):
         loaded = source.load()
     watch_state_folders(loaded)
@@ -174,7 +176,10 @@ def serve(
         locate_invalid_setting(config_path, overrides),
         tighten_umask(choose_umask(loaded)),
     ):
-        app.run(loaded, source, repair=repair, take_store=take_store)
+        try:
+            app.run(loaded, source, repair=repair, take_store=take_store)
+        except DirectoryInUse as error:
+            raise DirectoryInUse(f"{error.description}: to run a second broker, add --data DIR or --memory") from None
 
 
 @click.command(epilog=format_examples("triplewire tracker --data tracker"))

@@ -29,7 +29,9 @@ def check_request(request: HttpRequest, context: PartContext) -> None:
     if context.engine.embedded_store is None:
         raise UnsupportedOperation("this broker has no journal, because it uses a remote store (store.query_endpoint)")
     if not (config.store.data or config.journal.kafka or config.follow.url):
-        raise UnsupportedOperation("this broker has no journal of its earlier updates: that needs --data")
+        raise UnsupportedOperation(
+            "this broker has no journal of its earlier updates, because it has no data directory"
+        )
 
 
 class RequestLock:

@@ -26,6 +26,7 @@ class SettingsSource:
     overrides: tuple[str, ...] = ()
     engine_jpar: Path | None = None
     endpoint_jpar: Path | None = None
+    keeps_data: bool = False
     file_prefixes: Mapping[str, str] = field(default_factory=dict)
 
     def load(self) -> config.Config:
@@ -36,6 +37,7 @@ class SettingsSource:
             engine_jpar=self.engine_jpar,
             endpoint_jpar=self.endpoint_jpar,
             check_remainder=check_settings,
+            keeps_data=self.keeps_data,
         )
         return self.add_file_prefixes(loaded)
 

@@ -24,6 +24,7 @@ from triplewire.clients.commands.common import (
     require_one_broker,
     url_option,
 )
+from triplewire.clients.commands.default_directory import find_default_directory
 from triplewire.clients.commands.graph_options import GraphResolver, resolve_graph_option
 from triplewire.clients.commands.help import SectionedCommand, format_examples
 from triplewire.clients.historic.part_files import is_local_path
@@ -55,7 +56,7 @@ def archive() -> None:
 @archive.command(
     cls=SectionedCommand,
     short_help="Archive a broker's changes as Parquet files",
-    epilog=format_examples("triplewire archive write --data data --out archive --once"),
+    epilog=format_examples("triplewire archive write --out archive --once"),
 )
 @url_option
 @credential_and_tls_options
@@ -115,6 +116,8 @@ def write(  # noqa: PLR0917 - one for each option
     """
     if data is not None and kafka is not None:
         raise click.UsageError("give either --data or --kafka")
+    if kafka is None:
+        data = data or find_default_directory(may_be_stopped=True)
     if data is None and kafka is None:
         require_one_broker(url)  # only a leader serves its journal
     session = spark.start_session()

@@ -30,7 +30,7 @@ _ROWS_PER_PROGRESS_UPDATE = 1000
 @click.command(
     cls=SectionedCommand,
     short_help="Load the parts of `triplewire import --out`",
-    epilog=format_examples("triplewire import parts parts --data data"),
+    epilog=format_examples("triplewire import parts parts"),
 )
 @load_destination_options
 @load_pacing_options

@@ -29,6 +29,7 @@ from triplewire.clients.commands.common import (
     timeout_option,
     url_option,
 )
+from triplewire.clients.commands.default_directory import find_default_directory
 from triplewire.clients.commands.graph_options import resolve_graph_option
 from triplewire.clients.commands.help import SectionOption
 from triplewire.clients.commands.waiting import WaitingTransport
@@ -207,8 +208,10 @@ def _option_group(
 def _build_destination(
     url: str, data: Path | None, engine: str | None, graph: str | None, access: CredentialAndTlsOptions
 ) -> LoadDestination:
-    url, access, data = choose_load_target(url, access, data, engine)
     needs_no_broker = any(map(is_option_given, ("out", "dry_run"))) and not any(map(is_option_given, ("url", "data")))
+    if data is None and not needs_no_broker:
+        data = find_default_directory(may_be_stopped=True)
+    url, access, data = choose_load_target(url, access, data, engine)
     graph = resolve_graph_option(graph, None if data is not None or needs_no_broker else url, access)
     if graph is not None and not is_absolute_iri(graph):
         raise click.BadParameter(f"{graph!r} is not an absolute IRI", param_hint="--graph")
@@ -251,7 +254,7 @@ load_destination_options = _option_group(
     click.option(
         "--engine",
         type=click.Choice(["memory", "disk"]),
-        help="With --data: store.engine of a stopped broker.  [as the directory is; memory for a new one]",
+        help="The engine of a stopped broker.  [as the directory is; memory for a new one]",
     ),
     click.option(
         "--graph",

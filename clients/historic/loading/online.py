@@ -203,7 +203,7 @@ class OnlineLoader:
                 self.summary.sent_line_count -= self._loaded_line_count
                 self._continue_from(self._retention.resend_from)
                 self.summary.sent_line_count += self._loaded_line_count
-        raise LoadInterrupted("the broker keeps losing acknowledged updates: does it run without --data?")
+        raise LoadInterrupted("the broker keeps losing acknowledged updates: does it run with --memory?")
 
     def _restart_from_beginning(self) -> None:
         self.summary.restarted_after_data_loss = True

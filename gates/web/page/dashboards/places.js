@@ -65,7 +65,7 @@ export function createPlaceField() {
   const warning = el(
     "p",
     { class: "notice warning" },
-    "This broker has no data directory, so it loses its dashboards when it stops. Start it with --data DIR to keep them.",
+    "This broker has no data directory, so it loses its dashboards when it stops.",
   );
   const showWarning = () => {
     warning.hidden = select.value !== BROKER.parameter || document.getElementById("in-memory").hidden;

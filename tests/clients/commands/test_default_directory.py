@@ -1,0 +1,43 @@
+"""Which directory a command uses if it has no address."""
+
+from __future__ import annotations
+
+import socket
+from pathlib import Path
+
+import click
+import pytest
+
+from triplewire.broker.runtime.owner_file import OwnerFile
+from triplewire.clients.commands.default_directory import find_default_directory
+
+DIRECTORY = Path("triplewire-data")
+
+
+@pytest.fixture
+def port(tmp_path, monkeypatch):
+    """Return a socket that stands in for the default port, and that does not listen yet."""
+    monkeypatch.chdir(tmp_path)
+    DIRECTORY.mkdir()
+    with socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        yield bound
+
+
+def find(port, **options):
+    url = click.Option(["--url"], default=f"http://127.0.0.1:{port.getsockname()[1]}")
+    with click.Command("load", params=[url]).make_context("load", []):
+        return find_default_directory(**options)
+
+
+def test_stopped_broker_is_used_only_if_no_other_broker_listens(port):
+    (DIRECTORY / "lock").touch()
+    assert find(port) is None
+    assert find(port, may_be_stopped=True) == DIRECTORY
+    port.listen()
+    assert find(port, may_be_stopped=True) is None
+
+
+def test_address_in_a_directory_without_a_broker_is_ignored(port):
+    with OwnerFile("http://elsewhere.example", "").publish(DIRECTORY):
+        assert find(port) is None
