@@ -105,8 +105,10 @@ class OriginPolicy:
         target = parse_origin(f"http://{host}")
         if target is not None and (target.hostname in self.known_hostnames or _is_fixed_address(target.hostname)):
             return True
-        is_private = target is not None and _is_private_name(target.hostname)
         is_program = not _may_be_from_browser(headers)
+        if target is None:
+            return is_program  # A gate that needs the host explains the mistake.
+        is_private = _is_private_name(target.hostname)
         if is_on_loopback:
             return is_private and is_program
         return is_private or is_program or self.has_logins

@@ -157,7 +157,7 @@ class JournalConfig(ServerLogin):
     With `kafka`, several brokers share the journal as a Kafka topic, and reach each other at their `url`.
     """
 
-    fsync: Annotated[str, one_of("always", "interval", "never")] = "interval"
+    fsync: Annotated[str, one_of("always", "interval", "never")] = "always"
     fsync_s: float = 1.0
     segment_bytes: PositiveInt = 64 * 1024 * 1024
     keep_bytes: int = 1024 * 1024 * 1024

@@ -68,6 +68,7 @@ def test_policy_on_a_loopback_address(setting, origin, host, is_allowed):
         (NETWORK, "rebound.example:8000", {"curl", "node"}),
         (NETWORK, "rebound.example.:8000", {"curl", "node"}),
         (NETWORK, "local.rebound.example", {"curl", "node"}),
+        (NETWORK, "a$b.rebound.example", {"curl", "node"}),
         (NETWORK, "app.example", CLIENTS.keys()),
         (NETWORK, "nas:8000", CLIENTS.keys()),
         (NETWORK, "nas.local:8000", CLIENTS.keys()),

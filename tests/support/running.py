@@ -9,12 +9,14 @@ import re
 import socket
 import subprocess
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import cycle
 from pathlib import Path
 
 import psutil
 
+from .checkout import ROOT
 from .processes import find_children
 from .running_program import RunningProgram, start_program
 
@@ -46,6 +48,14 @@ def is_listening(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
+def _names_data_directory(arguments: Sequence[object], environment: dict[str, str]) -> bool:
+    """Return whether the arguments, a settings file among them or the environment set `store.data`."""
+    texts = [*map(str, arguments), *environment]
+    files = [Path(text.removeprefix("--config=")) for text in texts if text.endswith(".toml")]
+    texts += [file.read_text(encoding="utf-8", errors="replace") for file in files if file.is_file()]
+    return any(re.search(r"--data|STORE__DATA|\bdata\"? *=", text) for text in texts)
+
+
 @dataclass
 class RunningBroker(RunningProgram):
     """`triplewire serve` process on free ports.
@@ -69,7 +79,12 @@ class RunningBroker(RunningProgram):
         memory: bool = True,
         executable: str | None = None,
     ) -> RunningBroker:
-        """Start the broker and wait until it is ready. If it exits instead, raise RuntimeError with its output."""
+        """Start the broker and wait until it is ready. If it exits instead, raise RuntimeError with its output.
+
+        With `memory=False`, the arguments say where the dataset is. If they name no data directory, the broker gets the
+        default one only in a test that has left the checkout.
+        """
+        memory = memory or (Path.cwd() == ROOT and not _names_data_directory(arguments, env or {}))
         command = ["--http-port", "0", "--ws-port", "0", "--stream-port", "0", "--set", "tls.stream_port=0"]
         command += ["--memory", *arguments] if memory else [*arguments]
         found = start_program("serve", *command, env=env, executable=executable)

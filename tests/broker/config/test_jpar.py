@@ -116,7 +116,7 @@ def test_warnings_name_ignored_settings_and_their_replacements(tmp_path, caplog)
         "gates": {"ports": {"https": 443}},
     }
     load(engine_jpar=write(tmp_path, kept), environment={})
-    assert "this broker with --data DIR" in caplog.text
+    assert "triplewire load" in caplog.text
     assert "tls.https_port" in caplog.text
     caplog.clear()
     memory = {"dsConfig": {"firstDS": {"mode": "mem", "path": ""}}}
@@ -128,7 +128,7 @@ def test_in_memory_endpoint_logs_a_warning_that_explains_how_to_persist_data(tmp
     """SEPA's "in-memory" endpoint does write files."""
     document = {"host": "in-memory", "sparql11protocol": {"protocol": "jena-api"}}
     load(endpoint_jpar=write(tmp_path, document), environment={})
-    assert "this broker with --data DIR" in caplog.text
+    assert "triplewire load" in caplog.text
 
 
 @pytest.mark.parametrize(

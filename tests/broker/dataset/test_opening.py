@@ -269,8 +269,8 @@ def test_opening_a_data_directory_twice_is_rejected_and_the_first_dataset_stays_
     dataset.close()
 
 
-def test_memory_engine_names_the_setting_for_a_directory_of_the_disk_engine(tmp_path, caplog):
+def test_memory_engine_names_the_unused_store_of_the_disk_engine(tmp_path, caplog):
     for engine, is_warned in [("memory", False), ("disk", False), ("memory", True), ("disk", False)]:
         caplog.clear()
         open_dataset(StoreConfig(data=str(tmp_path), engine=engine), JournalConfig()).close()
-        assert ("store.engine" in caplog.text) == is_warned
+        assert (str(tmp_path / "store") in caplog.text) == is_warned

@@ -71,7 +71,7 @@ def test_similar_warnings_are_counted_for_each_subject_and_pass_again_in_the_nex
 @pytest.mark.parametrize("log_format", ["text", "json"])
 def test_broker_serves_and_stops_while_its_log_is_not_read(log_format):
     port = free_port()
-    options = [f"--http-port={port}", "--ws-port=0", "--stream-port=0", f"--set=log.format={log_format}"]
+    options = ["--memory", f"--http-port={port}", "--ws-port=0", "--stream-port=0", f"--set=log.format={log_format}"]
     command = [sys.executable, "-P", "-m", "triplewire.clients", "serve", *options]
     with preloaded.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:

@@ -53,9 +53,9 @@ def test_service_description_requested_as_csv_gets_406(sparql):
 
 
 def test_service_description_takes_the_endpoint_url_from_the_host_header(sparql):
-    response = sparql.http.get("/sparql", headers={"Host": "sparql.example.org"})
+    response = sparql.http.get("/sparql", headers={"Host": "sparql.internal"})
 
-    assert "<http://sparql.example.org/sparql>" in response.text
+    assert "<http://sparql.internal/sparql>" in response.text
 
 
 def test_dataset_without_settings_has_no_title(sparql):

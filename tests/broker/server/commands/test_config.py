@@ -44,7 +44,7 @@ def test_config_command_annotates_changed_settings_with_their_default_values(cap
     assert found["streams"]["hot"]["query"] == 'ASK { ?s ?p "a" }'
     again = tmp_path / "again.toml"
     again.write_text(text)
-    assert load(again, environment={}) == load(file, overrides=arguments[3::2])
+    assert load(again, environment={}) == load(file, overrides=arguments[3::2], keeps_data=True)
 
 
 def test_config_command_shows_environment_overrides_only_with_the_effective_option(capsys, monkeypatch):
@@ -69,9 +69,10 @@ def test_passwords_in_urls_are_not_printed(capsys):
     assert "token@" not in text
 
 
-def test_config_command_takes_the_data_directory_as_serve_does(tmp_path):
+def test_config_command_takes_the_data_directory_as_serve_does(tmp_path, capsys):
     file = tmp_path / "broker.toml"
     file.write_text("[history.values]\nquery = 'SELECT * { ?s <urn:v> ?v }'\nkey = 's'\nvalue = 'v'\n")
-    assert cli.run(["config", "--config", str(file)]) == 2
+    assert cli.run(["config", "--config", str(file)]) == 0
+    assert tomllib.loads(capsys.readouterr().out)["store"]["data"] == "triplewire-data"
     assert cli.run(["config", "--config", str(file), "--data", str(tmp_path / "data")]) == 0
     assert not (tmp_path / "data").exists()

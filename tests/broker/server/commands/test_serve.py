@@ -21,7 +21,7 @@ def test_serve_without_options_uses_default_settings(ran):
     assert cli.run(["serve"]) == 0
 
     (config,) = ran
-    assert (config.http.port, config.websocket.port, config.store.data) == (8000, 9000, "")
+    assert (config.http.port, config.websocket.port, config.store.data) == (8000, 9000, "triplewire-data")
     assert (config.stream.port, config.stream.workers) == (8001, 0)
 
 

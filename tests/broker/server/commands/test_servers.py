@@ -18,7 +18,7 @@ def taken():
 
 def test_serve_exits_with_an_error_that_lists_every_port_already_in_use(taken, capsys):
     ports = ["--http-port", str(taken[0]), "--ws-port", str(taken[1]), "--stream-port", "0"]
-    assert cli.run(["serve", *ports]) == 1
+    assert cli.run(["serve", "--memory", *ports]) == 1
     stderr = capsys.readouterr().err
     assert f"ports {taken[0]}, {taken[1]} are in use, perhaps by another broker: --http-port, --ws-port" in stderr
 
