@@ -51,7 +51,7 @@ REQUESTS = {
 MODES = {
     "in memory": [],
     "persistent": ["--data", "{data}"],
-    "persistent, fsync always": ["--data", "{data}", "--set=journal.fsync=always"],
+    "persistent, fsync interval": ["--data", "{data}", "--set=journal.fsync=interval"],
     "on disk": ["--data", "{data}", "--set=store.engine=disk"],
 }
 

@@ -11,6 +11,7 @@ from typing import NamedTuple
 from support.requirements import missing
 
 PROGRAM = shutil.which("wrk")
+DURATION_S = 2
 _FIGURES = re.compile(r"FIGURES (\S+) (\S+) (\S+) (\d+)")
 _SCRIPT = """
 n = 0
@@ -45,7 +46,7 @@ def load(url: str, form: str, text: str, connections: int, seed: int = 1) -> Wrk
     with tempfile.NamedTemporaryFile("w", suffix=".lua") as script:
         script.write(_SCRIPT.format(seed=seed, text=text, path=f"/{form}", form=form))
         script.flush()
-        command = [PROGRAM, "-t1", f"-c{connections}", "-d2s", "-s", script.name, url]
+        command = [PROGRAM, "-t1", f"-c{connections}", f"-d{DURATION_S}s", "-s", script.name, url]
         output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     found = _FIGURES.search(output)
     assert found is not None and not int(found[4]), output
