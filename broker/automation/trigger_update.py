@@ -23,7 +23,6 @@ from triplewire.broker.sparql.parser import (
     SparqlTextRewriter,
     parse_update,
 )
-from triplewire.broker.sparql.pattern_mistakes import raise_if_replace_is_invalid
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import check_syntax
 from triplewire.broker.update.canonical import check_term_lengths
@@ -168,10 +167,8 @@ class TriggerUpdate:
         """Return the run for each solution, with `now_ns` as NOW().
 
         Raises:
-            RequestError: A term is illegal, or the update has a REPLACE that would lose values.
+            RequestError: A term is illegal.
         """
-        if solutions and len(self._operation.templates) == 2:
-            raise_if_replace_is_invalid(self._operation.where_text)
         complete_solutions = self._deferred_binds.extend_solutions(solutions, now_ns)
         return [self._build_run(*pair) for pair in zip(solutions, complete_solutions, strict=True)]
 

@@ -17,14 +17,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 
+from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.values.graph_names import (
-    describe_undeclared_prefix,
     expand_graph_name,
     has_undeclared_prefix,
     list_meanings,
 )
 
 from .connectors import OutputConfig
+from .problems import ProblemCollector
 from .sections import Config, StreamConfig
 
 
@@ -70,8 +71,8 @@ def list_names_with_one_meaning(config: Config) -> Iterator[tuple[str, str]]:
         yield from _pair_with_setting(f"outputs.{name}.named_graphs", output.named_graphs)
 
 
-def describe_undeclared_prefixes(config: Config) -> list[str]:
-    """Return a warning for each graph name whose prefix seems to lack a declaration. Retention refuses such a name."""
+def check_graph_prefixes(config: Config, problems: ProblemCollector) -> None:
+    """Record an error for each graph name whose prefix lacks a declaration. Retention checks its own names."""
     names = [
         *_pair_with_setting("inference.graphs", config.inference.graphs),
         *_pair_with_setting("validation.graphs", config.validation.graphs),
@@ -79,11 +80,12 @@ def describe_undeclared_prefixes(config: Config) -> list[str]:
     ]
     for name, output in config.outputs.items():
         names += _pair_with_setting(f"outputs.{name}.default_graphs", output.default_graphs)
-    return [
-        f"{setting}: {describe_undeclared_prefix(name)}"
-        for setting, name in names
-        if has_undeclared_prefix(name, config.sparql.prefixes)
-    ]
+    for setting, name in names:
+        if has_undeclared_prefix(name, config.sparql.prefixes):
+            reason = (
+                f'the prefix of {name} is unknown; declare it in [sparql.prefixes], or write "<{name}>" for that IRI'
+            )
+            problems.add(InvalidSetting(setting, reason))
 
 
 def _expand_names(names: Iterable[str], prefixes: Mapping[str, str]) -> tuple[str, ...]:

@@ -15,6 +15,7 @@ from triplewire.broker.values.reading_vocabulary import build_vocabulary
 
 from .connectors import SHORT_FORM_FIELDS, InputConfig
 from .history import HistoryConfig
+from .problems import ProblemCollector
 from .schema import get_setting_name
 from .sections import Config
 
@@ -152,9 +153,9 @@ def describe_equal_histories(config: Config) -> list[str]:
     return warnings
 
 
-def describe_mixed_units(config: Config) -> list[str]:
-    """Return a warning for each input that gives a history a quantity in another unit than an earlier input does."""
-    warnings: dict[tuple[frozenset[str], str], str] = {}  # one for each pair of inputs and quantity
+def check_units(config: Config, problems: ProblemCollector) -> None:
+    """Record an error for each input that gives a history a quantity in another unit than an earlier input does."""
+    reported: set[tuple[frozenset[str], str]] = set()  # two histories can record the same pair of inputs
     for history_name in _list_input_histories(config):
         first_by_quantity: dict[str, tuple[str, str]] = {}
         for input_name, input_ in _select_recorded_inputs(history_name, config).items():
@@ -162,31 +163,15 @@ def describe_mixed_units(config: Config) -> list[str]:
                 if not quantity.unit:
                     continue
                 other_name, unit = first_by_quantity.setdefault(name, (input_name, quantity.unit))
-                if unit != quantity.unit:
-                    warnings.setdefault(
-                        (frozenset({input_name, other_name}), name),
-                        f"inputs.{input_name}.values.{name} is in {quantity.unit}, but inputs.{other_name} gives the "
-                        f"history {history_name} that quantity in {unit}, so totals would mix the two; write "
-                        f'unit = "{unit}" with the `factor` and `offset` that convert to it, or rename one quantity',
+                conflict = frozenset({input_name, other_name}), name
+                if unit != quantity.unit and conflict not in reported:
+                    reported.add(conflict)
+                    reason = (
+                        f"this is in {quantity.unit}, but inputs.{other_name} gives the history {history_name} that "
+                        f'quantity in {unit}, so totals would mix the two; write unit = "{unit}" with the `factor` '
+                        "and `offset` that convert to it, or rename one quantity"
                     )
-    return list(warnings.values())
-
-
-def describe_changed_units(in_force: Config, loaded: Config) -> list[str]:
-    """Return a warning for each quantity to which a reload gives another unit than a history's points have."""
-    warnings = []
-    for history_name in _list_input_histories(loaded):
-        earlier_inputs = _select_recorded_inputs(history_name, in_force)
-        for name, input_ in _select_recorded_inputs(history_name, loaded).items():
-            for quantity_name, quantity in input_.values.items():
-                unit = earlier_inputs.get(name, input_).values.get(quantity_name, quantity).unit
-                if unit and quantity.unit and unit != quantity.unit:
-                    warnings.append(
-                        f"inputs.{name}.values.{quantity_name} changes from {unit} to {quantity.unit}, but the history "
-                        f"{history_name} keeps the earlier points as they are; delete them with `triplewire points "
-                        f"{history_name} --delete`, or import them again with a `factor`"
-                    )
-    return warnings
+                    problems.add(InvalidSetting(f"inputs.{input_name}.values.{name}", reason))
 
 
 def check_short_form(path: str, input_: InputConfig, config: Config) -> None:

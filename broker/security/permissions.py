@@ -306,7 +306,7 @@ class Permissions:
 
 
 def _describe_writers_that_cannot_read(table: _PermissionTable) -> list[str]:
-    """Return a warning for each section that allows updates to delete from a graph that they cannot see."""
+    """Return a warning for each section that may write a graph that the WHERE clauses of its updates may not read."""
     sections = {"default": table.default_permissions, "anonymous": table.anonymous_permissions or _NO_PERMISSIONS}
     # A group that a client's section names is judged together with that client's other rights.
     named_groups = {group for entry in table.entries_by_client_id.values() for group in entry.groups}
@@ -317,8 +317,8 @@ def _describe_writers_that_cannot_read(table: _PermissionTable) -> list[str]:
         groups = (table.permissions_by_group[group] for group in entry.groups)
         sections[f"clients.{name}"] = _merge_permissions([entry.own_permissions, *groups])
     return [
-        f"{section}.write: this includes graphs that `read` does not. DELETE with WHERE finds nothing there, so an "
-        "update that should replace a value adds a second one. Add the graphs to `read`, or move them to `append`"
+        f"{section}.write: this includes graphs that `read` does not, so an update whose WHERE clause reads one of "
+        "them is refused, as when it replaces a value. If the client sends such updates, add the graphs to `read`"
         for section, (scopes, rights) in sections.items()
         if Scope.UPDATE in scopes and not rights.may_read_all(rights.writable_graphs)
     ]

@@ -24,7 +24,7 @@ _MAX_WARNING_BYTES = 1000
 class MistakeKind(StrEnum):
     """A kind of mistake, as `/explain` names it."""
 
-    MISPLACED_AGGREGATE = auto()  # an error in a client's request, and a warning in the settings
+    MISPLACED_AGGREGATE = auto()  # the only kind that is an error in a client's request
     OUTER_VARIABLE = auto()
     UNBOUND_COLUMN = auto()
     LANGUAGE_CASE = auto()

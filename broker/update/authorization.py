@@ -8,7 +8,7 @@ content from whether an update is rejected.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 
 from pyoxigraph import DefaultGraph, NamedNode
@@ -21,7 +21,7 @@ from triplewire.broker.rights import DEFAULT_GRAPH, Rights, graph_name_for_right
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_group_pattern
 from triplewire.broker.sparql.texts import parse_named_node
-from triplewire.broker.sparql.tree import NamedGraphPattern, walk
+from triplewire.broker.sparql.tree import NamedGraphPattern, Service, TreeNode, TriplesBlock, children_of, walk
 
 from .operations import (
     ClearOperation,
@@ -47,11 +47,10 @@ def authorize_operation(operation: Operation, rights: Rights) -> Operation:
     """
     match operation:
         case ModifyOperation():
-            return (
-                operation
-                if rights.readable_graphs is None
-                else replace(operation, visible_graphs=_compute_visible_graphs(operation, rights.readable_graphs))
-            )
+            if rights.readable_graphs is None:
+                return operation
+            _refuse_reading_write_only_graphs(operation, rights)
+            return replace(operation, visible_graphs=_compute_visible_graphs(operation, rights.readable_graphs))
         case ClearOperation(target_graph=target):
             if isinstance(target, GraphWildcard):
                 if rights.writable_graphs is not None:
@@ -73,17 +72,37 @@ def authorize_operation(operation: Operation, rights: Rights) -> Operation:
     return operation
 
 
-def find_unreadable_delete_targets(operation: Operation, rights: Rights) -> set[str]:
-    """Return the graphs from which an operation should delete matches, and which the client may write but not read."""
-    if not isinstance(operation, ModifyOperation) or not (template := operation.delete_template):
-        return set()
-    names = set()
-    for *_, graph in template.quads if template.variables else ():
-        if isinstance(graph, DefaultGraph):
-            names.add(graph_name_for_rights(operation.with_graph or graph))
-        elif isinstance(graph, NamedNode):
-            names.add(graph.value)
-    return {name for name in names if rights.may_write(name) and not rights.may_read(name)}
+def _refuse_reading_write_only_graphs(operation: ModifyOperation, rights: Rights) -> None:
+    """Raise `Forbidden` if the WHERE clause names a graph that the client may write but not read.
+
+    The clause would find nothing there, so an update that should replace a value would add a second one.
+    """
+    if rights.may_read_all(rights.writable_graphs):
+        return
+    default_graphs: Iterable[GraphRef] = operation.using_graphs
+    if not (operation.using_graphs or operation.using_named_graphs):
+        default_graphs = [operation.with_graph or DefaultGraph()]
+    for graph in _list_read_graphs(parse_group_pattern(operation.where_text).syntax_tree, default_graphs):
+        name = graph_name_for_rights(graph)
+        if rights.may_write(name) and not rights.may_read(name):
+            raise Forbidden(
+                f"the WHERE clause reads {_describe_graph(name)}, which this client may write but not read; "
+                "add the graph to `read` in the permissions, or use a named update"
+            )
+
+
+def _list_read_graphs(node: TreeNode, active_graphs: Iterable[GraphRef]) -> Iterator[GraphRef]:
+    """Yield the graphs in which the triple patterns below a node are matched, except for those of `GRAPH ?g`."""
+    match node:
+        case TriplesBlock():
+            yield from active_graphs
+            return
+        case Service():
+            return
+        case NamedGraphPattern(graph_name=name):
+            active_graphs = () if isinstance(name, str) else [parse_named_node(name.text)]
+    for child in children_of(node):
+        yield from _list_read_graphs(child, active_graphs)
 
 
 def silence_hidden_graphs(operation: Operation, rights: Rights) -> Operation:
@@ -101,7 +120,11 @@ def check_graph_permission(graph: GraphRef, is_permitted: Callable[[str], bool],
     """Raise `Forbidden` unless `is_permitted` accepts the graph. `action` is a participle for the message."""
     name = graph_name_for_rights(graph)
     if not is_permitted(name):
-        raise Forbidden(f"{f'the graph <{name}>' if name else 'the default graph'} may not be {action} by this client")
+        raise Forbidden(f"{_describe_graph(name)} may not be {action} by this client")
+
+
+def _describe_graph(name: str) -> str:
+    return f"the graph <{name}>" if name else "the default graph"
 
 
 def _compute_visible_graphs(operation: ModifyOperation, readable_graphs: frozenset[str]) -> VisibleGraphs:

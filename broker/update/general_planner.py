@@ -7,10 +7,9 @@ documents that LOAD names, and stages the operations one by one (plan.py).
 from __future__ import annotations
 
 import contextlib
-import logging
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import partial
 from typing import Any, Protocol
 
 import pyoxigraph
@@ -23,7 +22,7 @@ from triplewire.broker.sparql.joins.figures import FigureRequest, Figures
 from triplewire.broker.sparql.long_values import LargeValuesBlock
 from triplewire.broker.sparql.prologue import end_of_declarations, format_prefix_declarations
 
-from .authorization import authorize_operation, find_unreadable_delete_targets, silence_hidden_graphs
+from .authorization import authorize_operation, silence_hidden_graphs
 from .effects import Effect
 from .operations import (
     InsertOrDeleteDataOperation,
@@ -34,8 +33,6 @@ from .operations import (
 )
 from .plan import UpdateDeltaBuilder, WhereClauseSolvers
 from .templates import QuadTemplate
-
-_log = logging.getLogger("triplewire.broker.security")
 
 
 class UpdateFigures(Protocol):
@@ -100,7 +97,6 @@ class GeneralUpdatePlanner:
         self._base_iri = base_iri
         self._default_prefix_declarations = format_prefix_declarations(prefixes)
         self._parser = UpdateOperationParser(prefixes, base_iri)
-        self._warn_once = lru_cache(maxsize=1024)(_warn_of_unreadable_target)
 
     def compute_delta(
         self,
@@ -127,10 +123,6 @@ class GeneralUpdatePlanner:
         authorized = [
             authorize(apply_using_graph_parameters(operation, update), update.rights) for operation in operations
         ]
-        if update.planning_rights.readable_graphs is not None:
-            for operation in authorized:
-                for graph in find_unreadable_delete_targets(operation, update.rights):
-                    self._warn_once(update.sender_client_id or update.author, graph)
         resolved = [_hide_inferred_graphs(self._convert_load_to_insert_data(operation)) for operation in authorized]
         figures = None if self._create_figure_reader is None else self._create_figure_reader()
         solvers = None
@@ -189,15 +181,6 @@ def apply_using_graph_parameters(operation: Operation, update: Update) -> Operat
         operation,
         using_graphs=tuple(NamedNode(graph) for graph in update.using_graphs),
         using_named_graphs=tuple(NamedNode(graph) for graph in update.using_named_graphs),
-    )
-
-
-def _warn_of_unreadable_target(client: str, graph: str) -> None:
-    _log.warning(
-        "%s may write %.200s but not read it, so its DELETE with WHERE finds nothing there, and a replacement adds a "
-        "second value. Add the graph to `read` in the permissions",
-        f"the client {client!r}" if client else "a client",
-        f"the graph <{graph}>" if graph else "the default graph",
     )
 
 

@@ -82,7 +82,7 @@ class RefusalChecker:
             RefusalUndecided: Whether a pattern has a match depends on a comparison that has failed.
             BrokerError, CannotRunInline: A pattern could not be evaluated, as for the WHERE clause of any update.
         """
-        rights = replace(update.rights, appendable_graphs=None, writable_graphs=None)
+        rights = replace(update.rights, appendable_graphs=None)
         for reason, sparql in update.refusals:
             trial = Update(sparql, update.using_graphs, update.using_named_graphs, rights, is_trusted=update.is_trusted)
             # This planner declines dates and any comparison that fails, so it needs no rewriting.

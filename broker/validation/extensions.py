@@ -1,7 +1,7 @@
 """Finding the features of SHACL 1.2 and DASH that a reader of SHACL 1.0 would misread or overlook.
 
 Most such features need no code here, because they are an unknown property in SHACL's namespace, or a malformed value of
-a known one. The others are well-formed SHACL 1.0 with another meaning, so they never stop the start.
+a known one. The others are well-formed SHACL 1.0 with another meaning, and count as unsupported too.
 """
 
 from __future__ import annotations
@@ -11,12 +11,15 @@ from collections.abc import Iterator
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
 from triplewire.broker.model import Term
-from triplewire.broker.values.namespaces import SHACL
+from triplewire.broker.values.namespaces import OWL, RDF, RDFS, SHACL, XSD
 
 from .shapes_graph import ShapesGraph
 from .vocabulary import DESCRIPTIVE_PROPERTIES, REIFIES, sh
 
 _DASH = "http://datashapes.org/dash#"
+_IMPORTS, _VERSION_IRI = NamedNode(f"{OWL}imports"), NamedNode(f"{OWL}versionIRI")
+# An import of these adds no shape that applies to the data by itself.
+_KNOWN_VOCABULARIES = frozenset(namespace.rstrip("#") for namespace in (RDF, RDFS, OWL, XSD, SHACL, _DASH))
 # Each instance is both a class and a node shape.
 SHAPE_CLASSES = (sh("ShapeClass"), NamedNode(f"{_DASH}ShapeClass"))
 # These name a shape at its focus node, the reverse of `sh:targetNode`.
@@ -54,6 +57,18 @@ def list_dash_constraints(graph: ShapesGraph, node: Term) -> Iterator[NamedNode]
 def is_undefined_dash_shape(graph: ShapesGraph, node: Term) -> bool:
     """Return whether a node is a shape such as `dash:ListShape`, whose definition is not in the files."""
     return isinstance(node, NamedNode) and node.value.startswith(_DASH) and not graph.get_properties(node)
+
+
+def list_missing_imports(graph: ShapesGraph) -> Iterator[tuple[Term, Term]]:
+    """Yield the subject and the object of each `owl:imports` whose ontology is in none of the files."""
+    for node in graph.subjects:
+        for ontology in graph.get_values(node, _IMPORTS):
+            if isinstance(ontology, NamedNode):
+                is_known = ontology.value.rstrip("#") in _KNOWN_VOCABULARIES or ontology.value in graph.document_iris
+                if is_known or graph.find_subjects(_VERSION_IRI, ontology):
+                    continue
+            if not graph.get_properties(ontology):
+                yield node, ontology
 
 
 def is_node_expression(graph: ShapesGraph, value: Term) -> bool:

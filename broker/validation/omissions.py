@@ -28,7 +28,6 @@ class Cause(Enum):
 
     MALFORMED = auto()
     UNSUPPORTED = auto()
-    TOLERATED = auto()  # the part is unsupported, but valid SHACL 1.0, so earlier releases have started with it
     CONSEQUENCE = auto()  # the part depends on another one that is left out
 
 

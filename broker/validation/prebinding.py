@@ -19,6 +19,7 @@ from triplewire.broker.errors import RequestError
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.mistakes import Findings, MistakeKind
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
@@ -40,7 +41,7 @@ def parse_select(text: str, prologue: Prologue, limits: LimitsConfig) -> ParsedS
     """Parse the value of `sh:select`.
 
     Raises:
-        MalformedValue: The text is not a SELECT query that returns `$this`.
+        MalformedValue: The text is not a SELECT query that returns `$this`, or has a mistake.
         UnsupportedFeature: The query reads something other than the data graph.
     """
     try:
@@ -60,6 +61,9 @@ def parse_select(text: str, prologue: Prologue, limits: LimitsConfig) -> ParsedS
             raise UnsupportedFeature(keyword)
     if select.default_graphs or select.named_graphs:
         raise UnsupportedFeature("FROM")
+    for mistake in Findings([select]).list_mistakes():
+        if mistake.kind is not MistakeKind.OUTER_VARIABLE:  # every group sees the pre-bound `$this`
+            raise MalformedValue(mistake.message)
     return parsed
 
 

@@ -11,7 +11,7 @@ from typing import NamedTuple, TypeVar
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.config import LimitsConfig, ValidationConfig
-from triplewire.broker.errors import TermTooLong
+from triplewire.broker.errors import InvalidSetting, TermTooLong
 from triplewire.broker.model import Term
 from triplewire.broker.values.namespaces import OWL, RDFS, SHACL
 
@@ -29,6 +29,7 @@ from .extensions import (
     is_node_expression,
     is_undefined_dash_shape,
     list_dash_constraints,
+    list_missing_imports,
 )
 from .omissions import Cause, Omissions
 from .paths import PropertyPath, Step
@@ -37,7 +38,7 @@ from .query_reader import QueryReader
 from .recursion import MAX_SHAPE_DEPTH, find_negated_recursion, find_too_deep_references, mark_cycles
 from .shape_queries import ShapeQuery
 from .shapes import Constraint, Shape
-from .shapes_graph import MalformedValue, ShapesGraph
+from .shapes_graph import SHAPES_SETTING, MalformedValue, ShapesGraph
 from .vocabulary import DESCRIPTIVE_PROPERTIES, sh
 
 log = logging.getLogger("triplewire.broker.validation")
@@ -58,7 +59,6 @@ _KNOWN_PROPERTIES = frozenset(
 _NODE_SELECTING_PROPERTIES = frozenset({"condition", "filterShape", "values"})
 _METACLASSES = (NamedNode(f"{RDFS}Class"), NamedNode(f"{OWL}Class"))
 _SEVERITIES = (sh("Violation"), sh("Warning"), sh("Info"))
-_IGNORED_PROPERTIES = (sh("rule"), NamedNode(f"{OWL}imports"))
 
 _Value = TypeVar("_Value")
 
@@ -79,41 +79,32 @@ def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
     """Read the shapes files.
 
     Raises:
-        InvalidSetting: A file cannot be read, or has malformed or unsupported parts that may not be skipped.
+        InvalidSetting: A file cannot be read, or has malformed or unsupported parts that may not be skipped. Or the
+            files have no target.
     """
     graph = ShapesGraph(config.shapes, limits.nesting)
     reader = _ShapeReader(graph, limits)
-    roots = reader.list_roots()
-    shapes = reader.read(roots)
-    if not config.skip_unsupported:
-        reader.omissions.require_supported()
-    # SHACL 1.0 ignores these classes, so their faults must not stop the start.
-    if further_roots := reader.list_unread_shape_classes():
-        reader = _ShapeReader(graph, limits)
-        shapes = reader.read([*roots, *further_roots])
+    shapes = reader.read(reader.list_roots())
     omissions = reader.omissions
+    if not config.skip_unsupported:
+        omissions.require_supported()
     omissions.warn()
     warn_of_patterns_on_rewritten_literals(graph, reader.list_nodes_with_constraints())
-    for predicate in _IGNORED_PROPERTIES:
-        if count := sum(len(graph.get_values(node, predicate)) for node in graph.subjects):
-            log.info("validation ignores %s, which the shapes have %d times", graph.format_term(predicate), count)
-    if reader.queries:
-        _warn_of_queries(config, len(reader.queries))
-    elif not any(shape.has_targets for shape in shapes):
-        log.warning("no shape in %s has a target, so nothing is validated", ", ".join(config.shapes))
-    return LoadedShapes(shapes, omissions.list_descriptions(), reader.queries, graph.documents_digest)
-
-
-def _warn_of_queries(config: ValidationConfig, query_count: int) -> None:
-    """Warn of the settings that do not apply to SPARQL constraints and targets, although an operator may expect it."""
-    parts = f"the SPARQL constraints and targets of the shapes ({query_count})"
-    if config.refuse:
-        log.warning("validation.refuse does not cover %s: their violations only enter the report", parts)
-    if config.skip_unsupported:
+    if count := sum(len(graph.get_values(node, sh("rule"))) for node in graph.subjects):
+        log.info("validation ignores sh:rule, which the shapes have %d times", count)
+    skipped_parts = omissions.list_descriptions()
+    if reader.queries and config.refuse:
         log.warning(
-            "%s now apply, and validation.skip_unsupported no longer skips them; to turn one off, set sh:deactivated",
-            parts,
+            "validation.refuse does not cover the SPARQL constraints and targets of the shapes (%d): "
+            "their violations only enter the report",
+            len(reader.queries),
         )
+    if not (reader.queries or any(shape.has_targets for shape in shapes)):
+        problem = f"no shape in {', '.join(config.shapes)} has a target, so nothing is validated"
+        if not (skipped_parts or any(graph.get_values(node, sh("deactivated")) for node in graph.subjects)):
+            raise InvalidSetting(SHAPES_SETTING, f"{problem}; add one such as sh:targetClass, with sh: as <{SHACL}>")
+        log.warning("%s", problem)
+    return LoadedShapes(shapes, skipped_parts, reader.queries, graph.documents_digest)
 
 
 class _ShapeReader:
@@ -135,31 +126,20 @@ class _ShapeReader:
         ]
 
     def list_roots(self) -> list[Term]:
-        """Return the nodes that are shapes in SHACL 1.0 even if no other shape refers to them."""
+        """Return the nodes that are shapes even if no other shape refers to them."""
         graph = self._graph
         declared = graph.find_instances(sh("NodeShape"), sh("PropertyShape"))
-        classes = graph.find_instances(*_METACLASSES)
 
         def is_root(node: Term) -> bool:
             names = self._list_shacl_properties(node)
-            has_target = any(name.startswith("target") for name in names)
-            return (
-                node in declared or has_target or (node in classes and not CONDITION_BUILDERS.keys().isdisjoint(names))
-            )
+            if node in declared or any(name.startswith("target") for name in names):
+                return True
+            if node not in self._classes:
+                return False
+            has_constraint = any(name in CONDITION_BUILDERS or name not in _KNOWN_PROPERTIES for name in names)
+            return has_constraint or any(list_dash_constraints(graph, node))
 
         return list(filter(is_root, graph.subjects))
-
-    def list_unread_shape_classes(self) -> list[Term]:
-        """Return the classes that `read` has not reached, and that have constraints in SHACL 1.2 or DASH."""
-
-        def has_constraints(node: Term) -> bool:
-            names = self._list_shacl_properties(node)
-            return any(name in CONDITION_BUILDERS or name not in _KNOWN_PROPERTIES for name in names) or any(
-                list_dash_constraints(self._graph, node)
-            )
-
-        unread = (node for node in self._graph.subjects if node in self._classes and node not in self._shapes)
-        return list(filter(has_constraints, unread))
 
     def list_nodes_with_constraints(self) -> list[Term]:
         """Return the nodes of the shapes in which `read` has found something to check."""
@@ -173,6 +153,9 @@ class _ShapeReader:
         while self._unread:
             self._read_shape(self._unread.pop())
         self._skip_properties_outside_shapes()
+        for node, ontology in list_missing_imports(self._graph):
+            feature = f"owl:imports {self._graph.format_term(ontology)}, unless its file is among the shapes"
+            self._record_unsupported(node, feature, weakens=None)
         shapes = list(self._shapes.values())
         omissions.remove_constraints(Cause.UNSUPPORTED, find_negated_recursion(shapes), "recursion through a negation")
         mark_cycles(shapes)
@@ -193,10 +176,10 @@ class _ShapeReader:
             if sh("entailment") in properties:
                 self.omissions.add(Cause.UNSUPPORTED, f"{graph.locate(node)}: sh:entailment", weakens=None)
             for predicate in properties.keys() & REVERSE_TARGETS:
-                self._tolerate(node, f"the target {graph.format_term(predicate)}", weakens=None)
+                self._record_unsupported(node, f"the target {graph.format_term(predicate)}", weakens=None)
 
-    def _tolerate(self, node: Term, feature: str, *, weakens: Shape | None) -> None:
-        self.omissions.add(Cause.TOLERATED, f"{self._graph.locate(node)}: {feature}", weakens=weakens)
+    def _record_unsupported(self, node: Term, feature: str, *, weakens: Shape | None) -> None:
+        self.omissions.add(Cause.UNSUPPORTED, f"{self._graph.locate(node)}: {feature}", weakens=weakens)
 
     def _list_shacl_properties(self, node: Term) -> list[str]:
         iris = (predicate.value for predicate in self._graph.get_properties(node))
@@ -252,7 +235,7 @@ class _ShapeReader:
         shape.messages, _ = self._read_values(node, "message", Parameter.to_literal)
         if shape.severity.value.startswith(SHACL) and shape.severity not in _SEVERITIES:
             feature = f"the meaning of sh:severity {graph.format_term(shape.severity)}"
-            self._tolerate(node, f"{feature}, which is not sh:Violation, sh:Warning or sh:Info", weakens=None)
+            self._record_unsupported(node, f"{feature}, which is not sh:Violation, sh:Warning or sh:Info", weakens=None)
         self._read_targets(node, shape)
         names = self._list_shacl_properties(node)
         for name in names:
@@ -290,9 +273,9 @@ class _ShapeReader:
                 self.omissions.add(Cause.UNSUPPORTED, description, weakens=shape)
         for parameter in list_dash_constraints(graph, node):
             if parameter not in custom_parameters:
-                self._tolerate(node, graph.format_term(parameter), weakens=shape)
+                self._record_unsupported(node, graph.format_term(parameter), weakens=shape)
         if is_undefined_dash_shape(graph, node):
-            self._tolerate(node, "a shape of DASH that the files do not define", weakens=shape)
+            self._record_unsupported(node, "a shape of DASH that the files do not define", weakens=shape)
 
     def _skip_expressions(self, node: Term, name: str) -> list[Term]:
         """Record the values of a property that are node expressions, and return them."""
@@ -300,7 +283,7 @@ class _ShapeReader:
             value for value in self._graph.get_values(node, sh(name)) if is_node_expression(self._graph, value)
         ]
         for _ in expressions:
-            self._tolerate(node, f"a node expression in sh:{name}", weakens=None)
+            self._record_unsupported(node, f"a node expression in sh:{name}", weakens=None)
         return expressions
 
     def _skip_annotations(self, node: Term, name: str) -> None:
@@ -308,7 +291,9 @@ class _ShapeReader:
         graph = self._graph
         for value in graph.get_values(node, sh(name)):
             for predicate, _ in find_annotations(graph, node, name, value):
-                self._tolerate(node, f"the annotation {graph.format_term(predicate)} on sh:{name}", weakens=None)
+                self._record_unsupported(
+                    node, f"the annotation {graph.format_term(predicate)} on sh:{name}", weakens=None
+                )
 
     def _read_annotations(self, shape: Shape, parameter: Parameter) -> bool:
         """Return whether to check a constraint, given the `{| … |}` on its parameters. Record unsupported ones."""
@@ -322,10 +307,10 @@ class _ShapeReader:
         redundant = {(sh("deactivated"), Literal(False)), (sh("severity"), shape.severity)}
         predicates = {predicate for predicate, value in annotations if (predicate, value) not in redundant}
         if predicates == {sh("message")}:
-            self._tolerate(node, f"the annotation sh:message on sh:{parameter.name}", weakens=None)
+            self._record_unsupported(node, f"the annotation sh:message on sh:{parameter.name}", weakens=None)
         elif predicates:
             names = ", ".join(sorted(map(graph.format_term, predicates)))
-            self._tolerate(node, f"sh:{parameter.name} with the annotation {names}", weakens=shape)
+            self._record_unsupported(node, f"sh:{parameter.name} with the annotation {names}", weakens=shape)
             return False
         return True
 
@@ -362,7 +347,7 @@ class _ShapeReader:
             if not self._read_annotations(shape, parameter):
                 return
             if name == "hasValue" and is_node_expression(self._graph, parameter.value):
-                self._tolerate(node, "a node expression in sh:hasValue", weakens=shape)
+                self._record_unsupported(node, "a node expression in sh:hasValue", weakens=shape)
                 return
             if name in PROPERTY_SHAPE_PARAMETERS and not self._graph.get_values(node, sh("path")):
                 raise MalformedValue("only a shape with sh:path can have this constraint")

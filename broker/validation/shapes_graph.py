@@ -35,6 +35,9 @@ class MalformedValue(Exception):
 class ShapesGraph:
     """The union of the shapes files. Nodes and values keep the order of the files, so that every start sees the same.
 
+    Attributes:
+        document_iris: The IRIs of the files themselves.
+
     Raises:
         InvalidSetting: A file cannot be read, or is not RDF.
     """
@@ -45,6 +48,7 @@ class ShapesGraph:
         self._files: dict[Term, str] = {}
         self._digests: dict[Term, str] = {}
         self._documents_hash = blake2b()
+        self.document_iris: set[str | None] = set()
         self._prefixes = {iri: name for name, iri in {**STANDARD_PREFIXES, "sh": SHACL}.items()}
         triples = {quad.triple: file for file in dict.fromkeys(files) for quad in self._parse_file(file, max_depth)}
         for (subject, predicate, object_), file in triples.items():
@@ -66,6 +70,7 @@ class ShapesGraph:
         format_ = detect_format(file) or RdfFormat.TURTLE
         with (contexts.inline(file) if format_ in JSON_LD_FORMATS else file).open() as source:
             data = source.read()
+        self.document_iris.add(file.base_iri)
         self._documents_hash.update(repr((format_.name, file.base_iri, len(data))).encode() + data)
         try:
             # The base is that of `triplewire load`, in case the file is also loaded as data.

@@ -74,8 +74,6 @@ def parse_selection(
     max_hold_us: int | None = None,
     restarts: bool | None = None,
     now_us: int | None = None,
-    *,
-    allow_empty_range: bool = False,
 ) -> Selection:
     """Parse the parameters of a read, given the variables of the history's key and the defaults in its settings.
 
@@ -96,8 +94,7 @@ def parse_selection(
     end_us = _parse_time(parameters, "to", now, MAX_TIME_US)
     if start_us > end_us:
         raise MalformedRequest("the parameter from is later than to")
-    if not allow_empty_range:
-        _check_rounded_range(parameters)
+    _check_rounded_range(parameters)
     last_count = _parse_count(parameters, "last", _MAX_LAST_COUNT)
     if "at" in parameters:
         end_us = _parse_time(parameters, "at", now, MAX_TIME_US - 1) + 1

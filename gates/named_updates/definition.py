@@ -10,6 +10,7 @@ from typing import Any
 from pyoxigraph import NamedNode
 
 from triplewire.broker.config import Config, NamedUpdateConfig
+from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.errors import Forbidden, InvalidSetting, MalformedRequest, ProfileError, RequestError
 from triplewire.broker.model import Update
 from triplewire.broker.rights import ALL_RIGHTS, Access, GraphSet, Rights, unite_names
@@ -21,7 +22,7 @@ from triplewire.jsap.terms import format_term
 
 from .loading import load_update
 from .refusals import RefusalTemplate
-from .text_checks import check_text, restore_variables
+from .text_checks import TextUsage, check_text, restore_variables
 from .value_uses import find_compared_values, find_matched_values
 from .values import Cardinality, ValueType, parse_values, split_type_name
 
@@ -82,18 +83,24 @@ class NamedUpdate:
             for variable, value_type in self._types.items()
             if value_type.may_compare_times_without_zone
         ]
-        self.warnings += self._describe_matched_times(path)
+        problems = ProblemCollector()
+        reasons = self._describe_matched_times()
         for refusal in self._refusals:
-            self.warnings += refusal.describe_mistakes(usage, config)
-        for mistake in Findings(where for each in usages for where in each.where_clauses).list_mistakes():
-            self.warnings.append(f"{path}: {restore_variables(mistake.message)}")
+            reasons += refusal.describe_mistakes(usage, config)
+            reasons += _describe_query_mistakes(refusal.usage)
+        for reason in reasons:
+            problems.add(InvalidSetting(f"{path}.refuse", reason))
+        if not config.store.query_endpoint:  # a remote store has a dialect of its own
+            for reason in _describe_query_mistakes(usage):
+                problems.add(InvalidSetting(f"{path}.{'update' if section.update else 'jsap'}", reason))
+        problems.raise_if_any()
 
-    def _describe_matched_times(self, path: str) -> list[str]:
-        """Return a warning for each time that a refusal looks up with a triple pattern."""
+    def _describe_matched_times(self) -> list[str]:
+        """Describe each time that a refusal looks up with a triple pattern."""
         clauses = [where for refusal in self._refusals for where in refusal.usage.where_clauses]
         matched = {variable for where in clauses for variable in find_matched_values(where)}
         return [
-            f"{path}.refuse has ?{variable} in a triple pattern, which does not match the same time in another zone; "
+            f"?{variable} is in a triple pattern, which does not match the same time in another zone; "
             f"compare it instead, as with FILTER(?stored = ?{variable})"
             for variable, value_type in self._types.items()
             if variable in matched and value_type.is_instant
@@ -164,6 +171,10 @@ class NamedUpdate:
             return NamedNode(text.removeprefix("<").removesuffix(">")).value
         except ValueError:
             raise MalformedRequest(f"?{name}: a graph needs an absolute IRI, not {text:.200}") from None
+
+
+def _describe_query_mistakes(usage: TextUsage) -> list[str]:
+    return [restore_variables(mistake.message) for mistake in Findings(usage.where_clauses).list_mistakes()]
 
 
 @lru_cache(maxsize=256)

@@ -46,7 +46,6 @@ class RefusalTemplate:
         variables = scan_variables(pattern).variable_names()
         self._bindings = {name: binding for name, binding in entry.forced_bindings.items() if name in variables}
         self._free_variables = variables - self._bindings.keys()
-        self._setting = setting
         declarations = " ".join(token.text for token in tokens(entry.sparql[: end_of_declarations(entry.sparql)]))
         entry = replace(entry, sparql=build_trial_update(declarations, pattern), forced_bindings=self._bindings)
         trial = ConfiguredUpdate(replace(update.profile, updates={update.id: entry}), update.id)
@@ -63,8 +62,8 @@ class RefusalTemplate:
         self._trial = trial
 
     def describe_mistakes(self, update_usage: TextUsage, config: Config) -> Iterator[str]:
-        """Yield a warning for each likely mistake that would keep the pattern from doing its job."""
-        start = f"{self._setting}: {self._reason!r}"
+        """Describe each mistake that would keep the pattern from doing its job."""
+        start = repr(self._reason)
         caller_variables = {"me", "caller", *(section.caller.removeprefix("?") for section in config.updates.values())}
         for name in sorted(caller_variables & self._free_variables):
             yield f'{start} has ?{name}, which matches anyone; set caller = "{name}", or else rename the variable'

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import logging
+import re
 from urllib.parse import unquote
 
 import httpx
@@ -13,7 +14,6 @@ from support.node_client import run_in_node
 from support.reloading import write_settings
 from support.running import RunningBroker
 from support.subscriber import Subscriber
-from support.waiting import wait_until
 
 from triplewire.clients import connect
 from triplewire.clients.cli import run
@@ -126,22 +126,12 @@ def test_check_names_each_section_with_a_mistake(tmp_path, capsys):
     sections["inputs"]["given"] = {"receive": True, "update": UPDATE, "types": {"p": "iri"}}
     write_settings(tmp_path / "broker.toml", sections)
 
-    assert run(["check", str(tmp_path / "broker.toml"), "--data", str(tmp_path / "data")]) == 0
+    assert run(["check", str(tmp_path / "broker.toml"), "--data", str(tmp_path / "data")]) == 2
 
     lines = [line for line in capsys.readouterr().err.splitlines() if SPELLING in line]
-    assert sorted(line.split(": ")[1] for line in lines) == [f"{table}.a" for table in sections]
-
-
-def test_trigger_with_a_misplaced_aggregate_starts_with_a_warning_and_runs(tmp_path):
-    trigger = f"INSERT {{ ?s <urn:n> ?n }} WHERE {{ {MISPLACED} }}"
-    write_settings(tmp_path / "broker.toml", {"triggers": {"count": {"update": trigger}}})
-    broker = RunningBroker.start("--config", str(tmp_path / "broker.toml"))
-    try:
-        post(broker, "update", "INSERT DATA { <urn:s> <urn:v> 1 }")
-        wait_until(lambda: post(broker, "query", "ASK { <urn:s> <urn:n> 1 }").json()["boolean"])
-        assert any("triggers.count" in line and "HAVING" in line for line in broker.log_path.read_text().splitlines())
-    finally:
-        broker.stop()
+    assert sorted(re.search(r"(\w+\.\w+)\.(query|update):", line)[1] for line in lines) == [
+        f"{table}.a" for table in sections
+    ]
 
 
 def test_remote_store_judges_its_own_dialect(oxigraph):

@@ -434,6 +434,18 @@ def test_streams_continue_into_their_graphs_without_storing_an_event_twice(store
         stored.check("dataset", client.read_dataset())
 
 
+@with_stored("handled")
+def test_triggers_do_not_run_again_for_their_handled_solutions(stored):
+    run("journal", "restore", "data", "stored.nq")
+    stored_lines = Path("stored.nq").read_text(encoding="utf-8").splitlines()
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        assert len(client.read_dataset()) == len(stored_lines)
+        stored.check("times", client.select("SELECT ?time { <urn:pump> <urn:changed> ?time }"))
+        client.update("INSERT DATA { <urn:pump> <urn:fault> <urn:noise> }")
+        assert len(client.select("SELECT * { ?ticket <urn:ticketFor> <urn:pump> }")) == 7
+
+
 @with_stored("late")
 def test_late_alarm_remains_and_its_readings_raise_no_second_one(stored):
     # A broker deletes the marks of waiting readings soon after its start, so read them before starting one.

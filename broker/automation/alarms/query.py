@@ -141,13 +141,16 @@ class AlarmQuery:
         when = _get_expression(self._when)
         return "NOW" in when.called_function_names and _tests_only_age(when)
 
-    def is_condition_always_met(self) -> bool:
-        """Check whether every row must meet `when`, because that is a constant or repeats the query's FILTER."""
+    @property
+    def has_constant_condition(self) -> bool:
+        """Whether `when` is a constant, such as `true`."""
+        return isinstance(_get_expression(self._when), tree.Term)
+
+    def is_condition_in_filter(self) -> bool:
+        """Check whether every row must meet `when`, because that repeats the query's FILTER or HAVING."""
         select = self._query.syntax_tree
         filters = [element.expression for element in select.written_where.elements if isinstance(element, tree.Filter)]
         when = _get_expression(self._when)
-        if isinstance(when, tree.Term):
-            return True
         return _list_conjuncts(self._when, [when]) <= _list_conjuncts(self._query, [*filters, *select.having])
 
     def create_variable(self, stem: str) -> str:

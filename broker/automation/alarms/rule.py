@@ -48,7 +48,7 @@ class AlarmRule:
         key_count_query: The query for the number of keys that the rule watches.
         adoption: An update for the pending alarms whose delay began at the time of one reading among several, or an
             empty string if the rule has only one.
-        late: The judge of late readings, if the rule sets `late` and compares one reading.
+        late: The judge of late readings, if the rule sets `late`.
         source_graphs: The graphs that the rule's query and conditions can read.
 
     Raises:
@@ -66,6 +66,12 @@ class AlarmRule:
         if self.delay_ns and self.query.is_condition_on_time_alone():
             reason = "the clock makes this condition true, so the delay cannot follow the readings; remove `time`"
             raise InvalidSetting(f"{self.path}.time", reason)
+        if self.query.is_condition_in_filter():
+            reason = (
+                "every row of `query` meets this condition, so no alarm would clear; remove that FILTER from the "
+                "query, which must also list the keys that are normal"
+            )
+            raise InvalidSetting(f"{self.path}.when", reason)
         writer = TransitionWriter(self.query, terms, self.graph, self.delay_ns)
         with translate_setting_errors(f"{self.path}.query"):
             self.transitions = {
@@ -75,7 +81,6 @@ class AlarmRule:
         self.key_count_query = replace(self.row_check.query, sparql=writer.write_key_count())
         self.source_graphs = self.row_check.analysis.list_graphs()
         self.adoption = writer.write_adoption() if self.delay_ns and self.query.row_time != self.query.time else ""
-        self._wants_late = bool(section.late)
         self.late = self._load_late_rule(section.late, terms, config)
 
     def _load_late_rule(self, text: str, terms: RuleTerms, config: Config) -> LateRule | None:
@@ -87,7 +92,7 @@ class AlarmRule:
         if lateness_ns > self.expiry_rule.max_age_ns:
             raise InvalidSetting(setting, "it must be at most `max_age`, or a replay would raise deleted alarms again")
         if (reading := self.query.shape.find_single_reading()) is None:
-            return None
+            raise InvalidSetting(setting, "it works only for a rule that compares one value of its key; remove it")
         max_lateness = timedelta(microseconds=lateness_ns // 1000)
         return LateRule(
             self.path, self.query, reading, terms=terms, graph=self.graph, max_lateness=max_lateness, config=config
@@ -105,7 +110,7 @@ class AlarmRule:
     def list_warnings(self) -> list[str]:
         """Return warnings about settings that are valid, but probably not what the operator intended."""
         warnings = []
-        if self.query.is_condition_always_met():
+        if self.query.has_constant_condition:
             warnings.append(
                 f"{self.path}: every row of `query` meets `when`, so an alarm ends only if it is acknowledged after "
                 "its row has gone; for an all-clear, let the query also list the keys that are normal"
@@ -116,8 +121,6 @@ class AlarmRule:
                 "only one, so alarms can be false or missed; if the other value is a reading and not a limit, name the "
                 "later time, as with BIND(IF(?t1 > ?t2, ?t1, ?t2) AS ?time)"
             )
-        if self._wants_late and self.late is None:
-            warnings.append(f"{self.path}.late: has no effect, because the rule does not compare one value of its key")
         return warnings
 
 

@@ -1,7 +1,7 @@
 """The values of `max_age` that the operator has confirmed for retention policies and histories.
 
 A shorter age deletes data, so a reload needs `--yes`. The ages are persisted so that a restart cannot bypass that.
-The same entries hold the names of the summaries, whose graphs the broker may drop.
+The same entries hold the names of the summaries, whose graphs the broker may drop, and the units of each history.
 """
 
 from __future__ import annotations

@@ -114,9 +114,9 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
             with problems.collect():
                 check_source(f"inputs.{name}", connector)
         if queries and config.alarms:
-            from .pager_checks import describe_pager_mistakes
+            from .pager_checks import check_pagers
 
-            problems.warnings += describe_pager_mistakes(config, queries)
+            check_pagers(config, queries, problems)
         return converters
 
     async def plan(self, sections: dict[str, MessageToUpdateConverter], transition: Transition) -> Change | None:

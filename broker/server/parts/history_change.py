@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 from collections.abc import AsyncIterator, Callable, Mapping
 from functools import partial
+from typing import Any
 
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.history.definition import HistoryDefinition
@@ -61,6 +62,7 @@ class HistoryChange(Change):
         self._is_start = transition.reason is Reason.START
         self._ages = AgesInFile(context.config.store.history_directory or context.config.store.data)
         self._names_with_held_age: set[str] = set()
+        self._units_by_history: dict[str, dict[str, str]] = {}  # also of the quantities that no input has any more
         self._warnings_of_no_rows: dict[str, str] = {}  # by history
         self._loop = asyncio.get_running_loop()
         self._switch: HistorySwitch
@@ -79,12 +81,13 @@ class HistoryChange(Change):
                 self.confirmations.append(f"history.{name} deletes the points that are older than {max_age}")
                 if self._transition.must_hold:
                     self._names_with_held_age.add(name)
+            self._units_by_history[name] = self._read_units(name) | definition.units
             danger, warning = self._inspect_query(definition)
             if warning:
                 self.warnings.append(warning)
                 self._warnings_of_no_rows[name] = warning
-            if danger:
-                self.confirmations.append(danger)
+            if dangers := [*filter(None, [danger]), *self._describe_changed_units(definition)]:
+                self.confirmations += dangers
                 if self._transition.must_hold:  # the history catches up from the journal later
                     del self._definitions[name]
 
@@ -98,6 +101,28 @@ class HistoryChange(Change):
         history = self._recorder.histories.get(name)
         ages_us = [*(ages_us or ()), None if history is None else history.writer.max_age_us]
         return not any(isinstance(age_us, int) and age_us <= max_age_us for age_us in ages_us)
+
+    def _describe_changed_units(self, definition: HistoryDefinition) -> list[str]:
+        """Describe each quantity that the inputs would record in another unit than its stored points have."""
+        name = definition.name
+        earlier_units = self._read_units(name)
+        return [
+            f"history.{name} would record <{quantity}> in {unit}, while its earlier points stay in {earlier}, so "
+            "totals would mix the two (to avoid that, convert with the input's `factor`, or rename the quantity)"
+            for quantity, unit in definition.units.items()
+            if (earlier := earlier_units.get(quantity, unit)) != unit
+        ]
+
+    def _read_units(self, name: str) -> dict[str, str]:
+        """Return the unit in which a history has last recorded each quantity, by the IRI of its property."""
+        if not self._recorder.locate_file(name).exists():
+            return {}
+        units: dict[str, str] = {}
+        for entry in self._ages.get(f"units.{name}") or ():
+            if isinstance(entry, dict):
+                units |= entry
+        history = self._recorder.histories.get(name)
+        return units if history is None else units | history.definition.units
 
     def _inspect_query(self, definition: HistoryDefinition) -> Findings:
         history = self._recorder.histories.get(definition.name)
@@ -139,9 +164,12 @@ class HistoryChange(Change):
         if self._peers is not None:
             await self._peers.compare_with(self._writer)
 
-    def _list_confirmed_ages(self) -> dict[str, list[int]]:
-        ages = {}
+    def _list_confirmed_ages(self) -> dict[str, list[Any]]:
+        ages: dict[str, list[Any]] = {}
         for name, definition in self._definitions.items():
+            units = self._units_by_history.get(name)
+            if units or self._ages.get(f"units.{name}"):
+                ages[f"units.{name}"] = [units or {}]
             key = f"history.{name}"
             if name in self._names_with_held_age:
                 ages[key] = self._ages.get(key) or []

@@ -1,4 +1,4 @@
-"""The warnings about *pagers*, which are the outputs whose queries list alarms. The checks need no data."""
+"""The checks of *pagers*, which are the outputs whose queries list alarms. They need no data."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.automation.alarms.rule import find_rule_graphs
 from triplewire.broker.config import Config, OutputConfig
-from triplewire.broker.errors import RequestError
+from triplewire.broker.config.problems import ProblemCollector
+from triplewire.broker.errors import InvalidSetting, RequestError
 from triplewire.broker.model import Query
 from triplewire.broker.model.alarm_terms import ABOUT, NAMESPACE, OPEN_ALARM, RULE, SINCE
 from triplewire.broker.model.derived_graphs import SourceGraph
@@ -27,9 +28,10 @@ from triplewire.gates.connectors.outputs.alarm_query import (
 from triplewire.spu.analysis.analysis import analyze_query
 
 
-def describe_pager_mistakes(config: Config, queries: Mapping[str, Query]) -> Iterator[str]:
-    """Yield a warning for each way in which outputs would miss an alarm, or send a false all-clear.
+def check_pagers(config: Config, queries: Mapping[str, Query], problems: ProblemCollector) -> None:
+    """Record an error for each pager that can see no alarm at all.
 
+    Any other way in which outputs would miss an alarm, or send a false all-clear, may be intended, and gets a warning.
     `queries` has the query of each output, by the output's name.
     """
     rule_graphs = find_rule_graphs(config)
@@ -45,14 +47,18 @@ def describe_pager_mistakes(config: Config, queries: Mapping[str, Query]) -> Ite
             continue
         if (rules := _find_visible_rules(query, rule_graphs, config)) is not None:
             rules_by_pager[name] = rules
-        yield from _describe_unstable_rows(f"outputs.{name}", config.outputs[name], select)
+        problems.warnings += _describe_unstable_rows(f"outputs.{name}", config.outputs[name], select)
     # Pagers may divide the graphs among themselves, as long as each rule has a pager, and each pager a rule.
     paged_rules = set().union(*rules_by_pager.values())
     for name, rules in rules_by_pager.items():
         for rule, graph in rule_graphs.items():
             if not rules or rule not in paged_rules:
                 place = f"GRAPH {graph}" if isinstance(graph, NamedNode) else "the default graph"
-                yield f"outputs.{name} sends no alarm of alarms.{rule}, because its query does not look in {place}"
+                reason = f"it sends no alarm of alarms.{rule}, because its query does not look in {place}"
+                if rules:
+                    problems.warnings.append(f"outputs.{name}: {reason}")
+                else:
+                    problems.add(InvalidSetting(f"outputs.{name}", f"{reason}; match the alarms there"))
 
 
 def _find_visible_rules(query: Query, rule_graphs: Mapping[str, SourceGraph], config: Config) -> set[str] | None:

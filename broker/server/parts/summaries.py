@@ -22,7 +22,7 @@ from triplewire.broker.telemetry.section_totals import SectionTotals, describe_t
 from .confirmed_ages import AgesInFile, AgesInKafka, ConfirmedAges
 from .part import Part, PartContext, Transition
 from .section_digests import SectionDigests
-from .summary_checks import check_summary, describe_missing_summaries
+from .summary_checks import check_alarms_of_summaries, check_summary
 from .summary_job import GRAPH_PREFIX, SummaryJob
 
 _NAMES_KEY = "summaries"
@@ -61,7 +61,7 @@ class SummariesPart(Part[dict[str, SummaryConfig]]):
             with problems.collect():
                 check_summary(name, config)
                 digests.add(f"summaries.{name}", section, sparql=[section.query])
-        problems.warnings += describe_missing_summaries(config)
+        check_alarms_of_summaries(config, problems)
         return sections
 
     async def plan(self, sections: dict[str, SummaryConfig], transition: Transition) -> Change | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from triplewire.broker.config import Config
-from triplewire.broker.config.problems import translate_setting_errors
+from triplewire.broker.config.problems import ProblemCollector, translate_setting_errors
 from triplewire.broker.errors import InvalidSetting, RequestError
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query_limits
@@ -26,19 +26,19 @@ def check_summary(name: str, config: Config) -> None:
         raise InvalidSetting(setting, "write a CONSTRUCT query, whose triples become the summary's graph")
 
 
-def describe_missing_summaries(config: Config) -> list[str]:
-    """Return a warning for each alarm rule that reads the graph of a summary which the settings lack."""
+def check_alarms_of_summaries(config: Config, problems: ProblemCollector) -> None:
+    """Record an error for each alarm rule that reads the graph of a summary which the settings lack."""
     graphs = {f"<{GRAPH_PREFIX}{name}>" for name, summary in config.summaries.items() if summary.is_enabled}
     graphs.add(f"<{GRAPH_PREFIX}>")  # the declaration of a prefix
-    warnings = []
     for name, alarm in config.alarms.items():
         try:
             tokens = _parse(alarm.query, config).normalized_token_texts
         except RequestError:  # the rule's own check reports that
             continue
         missing = {token for token in tokens if token.startswith(f"<{GRAPH_PREFIX}")} - graphs
-        warnings += [f"alarms.{name}.query reads {graph}, but there is no such summary" for graph in sorted(missing)]
-    return warnings
+        for graph in sorted(missing):
+            reason = f"it reads {graph}, but there is no such summary; correct the name, or add that section"
+            problems.add(InvalidSetting(f"alarms.{name}.query", reason))
 
 
 def _parse(sparql: str, config: Config) -> ParsedSparql[tree.Select]:

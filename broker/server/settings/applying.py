@@ -8,7 +8,6 @@ import logging
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
-from triplewire.broker.config.short_form import describe_changed_units
 from triplewire.broker.errors import BrokerError, ConfigError, Overloaded, ShuttingDown
 from triplewire.broker.model import CoreRequestOutcome
 from triplewire.broker.model.lifecycle import Change, Reason, Status, Transaction
@@ -135,8 +134,7 @@ class SettingsApplier:
             for part in parts
             if (change := await part.plan(settings.sections[type(part)], transition)) is not None
         }
-        warnings = [*settings.warnings, *describe_changed_units(self.settings.config, settings.config)]
-        report.warnings += warnings
+        report.warnings += settings.warnings
         report.add_plan(transition.changes, changes.values())
         if report.is_dry_run:
             return
@@ -155,7 +153,7 @@ class SettingsApplier:
                     self._errors_by_postponed_part.pop(part, None)
             for listener in self._listeners:
                 listener(transition.changes)
-        report.warnings = [*warnings, *(warning for change in changes.values() for warning in change.warnings)]
+        report.warnings = [*settings.warnings, *(warning for change in changes.values() for warning in change.warnings)]
         for warning in report.warnings:
             log.warning("%s", warning)
 

@@ -12,10 +12,9 @@ from importlib import import_module
 from typing import Any
 
 from triplewire.broker.config import Config, StreamConfig
-from triplewire.broker.config.graph_settings import describe_undeclared_prefixes, expand_stream_graphs
-from triplewire.broker.config.inapplicable_settings import describe_ignored_settings
+from triplewire.broker.config.graph_settings import check_graph_prefixes, expand_stream_graphs
 from triplewire.broker.config.problems import ProblemCollector
-from triplewire.broker.config.short_form import describe_equal_histories, describe_mixed_units
+from triplewire.broker.config.short_form import check_units, describe_equal_histories
 from triplewire.broker.errors import InvalidSetting, MalformedRequest
 from triplewire.broker.server.parts.configured_queries import check_configured_query
 from triplewire.broker.server.parts.part import Part
@@ -29,7 +28,7 @@ from triplewire.gates.stream.store_modes import check_store_mode, describe_unset
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
 from .login_checks import check_logins, check_permissions
-from .query_mistakes import describe_query_mistakes
+from .query_mistakes import check_for_mistakes
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +72,9 @@ def check_settings(config: Config) -> CheckedSettings:
                 problems.warnings.append(warning)
     permissions = check_permissions(config, problems)
     check_logins(config, problems)
+    check_graph_prefixes(config, problems)
+    check_units(config, problems)
+    check_for_mistakes(config, sections, problems)
     problems.raise_if_any()
     if permissions is not None:
         from .private_data import describe_spreading_data
@@ -80,11 +82,7 @@ def check_settings(config: Config) -> CheckedSettings:
         problems.warnings += describe_spreading_data(config, sections, permissions)
     warnings = (
         *problems.warnings,
-        *describe_query_mistakes(config, sections),
-        *describe_undeclared_prefixes(config),
-        *describe_ignored_settings(config),
         *describe_equal_histories(config),
-        *describe_mixed_units(config),
         *describe_unset_store_modes(streams),
     )
     return CheckedSettings(config, sections, digests.local, digests.shared, warnings)

@@ -137,7 +137,7 @@ class ShortForm:
                     self._timeless.record(report.context)
         if self._config.zone:
             resolve_repeated_hour_of_reports([report for report in reports if report.error is None])
-        results = [result for report in reports if report.findings for result in self._convert_report(report)]
+        results = self._convert_reports(reports)
         gap_count = sum(report.gap_count for report in reports)
         if contexts and not results:
             gap_count = max(gap_count - 1, 0)  # the element stands for the first gap
@@ -205,6 +205,12 @@ class ShortForm:
         self._year_check.check(time)
         return time
 
+    def _convert_reports(self, reports: Sequence[_Report]) -> list[tuple[Element, ValueError | None]]:
+        results = [result for report in reports if report.findings for result in self._convert_report(report)]
+        if len(reports) > 1 and not self._config.time and self._config.format != "senml":
+            return _refuse_overwritten_values(results)
+        return results
+
     def _convert_report(self, report: _Report) -> list[tuple[Element, ValueError | None]]:
         """Return the element of each value, and the error for which it has no update."""
         time = None
@@ -268,6 +274,22 @@ class ShortForm:
         wanted_characters = set(self._quantities.paths[0].text)
         paths.sort(key=lambda path: len(wanted_characters.symmetric_difference(path)))
         return f"{reason}; the message has {', '.join(paths)}"
+
+
+def _refuse_overwritten_values(
+    results: list[tuple[Element, ValueError | None]],
+) -> list[tuple[Element, ValueError | None]]:
+    """Give an error to each value that a later one would overwrite, because both have the time of the message."""
+    last_contents = {element.declared.node: element.declared.content for element, _ in results if element.declared}
+    checked = []
+    for element, error in results:
+        if element.declared is None or element.declared.content == last_contents[element.declared.node]:
+            checked.append((element, error))
+            continue
+        reason = "a later value in the message has the same time; set `time` to the path of each reading's time"
+        element.update = element.declared = None
+        checked.append((element, ValueError(f'{reason}, or to "$time" to keep only the last value')))
+    return checked
 
 
 def _create_binder(base: str, *, has_unit: bool) -> UpdateBinder:

@@ -16,9 +16,8 @@ def describe_lost_values(converted: ConvertedMessage, config: InputConfig) -> st
             continue
         moment = values["sensor"], values["property"], element.time
         if first_values.setdefault(moment, values["value"]) != values["value"]:
-            advice = "check the device's clock" if config.time else "set `time` to the path of each reading's time"
             return (
                 f"a message had several values of {values['property']!r:.100} from {values['sensor']!r:.200} for the "
-                f"same time, of which only the last is kept; {advice}"
+                "same time, of which only the last is kept; check `time`, and the device's clock"
             )
     return ""

@@ -27,5 +27,4 @@ def check_query(sparql: str, config: Config) -> None:
     for clause in parts.clauses:
         clause.check_name([name for name, section in config.history.items() if section.is_enabled])
         if key := config.history[clause.name].key:  # the history's own check reports a missing key
-            # Version 0.7.0 starts with a range that is always empty, so only the query's runs report that mistake.
-            clause.build_selection([variable.removeprefix("?") for variable in key], allow_empty_range=True)
+            clause.build_selection([variable.removeprefix("?") for variable in key])

@@ -104,8 +104,6 @@ class Clause:
         max_hold_us: int | None = None,
         restarts: bool | None = None,
         now_us: int | None = None,
-        *,
-        allow_empty_range: bool = False,
     ) -> Selection:
         """Return the clause's read. The arguments are those of `parse_selection`.
 
@@ -120,9 +118,7 @@ class Clause:
             pairs.append((name, str(term) if name in key_columns else term.value))
         parameters = UrlParameters(tuple(pairs))
         try:
-            selection = parse_selection(
-                parameters, key_variables, max_hold_us, restarts, now_us, allow_empty_range=allow_empty_range
-            )
+            selection = parse_selection(parameters, key_variables, max_hold_us, restarts, now_us)
         except MalformedRequest as error:
             raise self._build_error(error.description) from error
         columns = dict.fromkeys([*list_columns(selection, key_columns), "local_time", *AGGREGATES])

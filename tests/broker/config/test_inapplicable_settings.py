@@ -7,6 +7,7 @@ import pytest
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.checks import check_config
 from triplewire.broker.config.connector_kinds import INPUT_KINDS, OUTPUT_KINDS
+from triplewire.broker.errors import ConfigError
 from triplewire.broker.server.settings.checking import check_settings
 
 REQUIRED = {"outputs": {"query": "SELECT * { ?s ?p ?o }"}, "inputs": {"update": "INSERT DATA { [] <urn:n> 1 }"}}
@@ -26,7 +27,7 @@ def test_defaults_of_every_kind_get_no_warning(section, kinds):
 
 
 @pytest.mark.parametrize(
-    ("section", "scheme", "applicable", "ignored"),
+    ("section", "scheme", "applicable", "inapplicable"),
     [
         ("outputs", "http", {"not_found_s": 5}, {"token_url": "http://127.0.0.1/token", "token_scope": "kafka"}),
         ("outputs", "http", {}, {"mqtt_version": "5", "sasl": "SCRAM-SHA-512", "sasl_extensions": {"a": "b"}}),
@@ -37,6 +38,8 @@ def test_defaults_of_every_kind_get_no_warning(section, kinds):
         ("inputs", "kafka", {"client_id": "mine"}, {"retained": False, "mqtt_version": "5"}),
     ],
 )
-def test_each_ignored_setting_gets_a_warning(section, scheme, applicable, ignored):
-    warnings = list_warnings(section, url=f"{scheme}://127.0.0.1/t", **applicable, **ignored)
-    assert sorted(warning.split()[0] for warning in warnings) == sorted(f"{section}.a.{name}" for name in ignored)
+def test_each_setting_without_effect_is_refused(section, scheme, applicable, inapplicable):
+    url = f"{scheme}://127.0.0.1/t"
+    for name, value in inapplicable.items():
+        with pytest.raises(ConfigError, match=rf"{section}\.a\.{name}"):
+            list_warnings(section, url=url, **applicable, **{name: value})

@@ -1,10 +1,10 @@
-"""A client that may write a graph but not read it gets warnings, and learns nothing about the graph."""
+"""A client that may write a graph but not read it cannot use it in a WHERE clause, and learns nothing about it."""
 
 from __future__ import annotations
 
 import pytest
 
-from triplewire.broker.errors import Conflict
+from triplewire.broker.errors import Conflict, Forbidden
 from triplewire.broker.model import Query, Update
 from triplewire.broker.rights import DEFAULT_GRAPH, Rights
 from triplewire.broker.security.permissions import Permissions
@@ -26,13 +26,44 @@ def test_permissions_warn_only_of_the_client_that_cannot_read_what_it_writes(tmp
     assert "clients.blind.write" in warning
 
 
-@pytest.mark.parametrize(("rights", "value_count", "warning_count"), [(WRITER, 3, 1), (READER_AND_WRITER, 1, 0)])
-def test_replacement_applies_and_is_logged_once(memory, caplog, rights, value_count, warning_count):
+@pytest.mark.parametrize(
+    "text",
+    [
+        "DELETE WHERE { <urn:s> <urn:v> ?old } ; INSERT DATA { <urn:s> <urn:v> 2 }",
+        "DELETE { <urn:s> <urn:v> ?old } INSERT { <urn:s> <urn:v> 2 } WHERE { OPTIONAL { <urn:s> <urn:v> ?old } }",
+        "INSERT { <urn:s> <urn:v> 2 } WHERE { FILTER NOT EXISTS { <urn:s> <urn:v> [] } }",
+        "INSERT { <urn:s> <urn:v> 2 } WHERE { SELECT (COUNT(*) AS ?n) { ?s ?p ?o } HAVING(COUNT(*) = 0) }",
+        "INSERT { <urn:s> <urn:v> 2 } WHERE { OPTIONAL { GRAPH <urn:g> { ?s ?p ?o } } }",
+        "INSERT { <urn:s> <urn:v> 2 } USING <urn:g> WHERE { OPTIONAL { ?s ?p ?o } }",
+        "WITH <urn:g> INSERT { <urn:s> <urn:v> 2 } WHERE { OPTIONAL { ?s ?p ?o } }",
+    ],
+)
+def test_update_that_would_read_a_write_only_graph_is_refused(memory, text):
+    rights = Rights(frozenset(), frozenset(), DEFAULT_ONLY | {"urn:g"})
+    memory.apply_update(Update("INSERT DATA { <urn:s> <urn:v> 1 }", rights=rights))
+    for _ in range(3):  # a repeated shape can take a fast path
+        with pytest.raises(Forbidden, match="`read`"):
+            memory.apply_update(Update(text, rights=rights))
+    assert memory.quad_count == 1
+
+
+def test_updates_that_read_no_write_only_graph_apply(memory):
+    rights = Rights(frozenset({"urn:g"}), frozenset(), DEFAULT_ONLY)
+    memory.apply_update(Update("INSERT DATA { <urn:s> <urn:v> 1, 2 GRAPH <urn:g> { <urn:s> <urn:v> 1 } }"))
+    for text in (
+        "DELETE { ?s ?p ?o } WHERE { GRAPH <urn:g> { ?s ?p ?o } }",
+        "DELETE DATA { <urn:s> <urn:v> 2 }",
+        "INSERT { <urn:s> <urn:v> ?n } WHERE { BIND(3 AS ?n) }",
+    ):
+        memory.apply_update(Update(text, rights=rights))
+    assert [value.value for (value,) in memory.evaluate(Query("SELECT ?o { ?s ?p ?o }")).rows] == ["3"]
+
+
+def test_replacement_leaves_one_value_with_the_right_to_read(memory):
     for value in range(3):
         text = f"DELETE WHERE {{ <urn:s> <urn:v> ?old }} ; INSERT DATA {{ <urn:s> <urn:v> {value} }}"
-        memory.apply_update(Update(text, rights=rights))
-    assert len(memory.evaluate(Query("SELECT * { ?s ?p ?o }")).rows) == value_count
-    assert [record.levelname for record in caplog.records].count("WARNING") == warning_count
+        memory.apply_update(Update(text, rights=READER_AND_WRITER))
+    assert memory.quad_count == 1
 
 
 def test_must_change_does_not_reveal_an_unreadable_triple(memory):

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 from support.validation import ValidatingBroker
 
+from triplewire.broker.errors import InvalidSetting
+
 DASH = "PREFIX dash: <http://datashapes.org/dash#>\n"
 DATA = 'INSERT DATA { :a a :C ; :p "x"@ar--rtl, "y"@ar--ltr }'
 PROPERTY = ":S sh:targetNode :a ; sh:path :p ;"
@@ -62,8 +64,10 @@ def test_supported_feature_is_understood(tmp_path, shapes, results):
         (f"{PROPERTY} sh:maxCount 1 ; sh:severity sh:Debug .", "sh:Debug", ["a MaxCount"]),
     ],
 )
-def test_unsupported_feature_is_listed_and_does_not_stop_the_start(tmp_path, caplog, shapes, feature, results):
-    actual_results, unsupported = validate(tmp_path, shapes)
+def test_unsupported_feature_stops_the_start_unless_it_may_be_skipped(tmp_path, caplog, shapes, feature, results):
+    with pytest.raises(InvalidSetting, match=feature):
+        validate(tmp_path, shapes)
+    actual_results, unsupported = validate(tmp_path, shapes, skip_unsupported=True)
     assert actual_results == results
     assert feature in unsupported[0]
     assert unsupported[0] in caplog.text

@@ -94,8 +94,34 @@ def test_unsupported_part_stops_the_start_unless_it_may_be_skipped(tmp_path, tur
         assert feature in entry
 
 
-def test_rules_imports_and_deactivated_shapes_are_ignored(tmp_path):
-    turtle = """[] owl:imports <urn:nowhere> . :Shape sh:rule [ sh:subject sh:this ] .
+@pytest.mark.parametrize(
+    ("ontology", "declaration"),
+    [("<more.ttl>", ""), ("<urn:more>", "<urn:more> a owl:Ontology ."), ("<urn:v2>", "[] owl:versionIRI <urn:v2> .")],
+)
+def test_import_stops_the_start_unless_its_file_is_listed_or_it_may_be_skipped(tmp_path, ontology, declaration):
+    first = str(write_shapes(tmp_path, f"{SENSOR_SHAPE} :o owl:imports {ontology}, sh: ."))
+    second = tmp_path / "more.ttl"
+    second.write_text(f"PREFIX owl: <http://www.w3.org/2002/07/owl#> {declaration} <urn:a> <urn:p> 1 .")
+    with pytest.raises(InvalidSetting, match="owl:imports"):
+        read(first)
+    assert len(read(first, skip_unsupported=True).unsupported) == 1
+    assert not read(first, second).unsupported
+
+
+def test_shapes_in_a_misspelled_namespace_stop_the_start(tmp_path):
+    with pytest.raises(InvalidSetting, match="target"):
+        read(write_shapes(tmp_path, ":S <https://www.w3.org/ns/shacl#targetClass> :C ."))
+
+
+@pytest.mark.parametrize("condition", ["REGEX(STR($this), 'a(?!b)')", "COUNT(?o) > 1", "LANG(?o) = 'en-GB'"])
+def test_sparql_constraint_that_can_never_match_stops_the_start(tmp_path, condition):
+    turtle = f':S sh:targetClass :C ; sh:sparql [ sh:select "SELECT $this {{ $this ?p ?o FILTER({condition}) }}" ] .'
+    with pytest.raises(InvalidSetting, match="sh:sparql"):
+        read(write_shapes(tmp_path, turtle))
+
+
+def test_rules_and_deactivated_shapes_are_ignored(tmp_path):
+    turtle = """:Shape sh:rule [ sh:subject sh:this ] .
         :Off sh:deactivated true ; sh:target [] ."""
     assert not read(write_shapes(tmp_path, SENSOR_SHAPE + turtle)).unsupported
 

@@ -201,10 +201,9 @@ def test_prefixes_follow_imports(tmp_path):
         Broker(tmp_path, shapes + ':importer sh:declare [ sh:prefix "" ; sh:namespace "urn:other:" ] .')
 
 
-@pytest.mark.parametrize("setting", ["refuse", "skip_unsupported"])
-def test_start_warns_of_a_setting_that_does_not_cover_queries(tmp_path, caplog, setting):
-    with Broker(tmp_path, HOT_SHAPE, {setting: True}):
-        assert [r for r in caplog.records if r.levelno == logging.WARNING and f"validation.{setting}" in r.getMessage()]
+def test_start_warns_that_refuse_does_not_cover_queries(tmp_path, caplog):
+    with Broker(tmp_path, HOT_SHAPE, {"refuse": True}):
+        assert [r for r in caplog.records if r.levelno == logging.WARNING and "validation.refuse" in r.getMessage()]
 
 
 def test_refusal_covers_only_core_constraints_of_core_targets(tmp_path):

@@ -3,13 +3,14 @@
 import json
 import operator
 import random
+from contextlib import nullcontext
 from datetime import UTC, datetime, timedelta
 
 import pytest
 from support.named_updates import PREFIX, RUNNER
 from support.stores import embedded
 
-from triplewire.broker.errors import RefusalUndecided, UpdateRefused
+from triplewire.broker.errors import ConfigError, RefusalUndecided, UpdateRefused
 from triplewire.broker.model import Query, Update
 from triplewire.gates.named_updates.errors import raise_redacted_if_sensitive
 
@@ -121,7 +122,6 @@ def test_call_passes_only_if_the_comparison_is_false(define, seed):
         ("{ SELECT (SUM(?o) AS ?n) { :s :p ?o } } FILTER(COALESCE(?n, 0) > 9)", ':s :p 1, "50"', UNDECIDED),
         (":s :p ?o FILTER(?o > 1) FILTER NOT EXISTS { :s :p ?x FILTER(?x > 9) }", ':s :p "5"', UNDECIDED),
         ("FILTER NOT EXISTS { :s :p ?o FILTER(?o > 1) }", ':s :p "5"', REFUSED),
-        ("OPTIONAL { :s :p ?o FILTER(?o > 1) } FILTER(!BOUND(?o))", ':s :p "5"', REFUSED),
         ("OPTIONAL { :s :p ?o } BIND(?o + 1 AS ?n) FILTER(?n > 1 || !(?o < 1) || 1 > 2)", "", PASSED),
         ('OPTIONAL { :s :p ?o } FILTER(COALESCE(?o, 1) > "5")', "", UNDECIDED),
         ("{ SELECT (MAX(?o) AS ?n) { :s :p ?o } } FILTER(?n > 1)", "", PASSED),
@@ -157,32 +157,34 @@ def test_caller_learns_the_rule_but_no_stored_value(define):
     ],
     ids=["nested", "long"],
 )
-def test_rule_that_is_too_complex_to_rewrite_applies_as_written_with_a_warning(define, caplog, condition):
-    registry = define(SAVE, refuse={"Too large": f":s :p ?a ; :q ?b FILTER({condition})"})
-    assert [call(registry, f":s :p {value} ; :q 2") for value in (1, 3)] == [PASSED, REFUSED]
-    assert "Too large" in caplog.text
-    (warning,) = registry.by_name["u"].warnings
-    assert "Too large" in warning
+def test_rule_that_is_too_complex_to_rewrite_is_refused(define, condition):
+    with pytest.raises(ConfigError, match="Too large"):
+        define(SAVE, refuse={"Too large": f":s :p ?a ; :q ?b FILTER({condition})"})
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("count", [5, 70, 30, 40, 45, 50, 55, 60])
-def test_check_warns_of_exactly_the_rules_that_are_too_complex_to_stop_a_call(define, count):
+def test_rule_is_either_refused_or_stops_a_call_whose_comparison_fails(define, count):
     condition = " && ".join(f"?a > ?v + {number}" for number in range(count))
-    registry = define(SAVE, {"v": "xsd:integer"}, {"why": f":s :p ?a FILTER({condition})"})
-    assert call(registry, ':s :p "text"', v=1) == (PASSED if registry.by_name["u"].warnings else UNDECIDED)
+    try:
+        registry = define(SAVE, {"v": "xsd:integer"}, {"why": f":s :p ?a FILTER({condition})"})
+    except ConfigError:
+        assert count > 30
+    else:
+        assert call(registry, ':s :p "text"', v=1) == UNDECIDED
 
 
 @pytest.mark.parametrize(
-    ("pattern", "warning_count"),
+    ("pattern", "is_refused"),
     [
-        (":s :q ?b OPTIONAL { :s :p ?a FILTER(?a >= 1) } FILTER(!BOUND(?a) && ?b > 1)", 1),
-        (":s :q ?b OPTIONAL { :s :p ?a FILTER(?a >= 1) } FILTER(!(BOUND(?a) || ?b <= 1))", 1),
-        (":s :q ?b OPTIONAL { :s :p ?a FILTER(?a >= 1) } FILTER(BOUND(?a))", 0),
-        (":s :q ?b OPTIONAL { :s :p ?a } FILTER(!BOUND(?a) || ?a > 1)", 0),
-        (":s :q ?b OPTIONAL { :s :p ?a FILTER(?a != :x) } FILTER(!BOUND(?a))", 0),
-        (":s :q ?b FILTER NOT EXISTS { :s :p ?a FILTER(?a >= 1) } FILTER(?b > 1)", 0),
+        (":s :q ?b OPTIONAL { :s :p ?a FILTER(?a >= 1) } FILTER(!BOUND(?a) && ?b > 1)", True),
+        (":s :q ?b OPTIONAL { :s :p ?a FILTER(?a >= 1) } FILTER(!(BOUND(?a) || ?b <= 1))", True),
+        (":s :q ?b OPTIONAL { :s :p ?a FILTER(?a >= 1) } FILTER(BOUND(?a))", False),
+        (":s :q ?b OPTIONAL { :s :p ?a } FILTER(!BOUND(?a) || ?a > 1)", False),
+        (":s :q ?b OPTIONAL { :s :p ?a FILTER(?a != :x) } FILTER(!BOUND(?a))", False),
+        (":s :q ?b FILTER NOT EXISTS { :s :p ?a FILTER(?a >= 1) } FILTER(?b > 1)", False),
     ],
 )
-def test_check_warns_of_a_comparison_that_bound_negates(define, pattern, warning_count):
-    assert len(define(SAVE, refuse={"why": pattern}).by_name["u"].warnings) == warning_count
+def test_comparison_that_bound_negates_is_refused(define, pattern, is_refused):
+    with pytest.raises(ConfigError, match=r"updates\.u\.refuse") if is_refused else nullcontext():
+        assert not define(SAVE, refuse={"why": pattern}).by_name["u"].warnings

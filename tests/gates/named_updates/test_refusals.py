@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -175,15 +176,16 @@ def test_order_of_the_patterns_counts_as_a_change_of_the_section(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("update", "pattern", "caller", "warning_count"),
+    ("update", "pattern", "caller", "is_refused"),
     [
-        (BOOK, "FILTER NOT EXISTS { :b :owner ?me }", "", 1),
-        (BOOK, "FILTER NOT EXISTS { :b :owner ?me }", "me", 0),
-        (BOOK, "FILTER NOT EXISTS { :b :owner ?anyone }", "", 0),
-        ("WITH :g INSERT { [] :slot ?slot } WHERE {}", "FILTER EXISTS { ?b :slot ?slot }", "", 1),
-        ("INSERT { [] :slot ?slot } USING :g WHERE {}", "?b :slot ?slot", "", 1),
-        ("WITH :g INSERT { [] :slot ?slot } WHERE {}", "GRAPH :g { ?b :slot ?slot } FILTER(?slot > 1)", "", 0),
+        (BOOK, "FILTER NOT EXISTS { :b :owner ?me }", "", True),
+        (BOOK, "FILTER NOT EXISTS { :b :owner ?me }", "me", False),
+        (BOOK, "FILTER NOT EXISTS { :b :owner ?anyone }", "", False),
+        ("WITH :g INSERT { [] :slot ?slot } WHERE {}", "FILTER EXISTS { ?b :slot ?slot }", "", True),
+        ("INSERT { [] :slot ?slot } USING :g WHERE {}", "?b :slot ?slot", "", True),
+        ("WITH :g INSERT { [] :slot ?slot } WHERE {}", "GRAPH :g { ?b :slot ?slot } FILTER(?slot > 1)", "", False),
     ],
 )
-def test_pattern_that_lacks_its_caller_or_its_graph_gets_a_warning(define, update, pattern, caller, warning_count):
-    assert len(define(update, SLOT, {"why": pattern}, caller=caller).by_name["u"].warnings) == warning_count
+def test_pattern_that_lacks_its_caller_or_its_graph_is_refused(define, update, pattern, caller, is_refused):
+    with pytest.raises(ConfigError, match=r"updates\.u\.refuse") if is_refused else nullcontext():
+        assert not define(update, SLOT, {"why": pattern}, caller=caller).by_name["u"].warnings

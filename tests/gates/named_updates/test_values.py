@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import nullcontext
 
 import pytest
 from support.named_updates import PREFIX, RUNNER
@@ -163,16 +164,16 @@ def test_value_that_is_only_stored_can_be_any_of_its_type(define):
 
 
 @pytest.mark.parametrize(
-    ("type_name", "pattern", "warning_count"),
+    ("type_name", "pattern", "is_refused"),
     [
-        ("xsd:dateTimeStamp", "?other <urn:slot> ?v", 1),
-        ("xsd:dateTimeStamp", "?other <urn:slot> ?taken FILTER(?taken = ?v)", 0),
-        ("iri", "?other <urn:slot> ?v", 0),
+        ("xsd:dateTimeStamp", "?other <urn:slot> ?v", True),
+        ("xsd:dateTimeStamp", "?other <urn:slot> ?taken FILTER(?taken = ?v)", False),
+        ("iri", "?other <urn:slot> ?v", False),
     ],
 )
-def test_time_in_a_triple_pattern_of_a_refusal_gets_a_warning(define, type_name, pattern, warning_count):
-    registry = define("INSERT DATA { [] <urn:slot> ?v }", {"v": type_name}, {"taken": pattern})
-    assert len(registry.by_name["u"].warnings) == warning_count
+def test_time_in_a_triple_pattern_of_a_refusal_is_refused(define, type_name, pattern, is_refused):
+    with pytest.raises(ConfigError, match=r"updates\.u\.refuse") if is_refused else nullcontext():
+        define("INSERT DATA { [] <urn:slot> ?v }", {"v": type_name}, {"taken": pattern})
 
 
 def test_compared_time_that_may_lack_a_zone_gets_a_warning(define):

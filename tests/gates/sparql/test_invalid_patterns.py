@@ -4,8 +4,10 @@ from urllib.parse import unquote
 
 import httpx
 import pytest
-from support.automation import AutomatedBroker
-from support.running import RunningBroker
+
+from triplewire.broker.config import Config, build_section
+from triplewire.broker.errors import InvalidSetting
+from triplewire.broker.server.settings.checking import check_settings
 
 TAGS = 'INSERT DATA { <urn:a> <urn:tag> "AHU-1" . <urn:b> <urn:tag> "TMP-2" }'
 LOOKBEHIND = '"(?<=[A-Z])-", "_"'
@@ -96,24 +98,6 @@ def test_update_that_only_inserts_gets_the_warning_even_after_a_correct_one_of_i
     assert "lookbehind" in get_warning(client.post("/update", data={"update": template.format(LOOKBEHIND)}))
 
 
-def test_trigger_that_would_lose_values_changes_nothing():
-    with AutomatedBroker(triggers={"t": {"update": rename(LOOKBEHIND)}}) as broker:
-        broker.update(TAGS)
-        assert sorted(quad.object.value for quad in broker.store.dataset.store) == ["AHU-1", "TMP-2"]
-
-
-@pytest.mark.slow
-def test_settings_start_with_warnings_and_lose_nothing(tmp_path):
-    settings = tmp_path / "broker.toml"
-    update = rename(LOOKBEHIND)
-    settings.write_text(f"[triggers.t]\nupdate = '{update}'\n[updates.u]\nupdate = '{update}'\n")
-    broker = RunningBroker.start("--config", str(settings))
-    try:
-        with httpx.Client(base_url=broker.http) as client:
-            client.post("/update", data={"update": TAGS}).raise_for_status()
-            assert "would delete values" in client.post("/updates/u", json={}).text
-            assert list_tags(client) == ["AHU-1", "TMP-2"]
-        for section in "triggers.t", "updates.u":
-            assert f"{section}: REPLACE never has a value" in broker.log
-    finally:
-        broker.kill()
+def test_trigger_that_would_lose_values_is_refused():
+    with pytest.raises(InvalidSetting, match=r"triggers\.t\.update"):
+        check_settings(build_section(Config, {"triggers": {"t": {"update": rename(LOOKBEHIND)}}}))

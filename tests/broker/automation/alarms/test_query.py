@@ -127,9 +127,12 @@ def test_delay_of_a_silence_cannot_follow_the_readings():
         build_rule(DELAYED | {"when": '?at < NOW() - "PT5M"^^xsd:duration'})
 
 
-@pytest.mark.parametrize(
-    ("when", "warning_count"), [("($t>30)", 1), ("true", 1), ("?t > 40", 0), ("?t > 30 && ?t < 50", 0)]
-)
-def test_condition_in_the_query_gets_a_warning(when, warning_count):
+def test_condition_that_repeats_the_filter_of_the_query_is_refused():
+    with pytest.raises(InvalidSetting, match=r"\.when"):
+        build_rule({"query": "SELECT * { ?s :t ?t FILTER(?t > 30 && ?s != :b) }", "key": "s", "when": "($t>30)"})
+
+
+@pytest.mark.parametrize(("when", "warning_count"), [("true", 1), ("?t > 40", 0), ("?t > 30 && ?t < 50", 0)])
+def test_only_a_constant_condition_gets_a_warning(when, warning_count):
     rule = build_rule({"query": "SELECT * { ?s :t ?t FILTER(?t > 30 && ?s != :b) }", "key": "s", "when": when})
     assert len(rule.list_warnings()) == warning_count

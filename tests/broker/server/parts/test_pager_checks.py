@@ -38,7 +38,6 @@ def list_warnings(*pagers, graphs=("",), **sparql):
         ("SELECT * { ?s tw:openAlarm/tw:rule ?rule }", "tw:openAlarm"),
         (f"SELECT ?s (STR(?a) AS ?id) {{ {OPEN} }}", "tw:openAlarm"),
         ("SELECT * { ?key tw:openAlarm ?a ; :in/:name ?s }", "OPTIONAL"),
-        (f"SELECT * {{ GRAPH ?g {{ {OPEN} }} }}", "alarms.r0"),
     ],
 )
 def test_faulty_query_gets_one_warning(query, hint):
@@ -58,6 +57,12 @@ def test_faulty_query_gets_one_warning(query, hint):
 )
 def test_sound_query_gets_no_warning(query):
     assert not list_warnings(build_pager(query))
+
+
+@pytest.mark.parametrize(("query", "graph"), [(f"GRAPH ?g {{ {OPEN} }}", ""), (OPEN, ":private")])
+def test_pager_that_can_see_no_alarm_is_refused(query, graph):
+    with pytest.raises(ConfigError, match=r"outputs\.p0.*alarms\.r0"):
+        list_warnings(build_pager(f"SELECT * {{ {query} }}"), graphs=[graph])
 
 
 def test_each_rule_needs_a_pager_that_sees_its_graph():

@@ -98,24 +98,17 @@ def test_check_refuses_an_invalid_summary(check, sections, message):
         check(sections)
 
 
-def test_check_warns_of_an_alarm_rule_whose_summary_is_missing(check):
+def test_check_refuses_an_alarm_rule_whose_summary_is_missing(check):
     query = "PREFIX s: <urn:triplewire:summary:> SELECT * FROM s:a { ?s :result ?v }"
     alarms = {"alarms": {"high": {"query": query, "key": "s", "when": "?v > 1"}}}
     assert not check(build_settings(a=MAXIMUM) | alarms).warnings
-    (warning,) = check(build_settings(b=MAXIMUM) | alarms).warnings
-    assert "alarms.high.query" in warning
+    with pytest.raises(ConfigError, match=r"alarms\.high\.query"):
+        check(build_settings(b=MAXIMUM) | alarms)
 
 
 def test_brokers_compare_only_enabled_summaries(check):
     assert not check(BASE | {"summaries": {"a": {}}}).shared_digests
     assert check(build_settings(a=MAXIMUM)).shared_digests.keys() == {"summaries.a"}
-
-
-@pytest.mark.slow
-def test_range_that_is_always_empty_is_reported_and_does_not_stop_the_start(start):
-    broker = start(build_settings(a=MAXIMUM.replace('"now-1h"', '"now-1d/d" ; h:to "now-1d/d"')))
-    wait_until(lambda: "now-1d/d+1d" in str(read_health(broker)))
-    assert read_health(broker)["status"] != "ok"
 
 
 @pytest.mark.slow

@@ -217,7 +217,7 @@ async def test_invalid_query_stops_the_start_before_the_data_is_opened(section, 
 
 
 async def test_start_logs_each_warning_about_the_settings_once(caplog):
-    edit("shapes.ttl", "sh:targetClass <urn:ex:Sensor> ;", "")
+    edit("shapes.ttl", "sh:targetClass <urn:ex:Sensor> ;", "sh:deactivated true ;")
     edit("broker.toml", "Bearer one", "Bearer $one")
     config = load_site("http.port=0", "websocket.port=0", "stream.port=0")
     with caplog.at_level(logging.WARNING):

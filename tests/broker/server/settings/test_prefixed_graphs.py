@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import os
+import re
 
 import pytest
 from support.following import rows, update
@@ -11,6 +13,7 @@ from support.waiting import wait_until
 from support.webhooks import WebhookServer
 
 from triplewire.broker.config import Config, build_section
+from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.server.settings.checking import check_settings
 
 EX = "http://example.org/"
@@ -23,10 +26,10 @@ def list_warnings(**sections):
     return check_settings(build_section(Config, sections)).warnings
 
 
-def test_only_an_undeclared_prefix_is_a_warning():
+def test_only_an_undeclared_prefix_is_refused():
     streams = {"a": {"store_graph": "ex:a"}, "b": {"store_graph": "exx:b"}, "c": {"store_graph": "<exx:c>"}}
-    (warning,) = list_warnings(sparql=DECLARED, streams=streams)
-    assert "streams.b.store_graph" in warning
+    with pytest.raises(InvalidSetting, match=r"streams\.b\.store_graph"):
+        list_warnings(sparql=DECLARED, streams=streams)
 
 
 @pytest.mark.parametrize(("name", "count"), [("ex:site", 1), ("exx:site", 1), ("<ex:site>", 0), (f"{EX}site", 0)])
@@ -48,7 +51,7 @@ def test_reload_applies_a_new_prefix_to_the_sections_that_use_it(reloadable, tmp
         "streams": {"events": {"store_graph": "ex:events"}},
     }
     try:
-        broker = reloadable(sparql={}, **sections)
+        broker = reloadable(sparql={}, **json.loads(re.sub(r'"(ex:\w+)"', r'"<\1>"', json.dumps(sections))))
         update(broker, INSERT)
         broker.write(sparql=DECLARED, **sections)
         broker.run_command()
@@ -66,7 +69,7 @@ def test_reload_applies_a_new_prefix_to_the_sections_that_use_it(reloadable, tmp
 def test_start_applies_a_new_prefix_to_stored_data(reloadable, tmp_path):
     (tmp_path / "rules.rq").write_text("CONSTRUCT { ?s <urn:q> ?o } WHERE { ?s <urn:p> ?o }")
     inference = {"rules": [str(tmp_path / "rules.rq")], "graphs": ["ex:site"]}
-    broker = reloadable("--data", tmp_path / "data", sparql={}, inference=inference)
+    broker = reloadable("--data", tmp_path / "data", sparql={}, inference=inference | {"graphs": ["<ex:site>"]})
     update(broker, INSERT)
     broker.running.stop()
     broker.write(sparql=DECLARED, inference=inference)

@@ -1,12 +1,11 @@
-"""The warnings about a history that would get a quantity in two units, from its inputs and from a backfill."""
+"""The warnings about a history that would get a quantity in two units, from a backfill."""
 
 from __future__ import annotations
 
 import pytest
 
 from triplewire.broker.config import Config, build_section
-from triplewire.broker.config.short_form import describe_changed_units, find_units
-from triplewire.broker.config.short_form import describe_mixed_units as describe_mixed_inputs
+from triplewire.broker.config.short_form import find_units
 from triplewire.clients.historic.loading.history_units import (
     describe_mixed_units,
     describe_unchecked_units,
@@ -27,23 +26,6 @@ def build_config(**history_and_unit_by_input):
         for name, (history, unit) in history_and_unit_by_input.items()
     }
     return build_section(Config, {"inputs": inputs})
-
-
-def test_all_inputs_that_a_history_records_must_agree_on_a_unit():
-    config = build_config(a=("h", "kWh"), b=("other", "Wh"), c=("h", ""), d=("h", "Wh"), e=("h", "kWh"), f=("", "J"))
-    assert {warning.split()[0] for warning in describe_mixed_inputs(config)} >= {
-        f"inputs.{name}.values.energy" for name in "bdf"
-    }
-    assert len(describe_mixed_inputs(build_config(a=("h", "kWh"), b=("other", "Wh")))) == 1
-    assert not describe_mixed_inputs(build_config(a=("", "kWh"), b=("", "Wh")))
-
-
-def test_reload_warns_of_a_new_unit_in_each_history_that_continues():
-    earlier = build_config(a=("h", "Wh"), b=("h", "Wh"), c=("h", ""))
-    later = build_config(a=("h", "kWh"), b=("new", "kWh"), c=("h", "kWh"), d=("h", "kWh"))
-    settings = [warning.split()[0] for warning in describe_changed_units(earlier, later)]
-    assert settings == ["inputs.a.values.energy", "inputs.b.values.energy"]
-    assert not describe_changed_units(earlier, build_config(a=("new", "kWh")))
 
 
 @pytest.mark.parametrize(

@@ -374,3 +374,12 @@ def test_index_that_several_lists_share_gives_a_warning(body, has_warning):
     converter = create_converter(each="$.*[*]", sensor="$name", values=["t"])
     converter.convert(build_message(body))
     assert ("$name.1" in converter.warning) == has_warning
+
+
+@pytest.mark.parametrize(("time", "dropped_count"), [("", 1), ("$time", 0), ("at", 0)])
+def test_value_that_would_be_overwritten_for_lack_of_a_time_is_set_aside(time, dropped_count):
+    readings = [("a", 1, "10:00"), ("b", 1, "10:00"), ("a", 2, "11:00"), ("b", 1, "11:00")]
+    body = [{"id": sensor, "t": value, "at": f"2026-01-01T{at}:00Z"} for sensor, value, at in readings]
+    converted = convert(body, each="$[*]", values=["t"], time=time)
+    assert [element.values["value"] for element in converted.dropped] == [1] * dropped_count
+    assert apply(converted)[0] == [["a/t", 2], ["b/t", 1]]

@@ -1,0 +1,112 @@
+"""Settings that could never give the intended result are refused by a check, a start and a reload."""
+
+from __future__ import annotations
+
+import httpx
+import pytest
+from support.reloading import write_settings
+
+from triplewire.broker.config import Config, build_section
+from triplewire.broker.config.problems import list_problems
+from triplewire.broker.errors import ConfigError
+from triplewire.broker.server.settings.checking import check_settings
+from triplewire.clients import cli
+
+LOOKAHEAD = "REGEX(STR(?s), 'sensor/(?!test)')"
+ROWS = "SELECT * { ?s <urn:t> ?v }"
+ALARM = {"query": ROWS, "key": "s", "when": "?v > 30"}
+AVERAGE = "SELECT ?s (AVG(?t) AS ?v) { ?s <urn:t> ?t FILTER(AVG(?t) > -50) } GROUP BY ?s"
+FILTERED = f"SELECT * {{ ?s <urn:t> ?v FILTER {LOOKAHEAD} }}"
+UPDATE = f"INSERT {{ ?s <urn:hot> true }} WHERE {{ ?s <urn:t> ?v FILTER {LOOKAHEAD} }}"
+WEBHOOK = "http://127.0.0.1:1/"  # a check connects nowhere
+
+
+def build_inputs(**history_and_unit_by_input):
+    return {
+        name: {"receive": True, "sensor": "id", "history": history, "values": {"energy": {"unit": unit}}}
+        for name, (history, unit) in history_and_unit_by_input.items()
+    }
+
+
+def list_refused_settings(tmp_path, **sections):
+    try:
+        check_settings(build_section(Config, {"store": {"data": str(tmp_path)}, **sections}))
+    except ConfigError as error:
+        return [problem.setting for problem in list_problems(error)]
+    return []
+
+
+@pytest.mark.parametrize(
+    ("setting", "section"),
+    [
+        ("alarms.a.query", ALARM | {"query": AVERAGE}),
+        ("alarms.a.query", ALARM | {"query": FILTERED}),
+        ("alarms.a.query", ALARM | {"query": "SELECT * { ?s <urn:max> ?m { ?s <urn:t> ?v FILTER(?v > ?m) } }"}),
+        ("alarms.a.when", ALARM | {"when": f"?v > 30 && {LOOKAHEAD}"}),
+        ("alarms.a.when", ALARM | {"query": f"PREFIX p: <urn:> {ROWS}", "when": f"?s != p:a && {LOOKAHEAD} # hot"}),
+        ("alarms.a.until", ALARM | {"until": "LANG(?v) = 'en-GB'"}),
+        ("triggers.a.update", {"update": UPDATE}),
+        ("updates.a.update", {"update": UPDATE}),
+        ("updates.a.refuse", {"update": "CLEAR DEFAULT", "refuse": {"no": f"?s <urn:t> ?v FILTER {LOOKAHEAD}"}}),
+        ("inputs.a.update", {"receive": True, "update": UPDATE}),
+        ("outputs.a.query", {"url": WEBHOOK, "query": FILTERED}),
+        ("streams.a.query", {"kind": "subscription", "query": FILTERED}),
+        ("summaries.a.query", {"query": FILTERED.replace("SELECT *", "CONSTRUCT { ?s <urn:u> ?v }")}),
+    ],
+)
+def test_mistake_that_leaves_an_expression_without_a_value_is_refused_with_its_setting(tmp_path, setting, section):
+    assert list_refused_settings(tmp_path, **{setting.partition(".")[0]: {"a": section}}) == [setting]
+
+
+def test_summary_whose_range_is_always_empty_is_refused(tmp_path):
+    query = """PREFIX h: <urn:triplewire:history:> CONSTRUCT { ?s <urn:sum> ?v }
+        WHERE { SERVICE h:a { [] h:key ?s ; h:from "now/d" ; h:to "%s" ; h:sum ?v } }"""
+    history = {"a": {"query": ROWS, "key": ["s"], "value": "v"}}
+    for end, settings in (("now", []), ("now/d", ["summaries.a.query"])):
+        assert list_refused_settings(tmp_path, history=history, summaries={"a": {"query": query % end}}) == settings
+
+
+def test_all_inputs_that_a_history_records_must_agree_on_a_unit(tmp_path):
+    inputs = build_inputs(a=("h", "kWh"), c=("h", ""), d=("h", "Wh"), e=("h", "kWh"), f=("", "J"))
+    assert list_refused_settings(tmp_path, inputs=inputs) == [f"inputs.{name}.values.energy" for name in "df"]
+    assert len(list_refused_settings(tmp_path, inputs=build_inputs(a=("h", "kWh"), b=("other", "Wh")))) == 1
+    assert not list_refused_settings(tmp_path, inputs=build_inputs(a=("", "kWh"), b=("", "Wh")))
+
+
+@pytest.mark.parametrize("command", [["check"], ["serve", "--memory", "--set=http.port=0", "--config"]])
+def test_commands_name_the_line_of_each_rule_that_cannot_fire(tmp_path, capsys, command):
+    path = tmp_path / "broker.toml"
+    alarms = {"hot": ALARM, "avg": ALARM | {"query": AVERAGE}, "regex": ALARM | {"query": FILTERED}}
+    write_settings(path, {"alarms": alarms, "websocket": {"port": 0}, "stream": {"port": 0}})
+    assert cli.run([*command, str(path)]) == 2
+    lines = [line for line in capsys.readouterr().err.splitlines() if ", line " in line]
+    assert [line.partition("alarms.")[2].partition(":")[0] for line in lines] == ["avg.query", "regex.query"]
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_new_unit_in_a_history_needs_a_confirmation_at_a_reload_and_at_a_start(reloadable, tmp_path):
+    def build_settings(unit):
+        return {"inputs": build_inputs(a=("h", unit))}
+
+    def post_and_count_points(value):
+        httpx.post(f"{broker.http}/inputs/a", json={"id": "meter", "energy": value}).raise_for_status()
+        response = httpx.get(f"{broker.http}/history/h", headers={"Accept": "application/sparql-results+json"})
+        return len(response.json()["results"]["bindings"]) if response.is_success else None
+
+    broker = reloadable("--data", tmp_path / "data", **build_settings("kWh"))
+    assert post_and_count_points(2) == 1
+    assert "--yes" in broker.refuse(**build_settings("Wh"))
+    broker.reload(**build_settings(""))
+    for _ in range(2):
+        broker.running.stop()
+        broker.write(**build_settings("Wh"))
+        broker.start()
+        assert "kWh" in broker.health()["problems"]["settings"]["reason"]
+    assert post_and_count_points(2000) is None
+    broker.reload("--yes", **build_settings("Wh"))
+    assert post_and_count_points(3000) == 3
+    broker.reload(**build_settings("Wh"))
+    broker.running.stop()
+    broker.start()
+    assert not broker.health()["problems"]
