@@ -16,7 +16,6 @@ class InferenceConfig:
 
     rules: Annotated[tuple[str, ...], NamesFiles(keywords=("rdfs-plus",))] = ()
     graphs: tuple[str, ...] = ()
-    hide_derived: bool = False
     max_triples: PositiveInt = 250_000
 
 

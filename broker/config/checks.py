@@ -113,7 +113,7 @@ def _check_automation(config: Config) -> None:
         if not (policy.time_property and policy.max_age):
             raise InvalidSetting(path, "set both time_property and max_age")
     select_source_graphs(config)
-    inference_paths = [f"inference.{name}" for name in ("rules", "hide_derived") if getattr(config.inference, name)]
+    inference_paths = ["inference.rules"] if config.inference.rules else []
     paths = [*alarms, *triggers, *policies, *inference_paths]
     paths += ["validation.shapes"] if config.validation.shapes else []
     if paths and config.store.query_endpoint:

@@ -7,6 +7,7 @@ from pathlib import Path
 from .user import format_settings, serve
 
 _PUBLISHED_STREAMS = ("numbers", "consumed", "ztreamy", "commands")
+_DELETED_SETTINGS = {"inference.hide_derived"}  # an upgrade step removes these from the file
 _PERMISSIONS = """
 [default]
 scopes = ["query", "update", "subscribe", "publish"]
@@ -26,6 +27,8 @@ def serve_with_settings(defaults: dict[str, object]):
     If the current directory has the plug-in `own_filter.py`, the stream `even` uses it.
     """
     settings = {name: value for name, value in defaults.items() if not name.startswith("streams.")}
+    for name in _DELETED_SETTINGS:
+        settings.pop(name, None)
     for stream in _PUBLISHED_STREAMS:
         settings[f"streams.{stream}.kind"] = "publish"
     environment = {}

@@ -26,7 +26,8 @@ from triplewire.broker.sparql.inferred_graphs import add_graph_filters, skip_nee
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.spu.explanation import explain_query
+from triplewire.spu.analysis.occurrence import UnsupportedQuery
+from triplewire.spu.dataflow.planner.queries import plan_query
 
 CONFIG = Config(inference=InferenceConfig(rules=("rdfs-plus",), graphs=("*",)))
 RULES = load_rules(CONFIG.inference.rules, CONFIG.sparql, CONFIG.limits)
@@ -117,6 +118,14 @@ def test_graph_of_inferred_triples_matches_only_where_the_update_names_it(earlie
     assert ask(site.store, "SELECT ?g { :list :has ?g }") == graphs
 
 
+def has_plan(query):
+    try:
+        plan_query(ANALYZE(query))
+    except UnsupportedQuery:
+        return False
+    return True
+
+
 @pytest.mark.parametrize("seed", slow_after(3, range(examples(40))))
 def test_generated_queries_see_the_dataset_without_the_graphs_of_inferred_triples(seed):
     rng, site = Random(seed), Site()
@@ -133,8 +142,7 @@ def test_generated_queries_see_the_dataset_without_the_graphs_of_inferred_triple
         except RequestError:
             continue
         rows_by_query[query] = site.subscribe(query)
-        methods = [explain_query(Query(query.sparql, sees_inferred_graphs=each), ANALYZE) for each in (True, False)]
-        assert bool(methods[0].plan) == bool(methods[1].plan), query.sparql
+        assert has_plan(query) == has_plan(replace(query, sees_inferred_graphs=True)), query.sparql
     for _ in range(6):
         site.update(f"{rng.choice(['INSERT', 'DELETE'])} DATA {{ GRAPH :g {{ {expand_rule(rng, 'SAID')} }} }}")
         for query, rows in rows_by_query.items():
