@@ -46,18 +46,20 @@ def test_values_in_place_of_options_are_refused_before_anything_is_sent(run):
     """)
 
 
-def test_other_unknown_options_get_one_warning_each(run):
+def test_other_unknown_options_are_refused(run):
     run("""
-      assert.deepEqual(warnings, []);
-      for (let round = 0; round < 2; round++) {
-        new Triplewire(url, { row: "terms" });
-        new Literal("ciao", { lang: "it" });
-        assert.equal((await broker.query(`${LOANS} # ?label`, { label: "loans" })).length, 2);
-        await broker.update('INSERT DATA { <urn:s> <urn:p> "?retries" }', { retries: 3 });
-        await broker.update("DELETE WHERE { ?key <urn:none> ?o }", { key: `once${round}` });
-      }
-      const names = ["row", "Literal", "label", "retries", "idempotency key"];
-      assert.deepEqual(warnings.map((warning, index) => warning.includes(names[index])), names.map(() => true));
+      assert.throws(() => new Triplewire(url, { row: "terms" }), /TypeError.*row/);
+      assert.throws(() => new Literal("ciao", { lang: "it" }), /TypeError.*language/);
+      await assert.rejects(broker.query(LOANS, { "default-graph-uri": "urn:old" }), /TypeError.*parameters/);
+      await assert.rejects(broker.update(RETURN, { retries: 3 }), /TypeError.*retries/);
+      assert.equal((await broker.query(LOANS)).length, 2);
+    """)
+
+
+def test_key_beside_a_variable_of_that_name_gets_one_warning(run):
+    run("""
+      for (const key of ["once", "twice"]) await broker.update("DELETE WHERE { ?key <urn:none> ?o }", { key });
+      assert.deepEqual(warnings.map(warning => warning.includes("idempotency key")), [true]);
     """)
 
 
@@ -88,19 +90,15 @@ def test_ask_returns_a_boolean(run):
     """)
 
 
-def test_iri_whose_scheme_is_a_known_prefix_gets_one_warning(run):
+def test_iri_whose_scheme_is_a_known_prefix_is_refused(run):
     run("""
       for (const iri of ["urn:a", "mailto:a@example.org", "geo:48,16", "http://example.org/", "isbn:1"]) {
         sparql`PREFIX http: <urn:h> PREFIX geo: <urn:g> ASK { ${iri} mailto:p ${new Iri(iri)}, "isbn:", ${"<rdf:a>"} }`;
       }
-      assert.deepEqual(warnings, []);
-      for (const name of ["a", "b"]) {
-        assert(sparql`ASK { ${`ex:${name}`} ex:p ?o }`.includes(`<ex:${name}>`));
-        sparql`ASK { ?s a ${new Iri(`owl:${name}`)} }`;
-        sparql`PREFIX my: <urn:my> ASK { FILTER(?s IN (${[new Iri(`my:${name}`)]})) }`;
-        sparql`ASK { ?s unit:p ${new Literal("1", { datatype: `unit:${name}` })} }`;
-      }
-      assert.deepEqual(warnings.map(warning => warning.match(/<(\\w+):/)[1]), ["ex", "owl", "my", "unit"]);
+      assert.throws(() => sparql`ASK { ${"ex:a"} ex:p ?o }`, /TypeError.*<ex:/);
+      assert.throws(() => sparql`ASK { ?s a ${new Iri("owl:a")} }`, /TypeError.*<owl:/);
+      assert.throws(() => sparql`PREFIX my: <urn:my> ASK { FILTER(?s IN (${[new Iri("my:a")]})) }`, /TypeError.*<my:/);
+      assert.throws(() => sparql`ASK { ?s unit:p ${new Literal("1", { datatype: "unit:a" })} }`, /TypeError.*<unit:/);
     """)
 
 

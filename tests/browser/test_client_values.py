@@ -59,6 +59,59 @@ def test_rdf_terms_of_a_result_row_delete_exactly_its_triple_when_put_in_delete_
     """)
 
 
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    "term", [*OBJECTS, "21", '"urn:o"@en', '"abc"^^xsd:integer', "[]", "<<( <urn:a> <urn:b> 1 )>>"]
+)
+def test_plain_value_of_a_row_goes_into_an_update_as_the_same_term_or_is_refused(broker, term):
+    source = """
+      await broker.update(`${XSD} INSERT DATA { <urn:s> <urn:p> ${term} }`);
+      const [{ s, o }] = await broker.query(ALL);
+      let update;
+      try {
+        update = sparql`DELETE DATA { ${s} <urn:p> ${o} }`;
+      } catch (error) {
+        assert(error instanceof TypeError);
+      }
+      if (update) assert.equal((await broker.update(update)).removed, 1);
+    """
+    run_in_node(SETUP + source, url=broker.http, term=term)
+
+
+@pytest.mark.promise
+def test_refusal_of_a_plain_value_says_what_to_write(run):
+    run("""
+      await broker.update("INSERT DATA { <urn:hall> <urn:t> 21.5 . <urn:emma> <urn:lentTo> <urn:ann> }");
+      const [row] = await broker.query("SELECT * { ?room <urn:t> ?t . ?book <urn:lentTo> ?reader }");
+      const set = ({ room, t }, next) => broker.update(sparql`
+        DELETE { ${room} <urn:t> ${t} } INSERT { ${room} <urn:t> ${next} } WHERE { ${room} <urn:t> ${t} }`);
+      assert.throws(() => set(row, 22), /TypeError.*decimal.*termsOf/);
+      assert.throws(() => sparql`delete data { ${row.book} <urn:lentTo> ${row.reader} }`, /TypeError.*IRI.*termsOf/);
+      assert.throws(() => sparql`SELECT * { ?book <urn:lentTo> ${row.reader} }`, /TypeError.*IRI.*termsOf/);
+      assert.throws(() => sparql`SELECT * { VALUES ?reader { ${[row.reader]} } }`, /TypeError.*IRI.*termsOf/);
+      assert.equal((await set(termsOf(row), new Literal(22, { datatype: "xsd:decimal" }))).removed, 1);
+      assert.deepEqual(await broker.query("SELECT ?t { ?room <urn:t> ?t }"), [{ t: 22 }]);
+    """)
+
+
+@pytest.mark.promise
+def test_plain_values_stay_usable_where_no_row_has_made_them_ambiguous(run):
+    run("""
+      for (const [text, number] of [["milk", 2], ["http://example.org/a", 0.5], ["note: urgent", 2n ** 60n]]) {
+        await broker.update(sparql`INSERT DATA { ${"urn:s"} <urn:p> ${text}, ${number}, ${true}, ${new Date(0)} }`);
+        await broker.query(ALL);
+      }
+      await broker.update('INSERT DATA { <urn:s> <urn:q> 21.5, "latte"@it }');
+      await new Triplewire(url, { rows: "terms" }).query(ALL);
+      await broker.update(sparql`DELETE DATA { <urn:s> <urn:p> ${2}, ${"milk"} }`);
+
+      const [{ s }] = await broker.query(ALL);
+      const search = sparql`SELECT ?o { ${s} ?p ?o FILTER(CONTAINS(STR(?o), ${"lat"}) && STR(${s}) != ${"delete"}) }`;
+      assert.deepEqual(await broker.query(search), [{ o: "latte" }]);
+      assert(await broker.ask(sparql`ASK { ?s ?p ?o, ${0.5} FILTER(?o > ${21}) }`));
+    """)
+
+
 def test_construct_results_decode_to_the_same_javascript_values_as_select_results(run):
     """An empty graph, blank nodes and triple terms are read too."""
     run("""

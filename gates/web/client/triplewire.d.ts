@@ -278,7 +278,8 @@ export type TemplateValue = SingleValue | Fragment | readonly SingleValue[] | Re
 
 /**
  * Build a query or update in which no value can change the syntax. Arrays and sets are for IN and VALUES. A value inside
- * quotes or an IRI throws a TypeError.
+ * quotes or an IRI throws a TypeError. So does a plain value that may have come from a row, in which it stood for
+ * another term: use `termsOf`, `Iri` or `Literal` then.
  */
 export function sparql(texts: TemplateStringsArray, ...values: TemplateValue[]): string;
 export namespace sparql {

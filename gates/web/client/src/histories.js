@@ -78,7 +78,6 @@ function serializeKeys(keys) {
 
 /** Convert an option of `points` to pairs of a parameter's name and its value. */
 function serializePointOption([name, value]) {
-  // The broker ignores unknown parameters, and would return other points than the caller wants.
   if (!POINT_OPTIONS.includes(name)) throw new TypeError(`${name} is not one of ${POINT_OPTIONS.join(", ")}`);
   if (value === undefined || value === null || name === "onMissing") return [];
   if (name === "key") {

@@ -1,7 +1,7 @@
 // The check for options that the client does not know.
 //
-// An unknown option may be meant as the value of a variable, and an update without that value could delete far more
-// than its author wants. Such a call fails. Any other unknown option only gets a warning, since programs may pass it.
+// To ignore an unknown option would answer another question, so the call fails. If the option may be meant as the value
+// of a variable, the error says how to pass one.
 
 import { logMistake } from "./errors.js";
 import { hasVariable } from "./sparql.js";
@@ -9,7 +9,7 @@ import { Iri, Literal } from "./terms.js";
 
 const CONTAINER_OF_VALUES = /^(?:(?:init|initial|forced)?bindings?|values|variables|vars|params|args)$/i;
 
-/** Check the options of the method `call`. `text` is its SPARQL, if it takes any. Throw a TypeError for values. */
+/** Check the options of the method `call`. `text` is its SPARQL, if it takes any. Throw a TypeError for others. */
 export function checkOptions(call, options, knownNames, text) {
   if (options === undefined || options === null) return;
   const refuse = (slip, name = "value") => {
@@ -22,14 +22,14 @@ export function checkOptions(call, options, knownNames, text) {
   const isValue = typeof options === "string" || Array.isArray(options) || isTerm(options);
   if (isValue && call === "update" && isVariable()) refuse("its second argument");
   if (isValue || typeof options !== "object") {
-    return logMistake(`${call} ignores an argument that is not an object of options`);
+    throw new TypeError(`${call} takes an object of options here`);
   }
   for (const [key, value] of listEntries(options)) {
     const name = removeSigil(key);
     if (options instanceof Map || !knownNames.includes(key)) {
       if (isVariable(name)) refuse(key, name);
       if (text !== undefined && CONTAINER_OF_VALUES.test(name)) refuse(key);
-      logMistake(`${call} ignores the option ${key}; its options are ${knownNames.join(", ") || "none"}`);
+      throw new TypeError(`${call} has no option ${key}; its options are ${knownNames.join(", ") || "none"}`);
     } else if (key === "parameters") {
       // The names of the protocol's parameters have hyphens, which no variable has.
       const variable = listEntries(value ?? {}).find(([each]) => isVariable(removeSigil(each)));

@@ -1,6 +1,7 @@
 // The forms in which the application receives a row of results.
 
-import { bindingToTerm, bindingToValue } from "./terms.js";
+import { readPlainValue } from "./ambiguous_values.js";
+import { bindingToTerm } from "./terms.js";
 
 const BINDING = Symbol("binding"); // the hidden property of a row that holds its terms
 
@@ -13,7 +14,7 @@ const createRow = (binding, convert) =>
 
 /** For each value of the option `rows`, the function that converts a row of SPARQL's JSON results. */
 export const ROW_FORMATS = new Map([
-  ["values", binding => createRow(binding, bindingToValue)],
+  ["values", binding => createRow(binding, readPlainValue)],
   ["terms", binding => createRow(binding, bindingToTerm)],
   ["json", binding => binding],
 ]);

@@ -4,7 +4,7 @@
 // a user's text, so a part that is meant for another template has its own class, Fragment. Fragments are joined before
 // any value is written, because the form of a value depends on its position in the whole text.
 
-import { logMistake } from "./errors.js";
+import { refuseAmbiguousResource, refuseAmbiguousValue } from "./ambiguous_values.js";
 import { EMPTY_LIST, INVALID_IRI_CHARACTER, Iri, serializeTerm } from "./terms.js";
 
 const MAX_RECENT_TEXTS = 100;
@@ -44,7 +44,11 @@ class Fragment {
   toString() {
     const positions = classifyPositions(this.texts);
     const schemes = new Set();
-    const serialize = value => {
+    const isUpdate = (this.texts.join(" ").match(TOKEN) ?? []).some(token => /^(?:INSERT|DELETE)$/i.test(token));
+    const serialize = (value, position) => {
+      // In a query, a plain value is usually a search word or a limit. Only a string in the place of an IRI is refused.
+      if (isUpdate) refuseAmbiguousValue(value);
+      else if (position === "object" || position === "data") refuseAmbiguousResource(value);
       const term = serializeTerm(value);
       // Only an IRI or a datatype ends with this bracket.
       if (term.endsWith(">")) schemes.add(term.slice(term.lastIndexOf("<")).match(/^<([\w.-]+):(?!\/\/)/)?.[1]);
@@ -52,20 +56,22 @@ class Fragment {
     };
     let result = this.texts[0];
     this.values.forEach((value, index) => {
-      const text = serializeValue(value, positions[index], serialize);
+      const text = serializeValue(value, positions[index], each => serialize(each, positions[index]));
       result = appendText(appendText(result, text), this.texts[index + 1]);
     });
-    for (const scheme of schemes) warnIfPrefix(scheme, this.texts);
+    for (const scheme of schemes) refusePrefixAsScheme(scheme, this.texts);
     return result;
   }
 }
 
-/** Log a warning if the scheme of a value's IRI is a standard prefix, or one that the template uses or declares. */
-function warnIfPrefix(scheme, texts) {
+/** Throw a TypeError if the scheme of a value's IRI is a standard prefix, or one that the template uses or declares. */
+function refusePrefixAsScheme(scheme, texts) {
   if (scheme === undefined || SCHEMES_LIKE_PREFIXES.includes(scheme)) return;
   const usesPrefix = token => token.startsWith(`${scheme}:`);
   if (STANDARD_PREFIXES.includes(scheme) || texts.join(" ").match(TOKEN)?.some(usesPrefix)) {
-    logMistake(`a value is sent as the IRI <${scheme}:...>, without expanding the prefix ${scheme}; pass the full IRI`);
+    throw new TypeError(
+      `the prefix ${scheme} is not expanded in a value, which would be <${scheme}:...>: pass the full IRI`,
+    );
   }
 }
 
@@ -122,7 +128,8 @@ const BEFORE_CONDITION = /^(?:FILTER|HAVING|IF|BY|ASC|DESC|[&|!(])$/i;
 
 /**
  * Classify the position of each value in a template: "count", "list" (of IN), "data" (of VALUES), "condition" (of
- * FILTER, HAVING or ORDER BY), "iri", "term", "comment", or "quoted" (inside a string or an IRI).
+ * FILTER, HAVING or ORDER BY), "iri", "object" (of a triple), "term", "comment", or "quoted" (inside a string or an
+ * IRI).
  */
 function classifyPositions(texts) {
   const template = texts.map(text => text.replaceAll("\0", " ")).join("\0");
@@ -156,8 +163,9 @@ function classifyPosition(tokens, index, bracket) {
   const startsCondition = /^[&|!]$/.test(before) || (before === "(" && BEFORE_CONDITION.test(tokens[index - 2]));
   if (bracket === "(" && startsCondition && /^[&|),]$/.test(after)) return "condition";
   // In a triple, only the subject and the predicate are directly followed by another term.
-  const startsTriple = (bracket === "{" || bracket === "[") && STARTS_TERM.test(after);
-  return startsTriple || BEFORE_IRI.test(before) ? "iri" : "term";
+  const isInTriple = bracket === "{" || bracket === "[";
+  if ((isInTriple && STARTS_TERM.test(after)) || BEFORE_IRI.test(before)) return "iri";
+  return isInTriple ? "object" : "term";
 }
 
 function serializeValue(value, position, serialize) {

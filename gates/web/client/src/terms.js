@@ -1,7 +1,5 @@
 // RDF terms, and their conversion from SPARQL's JSON results and to SPARQL's syntax.
 
-import { logMistake } from "./errors.js";
-
 export const XSD = "http://www.w3.org/2001/XMLSchema#";
 export const INVALID_IRI_CHARACTER = /[<>"{}|^`\\\x00-\x20]/;
 const INTEGER_DATATYPE = /#(integer|long|int|short|byte|unsigned\w+|(non)?(positive|negative)Integer)$/i;
@@ -26,7 +24,7 @@ export class Iri {
 /** A literal with an exact lexical form:  new Literal("21.5", { datatype: "xsd:decimal" }) */
 export class Literal {
   constructor(value, { datatype, language, ...others } = {}) {
-    if (Object.keys(others).length > 0) logMistake("Literal ignores all options but { datatype, language }");
+    if (Object.keys(others).length > 0) throw new TypeError("the options of Literal are datatype and language");
     if (language && datatype) throw new TypeError("a literal has a datatype or a language, not both");
     if (language && !/^[a-z]+(-[a-z\d]+)*(--(ltr|rtl))?$/i.test(language)) {
       throw new TypeError(`${JSON.stringify(language)} is not a language tag`);
