@@ -22,7 +22,7 @@ from triplewire.jsap.join_updates import join_update_texts
 from triplewire.jsap.profile import Profile
 
 from .client_credentials import ClientCredentials, create_broker_credentials
-from .prefixed_values import warn_about_prefixed_values
+from .prefixed_values import refuse_prefixed_values
 from .settings import ClientSettings
 
 VariableValues: TypeAlias = Mapping[str, object]
@@ -174,7 +174,7 @@ class JsapRequestBuilder:
     ) -> QueryOrUpdateT:
         namespaces = self.profile.namespaces
         operation = build(name, convert_strings_to_iris(entry.sparql, entry.forced_bindings, values, namespaces))
-        warn_about_prefixed_values(entry.sparql, operation.sparql, namespaces)
+        refuse_prefixed_values(entry.sparql, operation.sparql, namespaces)
         return operation
 
     def _profile_including_query(self, name: str, values: VariableValues) -> Profile:

@@ -1,24 +1,22 @@
-"""The warning about a value such as `Iri("ex:emma")`, which looks like a prefixed name but is sent as <ex:emma>."""
+"""The check for a value such as `Iri("ex:emma")`, which looks like a prefixed name but would be sent as <ex:emma>."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable
 
+from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 from triplewire.jsap.iri_positions import SCHEMES_LIKE_PREFIXES
 from triplewire.jsap.prologue import used_prefixes
 
-from .protocol.broker_warnings import WarningLog
-
 _SCHEME_WITHOUT_HOST = re.compile(r"<([A-Za-z][\w.-]*+):(?!//)")
 _SILENT_SCHEMES = SCHEMES_LIKE_PREFIXES | {"geo", "urn"}
-_warning_log = WarningLog()
 
 
-def warn_about_prefixed_values(sparql: str, bound_sparql: str, declared_prefixes: Iterable[str] = ()) -> None:
-    """Log a warning, once for each prefix, if a value has put an IRI with a prefix as its scheme into a text.
+def refuse_prefixed_values(sparql: str, bound_sparql: str, declared_prefixes: Iterable[str] = ()) -> None:
+    """Raise `ProfileError` if a value has put an IRI with a prefix as its scheme into a text.
 
     Args:
         sparql: The text with its variables.
@@ -33,10 +31,7 @@ def warn_about_prefixed_values(sparql: str, bound_sparql: str, declared_prefixes
     for iri in _find_iris(bound_sparql) - _find_iris(sparql):
         match = _SCHEME_WITHOUT_HOST.match(iri)
         if match is not None and match[1] in schemes:
-            _warning_log.report(
-                f"a value is sent as the IRI <{match[1]}:...>, without expanding the prefix {match[1]}; "
-                "pass the full IRI"
-            )
+            raise ProfileError(iri, f"the prefix {match[1]} is not expanded in a value; pass the full IRI")
 
 
 def _find_iris(sparql: str) -> set[str]:

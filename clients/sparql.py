@@ -37,7 +37,7 @@ from triplewire.jsap.iri_positions import convert_strings_to_iris
 from triplewire.jsap.terms import ForcedBinding
 
 from .history_editor import AsyncHistoryEditor, HistoryEditor
-from .prefixed_values import warn_about_prefixed_values
+from .prefixed_values import refuse_prefixed_values
 from .rows import Row, results_to_rows
 from .settings import ClientSettings
 from .solutions import Solution, solutions_of
@@ -401,7 +401,7 @@ def _bind_values_to_variables(sparql: str, values: VariableValues) -> str:
     check_variable_names(sparql, values)
     bindings = dict.fromkeys(values, ForcedBinding())
     bound_sparql = bind(sparql, bindings, convert_strings_to_iris(sparql, bindings, values, STANDARD_PREFIXES), {})
-    warn_about_prefixed_values(sparql, bound_sparql)
+    refuse_prefixed_values(sparql, bound_sparql)
     return bound_sparql
 
 

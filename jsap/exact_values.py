@@ -88,3 +88,9 @@ class ExactDecimal(ValueWithOriginalLiteral, Decimal):
     """
 
     DATATYPES = frozenset({XSD + "decimal"})
+
+
+class ExactFloat(ValueWithOriginalLiteral, float):
+    """A float read from an xsd:float. It is bound as its original literal, whereas a plain float is an xsd:double."""
+
+    DATATYPES = frozenset({XSD + "float"})

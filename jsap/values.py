@@ -17,7 +17,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 from triplewire.broker.values.namespaces import XSD, XSD_STRING
 from triplewire.broker.values.xsd import INTEGER_DATATYPES
 
-from .exact_values import ExactDate, ExactDateTime, ExactDecimal, ExactDuration, ExactTime
+from .exact_values import ExactDate, ExactDateTime, ExactDecimal, ExactDuration, ExactFloat, ExactTime
 from .lexical import fits_oxigraph_decimal, format_day_time_duration, validate_lexical_form
 
 
@@ -180,7 +180,7 @@ _LITERAL_PARSER_BY_DATATYPE: Final[dict[str, Callable[[str, Literal], Value]]] =
     **dict.fromkeys(INTEGER_DATATYPES, lambda text, _: int(text)),
     XSD + "decimal": _read_decimal,
     XSD + "double": lambda text, _: float(text),
-    XSD + "float": lambda text, _: float(text),
+    XSD + "float": lambda text, term: ExactFloat(text).with_term(term),
     XSD + "boolean": lambda text, _: text in {"true", "1"},
     XSD + "dateTime": _read_datetime,
     XSD + "dateTimeStamp": _read_datetime,

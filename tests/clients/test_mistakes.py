@@ -42,21 +42,27 @@ async def test_ask_returns_a_boolean(app, broker):
         assert await async_app.ask(question, reader=Iri(EX + "bob")) is False
 
 
-def test_iri_whose_scheme_is_a_known_prefix_gets_one_warning(app, broker, caplog):
+def test_iri_whose_scheme_is_a_known_prefix_is_refused(app, broker):
     prologue = "PREFIX geo: <urn:g> PREFIX http: <urn:h> PREFIX loan: <urn:l> PREFIX shelf: <urn:s> "
     for iri in ("urn:a", "mailto:a@example.org", "geo:48,16", EX, "isbn:1"):
         app.ask(prologue + "ASK { <loan:a> ?p ?o, ?text }", o=Iri(iri), text="<loan:b>")
-    assert caplog.messages == []
 
-    with SparqlClient(broker.http) as client:
-        for name in "ab":
-            app.ask(prologue + "ASK { ?s ?p ?o }", o=Iri(f"loan:{name}"))
-            client.ask(prologue + "ASK { FILTER(1 IN (?o)) }", {"o": [NamedNode(f"shelf:{name}")]})
-    assert [re.search(r"<(\w+):", message)[1] for message in caplog.messages] == ["loan", "shelf"]
+    with pytest.raises(ProfileError, match="<loan:b>"):
+        app.ask(prologue + "ASK { ?s ?p ?o }", o=Iri("loan:b"))
+    with SparqlClient(broker.http) as client, pytest.raises(ProfileError, match="<shelf:b>"):
+        client.ask(prologue + "ASK { FILTER(1 IN (?o)) }", {"o": [NamedNode("shelf:b")]})
+
+
+def test_float_from_a_row_goes_back_as_the_same_term(app):
+    app.update('INSERT DATA { <urn:probe> <urn:gain> "0.1"^^xsd:float }')
+    (row,) = app.query("SELECT ?gain { <urn:probe> <urn:gain> ?gain }")
+    assert row.gain == 0.1
+    app.update("DELETE WHERE { <urn:probe> <urn:gain> ?gain }", gain=row.gain)
+    assert not app.ask("ASK { <urn:probe> ?p ?o }")
 
 
 def test_connection_logs_a_mistake_once_although_it_asks_and_subscribes(broker, caplog):
-    mistaken = 'SELECT * { ?book ex:lentTo ?reader FILTER(REGEX(STR(?book), "emma", "u")) }'
+    mistaken = "SELECT * { ?book ex:lentTo ?reader { FILTER(BOUND(?book)) } }"
     for connection_count in (1, 2):
         with connect(broker.http) as connection:
             connection.query(mistaken)
