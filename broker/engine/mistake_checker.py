@@ -15,7 +15,7 @@ from collections.abc import Callable
 from functools import lru_cache
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
-from triplewire.broker.errors import RequestError
+from triplewire.broker.errors import MalformedRequest, RequestError
 from triplewire.broker.sparql.guard import check_query_limits, check_update_limits
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS, contains_any, iter_chunks
 from triplewire.broker.sparql.long_values import remove_values_rows
@@ -55,6 +55,7 @@ class MistakeChecker:
 
         Raises:
             SparqlSyntaxError: The text has a misplaced aggregate.
+            MalformedRequest: It has a REGEX or a REPLACE that never has a value.
         """
         warning = self.try_check_inline(sparql, update=update)
         if warning is None:
@@ -122,6 +123,9 @@ class MistakeChecker:
         if any(mistake.kind is MistakeKind.MISPLACED_AGGREGATE for mistake in mistakes):
             self._check_limits(original, defaults, update=update)
             raise_if_aggregate_is_misplaced(original, defaults, update=update)
+        for mistake in mistakes:
+            if mistake.kind is MistakeKind.INVALID_PATTERN:
+                raise MalformedRequest(mistake.message)
         return join_warnings(mistake.message for mistake in mistakes)
 
     def _remember_skeleton(self, skeleton: str) -> None:

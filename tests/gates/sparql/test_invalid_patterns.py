@@ -1,4 +1,4 @@
-"""Constant patterns and flags that can never work: the warning, and the refusal of an update that would lose values."""
+"""Constant patterns and flags that can never work are refused."""
 
 from urllib.parse import unquote
 
@@ -48,11 +48,11 @@ def get_warning(response):
         ('REGEX(?t, "a"@en)', "not a plain string"),
     ],
 )
-def test_call_that_never_has_a_value_gets_a_warning(client, call, advice):
+def test_call_that_never_has_a_value_is_refused(client, call, advice):
     query = f"SELECT ?x {{ ?s <urn:tag> ?t BIND({call} AS ?x) }}"
     response = client.get("/query", params={"query": query})
-    assert response.json()["results"]["bindings"] == [{}, {}]
-    assert advice in get_warning(response)
+    assert response.status_code == 400
+    assert advice in response.json()["error_description"]
     assert "invalid_pattern" in client.get("/explain", params={"query": query}).text
 
 
@@ -88,14 +88,14 @@ def test_update_that_would_lose_values_is_refused_even_after_a_correct_one_of_it
     assert get_warning(client.post("/update", data={"update": rename('"2", "3"')})) == ""
     response = client.post("/update", data={"update": update})
     assert response.status_code == 400
-    assert "would delete values" in response.text
+    assert "REPLACE never has a value" in response.text
     assert list_tags(client) == ["AHU-1", "TMP-3"]
 
 
-def test_update_that_only_inserts_gets_the_warning_even_after_a_correct_one_of_its_shape(client):
+def test_update_that_only_inserts_is_refused_even_after_a_correct_one_of_its_shape(client):
     template = "INSERT {{ ?s <urn:new> ?n }} WHERE {{ ?s <urn:tag> ?t BIND(REPLACE(?t, {}) AS ?n) }}"
     assert get_warning(client.post("/update", data={"update": template.format('"-", "_"')})) == ""
-    assert "lookbehind" in get_warning(client.post("/update", data={"update": template.format(LOOKBEHIND)}))
+    assert client.post("/update", data={"update": template.format(LOOKBEHIND)}).status_code == 400
 
 
 def test_trigger_that_would_lose_values_is_refused():
