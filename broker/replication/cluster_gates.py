@@ -45,6 +45,7 @@ class RepublishGate:
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Republish this broker's dataset, and respond with the number of its last record."""
         require_post(request)
+        request.url_parameters().refuse_unknown("force")
         force = request.url_parameters().get_single("force") == "true"
         sequence = await asyncio.shield(self._replica.republish(force=force))
         await response.send(200, JSON_CONTENT_TYPE, json.dumps({"sequence": sequence}).encode())

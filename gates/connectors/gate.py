@@ -39,6 +39,7 @@ class ConnectorsGate:
                 document = await self._serve_set_aside_messages(request, name)
             case ["inputs" | "outputs" as section, name]:
                 _require_method(request, "DELETE")
+                request.url_parameters().refuse_unknown()
                 await self._connectors.forget_orphan(ConnectorName(section, name))
                 document = {}
             case _:
@@ -73,6 +74,7 @@ def _read_numbers(request: HttpRequest) -> range:
     """Return the numbers from the parameter `first` to `last`. Raise `MalformedRequest` if either is invalid."""
     bounds = {"first": ALL_NUMBERS[0], "last": ALL_NUMBERS[-1]}
     parameters = request.url_parameters()
+    parameters.refuse_unknown(*bounds)
     for name in bounds:
         if (text := parameters.get_single(name)) is not None:
             if not _NUMBER_PATTERN.fullmatch(text):

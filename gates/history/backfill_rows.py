@@ -39,6 +39,7 @@ _DATETIME_SUFFIX = f'"^^<{XSD}dateTime>'
 _SHORT_FORM = r"true|false|[+-]?(?:[0-9]+(?:\.[0-9]+)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?"
 _TERM_PATTERN = re.compile(rf"{TERM_PATTERN.pattern}|{_SHORT_FORM}")
 _BARE_TERM_PATTERN = re.compile(rf"_:[\w.-]+|{_SHORT_FORM}")
+_LOCAL_TIME_PATTERN = re.compile(r'[T ][0-9:.]+(?:"|$)')
 _IRI_PATTERN = re.compile(r'(?:[A-Za-z][A-Za-z0-9+.-]*://|urn:|mailto:|tag:)[^\x00-\x20<>"{}|\\^`]+')
 
 
@@ -120,6 +121,8 @@ class BackfillParser:
             time_us = read_time(self._parse_term(cell, "time"))
         if time_us is None or not MIN_TIME_US <= time_us < MAX_TIME_US:
             raise ValueError(f"the time must be like 2026-05-04T10:00:00Z, not {cell!r:.100}")
+        if _LOCAL_TIME_PATTERN.search(cell):
+            raise ValueError(f"the time {cell!r:.100} has no zone; add Z for UTC, or an offset such as +02:00")
         return time_us
 
     def _parse_value(self, cell: str) -> Value:

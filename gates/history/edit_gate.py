@@ -42,7 +42,7 @@ from triplewire.gates.sparql.update import WriteExecutor
 
 from .backfill_rows import BackfillParser
 from .csv_terms import StoredTerms
-from .edit_requests import parse_dry_run, plan_deletion, plan_rename, refuse_unknown_parameters
+from .edit_requests import parse_dry_run, plan_deletion, plan_rename
 from .paths import HISTORY_URL_PATH
 
 _T = TypeVar("_T")
@@ -131,7 +131,7 @@ class HistoryEditGate:
 
     async def _undo(self, request: HttpRequest, history: History) -> dict[str, Any]:
         parameters = request.url_parameters()
-        refuse_unknown_parameters(parameters, ["edit"])
+        parameters.refuse_unknown("edit")
         edit_id = parameters.get_single("edit")
         if not edit_id:
             raise MalformedRequest(
@@ -141,11 +141,12 @@ class HistoryEditGate:
         return await self._apply(history, _create_edit(history, request.client_access.rights, EditKind.UNDO, arguments))
 
     async def _list_edits(self, request: HttpRequest, history: History) -> dict[str, Any]:
+        request.url_parameters().refuse_unknown("before")
         before = request.url_parameters().get_single("before")
         return await self._run(lambda: list_edits(history, self._timeout_s, before))
 
     async def _backfill(self, request: HttpRequest, history: History) -> dict[str, Any]:
-        refuse_unknown_parameters(request.url_parameters(), [])
+        request.url_parameters().refuse_unknown()
         if request.media_type not in {_TSV_MEDIA_TYPE, _CSV_MEDIA_TYPE}:
             raise UnsupportedMediaType(f"the points must be {_TSV_MEDIA_TYPE} or {_CSV_MEDIA_TYPE}")
         body, is_csv = await request.read_body(), request.media_type == _CSV_MEDIA_TYPE

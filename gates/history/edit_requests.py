@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from pyoxigraph import Literal, NamedNode, RdfFormat, parse
@@ -18,13 +18,6 @@ from triplewire.gates.http.parameters import UrlParameters
 from .parameters import parse_choice, parse_key_terms, parse_selection
 
 
-def refuse_unknown_parameters(parameters: UrlParameters, names: Collection[str]) -> None:
-    """Raise `MalformedRequest` for any other parameter, because to ignore one could change too many points."""
-    for name, _ in parameters.pairs:
-        if name not in names:
-            raise MalformedRequest(f"the parameter {name!r:.100} is unknown; there are {', '.join(names) or 'none'}")
-
-
 def parse_dry_run(parameters: UrlParameters) -> bool:
     """Return whether the request asks only for the counts."""
     return parse_choice(parameters, "dry_run", ["true", "false"]) == "true"
@@ -32,8 +25,8 @@ def parse_dry_run(parameters: UrlParameters) -> bool:
 
 def plan_deletion(history: History, parameters: UrlParameters, deadline: ReadDeadline) -> dict[str, Any]:
     """Return the arguments of the edit that deletes the selected points."""
-    selectors = [*_list_key_parameters(history), "from", "to"]
-    refuse_unknown_parameters(parameters, [*selectors, "timezone", "above", "below", "dry_run"])
+    selectors = [*list_key_parameters(history), "from", "to"]
+    parameters.refuse_unknown(*selectors, "timezone", "above", "below", "dry_run")
     if not any(name in parameters for name in selectors):
         raise MalformedRequest("a deletion needs the parameter key, from or to")
     above, below = _parse_number(parameters, "above"), _parse_number(parameters, "below")
@@ -48,8 +41,8 @@ def plan_deletion(history: History, parameters: UrlParameters, deadline: ReadDea
 
 def plan_rename(history: History, parameters: UrlParameters, deadline: ReadDeadline) -> list[tuple[str, str]]:
     """Return each selected key with its new key. Raise `NotFound` if no key with points is selected."""
-    names = _list_key_parameters(history)
-    refuse_unknown_parameters(parameters, [*names, *(f"new_{name}" for name in names), "dry_run"])
+    names = list_key_parameters(history)
+    parameters.refuse_unknown(*names, *(f"new_{name}" for name in names), "dry_run")
     key_terms = parse_selection(parameters, history.definition.key_variables).key_terms
     new_terms: dict[int, KeyTerm] = {}
     for index, name in enumerate(names):
@@ -69,7 +62,8 @@ def plan_rename(history: History, parameters: UrlParameters, deadline: ReadDeadl
     return pairs
 
 
-def _list_key_parameters(history: History) -> list[str]:
+def list_key_parameters(history: History) -> list[str]:
+    """Return the names of the parameters that select the keys of a history."""
     return ["key", *(f"key_{variable}" for variable in history.definition.key_variables)]
 
 

@@ -34,12 +34,17 @@ from triplewire.gates.http.response import (
 )
 from triplewire.gates.sparql.query import await_unless_disconnected
 
+from .edit_requests import list_key_parameters
 from .keys_query import evaluate_keys_query
 from .parameters import choose_format, format_page_start, format_periods, parse_key_terms, parse_selection
 from .paths import read_history_name
 from .read_threads import ReadThreads
 
 _NO_STORE_HEADER = ("Cache-Control", "no-store")
+_READ_PARAMETERS = (
+    *("keys", "combine", "from", "to", "last", "at", "every", "align", "closed", "aggregates", "fill", "max_hold"),
+    *("restarts", "timezone", "order", "format", "limit", "page", "after"),
+)
 
 
 class HistoryGate:
@@ -68,6 +73,7 @@ class HistoryGate:
         parameters = await _read_parameters(request)
         with request.reserve_client_quota("queries"):
             if name is None:
+                parameters.refuse_unknown("key")
                 terms = parse_key_terms("key", parameters.get_all("key"))
                 reading = self._threads.run(partial(_list_histories, histories.values(), terms))
             else:
@@ -78,6 +84,7 @@ class HistoryGate:
         self, history: History, parameters: UrlParameters, request: HttpRequest
     ) -> UnencodedHttpReply:
         definition = history.definition
+        parameters.refuse_unknown(*list_key_parameters(history), *_READ_PARAMETERS)
         selection = parse_selection(parameters, definition.key_variables, definition.max_hold_us, definition.restarts)
         format_ = choose_format(parameters, request.header("accept"))
         keys_tsv = None
@@ -100,7 +107,7 @@ async def _read_parameters(request: HttpRequest) -> UrlParameters:
         return parameters
     if request.media_type != FORM_MEDIA_TYPE:
         raise UnsupportedMediaType(f"the parameters of a read must be sent as {FORM_MEDIA_TYPE}")
-    return UrlParameters(parameters.pairs + (await request.read_form()).pairs)
+    return parameters + await request.read_form()
 
 
 def _list_histories(

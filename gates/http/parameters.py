@@ -8,7 +8,9 @@ get the GIL while it is busy.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import Any
 from urllib.parse import parse_qsl, unquote_to_bytes
 
 from triplewire.broker.errors import MalformedRequest
@@ -43,6 +45,11 @@ class UrlParameters:
             raise MalformedRequest(f"the parameters of {source} are not UTF-8") from error
         except ValueError as error:
             raise _too_many_parameters_error(source) from error
+
+    @classmethod
+    def from_scope(cls, scope: Mapping[str, Any]) -> UrlParameters:
+        """Parse the URL's parameters in an ASGI scope. Raises like `parse`."""
+        return cls.parse(scope.get("query_string", b""), "the URL")
 
     @classmethod
     async def parse_in_chunks(cls, data: bytes, source: str) -> UrlParameters:
@@ -80,6 +87,24 @@ class UrlParameters:
         if len(values) > 1:
             raise MalformedRequest(f"the parameter {name} is given {len(values)} times; it is allowed only once")
         return values[0] if values else None
+
+    def refuse_unknown(self, *names: str) -> None:
+        """Raise `MalformedRequest` for a parameter that is not one of `names`.
+
+        To ignore a misspelled parameter would answer another question. The broker's own routes therefore call this,
+        whereas those of standard protocols tolerate what other tools send.
+        """
+        for name, _ in self.pairs:
+            if name not in names:
+                known = f"the parameters here are {', '.join(names)}" if names else "this request has no parameters"
+                raise MalformedRequest(f"the parameter {name!r:.100} is unknown; {known}")
+
+    def __add__(self, other: UrlParameters) -> UrlParameters:
+        return UrlParameters(self.pairs + other.pairs) if other.pairs else self
+
+    def select(self, *names: str) -> UrlParameters:
+        """Return only the parameters that have one of these names."""
+        return UrlParameters(tuple(pair for pair in self.pairs if pair[0] in names)) if self.pairs else self
 
     def __contains__(self, name: str) -> bool:
         return bool(self.get_all(name))

@@ -17,6 +17,7 @@ from triplewire.broker.security.invitations import Invitation
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.registration import NAME_RULE, is_valid_name
 from triplewire.broker.security.roles import Role
+from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.router import require_token_scope
 
 from .endpoints import get_form_field, has_owner_key, read_form
@@ -47,6 +48,8 @@ class InvitationEndpoints:
         administrator = self._authorize(request)
         server = self._server
         form = await read_form(request, server.components.body_timeout_s)
+        UrlParameters.from_scope(request.scope).refuse_unknown()
+        form.refuse_unknown("name", "role", "expires_in")
         name = _validate_name(get_form_field(form, "name"))
         role = _parse_role(get_form_field(form, "role"))
         expires_at = int(time.time()) + _parse_lifetime(get_form_field(form, "expires_in"))
@@ -68,12 +71,14 @@ class InvitationEndpoints:
     async def list_invitations(self, request: Request) -> Response:
         """List the invitations by name. A `state` is `open`, `accepted`, `expired` or `revoked`."""
         self._authorize(request)
+        UrlParameters.from_scope(request.scope).refuse_unknown()
         await self._server.catch_up()
         return build_json_response({"invitations": await self._server.database_thread_pool.run(self._describe_all)})
 
     async def revoke_invitation(self, request: Request) -> Response:
         """Revoke the invitation of the parameter `name`, with its link, session, tokens and subscriptions."""
         administrator = self._authorize(request)
+        UrlParameters.from_scope(request.scope).refuse_unknown("name")
         name = request.query_params.get("name")  # an earlier version accepted names that are too long now
         if not name:
             raise MalformedRequest("the parameter name is missing")

@@ -18,6 +18,7 @@ from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.token_authority import TokenAuthority
 from triplewire.broker.wire.address_proof import ADDRESS_URL_PATH
 from triplewire.gates.http.logins import SECURE_URL_PATH_PREFIX
+from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.router import require_token_scope
 
 from .addresses import AddressEndpoints, refuse_at_follower
@@ -72,6 +73,7 @@ class OAuthAdministration:
     async def list(self, request: Request) -> Response:
         """List up to 1000 clients, ordered by ID. To get the next page, pass the value of `next` as `after`."""
         require_token_scope(request.scope, Scope.ADMIN)
+        UrlParameters.from_scope(request.scope).refuse_unknown("after")
         after = request.query_params.get("after", "")
         clients = await self._server.database_thread_pool.run(
             self._server_components.client_database.list_clients, after, _CLIENTS_PER_PAGE
@@ -82,6 +84,7 @@ class OAuthAdministration:
     async def revoke(self, request: Request) -> Response:
         """Revoke a client and its tokens, or only the token `jti`. With `readmit=true`, it may register again."""
         administrator = require_token_scope(request.scope, Scope.ADMIN).client_id
+        UrlParameters.from_scope(request.scope).refuse_unknown("jti", "readmit")
         await self._server.catch_up()
         client_id = request.path_params["client_id"]
         jti = request.query_params.get("jti")
@@ -98,6 +101,7 @@ class OAuthAdministration:
     async def rotate(self, request: Request) -> Response:
         """Start signing with a new key. The old keys remain valid until the tokens that they signed have expired."""
         administrator = require_token_scope(request.scope, Scope.ADMIN).client_id
+        UrlParameters.from_scope(request.scope).refuse_unknown()
         key = await self._server.change_thread_pool.run(self._server_components.signing_key_store.rotate)
         log.info("%r rotated the signing key: %s", administrator, key.kid)
         return build_json_response({"kid": key.kid}, 201)

@@ -70,7 +70,7 @@ class ExplainGate:
         Raises:
             BrokerError: The request is not a valid query request, or the query is too complex.
         """
-        query = await read_query(request)
+        query = await read_query(request, other_parameters=())
         with request.reserve_client_quota("queries"):
             explanation = await self._explain_query(query)
         await response.send(200, "application/json", json.dumps(explanation, ensure_ascii=False).encode())

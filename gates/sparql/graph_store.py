@@ -124,6 +124,9 @@ class GraphStoreGate:
             )
         request.client_access.require_scope(Scope.QUERY if request.method in {"GET", "HEAD"} else Scope.UPDATE)
         names_graph, graph = self._identify_target_graph(request)
+        if not names_graph and request.method != "POST":
+            # This is no request of the protocol. With a misspelled `graph`, a PUT would replace the whole dataset.
+            request.url_parameters().refuse_unknown("graph", "default", "export", "format", "idempotency-key")
         if request.method in {"GET", "HEAD"}:
             if names_graph:
                 await self._send_graph(request, response, graph)

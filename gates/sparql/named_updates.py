@@ -16,6 +16,7 @@ from .update import UpdateGate
 
 METHODS = ("GET", "POST", "OPTIONS")
 _MEDIA_TYPE = "application/json"
+_PARAMETERS = ("quads", "receipt", "idempotency-key")
 
 
 class NamedUpdateGate:
@@ -28,6 +29,7 @@ class NamedUpdateGate:
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Run the named update for POST, or list its variables for GET. Raise `BrokerError` if that fails."""
         named_update = self._named_updates.find(_read_name(request), request.client_access)  # before the body is read
+        request.url_parameters().refuse_unknown(*_PARAMETERS)
         if request.method == "GET":
             signature = {"variables": named_update.variables}
             if named_update.optional_variables:
@@ -50,6 +52,7 @@ class NamedUpdateGate:
         apply = self._update_gate.create_fast_path_applier(request)
         if apply is None or request.media_type != _MEDIA_TYPE:
             return None
+        request.url_parameters().refuse_unknown(*_PARAMETERS)
         name = _read_name(request)
         return FastPathOperation(
             None, lambda body, access, may_queue: apply(NamedCall(name, request.decode_body(body)), access, may_queue)

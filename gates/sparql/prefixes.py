@@ -29,6 +29,7 @@ class PrefixesGate:
         """
         if request.method not in METHODS:
             raise MethodNotAllowed(f"{request.method} is not allowed for {PREFIXES_URL_PATH}", allowed_methods=METHODS)
+        request.url_parameters().refuse_unknown()
         prefixes = self._get_prefixes()
         access = request.client_access
         if access.is_anonymous and not (Scope.QUERY in access.scopes and access.rights.readable_graphs is None):

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from functools import lru_cache, partial
 from typing import Any, Protocol, TypeVar
 
@@ -51,6 +51,7 @@ _ResultT = TypeVar("_ResultT")
 
 SPARQL_QUERY_MEDIA_TYPE = "application/sparql-query"
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
+_GRAPH_PARAMETERS = ("default-graph-uri", "named-graph-uri")
 _DISCONNECT_CHECK_DELAY_S = 0.05
 _SUCCESS_LOG_FORMAT = "query ok %.1fms"
 _VARY_ACCEPT_HEADERS = (("Vary", "Accept"),)
@@ -102,7 +103,7 @@ class QueryGate:
 
     async def serve_form_post(self, form: UrlParameters, request: HttpRequest, response: HttpResponse) -> None:
         """Serve the query in a form that has already been read. Raises like `serve`."""
-        query = query_from_parameters(form, request.client_access)
+        query = _query_from_form(form, request.url_parameters(), request.client_access)
         await self.serve_query(request, response, query, format_names=form.get_all(FORMAT_PARAMETER) or None)
 
     def create_fast_path_operation(self, request: HttpRequest) -> FastPathOperation | None:
@@ -308,7 +309,7 @@ def _create_query_body_parser(request: HttpRequest) -> Callable[[bytes, Access],
 
     def parse_form(body: bytes, access: Access) -> Query | None:
         form = request.parse_form(body)
-        return None if _requests_other_than_json(form) else query_from_parameters(form, access)
+        return None if _requests_other_than_json(form) else _query_from_form(form, url_parameters, access)
 
     url_parameters = request.url_parameters()
     if _requests_other_than_json(url_parameters):
@@ -328,15 +329,23 @@ def _create_query_body_parser(request: HttpRequest) -> Callable[[bytes, Access],
     return None
 
 
-async def read_query(request: HttpRequest) -> Query:
+async def read_query(request: HttpRequest, other_parameters: Sequence[str] | None = None) -> Query:
     """Read the query of a request, restricted to the graphs that the client may read.
+
+    A route of the broker's own lists its `other_parameters`, and any further ones are then refused.
 
     Raises:
         MethodNotAllowed: The method is not GET, HEAD or POST.
         UnsupportedMediaType: The body is neither a query nor a form.
         MalformedRequest: The request does not contain exactly one query.
     """
-    url_parameters = request.url_parameters()
+
+    def check(parameters: UrlParameters) -> UrlParameters:
+        if other_parameters is not None:
+            parameters.refuse_unknown("query", *_GRAPH_PARAMETERS, *other_parameters)
+        return parameters
+
+    url_parameters = check(request.url_parameters())
     if request.method in {"GET", "HEAD"}:
         return query_from_parameters(url_parameters, request.client_access)
     if request.method != "POST":
@@ -345,7 +354,7 @@ async def read_query(request: HttpRequest) -> Query:
     if request.media_type == SPARQL_QUERY_MEDIA_TYPE:
         return _build_query(await request.read_text(), url_parameters, request.client_access)
     if request.media_type == FORM_MEDIA_TYPE:
-        return query_from_parameters(await request.read_form(), request.client_access)
+        return _query_from_form(check(await request.read_form()), url_parameters, request.client_access)
     raise UnsupportedMediaType(
         f"a query is posted as {SPARQL_QUERY_MEDIA_TYPE} or {FORM_MEDIA_TYPE}, "
         f"not as {request.media_type or 'nothing'!s:.100}"
@@ -363,6 +372,11 @@ def query_from_parameters(parameters: UrlParameters, access: Access) -> Query:
         hint = "; update belongs on the update path" if "update" in parameters else ""
         raise MalformedRequest(f"the parameter query is missing{hint}")
     return _build_query(sparql, parameters, access)
+
+
+def _query_from_form(form: UrlParameters, url_parameters: UrlParameters, access: Access) -> Query:
+    """Build the query in a form. The graphs in the URL count too, as they do for a query in the body."""
+    return query_from_parameters(form + url_parameters.select(*_GRAPH_PARAMETERS), access)
 
 
 def _build_query(sparql: str, parameters: UrlParameters, access: Access) -> Query:

@@ -127,7 +127,7 @@ class UpdateGate:
 
     async def serve_form_post(self, form: UrlParameters, request: HttpRequest, response: HttpResponse) -> None:
         """Apply the update in a form that has already been read, and respond like `serve`."""
-        await self.serve_update(_read_form(form, request.client_access), request, response)
+        await self.serve_update(_read_form(form + _read_url_graphs(request), request.client_access), request, response)
 
     async def serve_update(self, write: Update | NamedCall, request: HttpRequest, response: HttpResponse) -> None:
         """Apply an update or a call that has already been read, and respond like `serve`."""
@@ -142,14 +142,15 @@ class UpdateGate:
         if apply is None:
             return None
         is_form = request.media_type == FORM_MEDIA_TYPE
-        using_graphs, using_named_graphs = _get_using_graphs(request.url_parameters())
+        url_graphs = _read_url_graphs(request)
+        using_graphs, using_named_graphs = _get_using_graphs(url_graphs)
 
         def execute(
             body: bytes, access: Access, may_queue: bool
         ) -> UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None:
             if is_form:
                 access.require_any_update()
-                return apply(_read_form(request.parse_form(body), access), access, may_queue)
+                return apply(_read_form(request.parse_form(body) + url_graphs, access), access, may_queue)
             sparql = request.decode_body(body).removeprefix(BOM)
             update = Update(sparql, using_graphs, using_named_graphs, access.rights, author=access.author)
             return apply(update, access, may_queue)
@@ -260,6 +261,11 @@ class UpdateGate:
         return write
 
     def _read_response_options(self, request: HttpRequest) -> _ResponseOptions:
+        if request.header("if-match") not in {None, "*"}:
+            raise MalformedRequest(
+                "an update cannot be conditional on If-Match; put the expected values into its WHERE clause, "
+                "or use the Graph Store Protocol"
+            )
         preferences = request.header("prefer")
         wants_receipt = request.url_parameters().get_single("receipt") == "true" or (
             preferences is not None and _RECEIPT_PREFERENCE.search(preferences)
@@ -373,7 +379,7 @@ async def read_update(request: HttpRequest) -> Update:
     if request.media_type == SPARQL_UPDATE:
         return _build_update(await request.read_text(), request.url_parameters(), request.client_access)
     if request.media_type == FORM_MEDIA_TYPE:
-        return update_from_form(await request.read_form(), request.client_access)
+        return update_from_form(await request.read_form() + _read_url_graphs(request), request.client_access)
     raise UnsupportedMediaType(
         f"an update is posted as {SPARQL_UPDATE} or {FORM_MEDIA_TYPE}, not as {request.media_type or 'nothing'!s:.100}"
     )
@@ -417,6 +423,11 @@ def update_from_form(form: UrlParameters, access: Access) -> Update:
 
 def _build_update(sparql: str, parameters: UrlParameters, access: Access) -> Update:
     return Update(sparql.removeprefix(BOM), *_get_using_graphs(parameters), access.rights, author=access.author)
+
+
+def _read_url_graphs(request: HttpRequest) -> UrlParameters:
+    """Return the parameters of the URL that select graphs. They also count for an update in a form."""
+    return request.url_parameters().select("using-graph-uri", "using-named-graph-uri")
 
 
 def _get_using_graphs(parameters: UrlParameters) -> tuple[tuple[str, ...], tuple[str, ...]]:

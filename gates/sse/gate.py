@@ -89,7 +89,7 @@ class ServerSentEventsGate:
         if not is_accepted(accept, EVENT_STREAM_MEDIA_TYPE):
             raise NotAcceptable("subscribe here with a WebSocket, or with Accept: text/event-stream and ?query=...")
         request.client_access.require_scope(Scope.SUBSCRIBE)
-        query = await read_query(request)
+        query = await read_query(request, other_parameters=("alias", "last-event-id"))
         with request.reserve_client_quota("subscriptions"), _reserve_anonymous_socket(request):
             await refuse_anonymous_remote_access(query.sparql, request.client_access, self._scheduler.sparql_config)
             await self._run_subscription(query, request, response)

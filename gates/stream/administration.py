@@ -13,6 +13,7 @@ from triplewire.broker.config import StreamConfig, build_section
 from triplewire.broker.errors import ConfigError, MalformedRequest
 from triplewire.broker.rights import Scope
 from triplewire.broker.wire.depth import parse_untrusted_json
+from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.router import require_token_scope
 from triplewire.gates.http.starlette_body import read_starlette_body
 from triplewire.gates.oauth.responses import build_json_response, with_error_responses
@@ -81,6 +82,7 @@ class StreamAdministration:
     async def directory(self, request: Request) -> Response:
         """List the streams, as an HTML page for browsers and otherwise as JSON-LD (DCAT)."""
         access = require_token_scope(request.scope, Scope.SUBSCRIBE)
+        UrlParameters.from_scope(request.scope).refuse_unknown()
         body, media_type = self._stream_list_renderer.render(
             # Without a stream port, the links lead to this port, whose 404 explains that.
             self._build_stream_port_url(request.url.hostname, request.url.scheme)
@@ -104,6 +106,7 @@ class StreamAdministration:
         The body has `name` and the settings of [streams.NAME].
         """
         access = require_token_scope(request.scope, Scope.ADMIN)
+        UrlParameters.from_scope(request.scope).refuse_unknown()
         body = await read_starlette_body(request, _MAX_STREAM_DEFINITION_BYTES, self._body_timeout_s)
         name, config = _parse_stream_definition(body.decode("utf-8", "replace"))
         self._hub.add_stream(name, config)
@@ -114,6 +117,7 @@ class StreamAdministration:
     async def remove(self, request: Request) -> Response:
         """Remove a stream. A stream that is defined in the settings returns at the next start."""
         access = require_token_scope(request.scope, Scope.ADMIN)
+        UrlParameters.from_scope(request.scope).refuse_unknown()
         name = request.path_params["name"]
         await self._hub.remove_stream(name)
         log.info("%r removed stream %.100s", access.client_id, name)

@@ -18,7 +18,9 @@ from triplewire.broker.errors import MalformedRequest, NotFound, Unauthorized
 from triplewire.broker.wire.media import bare_media_type, names_media_type
 from triplewire.broker.wire.positions import POSITION_PREFIX
 from triplewire.gates.bearer import parse_bearer_token
+from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.request import ClientDisconnected
+from triplewire.gates.stream.filters.filters import FILTER_PARAMETER_NAMES
 from triplewire.gates.stream.formats import LDJSON_FORMAT, SSE_FORMAT, ZTREAMY_WIRE_FORMAT, StreamFormat
 
 READ_METHODS = ("GET", "HEAD", "OPTIONS")
@@ -33,18 +35,10 @@ ALLOWED_METHODS_BY_ENDPOINT = {
     "publish-cont": WRITE_METHODS,
 }
 _ACCESS_TOKEN_PARAMETER = "access_token"  # noqa: S105 - a parameter name
-_NON_FILTER_QUERY_PARAMETERS = frozenset(
-    {
-        "last-seen",
-        "overlap",
-        "away",
-        "past-events-limit",
-        "non-blocking",
-        "gap-event",
-        "positions",
-        "newest-seen",
-        _ACCESS_TOKEN_PARAMETER,
-    }
+_NON_FILTER_QUERY_PARAMETERS = (
+    *("last-seen", "overlap", "away", "past-events-limit", "non-blocking", "gap-event", "positions", "newest-seen"),
+    _ACCESS_TOKEN_PARAMETER,
+    *("region", "avoid"),  # for a tracker, which a consumer addresses like any other server
 )
 _MAX_QUERY_PARAMETERS = 100
 _PAST_EVENTS_LIMIT_PATTERN = re.compile(r"[0-9]{1,9}", re.ASCII)
@@ -122,6 +116,16 @@ class StreamRequest:
         except ValueError as error:
             raise MalformedRequest(f"the URL has more than {_MAX_QUERY_PARAMETERS} parameters") from error
         return tuple(pairs)
+
+    def check_parameters(self) -> None:
+        """Raise `MalformedRequest` for an unknown parameter or an empty filter, which would select other events."""
+        if not self.query:
+            return
+        names = () if self.method == "POST" else (*FILTER_PARAMETER_NAMES, *_NON_FILTER_QUERY_PARAMETERS)
+        UrlParameters(self.query_parameters()).refuse_unknown(*names)
+        for name, value in self.filter_parameters():
+            if not value:
+                raise MalformedRequest(f"the filter {name} is empty; leave it out to receive all events")
 
     def filter_parameters(self) -> tuple[tuple[str, str], ...]:
         """Return the query parameters that may be event filters: all but those for replay, polling and the token."""

@@ -28,5 +28,6 @@ class AlarmRulesGate:
         """Respond with the counts of each rule. Raise `MethodNotAllowed` for other methods than GET and HEAD."""
         if request.method not in METHODS:
             raise MethodNotAllowed(f"{request.method} is not allowed for {ALARMS_URL_PATH}", allowed_methods=METHODS)
+        request.url_parameters().refuse_unknown()
         body = json.dumps({"rules": await self._count_alarms(request.client_access.rights)}).encode()
         await response.send(200, JSON_CONTENT_TYPE, body, [("Cache-Control", "no-store")])

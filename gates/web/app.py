@@ -13,13 +13,15 @@ from importlib.metadata import version
 from importlib.resources import files
 from typing import Any
 
-from fastapi import APIRouter, FastAPI, Request
+from fastapi import APIRouter, Depends, FastAPI, Request
 from fastapi.responses import JSONResponse, Response
 from starlette.exceptions import HTTPException
 
 from triplewire.broker.config import MapConfig, PathsConfig
+from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.model import SubscriberId
 from triplewire.broker.rights import Access, Rights, Scope
+from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.router import CLIENT_ACCESS_ASGI_KEY
 from triplewire.gates.stream.requests import ALLOWED_METHODS_BY_ENDPOINT
 
@@ -97,7 +99,7 @@ def create_application(
         body = await _build_health_report(health(), access, count_alarms)
         return JSONResponse(body, 503 if body["status"] == "stuck" else 200)
 
-    @app.api_route("/subscriptions", methods=["GET", "HEAD"])
+    @app.api_route("/subscriptions", methods=["GET", "HEAD"], dependencies=[Depends(_refuse_parameters)])
     async def list_subscriptions() -> JSONResponse:
         """List the queries of the active subscriptions, and how the results of each are kept up to date."""
         subscriptions = [
@@ -105,7 +107,7 @@ def create_application(
         ]
         return JSONResponse({"subscriptions": subscriptions})
 
-    @app.api_route("/units", methods=["GET", "HEAD"])
+    @app.api_route("/units", methods=["GET", "HEAD"], dependencies=[Depends(_refuse_parameters)])
     async def list_units() -> JSONResponse:
         """List the active subscriptions with the older field names."""
         return JSONResponse({"units": units()})
@@ -135,6 +137,14 @@ def create_application(
         return JSONResponse(body, error.status_code, headers=error.headers)
 
     return app
+
+
+async def _refuse_parameters(request: Request) -> None:
+    """Respond with 400 if the URL of a route without parameters has any."""
+    try:
+        UrlParameters.from_scope(request.scope).refuse_unknown()
+    except MalformedRequest as error:
+        raise HTTPException(400, error.description) from error
 
 
 async def _build_health_report(
@@ -170,7 +180,7 @@ def create_monitoring_routes(
     count_subscriptions: Callable[[SubscriberId], int],
 ) -> APIRouter:
     """Create the routes /alerts, /errors and /connections, which require the scope admin."""
-    router = APIRouter()
+    router = APIRouter(dependencies=[Depends(_refuse_parameters)])
 
     @router.get("/alerts")
     async def list_alerts() -> JSONResponse:
@@ -205,7 +215,7 @@ def create_monitoring_routes(
 
 def create_trigger_routes(describe_triggers: Callable[[Rights], list[dict[str, Any]]]) -> APIRouter:
     """Create the route /triggers, which requires the scope admin."""
-    router = APIRouter()
+    router = APIRouter(dependencies=[Depends(_refuse_parameters)])
 
     @router.get("/triggers")
     async def list_triggers(request: Request) -> JSONResponse:

@@ -129,6 +129,7 @@ def _parse_request_head(request: HttpRequest) -> tuple[str, dict[str, Any]]:
     if (length := request.header("content-length") or "").isdigit():
         _check_size(int(length))
     parameters = request.url_parameters()
+    parameters.refuse_unknown("name", "corrections", "updates")
     name = parameters.get_single("name") or "data.csv"
     if _INVALID_FILE_NAME_REGEX.search(name) or len(name.encode()) > _MAX_FILE_NAME_BYTES:
         raise MalformedRequest(f"name must be the name of a file, without a folder, not {name!r:.100}")

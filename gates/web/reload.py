@@ -17,6 +17,7 @@ from triplewire.broker.errors import BrokerError, Conflict, Forbidden
 from triplewire.broker.rights import Scope
 from triplewire.broker.runtime.loopback import is_loopback
 from triplewire.broker.wire.reload import CLIENT_PORT_HEADER, RELOAD_URL_PATH
+from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.router import require_token_scope
 
 _BROWSER_AND_PROXY_HEADERS = ("origin", "sec-fetch-site", "forwarded", "via", "x-forwarded-for", "x-real-ip")
@@ -42,6 +43,7 @@ def create_reload_routes(reload: ReloadFunction, is_owner: Callable[[Request], b
                 _require_local_program(request)
             elif not is_owner(request):
                 require_token_scope(request.scope, Scope.ADMIN)
+            UrlParameters.from_scope(request.scope).refuse_unknown("dry_run", "yes")
             parameters = request.query_params
             report = await reload(
                 is_dry_run=parameters.get("dry_run", "false") != "false", is_confirmed=parameters.get("yes") == "true"

@@ -32,6 +32,7 @@ class WhoamiGate:
         """
         if request.method not in METHODS:
             raise MethodNotAllowed(f"{request.method} is not allowed for {WHOAMI_URL_PATH}", allowed_methods=METHODS)
+        request.url_parameters().refuse_unknown()
         access = request.client_access
         name, authenticated_by = self._identify(access)
         description = {

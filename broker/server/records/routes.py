@@ -21,6 +21,7 @@ class _LazyGate:
         self._gate: HttpPathHandler | None = None
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
+        request.url_parameters().refuse_unknown()
         if self._gate is None:
             gate = await asyncio.to_thread(self._create_gate)
             self._gate = self._gate or gate  # another request may have been faster

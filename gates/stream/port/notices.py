@@ -1,4 +1,4 @@
-"""Notices about what a client could not otherwise see: ignored parameters, dropped events and missed events.
+"""Notices about what a client could not otherwise see: dropped events and missed events.
 
 They are response headers, which Ztreamy's clients ignore. Browsers cannot read the headers of an `EventSource` or a
 `WebSocket`, so they can ask for an event instead.
@@ -6,9 +6,6 @@ They are response headers, which Ztreamy's clients ignore. Browsers cannot read 
 
 from __future__ import annotations
 
-import logging
-import math
-import time
 from typing import TypeAlias
 from urllib.parse import quote
 
@@ -17,50 +14,14 @@ from triplewire.broker.wire.positions import create_history_gap_event
 from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 from triplewire.gates.stream.fanout.fanout import ResponseEncoding
 from triplewire.gates.stream.feed import Feed
-from triplewire.gates.stream.filters.filters import FILTER_PARAMETER_NAMES
 from triplewire.gates.stream.formats import SSE_FORMAT, create_position_event
 from triplewire.gates.stream.requests import StreamRequest
 from triplewire.gates.stream.responses import encode_http_chunk
-
-log = logging.getLogger("triplewire.gates.stream")
 
 Notices: TypeAlias = tuple[tuple[str, str], ...]  # header names and values
 
 # Proxies refuse responses with long headers.
 _MAX_HEADER_VALUE_CHARS = 512
-_LOG_PERIOD_S = 60.0
-_MAX_WARNINGS_PER_PERIOD = 20
-
-
-class IgnoredParameterReporter:
-    """Reporter of URL parameters that have no effect. It logs the same names at most once a minute."""
-
-    def __init__(self) -> None:
-        self._logged_names: set[str] = set()
-        self._period_started_at = -math.inf
-
-    def report(self, request: StreamRequest) -> Notices:
-        """Log a request's unknown parameters and empty filters, and return the header that names them, if any."""
-        if not request.query:
-            return ()
-        if request.method == "POST":  # Publishing has no parameters.
-            ignored = request.query_parameters()
-        else:
-            ignored = tuple(
-                (name, value)
-                for name, value in request.filter_parameters()
-                if name not in FILTER_PARAMETER_NAMES or not value
-            )
-        if not ignored:
-            return ()
-        names = ", ".join(quote(name, safe="") for name in dict(ignored))[:_MAX_HEADER_VALUE_CHARS]
-        if (now := time.monotonic()) - self._period_started_at >= _LOG_PERIOD_S:
-            self._period_started_at = now
-            self._logged_names.clear()
-        if names not in self._logged_names and len(self._logged_names) < _MAX_WARNINGS_PER_PERIOD:
-            self._logged_names.add(names)
-            log.warning("%s %.200s: ignoring unknown or empty parameters: %s", request.method, request.path, names)
-        return (("Triplewire-Ignored-Parameters", names),)
 
 
 def build_duplicate_notices(dropped_count: int) -> Notices:

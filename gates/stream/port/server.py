@@ -52,7 +52,6 @@ from .connections import ConnectionRegistry, bind_sockets
 from .consumer_registry import ConsumerRegistry, ConsumerTokenExpiryMonitor
 from .delivery_mode import DeliveryMode, build_response_head, choose_delivery_mode
 from .notices import (
-    IgnoredParameterReporter,
     build_duplicate_notices,
     build_history_notices,
     build_position_notices,
@@ -110,7 +109,6 @@ class StreamServer:
         self._consumers = ConsumerRegistry(config, self._token_expiry_monitor)
         self._remove_rights_change_listener: Callable[[], None] | None = None
         self._token_revalidation_task: asyncio.Task[None] | None = None
-        self._ignored_parameters = IgnoredParameterReporter()
         self._is_closing = False
 
     @property
@@ -277,10 +275,10 @@ class StreamServer:
         if request.method not in allowed_methods:
             raise MethodNotAllowed(f"{request.method} is not allowed for this path", allowed_methods=allowed_methods)
         access = await self._authenticate(request)
+        request.check_parameters()
         if target.endpoint in _READ_ENDPOINTS:
             return await self._handle_stream_read_request(connection, request, access)
         feed = self._feed_for_publishing(access, target)
-        notices = self._ignored_parameters.report(request)
         meter = RequestBodyQuotaMeter(self._quota_accounts, access.client_id, connection, body)
         try:
             if target.endpoint == "publish":
@@ -291,7 +289,7 @@ class StreamServer:
                 )
         finally:
             meter.charge_remaining_bytes()
-        notices += build_duplicate_notices(dropped_count)
+        notices = build_duplicate_notices(dropped_count)
         return add_exposed_headers(build_response(200, keep_alive=connection.can_keep_alive), notices)
 
     async def _authenticate(self, request: StreamRequest) -> Access:
@@ -355,7 +353,7 @@ class StreamServer:
         if request.method == "HEAD":
             feed = self._feed_for_reading(request, access)
             replay, has_gap = decide_resumption(feed, request.replay_parameters())
-            notices = self._ignored_parameters.report(request) + build_history_notices(feed, has_gap=has_gap)
+            notices = build_history_notices(feed, has_gap=has_gap)
             return add_exposed_headers(build_response_head(mode, feed, replay), notices)
         client = access.client_id
         address = connection.client_address
@@ -405,7 +403,7 @@ class StreamServer:
             raise ClientDisconnected
         self._consumers.check_consumer_limit()
         unbatched = target.endpoint == "priority"
-        notices = self._ignored_parameters.report(request) + build_history_notices(feed, has_gap=has_gap)
+        notices = build_history_notices(feed, has_gap=has_gap)
         position = ""
         if has_gap or replay.last_seen_event_id is None:
             position = find_start_position(feed, replay, unbatched=unbatched)
@@ -431,7 +429,7 @@ class StreamServer:
             away_s=replay.last_seen_max_age_s,
             max_events=_MAX_EVENTS_PER_POLL if replay.max_past_events is None else None,
         )
-        notices = self._ignored_parameters.report(request) + build_history_notices(feed, has_gap=has_gap)
+        notices = build_history_notices(feed, has_gap=has_gap)
         seen_number = 0 if replay.last_seen_event_id is None else feed.history.last_event_number
         # Ztreamy's clients would repeat the same ID at once, but a client that has sent a position takes the next one.
         is_gap_urgent = has_gap and (request.wants_gap_event or parse_position(requested.last_seen_event_id or ""))

@@ -21,9 +21,10 @@ def dataset(sparql):
 
 
 def build_senders(path):
-    """Return a function of client, update and dataset parameters for each of the two ways to send an update."""
+    """Return a function of client, update and dataset parameters for each way to send an update."""
     return {
         "form": lambda client, text, graphs: client.post(path, data={"update": text, **graphs}),
+        "form and URL": lambda client, text, graphs: client.post(path, data={"update": text}, params=graphs),
         "direct": lambda client, text, graphs: client.post(
             path, content=text, params=graphs, headers={"Content-Type": UPDATE}
         ),

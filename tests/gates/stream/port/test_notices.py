@@ -31,20 +31,12 @@ async def port(request):
         yield port
 
 
-@pytest.mark.slow
-async def test_ignored_parameters_are_named_in_the_response(port):
-    for method, endpoint in (("GET", "stream"), ("HEAD", "compressed"), ("GET", "long-polling")):
-        client = await port.request(method, f"/events/{endpoint}?sourse=a&source=&a%0D%0Ab=1&event-type=t&away=1")
-        assert client.status == 200
-        assert client.headers["triplewire-ignored-parameters"] == "sourse, source, a%0D%0Ab"
-    assert "triplewire-ignored-parameters" not in (await port.follow("/events/stream?source=a")).headers
-
-
-async def test_ignored_parameter_is_logged_once_without_its_value(caplog):
-    async with serving() as port:
-        for _ in range(2):
-            await port.follow("/events/stream?acess_token=secret")
-    assert (caplog.text.count("acess_token"), caplog.text.count("secret")) == (1, 0)
+async def test_misspelled_or_empty_parameter_is_refused(port):
+    for method, endpoint in (("GET", "stream"), ("HEAD", "compressed"), ("GET", "long-polling"), ("POST", "publish")):
+        for parameters in ("event_type=t", "event-type=t&source="):
+            client = await port.request(method, f"/events/{endpoint}?{parameters}")
+            assert client.status == 400
+    assert (await port.follow("/events/stream?source=a&away=1&region=north")).status == 200
 
 
 async def test_publisher_is_told_the_number_of_duplicates(port):
