@@ -23,6 +23,7 @@ from triplewire.broker.errors import (
     InvalidSettings,
     JournalDamaged,
     ProfileError,
+    explain_memory_error,
 )
 from triplewire.broker.runtime.ownership import hand_over_new_files
 from triplewire.broker.values.redaction import redact_url_credentials
@@ -149,7 +150,7 @@ def _preload_command(name: str) -> None:
     # httpx would import its own command line, with rich and pygments. It does without if that import fails.
     sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]  # None blocks an import
     gc.disable()
-    with suppress(ImportError):  # `run` reports it
+    with suppress(ImportError, MemoryError):  # `run` reports it
         cli.get_command(click.Context(cli), name)
     gc.freeze()  # modules are never garbage, so no collection needs to visit them, including those at the exit
     gc.enable()
@@ -181,6 +182,10 @@ def run(arguments: list[str]) -> int:
         return _report_error(error, EXIT_UNREACHABLE)
     except (BrokerError, ClientError, JournalDamaged, ProfileError, click.ClickException, OSError) as error:
         return _report_error(error, EXIT_REFUSED)
+    except MemoryError as error:
+        # `_report_error` imports modules, for which there may be no memory either.
+        print(f"triplewire: {explain_memory_error(error).description}", file=sys.stderr)
+        return EXIT_REFUSED
     return result if isinstance(result, int) else 0
 
 

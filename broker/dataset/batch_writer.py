@@ -17,6 +17,7 @@ from triplewire.broker.journal.quad_lines import load_nquads, parse_graph_name, 
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.journal.write_buffers import WriteBufferLimiter
 from triplewire.broker.model import GraphName, QuadDelta
+from triplewire.broker.runtime.memory import require_memory_to_load
 
 from .delta_writer import translate_write_errors, write_delta
 
@@ -45,7 +46,7 @@ class BatchWriter:
             self._change_graphs(
                 map(parse_graph_name, record.dropped_graphs), map(parse_graph_name, record.created_or_written_graphs)
             )
-            self._insert(iter_blocks(record.inserted_nquads))
+            self._insert(_check_memory_for_each(iter_blocks(record.inserted_nquads)))
 
     def _delete(self, blocks: Iterable[bytes]) -> None:
         for block in blocks:
@@ -70,6 +71,12 @@ class BatchWriter:
             self._store.remove_graph(graph)
         for graph in created:
             self._store.add_graph(graph)
+
+
+def _check_memory_for_each(blocks: Iterable[bytes]) -> Iterator[bytes]:
+    for block in blocks:
+        require_memory_to_load(len(block))
+        yield block
 
 
 def _serialize_in_blocks(quads: Iterable[Quad], excluded_graphs: Container[GraphName] = ()) -> Iterator[bytes]:

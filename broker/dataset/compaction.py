@@ -26,13 +26,16 @@ from triplewire.broker.errors import NotEnoughMemory, StoreError
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.quad_sets import BYTES_PER_QUAD
 from triplewire.broker.runtime.gc import release_free_memory
-from triplewire.broker.runtime.memory import Purpose, require_memory
+from triplewire.broker.runtime.memory import (
+    BYTES_TO_GROW_TABLES_PER_QUAD,
+    MIN_STORED_BYTES_PER_QUAD,
+    Purpose,
+    require_memory,
+)
 
 from .batch_writer import BatchWriter
 from .churn import DeletedQuadTracker
 from .current_store import OxigraphStoreHolder
-from .delta_writer import BYTES_TO_GROW_TABLES_PER_QUAD
-from .write_costs import MIN_STORED_BYTES_PER_QUAD
 
 _MAX_DELTAS_DURING_STORE_SWAP = 16
 # The old store is freed after a pause in the updates of this length, or after the maximum wait.

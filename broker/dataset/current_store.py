@@ -37,6 +37,7 @@ from .delta_writer import (
     write_delta_without_isolation,
 )
 from .lookup_cache import LookupCache
+from .memory_floor import MemoryFloor
 
 _DUMP_BUFFER_BYTES = 1024 * 1024
 
@@ -50,6 +51,7 @@ class OxigraphStoreHolder:
 
     Attributes:
         lookup_cache: The cache in front of `store`, or None if the store is on disk or closed.
+        memory_floor: The check that keeps small writes from using up the memory.
         store_lock: Held by the core thread for a whole request. Forks and store replacements wait for it.
         write_lock: Held while a delta is written. A thread that needs both locks takes `store_lock` first.
         has_forked_reader_processes: Whether forks of this process read the store. A fork copies locks as they are, so
@@ -61,6 +63,7 @@ class OxigraphStoreHolder:
 
     def __init__(self, store: pyoxigraph.Store, deleted_quad_tracker: DeletedQuadTracker) -> None:
         self._deleted_quad_tracker = deleted_quad_tracker
+        self.memory_floor = MemoryFloor(deleted_quad_tracker)
         self.store_lock = FairLock()
         self.write_lock = threading.Lock()
         self.has_forked_reader_processes = False
@@ -104,9 +107,13 @@ class OxigraphStoreHolder:
 
     def check_memory(self, delta: QuadDelta) -> None:
         """Raise `NotEnoughMemory` if `apply_delta` cannot write a delta with the memory that is left."""
-        is_growing = self.has_forked_reader_processes and delta.weigh_inserted() > write_costs.MAX_UNCHECKED_GROWTH
-        if not is_growing and delta.weigh() <= MAX_UNCHECKED_QUADS:
-            return
+        inserted_weight = delta.weigh_inserted()
+        is_growing = inserted_weight > write_costs.MAX_UNCHECKED_GROWTH and self.has_forked_reader_processes
+        if is_growing or inserted_weight + delta.weigh_deleted() > MAX_UNCHECKED_QUADS:
+            self._check_memory_of_large_write(delta)
+        self.memory_floor.admit(inserted_weight)
+
+    def _check_memory_of_large_write(self, delta: QuadDelta) -> None:
         tracker = self._deleted_quad_tracker
         if self.has_forked_reader_processes:
             require_memory(write_costs.estimate_memory_in_place(delta, tracker))
@@ -120,14 +127,16 @@ class OxigraphStoreHolder:
 
         If the delta `needs_batches`, the caller must also be within `StoreCopier.serve_checkpoint`.
         """
-        write = write_delta
-        if self.has_forked_reader_processes:
-            write = write_delta_without_isolation
-        elif self.needs_batches(delta):
-            write = _write_in_batches
         cache = self.lookup_cache
         try:
-            write(self.require_store(), delta)
+            if self.has_forked_reader_processes:
+                tracker = self._deleted_quad_tracker
+                stored_count = tracker.current_quad_count + tracker.deleted_quad_count
+                write_delta_without_isolation(self.require_store(), delta, stored_count)
+            elif self.needs_batches(delta):
+                _write_in_batches(self.require_store(), delta)
+            else:
+                write_delta(self.require_store(), delta)
             if cache is not None:
                 cache.apply_delta(delta)
         except BaseException as error:

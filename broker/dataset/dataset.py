@@ -452,7 +452,10 @@ class Dataset:
         """Return a description of each current problem, by its name in the health report."""
         writer = self._durable_writer or self.disk_copy
         durability_problems = {} if writer is None else writer.list_health_problems()
-        return self._maintenance_scheduler.failure_reason_by_task | durability_problems
+        problems = self._maintenance_scheduler.failure_reason_by_task | durability_problems
+        if shortage := self._store_holder.memory_floor.describe_problem():
+            problems["memory"] = shortage
+        return problems
 
     def health(self) -> dict[str, Any]:
         """Return the `dataset` and `journal` sections of the health report."""

@@ -22,7 +22,7 @@ from triplewire.broker.journal.line_sets import QuadLines, exclude_graphs, split
 from triplewire.broker.journal.quad_lines import load_nquads, named_graphs_of, parse_quads
 from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.model.quad_sets import LargeQuadSet
-from triplewire.broker.runtime.memory import require_memory
+from triplewire.broker.runtime.memory import BYTES_TO_GROW_TABLES_PER_QUAD, require_memory
 
 CustomSparqlFunctions: TypeAlias = dict[NamedNode, Callable[..., Any]]
 
@@ -33,8 +33,6 @@ _GET_QUAD_TERM_FUNCTION_IRIS = tuple(NamedNode(f"urn:x-triplewire:{position}") f
 _MAX_VARIABLES_PER_OPERATION = 16
 QUADS_PER_INSERT_BATCH = 1000
 _MAX_QUADS_DELETED_ONE_BY_ONE = 100
-# Oxigraph's hash tables grow in jumps. Afterward, the delta's readers need about as much to group it.
-BYTES_TO_GROW_TABLES_PER_QUAD = 24
 _WRITE_ERRORS = (OSError, RuntimeError, SyntaxError, ValueError, MemoryError)
 
 
@@ -82,8 +80,10 @@ def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         raise _make_write_error(error) from error
 
 
-def write_delta_without_isolation(store: pyoxigraph.Store, delta: QuadDelta) -> None:
+def write_delta_without_isolation(store: pyoxigraph.Store, delta: QuadDelta, stored_count: int = 0) -> None:
     """Apply a delta to an in-memory store that has no concurrent readers, without SPARQL text or a large transaction.
+
+    `stored_count` is the number of live and dead quads that the store has.
 
     Raises:
         NotEnoughMemory, StoreError: The quads do not fit, or Oxigraph failed. Nothing has changed.
@@ -103,7 +103,7 @@ def write_delta_without_isolation(store: pyoxigraph.Store, delta: QuadDelta) -> 
         for graph in delta.created_graphs:
             store.add_graph(graph)
         if delta.inserted:
-            _insert_in_batches(store, delta.inserted)
+            _insert_in_batches(store, delta.inserted, stored_count)
     except NotEnoughMemory:
         revert_write(store, delta)
         raise
@@ -112,16 +112,18 @@ def write_delta_without_isolation(store: pyoxigraph.Store, delta: QuadDelta) -> 
         raise _make_write_error(error) from error
 
 
-def _insert_in_batches(store: pyoxigraph.Store, quads: AbstractSet[Quad]) -> None:
+def _insert_in_batches(store: pyoxigraph.Store, quads: AbstractSet[Quad], stored_count: int) -> None:
     if len(quads) <= QUADS_PER_INSERT_BATCH:
         store.extend(quads)
-    elif isinstance(quads, LargeQuadSet):
+        return
+    growth_bytes = (stored_count + len(quads)) * BYTES_TO_GROW_TABLES_PER_QUAD
+    if isinstance(quads, LargeQuadSet):
         for block in quads.iter_nquads():
-            require_memory(len(quads) * BYTES_TO_GROW_TABLES_PER_QUAD)
+            require_memory(growth_bytes)
             load_nquads(store, block)
     else:
         for batch in split_into_batches(quads):
-            require_memory()
+            require_memory(growth_bytes)
             store.extend(batch)
 
 

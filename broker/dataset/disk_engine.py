@@ -23,7 +23,7 @@ from pathlib import Path
 
 import pyoxigraph
 
-from triplewire.broker.errors import JournalDamaged, StoreError
+from triplewire.broker.errors import JournalDamaged, NotEnoughMemory, StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.model import QuadDelta
@@ -199,7 +199,7 @@ class DiskStoreManager:
             # The record of a write in progress is not committed, and its writer applies it afterwards.
             recover(self._directory, store, self._journal.committed_sequence_number)
             lock_status = self._store_lock_path.stat()
-        except (StoreError, JournalDamaged, OSError) as error:
+        except (StoreError, JournalDamaged, NotEnoughMemory, OSError) as error:
             self._reopen_error_message = f"{path} is lost, and cannot be rebuilt: {error}"
         else:
             self._store_holder.replace_store(store)

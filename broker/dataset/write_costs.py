@@ -17,17 +17,15 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.line_sets import LINES_PER_BATCH, QuadLines
 from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.model.quad_sets import BYTES_PER_QUAD, count_by_graph
+from triplewire.broker.runtime.memory import MIN_STORED_BYTES_PER_QUAD
 
 from .churn import DeletedQuadTracker
 from .delta_writer import needs_sparql
 
 # A heavier write of an on-disk store is divided into batches.
 MAX_WEIGHT_IN_ONE_TRANSACTION = 20_000
-# An in-memory store keeps what is inserted, so a stream of such writes would use up the reserve.
+# The weight that one write, or several together, may insert without a check of the memory.
 MAX_UNCHECKED_GROWTH = 1000
-# A quad whose terms the store has already takes this much. So this refuses only what certainly does not fit, and the
-# write checks the rest as it goes.
-MIN_STORED_BYTES_PER_QUAD = 280
 
 # The memory of a transaction for each quad, and for each byte of long text.
 _INSERTION_BYTES = 950, 4

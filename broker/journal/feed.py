@@ -17,14 +17,15 @@ import zlib
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass
-from functools import partial
 from pathlib import Path
 from typing import IO, NamedTuple, TypeAlias
 
 import pyoxigraph
 
 from triplewire.broker.errors import JournalDamaged, StoreError
+from triplewire.broker.runtime.memory import require_memory_to_load
 
+from .long_nquads import iter_blocks
 from .quad_lines import OXIGRAPH_VERSION, load_nquads, normalize_nquads, parse_graph_name
 from .record import RECORD_HEADER, RECORD_MAGIC, JournalRecord, RecordFrame, decode_record
 from .segment import list_segment_start_sequences
@@ -195,17 +196,20 @@ def load_snapshot(
 
     Raises:
         ValueError: The bytes are not a snapshot, or are incomplete.
+        NotEnoughMemory: The quads do not fit into memory.
         SyntaxError, OSError: Oxigraph could not parse or store the quads.
     """
-    load_chunk = load_chunk or partial(load_nquads, store)
     members = _read_gzip_members(file)
     try:
         header = SnapshotStreamHeader.parse(next(members))
         quad_count = 0
         for text in members:
             lines = text if header.writer == OXIGRAPH_VERSION else normalize_nquads(text)
+            if load_chunk is None:
+                _load_into_memory(store, lines, header.quads - quad_count)
+            else:
+                load_chunk(lines)
             quad_count += lines.count(b"\n")
-            load_chunk(lines)
     except (zlib.error, KeyError, TypeError, StopIteration) as error:
         raise ValueError(f"not a snapshot: {error!r}") from error
     if quad_count != header.quads:
@@ -213,6 +217,13 @@ def load_snapshot(
     for graph in header.graphs:
         store.add_graph(parse_graph_name(graph))
     return header
+
+
+def _load_into_memory(store: pyoxigraph.Store, nquads: bytes, remaining_quads: int) -> None:
+    for block in iter_blocks(nquads):
+        require_memory_to_load(len(block), remaining_quads)
+        load_nquads(store, block)
+        remaining_quads -= block.count(b"\n")
 
 
 def _read_gzip_members(file: IO[bytes]) -> Iterator[bytes]:

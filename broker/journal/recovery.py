@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import logging
 from bisect import bisect_right
+from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -24,6 +25,7 @@ from pathlib import Path
 import pyoxigraph
 
 from triplewire.broker.errors import JournalDamaged, StoreError
+from triplewire.broker.runtime.memory import require_memory_to_load
 from triplewire.broker.runtime.progress import Progress, log_progress
 
 from .line_states import ABSENT, PRESENT, LineStates, Merge
@@ -45,7 +47,6 @@ from .write_buffers import MIN_BULK_PORTION_BYTES, WriteBufferLimiter, measure_b
 log = logging.getLogger("triplewire.broker.journal.past")
 
 INCOMPLETE_BACKUP_FILE_NAME = "INCOMPLETE-BACKUP"
-# Each chunk is one transaction, which takes about ten times as much memory.
 _BYTES_PER_CHUNK = 1024 * 1024
 
 
@@ -94,6 +95,12 @@ class RebuiltDataset:
     graphs: tuple[str, ...]
     base_snapshot: Snapshot | None
     net_change_from_snapshot: NetDatasetChange
+
+    def count_least_quads(self) -> int:
+        """Return a number of quads that the dataset has at least, without reading the snapshot."""
+        counts = Counter(state for _, state in self.net_change_from_snapshot.lines.iter_states())
+        snapshot_count = 0 if self.base_snapshot is None else self.base_snapshot.manifest.quads
+        return max(snapshot_count - counts[ABSENT], counts[PRESENT])
 
     def nquads_chunks(self) -> Iterator[bytes]:
         """Yield the dataset as chunks of N-Quads, each quad exactly once.
@@ -195,6 +202,7 @@ def recover(
 
     Raises:
         JournalDamaged: The stored data is damaged. The store may be partly filled.
+        NotEnoughMemory: The dataset does not fit into memory.
         StoreError: That state is no longer retained, or the store failed.
     """
     with log_progress("reading the journal"):
@@ -208,7 +216,7 @@ def recover(
             if is_on_disk and portion_bytes >= MIN_BULK_PORTION_BYTES:
                 _load_in_bulk(store, chunks, portion_bytes)
             else:
-                _load_in_transactions(store, chunks)
+                _load_in_transactions(store, chunks, 0 if is_on_disk else state.count_least_quads())
         for graph in state.graphs:
             store.add_graph(parse_graph_name(graph))
     except (SyntaxError, ValueError, OSError) as error:
@@ -222,11 +230,14 @@ def _count_lines(chunks: Iterator[bytes], progress: Progress) -> Iterator[bytes]
         progress.count += chunk.count(b"\n")
 
 
-def _load_in_transactions(store: pyoxigraph.Store, chunks: Iterator[bytes]) -> None:
+def _load_in_transactions(store: pyoxigraph.Store, chunks: Iterator[bytes], remaining_quads: int) -> None:
     buffer_limiter = WriteBufferLimiter(store)
     for plain, labeled in _prefetch_chunks_on_thread(map(partition_lines_by_blank_nodes, chunks)):
-        load_without_blank_nodes(store, plain)
-        load_with_blank_nodes(store, labeled)
+        for text, load in (plain, load_without_blank_nodes), (labeled, load_with_blank_nodes):
+            for block in iter_blocks(text):
+                require_memory_to_load(len(block), remaining_quads)
+                load(store, block)
+                remaining_quads -= block.count(b"\n")
         buffer_limiter.record_write(len(plain) + len(labeled))
 
 

@@ -21,6 +21,7 @@ from typing import NamedTuple, TypeVar
 
 from triplewire.broker.errors import NotEnoughMemory
 
+from .control_groups import ControlGroups, read_counters
 from .gc import release_free_memory
 from .system import import_psutil
 
@@ -28,9 +29,16 @@ _T = TypeVar("_T")
 
 # For the allocations between two checks, for RocksDB's threads, and for the other clients.
 RESERVE_BYTES = 48 * 1024 * 1024
-# Writes below these sizes skip the memory check, and may use the reserve.
+# Writes below these sizes skip the memory check. `broker/dataset/memory_floor.py` adds up what they insert.
 MAX_UNCHECKED_TEXT_BYTES = 2_000_000
 MAX_UNCHECKED_QUADS = 5000
+# The hash tables of an in-memory store double at nearly the same time. Within 1,000 insertions, that takes up to this
+# much for each quad of the store.
+BYTES_TO_GROW_TABLES_PER_QUAD = 100
+# A quad whose terms the store has already takes this much. So this refuses only what certainly does not fit.
+MIN_STORED_BYTES_PER_QUAD = 280
+_START_RESERVE_BYTES = 16 * 1024 * 1024
+_TRANSACTION_BYTES_PER_TEXT_BYTE = 24
 _MAX_GROWTH_BYTES_PER_S = 4 * 1024 * 1024 * 1024
 _MAX_TRUSTED_FREE_BYTES = 1024 * 1024 * 1024  # other processes and the limits can change too
 _MAX_BUFFER_BYTES = 512 * 1024 * 1024
@@ -54,6 +62,8 @@ class Purpose(Enum):
         "this write, and nothing has changed",
         "divide the write, for example with a sub-SELECT that has a LIMIT, or with `triplewire load`",
     )
+    GROWTH = ("more data, and nothing has changed", "delete data and restart the broker")
+    START = ("the dataset", 'use the disk engine (store.engine = "disk")')
     RESULTS = ("the rows of this query", "select fewer rows")
     COMPACTION = ("a copy of the dataset", 'use the disk engine (store.engine = "disk")')
 
@@ -63,6 +73,9 @@ class _Headroom(NamedTuple):
 
     free_bytes: float
     limit_name: str
+
+    def describe(self) -> str:
+        return f"only {max(self.free_bytes, 0) / 1e6:.0f} MB are left of {self.limit_name}"
 
 
 class _Measurement(NamedTuple):
@@ -93,14 +106,28 @@ def require_memory(needed_bytes: float = 0, purpose: Purpose = Purpose.WRITE) ->
     if has_memory(needed_bytes):
         return
     release_free_memory()
-    free_bytes, limit_name = _find_least_headroom(with_swap=True)
-    if free_bytes < needed_bytes + RESERVE_BYTES:
+    headroom = _find_least_headroom(with_swap=True)
+    if headroom.free_bytes < needed_bytes + RESERVE_BYTES:
         subject, remedy = purpose.value
         raise NotEnoughMemory(
-            f"there is not enough memory for {subject}: only {max(free_bytes, 0) / 1e6:.0f} MB are left of "
-            f"{limit_name}, and {(needed_bytes + RESERVE_BYTES) / 1e6:.0f} MB must be free to continue; "
+            f"there is not enough memory for {subject}: {headroom.describe()}, "
+            f"and {(needed_bytes + RESERVE_BYTES) / 1e6:.0f} MB must be free to continue; "
             f"increase that, or {remedy}"
         )
+
+
+def require_memory_to_load(text_bytes: int, remaining_quads: int = 0) -> None:
+    """Raise `NotEnoughMemory` unless a start can load a block of N-Quads, and keep `remaining_quads` in memory.
+
+    A start may use most of the reserve, because only a running broker lets its operator delete data.
+    """
+    needed_bytes = text_bytes * _TRANSACTION_BYTES_PER_TEXT_BYTE + max(remaining_quads, 0) * MIN_STORED_BYTES_PER_QUAD
+    require_memory(needed_bytes + _START_RESERVE_BYTES - RESERVE_BYTES, Purpose.START)
+
+
+def describe_free_memory() -> str:
+    """Say how much memory is left, and under which limit."""
+    return _find_least_headroom(with_swap=True).describe()
 
 
 def check_memory_during(items: Iterable[_T], purpose: Purpose = Purpose.WRITE) -> Iterator[_T]:
@@ -125,16 +152,19 @@ def measure_available_bytes() -> int | None:
 def _find_least_headroom(*, with_swap: bool) -> _Headroom:
     """Return the headroom under the limit that is closest. It is infinite if the system does not report it."""
     try:
-        counters = _read_counters(_PROC / "meminfo")
+        counters = read_counters(_PROC / "meminfo")
         available_bytes = counters["MemAvailable:"] * 1024
     except (FileNotFoundError, KeyError):
         return _Headroom(_measure_machine_without_proc(with_swap=with_swap), _MACHINE_LIMIT_NAME)
     except OSError:  # as when the process has no free file descriptor
         return _Headroom(math.inf, _MACHINE_LIMIT_NAME)
-    swap_bytes = counters.get("SwapFree:", 0) * 1024 if with_swap else 0
-    headrooms = [_Headroom(available_bytes + swap_bytes, _MACHINE_LIMIT_NAME)]
-    with contextlib.suppress(OSError):
-        headrooms.extend(_Headroom(free_bytes, _CGROUP_LIMIT_NAME) for free_bytes in _measure_cgroups(swap_bytes))
+    swap_bytes: float = counters.get("SwapFree:", 0) * 1024 if with_swap else 0
+    groups = ControlGroups(_PROC, _CGROUPS)
+    swap_bytes = groups.limit_swap(swap_bytes)
+    headrooms = [
+        _Headroom(available_bytes + swap_bytes, _MACHINE_LIMIT_NAME),
+        _Headroom(groups.measure_free_bytes(swap_bytes), _CGROUP_LIMIT_NAME),
+    ]
     with contextlib.suppress(OSError):
         headrooms.extend(_measure_resource_limits())
     return min(headrooms)
@@ -145,37 +175,6 @@ def _measure_machine_without_proc(*, with_swap: bool) -> float:
         return math.inf
     psutil = import_psutil()
     return math.inf if psutil is None else float(psutil.virtual_memory().available)
-
-
-def _measure_cgroups(swap_bytes: int) -> Iterator[int]:
-    """Yield the free bytes of each control group that limits this process. Cached files count as free."""
-    for line in (_PROC / "self/cgroup").read_text("utf-8").splitlines():
-        _, controllers, name = line.split(":", 2)
-        if controllers not in ("", "memory"):
-            continue
-        measure = _measure_cgroup_v1 if controllers else _measure_cgroup_v2
-        # A container or a systemd unit can have a limit in its own control group, or in one above that.
-        group = Path(name.lstrip("/"))
-        for path in (group, *group.parents):
-            with contextlib.suppress(OSError, ValueError, KeyError):  # without a limit, the file says "max"
-                yield measure(_CGROUPS / controllers / path, swap_bytes)
-
-
-def _measure_cgroup_v2(folder: Path, swap_bytes: int) -> int:
-    free_bytes = _read_number(folder / "memory.max") - _read_counters(folder / "memory.stat")["anon"]
-    with contextlib.suppress(OSError, ValueError):
-        swap_limit = _read_number(folder / "memory.swap.max")
-        swap_bytes = min(swap_bytes, swap_limit - _read_number(folder / "memory.swap.current"))
-    return free_bytes + swap_bytes
-
-
-def _measure_cgroup_v1(folder: Path, swap_bytes: int) -> int:
-    limit = _read_number(folder / "memory.limit_in_bytes")
-    counters = _read_counters(folder / "memory.stat")
-    with contextlib.suppress(OSError, KeyError):
-        swap_limit = _read_number(folder / "memory.memsw.limit_in_bytes") - limit
-        swap_bytes = max(min(swap_bytes, swap_limit - counters["total_swap"]), 0)
-    return limit - counters["total_rss"] + swap_bytes
 
 
 def _measure_resource_limits() -> Iterator[_Headroom]:
@@ -190,11 +189,3 @@ def _measure_resource_limits() -> Iterator[_Headroom]:
 def _find_first_word(table: str, row_name: str) -> str:
     words = table.partition(row_name)[2].split(maxsplit=1)
     return words[0] if words else ""
-
-
-def _read_number(path: Path) -> int:
-    return int(path.read_text("ascii"))
-
-
-def _read_counters(path: Path) -> dict[str, int]:
-    return {name: int(number) for name, number, *_ in map(str.split, path.read_text("ascii").splitlines())}

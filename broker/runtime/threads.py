@@ -3,16 +3,24 @@
 from __future__ import annotations
 
 import logging
+import mmap
 import threading
 import time
 from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Self
 
+from triplewire.broker.errors import NotEnoughMemory
+
 log = logging.getLogger("triplewire.broker.threads")
 
 # Oxigraph's parser and evaluator recurse. The limits of the SPARQL guard need far less stack than this.
 THREAD_STACK_BYTES = 64 * 1024 * 1024
+_SPARE_BYTES = 16 * 1024 * 1024
+THREAD_START_FAILURE = (
+    "there is not enough memory to start the threads, or there are too many processes: raise the limit, such as "
+    "ulimit -d, -v or -u. A limit on data or on the address space also counts about 600 MB of unused stacks"
+)
 
 
 class FairLock:
@@ -59,14 +67,33 @@ class FairLock:
         self._lock.release()
 
 
+def check_room_for_threads(count: int) -> None:
+    """Raise `NotEnoughMemory` if a resource limit leaves no room for the stacks of `count` worker threads.
+
+    Some memory must be left beside the stacks. Otherwise the process aborts at the next allocation outside Python, or
+    when RocksDB cannot start its own threads.
+    """
+    sizes = [_SPARE_BYTES, *[THREAD_STACK_BYTES] * count]
+    try:
+        stacks = [mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE) for size in sizes]
+    except OSError as error:
+        raise NotEnoughMemory(THREAD_START_FAILURE) from error
+    for stack in stacks:
+        stack.close()
+
+
 class WorkerThreads:
     """A pool of threads with deep stacks that run work in order of arrival. The caller must bound the queue.
 
     The threads are daemons, so that a query that cannot be interrupted does not keep the process alive.
+
+    Raises:
+        NotEnoughMemory: There is no room for their stacks.
     """
 
     def __init__(self, count: int, name: str) -> None:
         self._queue: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
+        check_room_for_threads(count)
         previous = threading.stack_size(THREAD_STACK_BYTES)
         try:
             self._threads = [

@@ -22,6 +22,7 @@ from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock
 from triplewire.broker.runtime.file_guard import FileGuard
 from triplewire.broker.runtime.sqlite import is_database_damage
 from triplewire.broker.runtime.supervisor import Supervisor
+from triplewire.broker.runtime.threads import check_room_for_threads
 from triplewire.broker.store.protocol import Store
 from triplewire.gates.tls import ServerCertificate
 
@@ -42,6 +43,7 @@ log = logging.getLogger("triplewire.broker.app")
 _STORE_MAINTENANCE_INTERVAL_S = 0.25  # how often to check whether a snapshot or a compaction is due
 _HEALTH_CHECK_INTERVAL_S = 1.0
 _FILE_CHECK_INTERVAL_S = 1.0
+_OTHER_WORKER_THREADS = 2  # the core, and the thread for short tasks
 
 GateOpener: TypeAlias = Callable[
     [Broker, ServerCertificate | None], contextlib.AbstractAsyncContextManager[ListeningAddresses]
@@ -225,6 +227,7 @@ def run(
         JournalDamaged: The stored data is damaged, and `repair` is false.
         OSError: A port cannot be opened.
     """
+    check_room_for_threads(_OTHER_WORKER_THREADS + config.scheduler.readers + config.scheduler.evaluators)
     programs.configure_server_process(config.log)
     check_kind_of_directory(config)
     if repair:

@@ -12,12 +12,13 @@ from contextlib import AbstractAsyncContextManager
 from typing import Any, Protocol, TypeVar
 
 from triplewire.broker.config import LogConfig
-from triplewire.broker.errors import ConfigError, StoreError
+from triplewire.broker.errors import ConfigError, NotEnoughMemory, StoreError
 from triplewire.broker.runtime.disk_space import is_disk_failure
 from triplewire.broker.runtime.gc import collect_garbage_periodically, tune_allocator, tune_garbage_collector
 from triplewire.broker.runtime.system import (
     raise_open_file_limit,
 )
+from triplewire.broker.runtime.threads import THREAD_START_FAILURE
 from triplewire.broker.telemetry.logs import configure_logging, finish_log
 
 log = logging.getLogger("triplewire.broker.programs")
@@ -65,6 +66,10 @@ def run(program: AbstractAsyncContextManager[_Program], format_banner: Callable[
     except ConfigError as error:
         if is_disk_failure(error):  # systemd gives up after an invalid setting
             raise StoreError(str(error)) from error
+        raise
+    except RuntimeError as error:
+        if "can't start new thread" in str(error):  # Python has no class for this
+            raise NotEnoughMemory(THREAD_START_FAILURE) from error
         raise
     finally:
         finish_log()  # before the caller prints an error

@@ -20,7 +20,7 @@ from typing import Any, NamedTuple
 from pyoxigraph import DefaultGraph
 
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.errors import BrokerError, ShuttingDown
+from triplewire.broker.errors import BrokerError, NotEnoughMemory, ShuttingDown
 from triplewire.broker.model import GraphName
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.probes import GraphSet, Measurement, Probe, run_probes
@@ -136,9 +136,12 @@ class FigureSupply:
             if is_urgent:
                 self._end_pause.set()
             if not self._is_batch_scheduled:
-                self._is_batch_scheduled = True
                 # The thread is kept between batches, because it must outlive the reader processes that it starts.
-                self._thread = self._thread or WorkerThreads(1, "prober")
+                try:
+                    self._thread = self._thread or WorkerThreads(1, "prober")
+                except NotEnoughMemory:  # Queries also work without figures.
+                    return
+                self._is_batch_scheduled = True
                 self._thread.submit(self._run_batch)
 
     def _run_batch(self) -> None:

@@ -26,6 +26,7 @@ HEALTH_COMPONENTS = (
     "files",
     "storage",
     "disk",
+    "memory",
     "flushes",
     "snapshots",
     "renewals",
