@@ -348,6 +348,11 @@ class DeadlineExceeded(Overloaded):
 class UpdateTimedOut(DeadlineExceeded):
     """An update's own work took longer than `limits.update_s`, so the update has changed nothing."""
 
+    @classmethod
+    def matches(cls, code: str, description: str) -> bool:
+        """Return whether an error response is this error. All timeouts have the same code, but each names its limit."""
+        return code == cls.code and "limits.update_s" in description
+
 
 class WaitTimedOut(DeadlineExceeded):
     """The request waited for its turn for longer than `scheduler.timeout_s`, and has not run."""
@@ -567,11 +572,11 @@ class ConnectionLost(ClientError):
 
 
 class UpdateUnconfirmed(ConnectionLost, TimeoutError):
-    """The broker has not confirmed an update within the caller's time limit.
+    """The broker has not confirmed an update within the caller's time limit, or before the connection was closed.
 
     Attributes:
-        may_be_applied: Whether the update had been sent. If so, it stays in the outbox until the broker confirms or
-            refuses it. Otherwise it is never applied.
+        may_be_applied: Whether the update had been sent. If so, it stays in the outbox of an open connection until the
+            broker confirms or refuses it. Otherwise it is never applied.
     """
 
     may_be_applied = True

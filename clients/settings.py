@@ -13,7 +13,8 @@ class ClientSettings:
     """The timeouts, limits and TLS options of a client. Names that end in `_s` are seconds.
 
     Attributes:
-        timeout_s: The time limit for one request, one attempt to connect, or a subscription's initial results.
+        timeout_s: The time limit for one request, one attempt to connect, or a subscription's initial results. The
+            response to an update may take a quarter longer.
         retries: How often to retry a request that the broker was too busy for (429 or 503), or a read after a proxy's
             502 or 504.
         retry_after_max_s: The longest delay that a broker's Retry-After header can impose.

@@ -341,7 +341,7 @@ def _error_from_response(response: httpx.Response) -> BrokerError:
         return EndpointError(f"the leader answered {response.status_code} {response.text[:200]}")
     if code == GraphNotFound.code:  # the Graph Store hides this error from clients that may not read the graph
         return GraphNotFound(description)
-    if code == UpdateTimedOut.code and "limits.update_s" in description:  # all timeouts have the same code
+    if UpdateTimedOut.matches(code, description):
         return UpdateTimedOut(description)
     if code == ValidationFailed.code:
         return ValidationFailed(description, decode_named_terms(document.get("results")))

@@ -18,7 +18,7 @@ from pyoxigraph import Quad
 from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
-from triplewire.broker.errors import Conflict, UpdateAlreadyApplied
+from triplewire.broker.errors import Conflict, UpdateAlreadyApplied, UpdateTimedOut
 from triplewire.broker.journal.authors import encode_author
 from triplewire.broker.model import (
     HISTORY_EDIT_PREFIX,
@@ -187,8 +187,12 @@ class EmbeddedStore:
             self.idempotency_tracker.check_not_already_applied(update)
         if update.elements is not None:
             return self._apply_elements(update, update.elements, before_write)
-        delta = self._planning.compute_delta(self.derivers.view_asserted_quads(), update)
-        delta = self.derivers.add_consequences(delta, update.rights)
+        try:
+            delta = self._planning.compute_delta(self.derivers.view_asserted_quads(), update)
+            delta = self.derivers.add_consequences(delta, update.rights)
+        except UpdateTimedOut as error:
+            self.idempotency_tracker.remember_timeout(update, error)
+            raise
         if update.must_change and not delta:
             _, effects = self._planning.plan_with_effects(self.derivers.view_asserted_quads(), update)
             _refuse_unchanged(effects, update.rights)

@@ -5,6 +5,9 @@ The core thread handles one request at a time. Before it plans a request, it loo
 request that fails leaves no receipt, and may be sent again. The receipt of a successful request goes into the journal
 record of its change (`broker/journal/receipts.py`); a request that changes nothing gets an empty record for that
 purpose.
+
+An update that has exceeded `limits.update_s` is refused again, without running, if it is repeated soon. Its sender has
+usually given up waiting just before the error, and each further attempt would hold up all other updates for as long.
 """
 
 from __future__ import annotations
@@ -14,6 +17,7 @@ import math
 import threading
 import time
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from triplewire.broker.config import IdempotencyConfig
 from triplewire.broker.dataset.dataset import Dataset
@@ -24,6 +28,7 @@ from triplewire.broker.errors import (
     JournalDamaged,
     StoreError,
     UpdateAlreadyApplied,
+    UpdateTimedOut,
 )
 from triplewire.broker.journal.receipts import (
     RECEIPT_CHECKPOINT_FILE_NAME,
@@ -55,7 +60,19 @@ log = logging.getLogger("triplewire.broker.dataset")
 MAX_RECORDS_BETWEEN_CHECKPOINTS = 50_000  # bounds the number of records that a start reads for their receipts
 MIN_RECORDS_FOR_CHECKPOINT_AT_STOP = 1000
 _CHECKPOINT_RETRY_S = 5.0
+_REMEMBER_TIMEOUT_S = 120.0  # longer than the clients' delays between two attempts
 _MAX_GRAPH_NAME_CHARS = 512  # the names that the Graph Store generates are shorter
+
+
+class _Timeout(NamedTuple):
+    """The description of an update's timeout, and the `time.monotonic()` until which a retry gets the same error."""
+
+    description: str
+    expires_at: float
+
+
+def _identify(request: Update | GraphStoreWrite) -> tuple[str, str, str]:
+    return request.sender_client_id, request.idempotency_key, request.request_digest
 
 
 class IdempotencyTracker:
@@ -77,6 +94,7 @@ class IdempotencyTracker:
         self._next_checkpoint_retry_at = 0.0
         self._checkpoint_lock = threading.Lock()  # the maintenance thread may still run during a stop
         self._first_own_sequence_number = math.inf  # of the first receipt that this process has written
+        self._timeouts: dict[tuple[str, str, str], _Timeout] = {}
         if dataset.persistent_storage is not None:
             self._load_receipts(dataset.persistent_storage)
             guard_file(self)
@@ -87,6 +105,7 @@ class IdempotencyTracker:
         Raises:
             UpdateAlreadyApplied: The same request was applied before.
             IdempotencyKeyReused, IdempotencyKeyOutOfOrder: The request must not be applied under this key.
+            UpdateTimedOut: The same request has just taken too long.
         """
         receipt = self._receipts.find(request.sender_client_id, request.idempotency_key, request.request_digest)
         receipt = receipt or self._find_receipt_without_issuer(request)
@@ -97,6 +116,18 @@ class IdempotencyTracker:
                 receipt.created_graph_iri,
                 receipt.quad_counts,
             )
+        timeout = self._timeouts.get(_identify(request)) if self._timeouts else None
+        if timeout is not None and time.monotonic() < timeout.expires_at:
+            raise UpdateTimedOut(timeout.description)
+
+    def remember_timeout(self, update: Update, error: UpdateTimedOut) -> None:
+        """Make a client's retries of an update fail at once for a while."""
+        # Without a fingerprint, the broker made the key itself, and a person decides about a retry.
+        if not (update.idempotency_key and update.request_digest):
+            return
+        now = time.monotonic()
+        self._timeouts = {key: timeout for key, timeout in self._timeouts.items() if now < timeout.expires_at}
+        self._timeouts[_identify(update)] = _Timeout(error.description, now + _REMEMBER_TIMEOUT_S)
 
     def find_progress(self, update: Update) -> Progress | None:
         """Return how far the portions of an input's update had got when they were interrupted, or None."""

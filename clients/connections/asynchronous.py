@@ -333,8 +333,10 @@ class AsyncConnection(AsyncClosing):
             change_queue.mark_ended()
         for subscriber in self._subscribers_by_url.values():
             await subscriber.close()
-        await self._update_sender.close()
-        await self._driver.close()
+        try:
+            await self._update_sender.close()
+        finally:
+            await self._driver.close()
 
     async def __aenter__(self) -> Self:
         self.check_process()

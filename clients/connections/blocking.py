@@ -251,7 +251,10 @@ class Connection(Closing):
     def close(self) -> None:
         """Close all connections.
 
-        Unsent updates stay in the outbox file for the next run, or are lost without a file.
+        Queued updates are sent for up to `timeout_s`. Those that are left stay in the outbox file for the next run.
+
+        Raises:
+            UpdateUnconfirmed: The outbox has no file, and updates from `send` are left in it.
         """
         SHARED_EVENT_LOOP_THREAD.run(self._async_connection.close())
 

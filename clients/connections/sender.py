@@ -94,6 +94,7 @@ class UpdateOutboxSender:
         self._waiting_callers_by_update_number: dict[int, tuple[str, asyncio.Future[UpdateReceipt]]] = {}
         self._sent_numbers: set[int] = set()  # of the queued updates that may have reached the broker
         self._withdrawn_numbers: set[int] = set()  # since the sender last looked for the oldest update
+        self._abandoned_numbers: set[int] = set()  # of the sent updates whose callers have stopped waiting
         self._bundler = UpdateBundler()
         self._liveness = liveness
         self._updates_queued_event = asyncio.Event()
@@ -151,6 +152,8 @@ class UpdateOutboxSender:
         except (asyncio.CancelledError, UpdateUnconfirmed):
             if number not in self._sent_numbers and not self._is_closed:
                 self._withdraw(number)
+            elif not result.done() or result.cancelled():
+                self._abandoned_numbers.add(number)
             raise
         finally:
             del self._waiting_callers_by_update_number[number]
@@ -166,7 +169,11 @@ class UpdateOutboxSender:
         """Keep sending queued updates for up to `timeout_s`, then stop. Unsent updates in a file stay there.
 
         Running `on_refused` callbacks may finish within the same time limit.
+
+        Raises:
+            UpdateUnconfirmed: Updates for which nobody waits are left in an outbox in memory.
         """
+        was_closed = self._is_closed
         self._is_closed = True
         if self._sending_task is not None:
             with suppress(TimeoutError):
@@ -176,12 +183,17 @@ class UpdateOutboxSender:
                         await asyncio.wait(callbacks)
             self._sending_task.cancel()
             await asyncio.wait({self._sending_task})
-        for _, result in self._waiting_callers_by_update_number.values():
+        informed_numbers = set(self._abandoned_numbers)  # Their callers get an error of their own.
+        for number, (_, result) in self._waiting_callers_by_update_number.items():
             if not result.done():
                 result.set_exception(ConnectionLost("this connection was closed before the update was applied"))
-        if len(self._outbox):
-            logger.warning("%d updates were not sent: %s", len(self._outbox), self._outbox.path)
+                informed_numbers.add(number)
+        unsent_count = 0 if was_closed else len(self._outbox)
         self._outbox.close()
+        if unsent_count and self._outbox.is_stored_in_file:
+            logger.warning("%d updates wait in %s for the next run", unsent_count, self._outbox.path)
+        elif (lost_count := unsent_count - len(informed_numbers)) > 0:
+            raise _build_loss_error(lost_count, was_sent=bool(self._sent_numbers - informed_numbers))
 
     async def _send_updates_forever(self) -> None:
         while True:
@@ -205,6 +217,7 @@ class UpdateOutboxSender:
             self._report_update_outcome(queued, await self._send_update_with_retries(queued))
             self._outbox.remove(queued.sequence_number)
             self._sent_numbers.discard(queued.sequence_number)
+            self._abandoned_numbers.discard(queued.sequence_number)
 
     async def _send_update_with_retries(self, queued: QueuedUpdate) -> UpdateReceipt | Exception:
         """Send an update until it is applied, is refused, or has timed out too often. Return its receipt or error.
@@ -297,7 +310,9 @@ class UpdateOutboxSender:
     async def _request(
         self, call: HttpRequestAction, bundle: list[QueuedUpdate], *, detects_silence: bool
     ) -> HttpReply:
-        call = replace(call, before_body=partial(self._mark_sent, bundle))
+        call = replace(
+            call, before_body=partial(self._mark_sent, bundle), response_timeout_s=self._flows.update_timeout_s
+        )
         response = self._driver.run_flow(self._flows.request(call, "application/json"))
         if not detects_silence:
             return await response
@@ -374,6 +389,16 @@ class UpdateOutboxSender:
 def _build_timeout_error(*, was_sent: bool) -> UpdateUnconfirmed:
     outcome = "it stays in the outbox, and may still be applied" if was_sent else "it was not sent, and is not applied"
     error = UpdateUnconfirmed(f"the broker has not confirmed the update in time: {outcome}")
+    error.may_be_applied = was_sent
+    return error
+
+
+def _build_loss_error(count: int, *, was_sent: bool) -> UpdateUnconfirmed:
+    updates = "a queued update" if count == 1 else f"{count:,} queued updates"
+    error = UpdateUnconfirmed(
+        f"the connection was closed before the broker had confirmed {updates}; to keep such updates for the next run,"
+        " pass a file as `outbox`, or call `flush` to wait for the broker"
+    )
     error.may_be_applied = was_sent
     return error
 

@@ -20,6 +20,7 @@ from triplewire.broker.errors import (
     ClientError,
     ConnectionLost,
     IdempotencyKeyOutOfOrder,
+    UpdateTimedOut,
 )
 from triplewire.broker.model import Query
 from triplewire.broker.wire.named_updates import UNKNOWN_UPDATE_CODE
@@ -47,7 +48,7 @@ class UpdateDeliveryOutcome(Enum):
 
     APPLIED = auto()
     REFUSED = auto()  # the broker refuses this update, and a retry would not help
-    TIMED_OUT = auto()  # the broker gave up, because of the update or because of its load
+    TIMED_OUT = auto()  # the request waited too long, or another server gave up
     DENIED = auto()  # the broker refuses the client's token or URL, whatever the update is
     UNAVAILABLE = auto()  # the broker can't apply any update at the moment
     UNKNOWN = auto()  # the response is not the broker's
@@ -73,6 +74,8 @@ def classify_update_response(reply: HttpReply) -> UpdateDeliveryOutcome:
         # An outbox numbers its updates in ascending order, so the broker has already finished this one. A power
         # failure restored the entry.
         return UpdateDeliveryOutcome.APPLIED
+    if UpdateTimedOut.matches(str(code), str(error["error_description"])):
+        return UpdateDeliveryOutcome.REFUSED
     if code == "store_error":  # a full disk
         return UpdateDeliveryOutcome.UNAVAILABLE
     if code in _ACCESS_DENIED_ERROR_CODES:

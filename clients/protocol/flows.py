@@ -225,11 +225,20 @@ class SparqlRequestFlows(HttpRequestFlows):
         call = build_query_request(url, query, method, streamed=True)
         return (yield from self.request_or_raise(call, accept))
 
+    @property
+    def update_timeout_s(self) -> float:
+        """The time limit for the response to an update.
+
+        The broker's own limit has the same default as `timeout_s`, and its error must arrive first.
+        """
+        return 1.25 * self._settings.timeout_s
+
     def update(
         self, url: str, update: Update, method: Method = Method.POST, timeout_s: float | None = None
     ) -> HttpFlow[QuadCounts | None]:
         """Send an update, and return its counts, if the server tells them, when it has been applied."""
-        reply = yield from self.write(replace(build_update_request(url, update, method), response_timeout_s=timeout_s))
+        call = build_update_request(url, update, method)
+        reply = yield from self.write(replace(call, response_timeout_s=timeout_s or self.update_timeout_s))
         return parse_update_receipt(reply).counts
 
     def probe_keys(self, url: str, method: Method) -> HttpFlow[bool]:

@@ -61,14 +61,13 @@ class RetriedUpdateFlows:
         backoff = create_reconnect_backoff(self._settings)
         doubtful_error: ClientError | None = None  # of an attempt that the server may have applied
         log_level = logging.WARNING
-        first_timeout_s = 2 * self._settings.check_after_s
-        if url != self._url_with_counts or 2 * first_timeout_s > self._settings.timeout_s:
-            first_timeout_s = self._settings.timeout_s
+        short_timeout_s = 2 * self._settings.check_after_s
+        detects_silence = url == self._url_with_counts and 2 * short_timeout_s <= self._settings.timeout_s
         while True:
             try:
                 if doubtful_error is not None and not (yield from self._recognizes_keys(url, method)):
                     break
-                timeout_s = first_timeout_s if doubtful_error is None else None
+                timeout_s = short_timeout_s if detects_silence and doubtful_error is None else None
                 return (yield from self._flows.update(url, update, method, timeout_s))
             except ClientError as error:
                 if not classify_failure(error).is_outage:

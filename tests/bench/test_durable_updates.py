@@ -1,6 +1,6 @@
 """The rate of durable updates with one subscriber, beside PostgreSQL with a trigger and LISTEN.
 
-Each update replaces one of 1,000 values, and is synced to the disk before its response. The clients are wrk and pgbench.
+Each update replaces one of 1,000 values, and is synced before its response. The clients are wrk and pgbench.
 `TRIPLEWIRE_BENCH_BASELINE` may name the `triplewire` script of another installation, which is then measured too.
 """
 

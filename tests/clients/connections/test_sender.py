@@ -13,7 +13,7 @@ import pytest
 from support.running import RunningBroker, free_port
 from support.waiting import wait_until
 
-from triplewire.broker.errors import BrokerRefused, ClientError
+from triplewire.broker.errors import BrokerRefused, ClientError, UpdateUnconfirmed
 from triplewire.clients import AsyncConnection, ClientSettings, connect
 from triplewire.clients.connections.outbox import UpdateOutbox
 
@@ -90,6 +90,27 @@ async def test_update_is_resent_with_same_idempotency_key_after_temporary_outbox
         await app.update("INSERT DATA { <urn:a> <urn:n> 2 }")
     keys = [request["headers"]["Idempotency-Key"] for request in fake.requests]
     assert [keys.count(key) for key in dict.fromkeys(keys)] == [3, 1]
+
+
+def test_closing_with_unsent_updates_in_memory_raises_once():
+    settings = replace(FAST_RETRIES, timeout_s=0.05)
+    with (
+        pytest.raises(UpdateUnconfirmed, match="outbox") as raised,
+        connect(f"http://127.0.0.1:{free_port()}", settings=settings) as app,
+    ):
+        app.send("INSERT DATA { <urn:a> <urn:n> 1 }")
+    assert not raised.value.may_be_applied
+    app.close()
+
+
+async def test_closing_does_not_repeat_an_error_that_the_caller_has_got(fake):
+    fake.replies.extend([BUSY_RESPONSE] * 1000)
+    async with AsyncConnection(fake.http, settings=replace(FAST_RETRIES, timeout_s=0.2)) as app:
+        update = asyncio.create_task(app.update("INSERT DATA { <urn:a> <urn:n> 1 }"))
+        await asyncio.to_thread(wait_until, lambda: fake.requests)
+        update.cancel()
+        await asyncio.wait([update])
+        assert app.unsaved == 1
 
 
 def test_unsent_updates_stay_in_file_for_next_run(tmp_path):

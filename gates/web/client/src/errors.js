@@ -59,6 +59,9 @@ export class HistoryIncomplete extends BrokerError {
 export const isTemporary = error =>
   error instanceof ConnectionLost || TEMPORARY_STATUSES.has(error.status) || TEMPORARY_CODES.has(error.code);
 
+/** Return whether an update took too long. All timeouts have the same code, but each names its limit. */
+export const isUpdateTooSlow = error => error.code === "timeout" && error.description.includes("limits.update_s");
+
 /** Return whether an HTTP error says that the broker is stopping, or that a proxy cannot reach it. */
 export const isBrokerAway = ({ status, code }) =>
   status === 503

@@ -11,7 +11,7 @@
 // Keys belong to a user. An update is therefore always sent as the user who made it, also after a logout.
 
 import { InterruptibleDelay, computeRetryDelay } from "./backoff.js";
-import { BrokerError, ConnectionLost, ConnectionSilent, callApplication, isTemporary } from "./errors.js";
+import { BrokerError, ConnectionLost, ConnectionSilent, callApplication, isTemporary, isUpdateTooSlow } from "./errors.js";
 import { identifyUser } from "./login.js";
 
 const REFUSAL_CODES = new Set(["overloaded", "not_the_writer", "journal_damaged"]);
@@ -27,7 +27,7 @@ const MAX_SILENCES = 2;
 
 /** Return whether the broker may have applied an update in spite of this error. */
 const isOutcomeUnknown = error =>
-  error instanceof ConnectionLost || (error.status >= 500 && !REFUSAL_CODES.has(error.code));
+  error instanceof ConnectionLost || (error.status >= 500 && !REFUSAL_CODES.has(error.code) && !isUpdateTooSlow(error));
 
 /** Throw the error of an update. If the broker was unavailable, the message says what has become of the update. */
 function explainOutcome(error) {
@@ -195,6 +195,7 @@ export class Outbox {
   }
 
   #mayRetry(error, { login, tokenText }) {
+    if (isUpdateTooSlow(error)) return false; // each attempt would hold up all other updates
     // A remote store ignores keys, so it would apply a retry again.
     if (this.#requests.areKeysIgnored && isOutcomeUnknown(error)) return false;
     // A guest's update is never sent with a later token, so a retry cannot help it. But a 401 from a proxy or a host
