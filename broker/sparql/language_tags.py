@@ -1,15 +1,21 @@
-"""A warning about comparisons that cannot match, because the store keeps language tags in lowercase."""
+"""The strings that a query compares with LANG, which count in lowercase, as the store keeps language tags.
+
+`LANG(?label) = "en-GB"` would otherwise be false for a label that was inserted with that very tag. The parser converts
+these strings, and so does `shapes` for the constants that the parser does not see.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import re
 
-from .tree import BinaryOperationChain, Constant, Expression, FunctionCall, Term, TermKind, TreeNode, walk
+from .tree import BinaryOperationChain, Expression, FunctionCall, Term, TermKind, TreeNode, walk
+
+_QUOTED_TAG = re.compile(r"""["']+[A-Za-z0-9-]+["']+""")
 
 
-def list_compared_tags(root: TreeNode) -> list[Constant]:
+def list_compared_tags(root: TreeNode) -> list[Term]:
     """Return the strings that a query or a pattern compares with the result of LANG."""
-    strings: list[Constant] = []
+    strings: list[Term] = []
     for node in walk(root, services=False):
         match node:
             case BinaryOperationChain(["=" | "!="], [left, right]) | FunctionCall("SAMETERM", [left, right]):
@@ -19,18 +25,12 @@ def list_compared_tags(root: TreeNode) -> list[Constant]:
     return strings
 
 
-def _list_tags(operand: Expression, others: list[Expression]) -> list[Constant]:
+def _list_tags(operand: Expression, others: list[Expression]) -> list[Term]:
     if not (isinstance(operand, FunctionCall) and operand.name == "LANG"):
         return []
-    return [other.constant for other in others if isinstance(other, Term) and other.constant.kind is TermKind.STRING]
+    return [other for other in others if isinstance(other, Term) and other.constant.kind is TermKind.STRING]
 
 
-def describe_capitalized_tags(strings: Iterable[str]) -> list[str]:
-    """Return a warning for each tag with capitals among some strings, which are given with their quotes."""
-    tags = dict.fromkeys(string.split(string[0])[1] for string in strings)
-    return [
-        f'LANG is never "{tag}", because language tags are stored in lowercase; '
-        f'write "{tag.lower()}", or use LANGMATCHES'
-        for tag in tags
-        if tag != tag.lower() and tag.replace("-", "").isalnum()
-    ]
+def lowercase_tag(string: str) -> str:
+    """Convert a string with its quotes to lowercase, if it can be a language tag."""
+    return string.lower() if _QUOTED_TAG.fullmatch(string) else string

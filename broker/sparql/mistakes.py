@@ -10,11 +10,10 @@ from enum import StrEnum, auto
 from typing import NamedTuple
 
 from . import placeholders
-from .language_tags import describe_capitalized_tags, list_compared_tags
 from .misplaced_aggregates import find_misplaced_aggregates
 from .outer_variables import find_outer_variable_warnings
 from .pattern_mistakes import PatternCall, describe_invalid_calls, list_pattern_calls
-from .tree import Constant, GroupGraphPattern, Select
+from .tree import GroupGraphPattern, Select
 from .unbound_columns import find_unbound_column_warnings
 
 # Percent-encoding can triple this, and a proxy may allow only 4 KiB for all headers of a response.
@@ -24,11 +23,10 @@ _MAX_WARNING_BYTES = 1000
 class MistakeKind(StrEnum):
     """A kind of mistake, as `/explain` names it."""
 
-    MISPLACED_AGGREGATE = auto()  # the only kind that is an error in a client's request
+    MISPLACED_AGGREGATE = auto()  # an error in a client's request
     OUTER_VARIABLE = auto()
     UNBOUND_COLUMN = auto()
-    LANGUAGE_CASE = auto()
-    INVALID_PATTERN = auto()
+    INVALID_PATTERN = auto()  # likewise an error
 
 
 class Mistake(NamedTuple):
@@ -43,20 +41,18 @@ class Findings:
 
     def __init__(self, roots: Iterable[Select | GroupGraphPattern]) -> None:
         messages: list[tuple[MistakeKind, str]] = []
-        self._compared_tags: list[Constant] = []
         self._pattern_calls: list[PatternCall] = []
         for root in roots:
             messages += [(MistakeKind.MISPLACED_AGGREGATE, text) for _, text in find_misplaced_aggregates(root)]
             messages += [(MistakeKind.OUTER_VARIABLE, text) for text in find_outer_variable_warnings(root)]
             messages += [(MistakeKind.UNBOUND_COLUMN, text) for text in find_unbound_column_warnings(root)]
-            self._compared_tags += list_compared_tags(root)
             self._pattern_calls += list_pattern_calls(root)
         self._templates = [(kind, placeholders.split_at_constants(text)) for kind, text in dict.fromkeys(messages)]
 
     @property
     def is_empty(self) -> bool:
         """Whether the texts have no mistake, whatever their constants are."""
-        return not (self._templates or self._compared_tags or self._pattern_calls)
+        return not (self._templates or self._pattern_calls)
 
     def list_mistakes(self, constants: Sequence[str] = ()) -> list[Mistake]:
         """List the mistakes. If the trees are those of a shape, `constants` are the constants of one of its texts."""
@@ -64,12 +60,8 @@ class Findings:
         for kind, parts in self._templates:
             message = placeholders.fill_in_constants(parts, constants)
             mistakes.append(Mistake(kind, " ".join(message.split())))  # a quoted string can have several lines
-        if self._compared_tags:
-            strings = [tag.fill_in(constants) for tag in self._compared_tags]
-            mistakes += [Mistake(MistakeKind.LANGUAGE_CASE, text) for text in describe_capitalized_tags(strings)]
-        for text in describe_invalid_calls(self._pattern_calls, constants):
-            mistakes.append(Mistake(MistakeKind.INVALID_PATTERN, text))
-        return mistakes
+        invalid_calls = describe_invalid_calls(self._pattern_calls, constants)
+        return mistakes + [Mistake(MistakeKind.INVALID_PATTERN, text) for text in invalid_calls]
 
 
 def join_warnings(warnings: Iterable[str]) -> str:

@@ -15,13 +15,14 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from typing import Generic, TypeVar
 
 from triplewire.broker.errors import QueryTooComplex, SparqlSyntaxError
 
 from .diagnosis import raise_if_text_is_file_name
+from .language_tags import list_compared_tags, lowercase_tag
 from .lexer import Token
 from .prologue import Prologue
 from .term_parser import UndeclaredPrefixPolicy
@@ -75,7 +76,13 @@ def parse_query(
         SparqlSyntaxError: The text is not a query.
         QueryTooComplex: It is nested too deeply for the parser, or too long with its names written in full.
     """
-    return _parse(text, defaults, slots, UpdateParser.read_query)
+    parsed = _parse(text, defaults, slots, UpdateParser.read_query)
+    if "LANG(" in parsed.normalized_token_texts:
+        for term in list_compared_tags(parsed.syntax_tree):
+            if (tag := lowercase_tag(term.constant.text)) != term.constant.text:
+                term.constant = replace(term.constant, text=tag)
+                parsed.normalized_token_texts[bisect_left(parsed.token_start_offsets, term.constant.start_offset)] = tag
+    return parsed
 
 
 def parse_update(

@@ -16,7 +16,11 @@ from functools import lru_cache
 from operator import itemgetter
 from typing import NamedTuple
 
+from triplewire.broker.errors import RequestError
+
+from .language_tags import list_compared_tags, lowercase_tag
 from .lexer import IRI_REGEX, PREFIXED_NAME_SEARCH_PATTERN, STRING_REGEX_BY_QUOTES, tokens
+from .parser import parse_query
 from .prologue import LEADING_DECLARATIONS_REGEX, Prologue
 from .tree import RDF_TYPE
 
@@ -45,6 +49,7 @@ _CONSTANT_KIND_BY_FIRST_CHARACTER = {
     **{first: first for first in '"<#-'},
 }
 _EXAMPLE_CONSTANT_BY_KIND = {'"': '""', "<": "<urn:x>", "0": "0", "-": "-0", "#": " "}
+_LANG_CALL_PATTERN = re.compile(r"\bLANG\b", re.IGNORECASE)
 _first_character = itemgetter(0)
 
 
@@ -121,7 +126,24 @@ def split_into_shape_and_constants(
         split = split_without_lexer_check(
             SparqlTextShape(draft.prologue_text, skeleton, draft.constant_kinds).fill_in_constants(constants)
         )
-    return split if split is not None and constants_match_lexer_tokens(split[0]) else None
+    if split is None or not constants_match_lexer_tokens(split[0]):
+        return None
+    shape, constants = split
+    if tag_indexes := _find_tag_indexes(shape):
+        constants = tuple(lowercase_tag(text) if index in tag_indexes else text for index, text in enumerate(constants))
+    return shape, constants
+
+
+@lru_cache(maxsize=2048)
+def _find_tag_indexes(shape: SparqlTextShape) -> frozenset[int | None]:
+    """Return the indexes of the constants that a query compares with LANG (see `language_tags`)."""
+    if not _LANG_CALL_PATTERN.search(shape.text_without_constants):
+        return frozenset()
+    try:
+        query = parse_query(shape.build_example_text(), None, shape.constant_indexes_by_offset()).syntax_tree
+    except RequestError:  # an update's WHERE clause comes here again, as a query
+        return frozenset()
+    return frozenset(term.constant.placeholder_index for term in list_compared_tags(query))
 
 
 def split_without_lexer_check(text: str) -> tuple[SparqlTextShape, tuple[str, ...]] | None:

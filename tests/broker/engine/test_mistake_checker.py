@@ -8,7 +8,7 @@ import pytest
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.engine import mistake_checker
 from triplewire.broker.engine.mistake_checker import MistakeChecker
-from triplewire.broker.errors import SparqlSyntaxError
+from triplewire.broker.errors import MalformedRequest, SparqlSyntaxError
 
 CONFIG = SparqlConfig(prefixes={"": "urn:"})
 OWNER = "?t :owner ?p ."
@@ -117,12 +117,12 @@ def test_texts_of_one_shape_are_parsed_once_and_get_their_own_constants(monkeypa
 
     monkeypatch.setattr(mistake_checker, "parse_query_or_where_clauses", record_and_parse)
     checker = MistakeChecker(LimitsConfig(), lambda: CONFIG)
-    for task, tag, count in (("t1", "en", 1), ("t2", "en-GB", 2), ("t3", "de", 1)):
+    for task, tag in (("t1", "en"), ("t2", "en-GB"), ("t3", "de")):
         warnings = check(
             f"ASK {{ :{task} :owner ?p {{ ?k :name ?n FILTER(?k = ?p && LANG(?n) = '{tag}') }} }}", checker
         )
         assert f"<urn:{task}>" in warnings
-        assert len(warnings.splitlines()) == count
+        assert len(warnings.splitlines()) == 1
     assert len(texts) == 1
 
 
@@ -156,12 +156,13 @@ def test_mistake_in_one_operation_of_a_long_update_is_found(before):
 def test_correct_update_vouches_only_for_those_with_the_same_mistakes():
     checker = MistakeChecker(LimitsConfig(), lambda: CONFIG)
     update = "INSERT {{ :a :b :c }} WHERE {{ {} :owner ?p {{ ?k :name ?n FILTER({}) }} }}".format
-    for test in ("?k = ?n", "LANG(?n) = 'en'"):
+    for test in ("?k = ?n", "REGEX(?n, 'a')"):
         assert not check(update(":t", test), checker)
     assert not check(update("undeclared:t", "?k = ?p"), checker)
 
-    for test in ("?k = ?p", "LANG(?n) = 'EN'"):
-        assert check(update(":t", test), checker)
+    assert check(update(":t", "?k = ?p"), checker)
+    with pytest.raises(MalformedRequest):
+        check(update(":t", "REGEX(?n, '(')"), checker)
 
 
 @pytest.mark.parametrize("names", [[f"v{number}" for number in range(30)], ["é" * 1500]])

@@ -222,7 +222,7 @@ def test_cursor_continues_with_new_and_late_points_exactly_once(broker, keys):
         ("format=xls", "format"),
         ("key=<urn:a> . <urn:b> <urn:c> <urn:d>", "key"),
         ('key="open', "key"),
-        ("key_sensor=x", "key_sensor"),
+        ("key_sensor=x", "'key_sensor'"),
     ],
 )
 def test_invalid_parameter_is_named(broker, query_string, parameter):

@@ -126,12 +126,6 @@ def test_response_that_has_begun_is_aborted(client):
         _query(client, f"{SELECT} ORDER BY ?o", RESULTS_XML)
 
 
-@pytest.mark.parametrize(("tag", "count"), [("en-GB", 1), ("en-gb", 0)])
-def test_explain_warns_of_a_language_tag_with_capitals(client, tag, count):
-    response = client.get("/explain", params={"query": f'ASK {{ ?s ?p ?o FILTER(LANG(?o) = "{tag}") }}'})
-    assert [warning["kind"] for warning in response.json()["warnings"]] == ["language_case"] * count
-
-
 @pytest.mark.parametrize("label", ["1a", "a1"])
 def test_blank_node_is_an_xml_name_whatever_its_label(label):
     file = io.BytesIO()

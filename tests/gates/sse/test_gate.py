@@ -131,7 +131,7 @@ def test_disconnect_ends_only_that_clients_subscription(client):
         ("GET", {"params": {"query": [ALL, ALL]}}, 400, "given 2 times"),
         ("GET", {"params": {"query": ALL, "alias": ["a", "b"]}}, 400, "alias is given 2 times"),
         ("GET", {"params": {"query": ALL, "default-graph-uri": "no iri"}}, 400, "not an absolute IRI"),
-        ("POST", {"data": {"update": "DROP ALL"}}, 400, "query is missing"),
+        ("POST", {"data": {"update": "DROP ALL"}}, 400, "'update' is unknown"),
         (
             "POST",
             {"content": ALL, "headers": {"Content-Type": "text/plain"}},

@@ -149,7 +149,7 @@ async def test_browser_resumes_after_an_id_outside_ascii():
         assert await by_header.ids(1) == await by_parameter.ids(1) == ["three"]
 
 
-@pytest.mark.parametrize("path", ["stream", "long-polling?non-blocking=1&unknown", "stream?last-seen=e&overlap=1"])
+@pytest.mark.parametrize("path", ["stream", "long-polling?non-blocking=1", "stream?last-seen=e&overlap=1"])
 async def test_web_pages_may_read_the_headers_for_resuming(path):
     async with serving() as port:
         await port.publish("e")

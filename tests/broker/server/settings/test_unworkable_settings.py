@@ -44,7 +44,6 @@ def list_refused_settings(tmp_path, **sections):
         ("alarms.a.query", ALARM | {"query": "SELECT * { ?s <urn:max> ?m { ?s <urn:t> ?v FILTER(?v > ?m) } }"}),
         ("alarms.a.when", ALARM | {"when": f"?v > 30 && {LOOKAHEAD}"}),
         ("alarms.a.when", ALARM | {"query": f"PREFIX p: <urn:> {ROWS}", "when": f"?s != p:a && {LOOKAHEAD} # hot"}),
-        ("alarms.a.until", ALARM | {"until": "LANG(?v) = 'en-GB'"}),
         ("triggers.a.update", {"update": UPDATE}),
         ("updates.a.update", {"update": UPDATE}),
         ("updates.a.refuse", {"update": "CLEAR DEFAULT", "refuse": {"no": f"?s <urn:t> ?v FILTER {LOOKAHEAD}"}}),
