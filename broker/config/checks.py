@@ -231,13 +231,10 @@ def _check_security(config: Config) -> None:
         raise ConfigError(f"security.enabled needs {setting}, for its clients and keys, or security.provider")
     if security.provider and security.provider == security.issuer:
         raise ConfigError("security.issuer and security.provider must differ")
+    if security.provider and not security.permissions:  # or else everyone who can log in there would have all rights
+        raise InvalidSetting("security.provider", "needs security.permissions, a file that says what its users may do")
     if security.registration == "pattern" and not security.identity_pattern:
         raise ConfigError('security.registration = "pattern" needs security.identity_pattern')
-    if config.store.query_endpoint and security.permissions:
-        raise ConfigError(
-            "security.permissions needs an embedded store: the broker cannot see what an update changes at a "
-            "remote endpoint"
-        )
 
 
 def _check_proxies(config: Config) -> None:

@@ -51,7 +51,7 @@ from triplewire.broker.model import (
     VariableValues,
 )
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser
-from triplewire.broker.rights import ALL_RIGHTS, Rights
+from triplewire.broker.rights import Rights
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.guard import check_query_limits, check_update_limits
 from triplewire.broker.sparql.lexer import tokens
@@ -451,12 +451,12 @@ def _merge_changes(
 
 
 def _require_unrestricted_rights(rights: Rights) -> None:
-    if rights != ALL_RIGHTS:
+    if rights.readable_graphs is not None or rights.writable_graphs is not None:
         raise _make_graph_rights_error()
 
 
 def _make_graph_rights_error() -> Forbidden:
-    return Forbidden("rights on single graphs can't be enforced at a remote endpoint")
+    return Forbidden('rights on single graphs can\'t be enforced at a remote endpoint, so this client needs "*"')
 
 
 def translate_graph_write_to_sparql(write: GraphStoreWrite, *, graph_exists: bool) -> str:

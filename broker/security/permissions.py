@@ -4,10 +4,12 @@ Anything that the file does not grant is denied, except that the scopes `publish
 if no streams are listed. A stream with data of graphs then also needs the right to read those graphs.
 
 A client gets the union of its own entry and its groups' entries. A client that is not
-listed, and is in no listed group, gets `[default]`. Without a file, every client may do everything but administer.
+listed, and is in no listed group, gets `[default]`. Without a file, every client may do everything but administer,
+so an identity provider needs a file.
 
-An invited person has the scopes of a role. The graphs are those of the group with the role's name, or else all graphs.
-That group also lists the named updates that the person may run.
+An invited person has the scopes of a role. The graphs are those of the group with the role's name, which also lists the
+named updates that the person may run. Without that group, a role has all graphs, unless users have their own graphs.
+Rights cannot say "all but those", so the role then has only the default graph and the person's own.
 
 Callers without a login get `[anonymous]`, if the file has that section. It grants no streams and no administration, and
 adds nothing to the permissions of any client.
@@ -28,11 +30,13 @@ from typing import Any, TypeAlias
 
 from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.model.derived_graphs import SourceSelections, extend_rights
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, SourceSelections, extend_rights
 from triplewire.broker.rights import (
     ALL_RIGHTS,
+    DEFAULT_GRAPH,
     GRANTABLE_SCOPES,
     NO_RIGHTS,
+    OWN_GRAPH,
     GraphSet,
     Rights,
     Scope,
@@ -58,6 +62,10 @@ ScopesAndRights: TypeAlias = tuple[frozenset[Scope], Rights]
 
 _NO_PERMISSIONS: ScopesAndRights = (frozenset(), NO_RIGHTS)
 _PERMISSIONS_IF_NO_FILE_CONFIGURED: ScopesAndRights = (GRANTABLE_SCOPES - {Scope.ADMIN}, ALL_RIGHTS)
+_DEFAULT_AND_OWN_GRAPH = frozenset({DEFAULT_GRAPH, OWN_GRAPH})
+_ROLE_RIGHTS_BESIDE_OWN_GRAPHS = Rights(
+    _DEFAULT_AND_OWN_GRAPH | {INFERRED_GRAPH.value}, _DEFAULT_AND_OWN_GRAPH, _DEFAULT_AND_OWN_GRAPH
+)
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope if scope in GRANTABLE_SCOPES}
 _PERMISSION_TOML_KEYS = ("scopes", "read", "append", "write", "publish", "follow", "run")
 _ANONYMOUS_TOML_KEYS = ("scopes", "read", "append", "write", "run")
@@ -102,7 +110,11 @@ class _PermissionTable:
 
 
 class Permissions:
-    """The operations (scopes), graphs and streams that the permissions file allows each client."""
+    """The operations (scopes), graphs and streams that the permissions file allows each client.
+
+    Attributes:
+        updates_write_own_graphs: Whether a named update writes to its caller's own graph.
+    """
 
     def __init__(
         self,
@@ -120,6 +132,7 @@ class Permissions:
             ConfigError: The file is unreadable or invalid. The message names the offending key.
         """
         self.provider_kind = provider_kind
+        self.updates_write_own_graphs = False
         self._path = path
         self._source_graphs = source_graphs or {}
         self._prefixes = prefixes
@@ -199,9 +212,12 @@ class Permissions:
 
     def get_role_scopes_and_rights(self, role: Role) -> ScopesAndRights:
         """Return what an invited person may do. Neither the person's name nor `[default]` affects that."""
-        _, rights = self._parsed_permissions.permissions_by_group.get(
-            role.data_role.value, _PERMISSIONS_IF_NO_FILE_CONFIGURED
-        )
+        if (group := self._parsed_permissions.permissions_by_group.get(role.data_role.value)) is not None:
+            _, rights = group
+        elif self.updates_write_own_graphs or self.grants_own_graphs():
+            rights = _ROLE_RIGHTS_BESIDE_OWN_GRAPHS
+        else:
+            rights = ALL_RIGHTS
         return role.scopes, role.limit_rights(rights)
 
     def resolve_own_graph(self, rights: Rights, caller_iri: str | None) -> Rights:
@@ -231,17 +247,6 @@ class Permissions:
         sections += table.permissions_by_group.values()
         sections += (entry.own_permissions for entry in table.entries_by_client_id.values())
         return [rights for _, rights in sections]
-
-    def describe_role_reach(self, role: Role) -> list[str]:
-        """Return a warning if users have graphs of their own, and an invited person would reach all of those."""
-        _, rights = self.get_role_scopes_and_rights(role)
-        graph_sets = rights.readable_graphs, rights.appendable_graphs, rights.writable_graphs
-        if None not in graph_sets or not self.grants_own_graphs():
-            return []
-        return [
-            f"an invited {role.value} has access to the own graphs of all users; to prevent that, list the role's "
-            f'graphs in [groups.{role.data_role.value}] of the permissions, as in read = ["default", "self"]'
-        ]
 
     def list_readers(self, *, has_provider: bool) -> dict[str, Rights]:
         """Return the rights of all who may query or subscribe, by the name of their section."""

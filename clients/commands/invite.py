@@ -110,8 +110,6 @@ def invite(
         f" and expires on {_format_time(invitation['expires_at'])}.",
         err=True,
     )
-    for warning in invitation.get("warnings", ()):  # an earlier broker sends none
-        click.echo(f"warning: {warning}", err=True)
     if is_loopback(urlsplit(page_url).hostname or ""):
         click.echo(
             "It works only on the broker's machine. For others, start the broker with --tls and --host, or set"

@@ -33,6 +33,7 @@ class NamedUpdate:
     Attributes:
         configured: The text, with a forced binding for each value and for the caller.
         optional_variables: The names of the variables whose type ends with `?` or `*`.
+        writes_own_graph: Whether the update writes to the caller's own graph.
         warnings: The warnings about likely mistakes in the section.
 
     Raises:
@@ -74,6 +75,7 @@ class NamedUpdate:
             raise InvalidSetting(f"{path}.{'update' if section.update else 'jsap'}", str(error)) from error
         self._read_graph_variables = {name for each in usages for name in each.read_variables} - {self._caller_variable}
         self._written_graph_variables = usage.written_variables - {self._caller_variable}
+        self.writes_own_graph = self._caller_variable in usage.written_variables
         self._deleting_variables = usage.deleting_variables
         self._graphs_with_deletions = usage.graphs_with_deletions
         self._binder = UpdateBinder(*self.configured)

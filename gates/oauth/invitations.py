@@ -14,7 +14,6 @@ from triplewire.broker.errors import Conflict, MalformedRequest, NotFound
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.clients import RegisteredClient
 from triplewire.broker.security.invitations import Invitation
-from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.registration import NAME_RULE, is_valid_name
 from triplewire.broker.security.roles import Role
 from triplewire.gates.http.parameters import UrlParameters
@@ -34,9 +33,8 @@ _MAX_LINK_LIFETIME_S = 365 * 24 * 3600
 class InvitationEndpoints:
     """The route handlers for invitations. Each needs a token with the scope admin, or the owner's key."""
 
-    def __init__(self, server: AuthorizationServer, permissions: Permissions) -> None:
+    def __init__(self, server: AuthorizationServer) -> None:
         self._server = server
-        self._permissions = permissions
         self._clients = server.components.client_database
         self._invitation_lock = asyncio.Lock()
 
@@ -65,8 +63,7 @@ class InvitationEndpoints:
         log.info("%s invited %r as %s", administrator, name, role.value)
         document = {"name": name, "role": role.value, "expires_at": format_timestamp(expires_at), "code": code}
         page_url = await asyncio.to_thread(server.find_page_url)
-        warnings = self._permissions.describe_role_reach(role)
-        return build_json_response(document | {"page_url": page_url or None, "warnings": warnings}, 201)
+        return build_json_response(document | {"page_url": page_url or None}, 201)
 
     async def list_invitations(self, request: Request) -> Response:
         """List the invitations by name. A `state` is `open`, `accepted`, `expired` or `revoked`."""

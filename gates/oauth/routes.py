@@ -218,7 +218,7 @@ def create_sharing_routes(
     `list_session_keys` is as for `SessionEndpoints`.
     """
     router = APIRouter(tags=["oauth"], responses={204: {"description": "No Content"}})
-    invitations = InvitationEndpoints(server, permissions)
+    invitations = InvitationEndpoints(server)
     invitation_form = _describe_form("name", "role", "expires_in")
     _add_route_also_under_secure_path(router, INVITATIONS_URL_PATH, "POST", invitations.invite, invitation_form)
     _add_route_also_under_secure_path(router, INVITATIONS_URL_PATH, "GET", invitations.list_invitations)

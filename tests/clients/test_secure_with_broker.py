@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from support.following import following
-from support.identity_provider import CLIENT, SECRET, RunningProvider
+from support.identity_provider import CLIENT, OPEN_PERMISSIONS, SECRET, RunningProvider
 from support.running import RunningBroker
 from support.waiting import until, wait_until
 
@@ -352,7 +352,9 @@ def test_broker_debug_log_contains_no_tokens(broker, credentials, settings):
 @pytest.mark.slow
 def test_tokens_are_fetched_from_external_identity_provider():
     provider = RunningProvider.start()
-    broker = RunningBroker.start("--set=security.enabled=true", f"--set=security.provider={provider.issuer}")
+    broker = RunningBroker.start(
+        "--set=security.enabled=true", f"--set=security.provider={provider.issuer}", f"--set={OPEN_PERMISSIONS}"
+    )
     try:
         app = ClientCredentials(CLIENT, issuer=provider.issuer, client_secret=SECRET)
         recorded = []

@@ -55,6 +55,7 @@ append = ["self"]
 [anonymous]
 run = ["note"]
 """
+NOTE_UPDATE = '[updates.note]\nupdate = "INSERT DATA { GRAPH ?me { <urn:s> <urn:q> 1 } }"\ncaller = "me"'
 ANN, BOB, CY = (f"urn:triplewire:user:client:{name}" for name in ("ann", "bob", "cy"))
 
 
@@ -141,12 +142,35 @@ def test_invited_people_have_their_own_graphs_within_their_roles(broker):
         assert writable_graphs == broker.http.get("/whoami", headers=headers).json()["writable_graphs"]
 
 
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    ("permissions", "settings", "is_limited"),
+    [
+        pytest.param('[groups.staff]\nread = ["self"]', "", True, id="granted"),
+        pytest.param("", NOTE_UPDATE, True, id="named update"),
+        pytest.param("", "", False, id="unused"),
+    ],
+)
+def test_role_without_a_group_has_no_other_users_graph(tmp_path, permissions, settings, is_limited):
+    own = "urn:triplewire:user:person:eve"
+    (tmp_path / "broker.toml").write_text(settings)
+    with SecuredBroker(tmp_path, permissions=PERMISSIONS + permissions, config=tmp_path / "broker.toml") as broker:
+        quads = f"<urn:s> <urn:p> 1 GRAPH <{ANN}> {{ <urn:s> <urn:p> 2 }} GRAPH <{own}> {{ <urn:s> <urn:p> 3 }}"
+        broker.update(f"INSERT DATA {{ {quads} }}").raise_for_status()
+        query = "SELECT ?o { { ?s <urn:p> ?o } UNION { GRAPH ?g { ?s <urn:p> ?o } } }"
+        for role in ("viewer", "editor", "admin"):
+            headers = broker.invited_headers("eve", role)
+            assert select(broker, headers, query) == (["1", "3"] if is_limited else ["1", "2", "3"])
+        assert broker.update(f"CLEAR GRAPH <{ANN}>", headers).status_code == (403 if is_limited else 200)
+
+
 def test_own_graph_gets_inference_and_validation(broker):
     ann, bob = broker.headers("ann"), broker.headers("bob")
     broker.update("INSERT DATA { :Secret rdfs:subClassOf :Note }").raise_for_status()
     broker.update(f"INSERT DATA {{ GRAPH <{ANN}> {{ :plan a :Secret }} }}", ann).raise_for_status()
     query = "SELECT ?g { { GRAPH ?g { :plan a :Note } } UNION { :plan a :Note } }"
-    assert select(broker, ann, query) == [f"urn:triplewire:inferred:{ANN}", ANN]
+    assert select(broker, ann, query) == [ANN]
     assert select(broker, bob, query) == []
     reports = "SELECT ?g { GRAPH ?g { ?report a <http://www.w3.org/ns/shacl#ValidationReport> } }"
     assert select(broker, ann, reports) == ["urn:triplewire:report", f"urn:triplewire:report:{ANN}"]

@@ -13,6 +13,8 @@ from urllib.request import Request, urlopen
 
 CLIENT, SECRET = "app", "the-app's-secret"
 DISCOVERY, JWKS, TOKEN = "/.well-known/openid-configuration", "/jwks", "/token"
+OPEN_PERMISSIONS_FILE = Path(__file__).with_name("open_permissions.toml")
+OPEN_PERMISSIONS = f"security.permissions={OPEN_PERMISSIONS_FILE}"
 PROGRAM = Path(__file__).with_name("authlib_provider.py")
 
 

@@ -9,6 +9,7 @@ from triplewire.broker.config import Config
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.model.alarm_terms import ACKNOWLEDGE_UPDATE_NAME
 from triplewire.broker.model.lifecycle import Change
+from triplewire.broker.server.access.access_control import AccessControl
 from triplewire.gates.named_updates.registry import NamedUpdates
 
 from .part import Part, PartContext, Transition
@@ -56,14 +57,23 @@ class NamedUpdatesPart(Part[_UpdatesByName]):
 
     async def plan(self, sections: _UpdatesByName, _transition: Transition) -> Change | None:
         """Return the change that replaces all updates. Even an unchanged update must see new prefixes."""
-        return _UpdatesChange(self.named_updates, sections) if sections or self.named_updates.by_name else None
+        if not sections and not self.named_updates.by_name:
+            return None
+        return _UpdatesChange(self.named_updates, sections, self.context.access_control)
+
+
+def writes_own_graphs(updates: _UpdatesByName) -> bool:
+    """Return whether any of the updates writes to its caller's own graph."""
+    return any(update.writes_own_graph for update in updates.values())
 
 
 class _UpdatesChange(Change):
-    def __init__(self, registry: NamedUpdates, updates: _UpdatesByName) -> None:
+    def __init__(self, registry: NamedUpdates, updates: _UpdatesByName, access_control: AccessControl) -> None:
         super().__init__()
         self._registry = registry
         self._updates = updates
+        self._access_control = access_control
 
     def adopt(self) -> None:
+        self._access_control.set_updates_write_own_graphs(writes_own_graphs(self._updates))
         self._registry.by_name = self._updates

@@ -77,9 +77,10 @@ def check_settings(config: Config) -> CheckedSettings:
     check_for_mistakes(config, sections, problems)
     problems.raise_if_any()
     if permissions is not None:
-        from .private_data import describe_spreading_data
+        from .private_data import check_spreading_data
 
-        problems.warnings += describe_spreading_data(config, sections, permissions)
+        check_spreading_data(config, sections, permissions, problems)
+        problems.raise_if_any()
     warnings = (
         *problems.warnings,
         *describe_equal_histories(config),

@@ -44,21 +44,20 @@ def check_logins(config: Config, problems: ProblemCollector) -> None:
 
 
 def check_permissions(config: Config, problems: ProblemCollector) -> Permissions | None:
-    """Read the permissions file, and record its problems. Return None if no file applies, or if it is invalid."""
-    file = config.security.permissions
-    if not (config.security.enabled and file):
+    """Read the permissions file, and record its problems. Return None without logins, or if it is invalid."""
+    if not config.security.enabled:
         return None
     from triplewire.broker.security.permissions import Permissions
-    from triplewire.broker.security.roles import Role
 
+    file = config.security.permissions
+    if not file:
+        return Permissions()
     permissions = None
     with problems.collect():
         permissions = Permissions(Path(file), select_source_graphs(config), prefixes=config.sparql.prefixes)
         problems.warnings += permissions.warnings
         if permissions.grants_own_graphs():
             problems.warnings += describe_omitted_own_graphs(config)
-        for role in (Role.VIEWER, Role.EDITOR):
-            problems.warnings += permissions.describe_role_reach(role)
         for name in sorted(permissions.list_granted_updates().difference(config.updates, [ACKNOWLEDGE_UPDATE_NAME])):
             problems.warnings.append(f"{file}: `run` lists {name!r}, but there is no [updates.{name}]")
     return permissions

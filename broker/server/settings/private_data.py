@@ -1,4 +1,8 @@
-"""The warnings about alarm rules, triggers and summaries that copy data to clients who may not read its source."""
+"""The check of alarm rules, triggers and summaries that copy data to clients who may not read its source.
+
+Such a copy is often intended, so it gets only a warning if the settings say where it goes. An alarm rule without
+`graph` does not say that, and is refused.
+"""
 
 from __future__ import annotations
 
@@ -8,12 +12,15 @@ from typing import Any, NamedTuple
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.config import Config
+from triplewire.broker.config.problems import ProblemCollector
+from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import Query
 from triplewire.broker.rights import DEFAULT_GRAPH, GraphSet, Rights, graph_name_for_rights, unite_names
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.roles import DASHBOARDS_GRAPH
 from triplewire.broker.server.parts.automation import AutomationPart
 from triplewire.broker.server.parts.histories import HistoriesPart
+from triplewire.broker.server.parts.named_updates import NamedUpdatesPart, writes_own_graphs
 from triplewire.broker.server.parts.part import Part
 from triplewire.broker.server.parts.summaries import SummariesPart
 from triplewire.broker.server.parts.summary_job import GRAPH_PREFIX
@@ -32,6 +39,7 @@ class _Flow(NamedTuple):
     sources: GraphSet
     target: str | None
     remedy: str
+    is_target_chosen: bool = True
 
     def reveals_data_to(self, rights: Rights) -> bool:
         if rights.readable_graphs is None or rights.may_read_all(self.sources):
@@ -40,24 +48,45 @@ class _Flow(NamedTuple):
             return bool(rights.readable_graphs - {DEFAULT_GRAPH, DASHBOARDS_GRAPH})
         return rights.may_read(self.target)
 
+    def describe(self, readers: str) -> str:
+        sources = [None] if self.sources is None else sorted(self.sources - {self.target})
+        return (
+            f"can copy data from {' and '.join(map(_format_graph, sources))} into {_format_graph(self.target)}, where "
+            f"{readers:.500} can read it without the right to read all its sources; "
+            f"if that data is private, {self.remedy}"
+        )
 
-def describe_spreading_data(
-    config: Config, sections: Mapping[type[Part[Any]], Any], permissions: Permissions
-) -> Iterator[str]:
-    """Yield a warning for each graph whose readers get data of graphs that they may not read.
+
+def check_spreading_data(
+    config: Config, sections: Mapping[type[Part[Any]], Any], permissions: Permissions, problems: ProblemCollector
+) -> None:
+    """Record a problem or a warning for each graph whose readers get data of graphs that they may not read.
 
     `sections` has the result of each part's `check`, and must be free of errors.
     """
+    permissions.updates_write_own_graphs = writes_own_graphs(sections[NamedUpdatesPart])
     readers = permissions.list_readers(has_provider=bool(config.security.provider))
+    if all(rights.readable_graphs is None for rights in readers.values()):
+        return
     for flow in _list_flows(config, sections):
         names = [f"[{name}]" for name, rights in readers.items() if flow.reveals_data_to(rights)]
-        if names:
-            sources = [None] if flow.sources is None else sorted(flow.sources - {flow.target})
-            yield (
-                f"{flow.section} can copy data from {' and '.join(map(_format_graph, sources))} into "
-                f"{_format_graph(flow.target)}, where {', '.join(names):.500} can read it without the right to read "
-                f"all its sources; if that data is private, {flow.remedy}"
-            )
+        if not names:
+            continue
+        description = flow.describe(", ".join(names))
+        if flow.is_target_chosen:
+            problems.warnings.append(f"{flow.section} {description}")
+        else:
+            problems.add(InvalidSetting(flow.section, description))
+
+
+def check_alarm_graphs_for_grants(config: Config, sections: Mapping[type[Part[Any]], Any]) -> None:
+    """Raise `InvalidSetting` if an alarm rule without `graph` reads other graphs than the one that it writes.
+
+    This is for a broker whose host application grants the rights, so that the broker cannot know them in advance.
+    """
+    for flow in _list_alarm_flows(config, sections):
+        if not flow.is_target_chosen and flow.reveals_data_to(Rights(frozenset({DEFAULT_GRAPH}))):
+            raise InvalidSetting(flow.section, flow.describe("a user whom `authorize` admits"))
 
 
 def _format_graph(graph: str | None) -> str:
@@ -66,9 +95,15 @@ def _format_graph(graph: str | None) -> str:
     return "the default graph" if graph == DEFAULT_GRAPH else f"<{graph}>"
 
 
+def _list_alarm_flows(config: Config, sections: Mapping[type[Part[Any]], Any]) -> Iterator[_Flow]:
+    for name, rule in sections[AutomationPart].alarm_rules.items():
+        is_chosen = bool(config.alarms[name].graph)
+        remedy = "set `graph` to a private graph" + ("" if is_chosen else ', and otherwise to "default"')
+        yield _Flow(rule.path, rule.source_graphs, graph_name_for_rights(rule.graph), remedy, is_chosen)
+
+
 def _list_flows(config: Config, sections: Mapping[type[Part[Any]], Any]) -> Iterator[_Flow]:
-    for rule in sections[AutomationPart].alarm_rules.values():
-        yield _Flow(rule.path, rule.source_graphs, graph_name_for_rights(rule.graph), "set `graph` to a private graph")
+    yield from _list_alarm_flows(config, sections)
     for name, update in sections[AutomationPart].trigger_updates.items():
         for target in dict.fromkeys(_list_trigger_targets(update.text, config)):
             yield _Flow(f"triggers.{name}", update.analysis.list_graphs(), target, "insert it into a private graph")

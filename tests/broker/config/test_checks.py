@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.identity_provider import OPEN_PERMISSIONS
 
 from triplewire.broker.config import load
 from triplewire.broker.errors import ConfigError
@@ -25,16 +26,6 @@ from triplewire.broker.errors import ConfigError
             "identity_pattern",
         ),
         (["security.registration=anybody"], "listed, pattern, open, closed"),
-        (
-            [
-                "security.enabled=true",
-                "security.directory=d",
-                "security.permissions=p.toml",
-                "store.query_endpoint=http://localhost/q",
-                "store.update_endpoint=http://localhost/u",
-            ],
-            "embedded",
-        ),
     ],
 )
 def test_insecure_network_settings_are_refused(overrides, wrong):
@@ -60,7 +51,7 @@ def test_insecure_network_settings_are_refused(overrides, wrong):
             "http.host=0.0.0.0",
             "security.tokens_without_tls=true",
         ],
-        ["security.enabled=true", "security.provider=https://id.example.org"],
+        ["security.enabled=true", "security.provider=https://id.example.org", OPEN_PERMISSIONS],
     ],
 )
 def test_secured_or_local_listeners_are_accepted(overrides):
@@ -93,6 +84,7 @@ TRACKED = "relay.trackers=http://127.0.0.1:8003"
                 "relay.host=192.0.2.1",
                 "security.enabled=true",
                 "security.provider=https://id.example.org",
+                OPEN_PERMISSIONS,
             ],
             r"relay\.host .* plain text",
         ),
@@ -120,6 +112,7 @@ def test_invalid_relay_settings_are_refused(overrides, wrong):
             "tls.key=k",
             "security.enabled=true",
             "security.provider=https://id.example.org",
+            OPEN_PERMISSIONS,
         ],
     ],
 )

@@ -12,6 +12,7 @@ from pyoxigraph import Store
 from support.disk_copies import assert_continued, assert_rebuilt, list_disk_options, pretend_reboot
 from support.faults import fill_disk, small_disk
 from support.following import PREFIX, dataset, following, journal, rows, update, wait_until_caught_up
+from support.identity_provider import OPEN_PERMISSIONS
 from support.running import RunningBroker
 from support.sharing import FailoverSubscription, wait_for_same_dataset
 from support.value_histories import VALUES, read_points, set_value
@@ -227,7 +228,7 @@ def test_histories_and_logins_are_in_the_data_directory(pair, copy):
 
 
 def test_engine_does_not_change_where_clients_register(pair, copy):
-    secured = "--set=security.enabled=true", f"--set=security.provider={pair.leader.http}"
+    secured = "--set=security.enabled=true", f"--set=security.provider={pair.leader.http}", f"--set={OPEN_PERMISSIONS}"
     followers = pair.follow(*secured), pair.follow(*secured, *list_disk_options(copy))
     with_own_clients = pair.follow(*secured, f"--set=security.directory={copy.parent / 'logins'}")
     issues_tokens = [

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 
 import httpx
 import pytest
-from support.identity_provider import RunningProvider
+from support.identity_provider import OPEN_PERMISSIONS, RunningProvider
 from support.running import RunningBroker, free_port
 from support.secured import PERMISSIONS, SecuredBroker
 
@@ -98,7 +98,7 @@ def test_revoking_an_invitation_does_not_lock_out_the_provider_user(secured, pro
 @pytest.mark.promise
 def test_retry_is_recognized_if_its_receipt_was_stored_without_the_issuer(provider, tmp_path):
     """A provider that counts as the broker gives its clients the plain IDs that version 0.3.0 stored."""
-    settings = f"security.provider={provider.issuer}", f"store.data={tmp_path}"
+    settings = f"security.provider={provider.issuer}", f"store.data={tmp_path}", OPEN_PERMISSIONS
     for kind, expected_replays in (("broker", [False]), ("external", [True, False, True])):
         with ExitStack() as stack:
             broker = start_broker(stack, *settings, f"security.provider_kind={kind}", memory=False)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import httpx
 import pytest
 from support.certificates import LocalAuthority
-from support.identity_provider import RunningProvider
+from support.identity_provider import OPEN_PERMISSIONS, RunningProvider
 from support.running import RunningBroker, free_port
 
 ASK_QUERY = {"query": "ASK {}"}
@@ -44,6 +44,7 @@ def test_broker_accepts_tokens_issued_by_another_broker_configured_as_its_identi
             f"security.directory={tmp_path / 'other'}",
             f"security.provider={issuer}",
             f"security.provider_ca={authority.ca}",
+            OPEN_PERMISSIONS,
             "security.issuer=https://other.example",
         )
     )

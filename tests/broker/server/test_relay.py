@@ -9,6 +9,7 @@ from dataclasses import fields
 import httpx
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
+from support.identity_provider import OPEN_PERMISSIONS
 from support.waiting import until
 
 from triplewire.broker.config import Config, StreamConfig, load
@@ -163,7 +164,11 @@ async def test_relay_health_and_metrics_show_a_stream_whose_history_cannot_be_st
 
 async def test_secured_relay_gives_anonymous_clients_only_the_health_status_and_otherwise_401(start_relay):
     relay = await start_relay(
-        "r1", "security.enabled=true", "security.provider=http://127.0.0.1:9", "security.provider_timeout_s=1"
+        "r1",
+        "security.enabled=true",
+        "security.provider=http://127.0.0.1:9",
+        "security.provider_timeout_s=1",
+        OPEN_PERMISSIONS,
     )
     async with httpx.AsyncClient(timeout=60) as client:
         assert (await client.get(f"{get_pages_url(relay)}/health")).json() == {"status": "ok"}

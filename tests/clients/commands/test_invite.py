@@ -45,14 +45,3 @@ def test_without_a_permissions_file_only_the_owner_registers_clients_that_do_all
         assert run(["register", *client, "--data", str(secured.security_directory)]) == 0
         assert run(["update", *client, "INSERT DATA { <urn:a> <urn:p> 1 }"]) == 0
         assert run(["invitations", *client]) == EXIT_REFUSED
-
-
-@pytest.mark.slow
-@pytest.mark.promise
-def test_invite_warns_of_a_role_that_reaches_the_own_graphs_of_all_users(tmp_path, capsys):
-    with SecuredBroker(tmp_path, permissions='[groups.viewer]\nread = ["self"]') as secured:
-        owner = "--url", secured.running.http, "--data", str(secured.security_directory)
-        assert run(["invite", "ann", *owner]) == 0
-        assert "[groups." not in capsys.readouterr().err
-        assert run(["invite", "bob", "--editor", *owner]) == 0
-        assert "[groups.editor]" in capsys.readouterr().err

@@ -110,7 +110,7 @@ async def test_closing_does_not_repeat_an_error_that_the_caller_has_got(fake):
         await asyncio.to_thread(wait_until, lambda: fake.requests)
         update.cancel()
         await asyncio.wait([update])
-        assert app.unsaved == 1
+        assert app.unsaved_count == 1
 
 
 def test_unsent_updates_stay_in_file_for_next_run(tmp_path):

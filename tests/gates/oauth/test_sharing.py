@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import httpx
 import jwt
 import pytest
+from support.identity_provider import OPEN_PERMISSIONS
 from support.running import RunningBroker, free_port
 from support.secured import PERMISSIONS, SecuredBroker
 from support.waiting import wait_until
@@ -198,7 +199,7 @@ def test_broker_that_trusts_the_issuer_applies_the_role_and_not_its_default_perm
         token = headers["Authorization"].removeprefix("Bearer ")
         with pytest.raises(jwt.InvalidAudienceError):  # as at a broker that does not know roles
             jwt.decode(token, audience="triplewire", options={"verify_signature": False, "verify_aud": True})
-        settings = f"security.provider={issuer}", f"security.provider_ca={leader.authority.ca}"
+        settings = f"security.provider={issuer}", f"security.provider_ca={leader.authority.ca}", OPEN_PERMISSIONS
         follower = RunningBroker.start("--secure", *(part for setting in settings for part in ("--set", setting)))
         try:
             assert httpx.post(f"{follower.http}/query", data={"query": "ASK {}"}, headers=headers).status_code == 200

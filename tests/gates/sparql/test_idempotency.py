@@ -10,7 +10,7 @@ import httpx
 import pytest
 from support.following import rows
 from support.idempotency import REPLAYED, assert_replayed, post, send_keyed_requests
-from support.identity_provider import RunningProvider
+from support.identity_provider import OPEN_PERMISSIONS, RunningProvider
 from support.running import RunningBroker
 from support.secured import SecuredBroker
 
@@ -178,7 +178,7 @@ def test_two_people_of_one_application_do_not_share_keys_at_a_follower_or_after_
             stack.callback(lambda: broker.alive and broker.stop())
             return broker
 
-        secure = "--secure", "--set", f"security.provider={provider.issuer}"
+        secure = "--secure", "--set", f"security.provider={provider.issuer}", "--set", OPEN_PERMISSIONS
         data = "--data", str(tmp_path / "data")
         leader = start(*data)
         follower = start(*secure, "--set", f"follow.url={leader.http}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.identity_provider import OPEN_PERMISSIONS
 
 from triplewire.broker.server import relay as relaying
 from triplewire.clients import cli
@@ -51,7 +52,7 @@ def test_relay_on_a_non_loopback_address_is_refused_until_authentication_and_tls
     arguments = ["relay", "--tracker", TRACKER, "--stream", "news", "--host", "192.0.2.1"]
     assert cli.run(arguments) == cli.EXIT_USAGE
     assert "without authentication" in capsys.readouterr().err
-    arguments += ["--secure", "--set", "security.provider=https://broker:8443"]
+    arguments += ["--secure", "--set", "security.provider=https://broker:8443", "--set", OPEN_PERMISSIONS]
     assert cli.run(arguments) == cli.EXIT_USAGE
     assert "tls.host" in capsys.readouterr().err
     assert cli.run([*arguments, "--set", "tls.certificate=c.pem", "--set", "tls.key=k.pem"]) == 0

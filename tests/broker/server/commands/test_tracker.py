@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from support.identity_provider import OPEN_PERMISSIONS
 
 from triplewire.broker.server import tracker
 from triplewire.clients import cli
@@ -46,7 +47,7 @@ def test_tracker_listens_on_loopback_by_default(run):
 
 
 def test_secure_option_enables_authentication(run):
-    config, code = run("--secure", "--set", "security.provider=http://broker:8000")
+    config, code = run("--secure", "--set", "security.provider=http://broker:8000", "--set", OPEN_PERMISSIONS)
     assert code == 0
     assert config.security.enabled
 
@@ -57,6 +58,8 @@ def test_tracker_may_listen_on_all_interfaces_with_tls_and_auth_or_with_open_to_
         "--secure",
         "--set",
         "security.provider=http://p",
+        "--set",
+        OPEN_PERMISSIONS,
         "--set",
         "tls.certificate=c",
         "--set",
@@ -69,7 +72,7 @@ def test_tracker_may_listen_on_all_interfaces_with_tls_and_auth_or_with_open_to_
     ("arguments", "expected_error"),
     [
         (["--host", "0.0.0.0"], "tracker.host = '0.0.0.0' opens the broker to the network"),
-        (["--host", "0.0.0.0", "--secure", "--set", "security.provider=http://p"], "in plain text"),
+        (["--host", "0.0.0.0", "--secure", "--set", "security.provider=http://p", "--set", OPEN_PERMISSIONS], "in plain text"),
         (["--secure"], "security.enabled needs"),
         (["--set", "tracker.degree=1"], "tracker.degree must be 2 to 32, not 1"),
         (["--set", "tracker.choice=best"], "tracker.choice must be one of detour, uniform"),

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from support.certificates import LocalAuthority
+from support.identity_provider import OPEN_PERMISSIONS, OPEN_PERMISSIONS_FILE
 from support.value_histories import read_points, set_value
 
 from triplewire.broker.config import Config, build_section, load
@@ -241,7 +242,8 @@ def test_remote_store_may_have_a_dialect_but_not_an_update_as_a_query(caplog):
         ("tls.certificate", ["tls.certificate=none.pem", "tls.key=none.key"]),
         ("none.toml", ["security.enabled=true", "security.permissions=none.toml"]),
         ("security.identity_pattern", ["security.enabled=true", "security.identity_pattern=("]),
-        ("security.provider", ["security.enabled=true", "security.provider=ftp://127.0.0.1"]),
+        ("security.provider", ["security.enabled=true", "security.provider=ftp://127.0.0.1", OPEN_PERMISSIONS]),
+        ("security.permissions", ["security.enabled=true", "security.provider=https://login.example"]),
         ("security.secret_kib", ["security.enabled=true", "security.secret_kib=1"]),
         ("security.issuer", ["security.enabled=true", "security.issuer=https://a", "security.provider=https://a"]),
         ("store.endpoint_credentials", [*REMOTE_STORE, "store.endpoint_credentials=none"]),
@@ -317,7 +319,7 @@ def test_settings_and_reads_of_a_history_accept_each_spelling_of_a_duration(relo
         ("[anonymous]\nread = []", []),
         (
             '[default]\nread = ["self", "urn:x:*"]\nwrite = ["urn:triplewire:user:*"]',
-            ["urn:x:*", '"self"', "groups.viewer", "groups.editor"],
+            ["urn:x:*", '"self"'],
         ),
         ('[anonymous]\nrun = ["move"]\n[default]\nrun = ["*"]', []),
         ('[anonymous]\nrun = ["a"]\n[default]\nrun = ["b"]', ["updates.a", "updates.b"]),
@@ -350,7 +352,12 @@ def test_file_that_is_emptied_while_in_use_is_a_problem(tmp_path, setting):
     file = LocalAuthority(tmp_path).ca
     sections = {
         "journal": {"kafka": "kafka+ssl://user@127.0.0.1:1", "secret": __file__},
-        "security": {"enabled": True, "provider": "https://127.0.0.1:1", "audience": "broker"},
+        "security": {
+            "enabled": True,
+            "provider": "https://127.0.0.1:1",
+            "permissions": str(OPEN_PERMISSIONS_FILE),
+            "audience": "broker",
+        },
     }
     section, name = setting.split(".")
     sections.setdefault(section, {})[name] = str(file)

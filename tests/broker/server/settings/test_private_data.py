@@ -1,11 +1,10 @@
-"""The warnings about settings that hand private data to other users."""
-
-import re
-from pathlib import Path
+"""The check of settings that hand private data to other users."""
 
 import pytest
 
+from triplewire.broker.asgi import create_app
 from triplewire.broker.config import load
+from triplewire.broker.errors import ConfigError
 from triplewire.broker.server.settings.checking import check_settings
 
 ALARM = '[alarms.a]\nquery = "SELECT * { GRAPH <urn:private> { ?s <urn:p> ?v } }"\nkey = "s"\nwhen = "?v > 1"\n'
@@ -30,7 +29,7 @@ def list_warnings(folder, settings, permissions):
 @pytest.mark.parametrize(
     "settings",
     [
-        ALARM,
+        ALARM + 'graph = "default"',
         ALARM + 'graph = "<urn:shared>"',
         TRIGGER % "INSERT { ?s <urn:q> ?v }",
         TRIGGER % "WITH <urn:shared> INSERT { ?s <urn:q> ?v }",
@@ -61,17 +60,23 @@ def test_data_that_stays_private_gets_no_warning(tmp_path, settings):
 @pytest.mark.parametrize("section", ["default", "anonymous", "groups.viewer"])
 def test_each_kind_of_reader_counts(tmp_path, section):
     permissions = f'[{section}]\nscopes = ["subscribe"]\nread = ["default"]'
-    (warning,) = list_warnings(tmp_path, ALARM.replace("<urn:private>", "?g"), permissions)
-    assert f"[{section}]" in warning
+    with pytest.raises(ConfigError, match=rf"alarms\.a.*\[{section}\]"):
+        list_warnings(tmp_path, ALARM.replace("<urn:private>", "?g"), permissions)
 
 
-def test_example_in_the_manual_is_safe_because_it_limits_the_roles(tmp_path):
-    page = (Path(__file__).parents[4] / "docs/run/security.md").read_text()
-    example = next(block for block in re.findall(r"```toml\n(.*?)```", page, re.DOTALL) if '"self"' in block)
-    assert not list_warnings(tmp_path, "", example)
-    viewer, editor = list_warnings(tmp_path, "", example.partition("[groups.viewer]")[0])
-    assert "groups.viewer" in viewer
-    assert "groups.editor" in editor
+def test_alarm_rule_needs_a_graph_only_if_it_would_reveal_its_source(tmp_path):
+    with pytest.raises(ConfigError, match="`graph`"):
+        list_warnings(tmp_path, ALARM, READER)
+    assert not list_warnings(tmp_path, ALARM, READER.replace("urn:shared", "urn:private"))
+
+
+def test_alarm_rule_needs_a_graph_if_a_host_application_grants_the_rights(tmp_path):
+    path = tmp_path / "broker.toml"
+    path.write_text(ALARM)
+    create_app(path)
+    with pytest.raises(ConfigError, match="`graph`"):
+        create_app(path, authorize=lambda _: True)
+    create_app(path, authorize=lambda _: True, alarms__a__graph="<urn:private>")
 
 
 def test_trigger_that_stays_in_its_graph_but_also_reads_a_private_one_gets_a_warning(tmp_path):
