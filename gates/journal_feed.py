@@ -40,6 +40,8 @@ log = logging.getLogger("triplewire.broker.replication")
 METHODS = ("GET", "OPTIONS")
 JOURNAL_EPOCH_ID_HEADER = "Triplewire-Epoch"
 OXIGRAPH_VERSION_HEADER = "Triplewire-Writer"
+# The error code which tells a follower that the leader has all of its records, and only lacks the next one.
+PRUNED_ERROR_CODE = "records_pruned"
 _RESPONSE_CHUNK_BYTES = 128 * 1024
 # The system clock may be adjusted, so token expiry is checked at least this often.
 _MAX_TOKEN_CHECK_INTERVAL_S = 3600.0
@@ -137,7 +139,8 @@ class JournalReplicationGate:
         ):
             raise Gone(f"record {sequence} of epoch {epoch:.32} is not one of this journal's: begin with a snapshot")
         if sequence + 1 < journal.first_sequence_number:
-            raise Gone(f"the journal begins with record {journal.first_sequence_number}: begin with a snapshot")
+            description = f"the journal begins with record {journal.first_sequence_number}: begin with a snapshot"
+            raise Gone(description, code=PRUNED_ERROR_CODE)
         await response.start_streaming(
             200,
             RECORDS_MEDIA_TYPE,

@@ -4,14 +4,18 @@
 
     DIR/journal-copy/store/        the Oxigraph store
     DIR/journal-copy/checkpoint    the records that the store certainly has
-    DIR/journal-copy/mark          the last record that the store may have
+    DIR/journal-copy/mark          the last record that the store may have, and the last confirmed one
     DIR/journal-copy/store.json    the position file, which tells whether the system went down (store_files.py)
+    DIR/journal-copy.N.aside/      an earlier store, which may have records that the journal has lost
 
 Theory of operation. The store gets each record at once, but is flushed only now and then. After a kill, it therefore
 has all records up to the *checkpoint*, and any part of the later ones, up to the *mark*. The mark is written before the
 store. It has a *witness*, by which the journal's owner can tell whether it still has exactly those records: an epoch of
 the leader, or a checksum of the records in Kafka. If so, replaying the records from the checkpoint to at least the
-mark yields a state of the journal, whatever part of them the store had. Otherwise the store is replaced.
+mark yields a state of the journal, whatever part of them the store had. Otherwise the store must be replaced.
+
+The files can be the last copy of the dataset. So a replaced store is deleted only if the journal is known to have the
+last *confirmed* record, and is otherwise set aside. Only a writer on Kafka marks records that are not confirmed yet.
 
 A mark is not synced, because that would delay each record. If the system goes down, the store can thus be ahead of the
 mark. Only its witness is then reliable, and only if it was written with `sync`.
@@ -51,13 +55,15 @@ from triplewire.broker.runtime.file_guard import describe_file_loss
 from triplewire.broker.runtime.files import fsync_descriptor, fsync_folder, write_atomically
 
 from .own_files import check_no_foreign_files, remove_temporary_files
+from .store_aside import AsideStores
 from .store_draft import DRAFT_PREFIX, StoreDraft
 from .store_files import open_store, read_journal_position, remove_journal_position_file, write_journal_position
 from .store_inventory import StoreInventory
 
 _FORMAT_VERSION = 1
-# The revision, the sequence number and the witness. A CRC-32 follows. It fits into one sector, so a write is atomic.
-_MARK_STRUCT = struct.Struct("<16sq64s")
+# The fields of `CopyMark`. A CRC-32 follows. It fits into one sector, so a write is atomic.
+_MARK_STRUCT = struct.Struct("<16sq64sq64s")
+_SHORT_MARK_STRUCT = struct.Struct("<16sq64s")  # as version 1.2.0 wrote it
 _NO_SEQUENCE = -1
 
 
@@ -66,25 +72,39 @@ class UnprovenCopy(Exception):
 
 
 class CopyMark(NamedTuple):
-    """The last record that the store may have, and the witness of the records up to it."""
+    """The last record that the store may have, and the last confirmed one, each with its witness."""
 
     revision: str
-    sequence: int
-    witness: str
+    sequence: int = _NO_SEQUENCE
+    witness: str = ""
+    confirmed_sequence: int = _NO_SEQUENCE
+    confirmed_witness: str = ""
 
     def encode(self) -> bytes:
         """Encode the mark with a checksum."""
-        body = _MARK_STRUCT.pack(self.revision.encode(), self.sequence, self.witness.encode())
+        revision, sequence, witness, confirmed_sequence, confirmed_witness = self
+        body = _MARK_STRUCT.pack(
+            revision.encode(), sequence, witness.encode(), confirmed_sequence, confirmed_witness.encode()
+        )
         return body + zlib.crc32(body).to_bytes(4, "little")
 
     @classmethod
     def decode(cls, data: bytes) -> CopyMark:
         """Decode a mark. Raise `ValueError` if it is damaged."""
         body, checksum = data[:-4], int.from_bytes(data[-4:], "little")
-        if len(body) != _MARK_STRUCT.size or zlib.crc32(body) != checksum:
+        if len(body) not in (_MARK_STRUCT.size, _SHORT_MARK_STRUCT.size) or zlib.crc32(body) != checksum:
             raise ValueError("the mark has a wrong checksum")
-        revision, sequence, witness = _MARK_STRUCT.unpack(body)
-        return cls(revision.decode(), sequence, witness.rstrip(b"\0").decode())
+        if len(body) == _SHORT_MARK_STRUCT.size:  # Its record may have been confirmed, so it must count as such.
+            revision, *record = _SHORT_MARK_STRUCT.unpack(body)
+            body = _MARK_STRUCT.pack(revision, *record, *record)
+        revision, sequence, witness, confirmed_sequence, confirmed_witness = _MARK_STRUCT.unpack(body)
+        return cls(
+            revision.decode(),
+            sequence,
+            witness.rstrip(b"\0").decode(),
+            confirmed_sequence,
+            confirmed_witness.rstrip(b"\0").decode(),
+        )
 
 
 class CopyCheckpoint(NamedTuple):
@@ -103,6 +123,13 @@ class CopyCheckpoint(NamedTuple):
     counted_sequence: int
     quad_count: int
     details: bytes
+
+
+class CopyEvidence(NamedTuple):
+    """What an earlier run has noted about its store. A field is None if its file is missing or damaged."""
+
+    checkpoint: CopyCheckpoint | None = None
+    mark: CopyMark | None = None
 
 
 class SavedCopy(StoreDraft):
@@ -134,6 +161,11 @@ class SavedCopy(StoreDraft):
             if record.sequence_number > self.checkpoint.counted_sequence:
                 self._quad_count += count_lines(record.inserted_nquads) - count_lines(record.deleted_nquads)
 
+    def accept_without_replay(self) -> None:
+        """Take the store as it is, because the journal has lost its records. Raise `UnprovenCopy` if it is damaged."""
+        with _blame_files():
+            self._quad_count = len(self.store)
+
     def count_quads(self) -> int:
         """Return the number of quads, without reading the store."""
         return self._quad_count
@@ -146,6 +178,7 @@ class CopyFiles:
 
     Attributes:
         checkpoint_revision: The revision of the last checkpoint that this run has written, or an empty string.
+        aside_stores: The earlier stores that were kept.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -153,7 +186,8 @@ class CopyFiles:
         self.path = directory / COPY_FOLDER
         self.store_path = self.path / "store"
         self.checkpoint_revision = ""
-        self._mark = CopyMark(secrets.token_hex(8), _NO_SEQUENCE, "")
+        self.aside_stores = AsideStores(self.path)
+        self._mark = CopyMark(secrets.token_hex(8))
         self._mark_lock = threading.Lock()
         self._inventory = StoreInventory()
         self._checkpoint_sequence = 0
@@ -180,6 +214,16 @@ class CopyFiles:
     def revision(self) -> str:
         """The name of the present revision."""
         return self._mark.revision
+
+    def read_evidence(self) -> CopyEvidence:
+        """Read the checkpoint and the mark of an earlier run, whatever the state of its store. This never raises."""
+        checkpoint = mark = None
+        if self.store_path.exists():
+            with contextlib.suppress(UnprovenCopy), _blame_files():
+                checkpoint, _ = self._read_checkpoint()
+            with contextlib.suppress(UnprovenCopy), _blame_files():
+                mark = CopyMark.decode((self.path / "mark").read_bytes())
+        return CopyEvidence(checkpoint, mark)
 
     def open_saved_copy(self) -> SavedCopy | None:
         """Open the store of an earlier run, or return None if there has been none.
@@ -216,35 +260,52 @@ class CopyFiles:
         inventory = StoreInventory.from_json(fields.pop("inventory"))
         return CopyCheckpoint(**fields, details=details), inventory
 
-    def replace_store(self, source: Path) -> None:
-        """Delete the store, which must be closed, and move the closed store `source` into its place."""
+    def replace_store(self, source: Path, *, is_superseded: bool = False) -> None:
+        """Move the closed store `source` into the place of the store, which must be closed.
+
+        The old store is deleted if it `is_superseded`, and otherwise set aside.
+        """
         self.checkpoint_revision = ""
         gc.collect()  # the files close when the last reference goes
         with self._translate_errors():
+            if not is_superseded:
+                self.aside_stores.move_in(self.store_path)
             remove_journal_position_file(self.path)
+            (self.path / "checkpoint").unlink(missing_ok=True)
             shutil.rmtree(self.store_path, ignore_errors=True)
             open_store(self.store_path)  # fails if the old store is still open, and so could write into the new one
             shutil.rmtree(self.store_path)
             source.rename(self.store_path)
             fsync_folder(self.path)
 
-    def write_mark(self, sequence: int, witness: str, *, sync: bool = False) -> None:
+    def write_mark(self, sequence: int, witness: str, *, is_confirmed: bool = True, sync: bool = False) -> None:
         """State that the store may have the records up to `sequence`, and no other changes since its checkpoint."""
         with self._mark_lock, self._translate_errors():
-            self._mark = CopyMark(self.revision, sequence, witness)
-            os.pwrite(self._mark_descriptor, self._mark.encode(), 0)
+            confirmed = (sequence, witness)
+            if not is_confirmed:
+                confirmed = (self._mark.confirmed_sequence, self._mark.confirmed_witness)
+            self._store_mark(CopyMark(self.revision, sequence, witness, *confirmed))
             if sync:
                 fsync_descriptor(self._mark_descriptor)
+
+    def confirm_mark(self, sequence: int, witness: str) -> None:
+        """State that the journal has confirmed the marked records up to `sequence`."""
+        with self._mark_lock, self._translate_errors():
+            self._store_mark(self._mark._replace(confirmed_sequence=sequence, confirmed_witness=witness))
+
+    def _store_mark(self, mark: CopyMark) -> None:
+        self._mark = mark
+        os.pwrite(self._mark_descriptor, mark.encode(), 0)
 
     def start_revision(self) -> None:
         """Make the next mark revoke all checkpoints so far. This does not touch the disk."""
         with self._mark_lock:
-            self._mark = CopyMark(secrets.token_hex(8), _NO_SEQUENCE, "")
+            self._mark = self._mark._replace(revision=secrets.token_hex(8), sequence=_NO_SEQUENCE, witness="")
 
     def invalidate(self) -> None:
-        """State durably that nothing is known about the store. A start then replaces it."""
+        """State durably that the store may be no state of the journal. A start then replaces it."""
         self.start_revision()
-        self.write_mark(_NO_SEQUENCE, "", sync=True)
+        self.write_mark(_NO_SEQUENCE, "", is_confirmed=False, sync=True)
 
     def write_checkpoint(self, checkpoint: CopyCheckpoint) -> None:
         """Store a checkpoint. The store must have been flushed since it had the record `checkpoint.sequence`."""

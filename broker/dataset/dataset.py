@@ -310,7 +310,7 @@ class Dataset:
                 add_implicitly_created_graphs(self.store, delta), self.last_sequence_number + 1, client
             )
             if self.disk_copy is not None:
-                self.disk_copy.mark(change.sequence_number, str(change.records_checksum))
+                self.disk_copy.mark(change.sequence_number, str(change.records_checksum), is_confirmed=False)
             self._write_to_store(delta)
             self.shared_journal_queue.add(change)
             self.last_sequence_number = change.sequence_number
@@ -455,6 +455,8 @@ class Dataset:
         problems = self._maintenance_scheduler.failure_reason_by_task | durability_problems
         if shortage := self._store_holder.memory_floor.describe_problem():
             problems["memory"] = shortage
+        if (manager := self.disk_store_manager) is not None and (aside := manager.aside_stores.describe_problem()):
+            problems["storage"] = aside
         return problems
 
     def health(self) -> dict[str, Any]:

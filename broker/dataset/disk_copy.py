@@ -39,11 +39,13 @@ class DiskCopy:
 
     Attributes:
         rebuild_count: The number of times that lost files have been written again.
+        aside_stores: The earlier stores that were kept.
     """
 
     def __init__(self, store_holder: OxigraphStoreHolder, files: CopyFiles) -> None:
         self.files = files
         self.rebuild_count = 0
+        self.aside_stores = files.aside_stores
         self._store_holder = store_holder
         self._store_lock_path = files.store_path / "LOCK"  # RocksDB keeps this file open
         self._store_lock_status: os.stat_result | None = None
@@ -79,14 +81,14 @@ class DiskCopy:
         """Return a description of each current problem, by its name in the health report."""
         return {"updates": failure} if (failure := self._failure) else {}
 
-    def mark(self, sequence: int, witness: str, *, sync: bool = False) -> None:
+    def mark(self, sequence: int, witness: str, *, is_confirmed: bool = True, sync: bool = False) -> None:
         """State that the store is about to get the records up to `sequence`. No earlier write may be in progress.
 
         Raises:
             StoreError: The mark can't be written, or must still cover a rejected delta.
         """
         self.check_has_not_failed()
-        self.files.write_mark(sequence, witness, sync=sync)
+        self.files.write_mark(sequence, witness, is_confirmed=is_confirmed, sync=sync)
 
     def write(self, delta: QuadDelta) -> None:
         """Write a delta that the mark covers. The caller holds both locks of the store.
@@ -171,6 +173,12 @@ class DiskCopy:
                 self._store_holder.require_store().flush()
             del self._unflushed_deltas[:delta_count]
             self._flushed_quad_count = quad_count
+
+    def set_copy_aside(self) -> None:
+        """Keep the present dataset in a folder of its own. Raise `StoreError` if the disk fails."""
+        with self._store_holder.write_lock, self._record_errors("setting the store aside failed"):
+            self.check_has_not_failed()
+            self.aside_stores.copy_in(self._store_holder.require_store())
 
     def compact(self) -> None:
         """Make RocksDB drop the tombstones of deleted quads. Raise `StoreError` if the disk fails."""

@@ -34,6 +34,7 @@ from .batch_writer import BatchWriter
 from .current_store import OxigraphStoreHolder
 from .own_files import remove_store
 from .quad_count import QuadCount, write_quad_count
+from .store_aside import AsideStores
 
 log = logging.getLogger("triplewire.broker.dataset")
 
@@ -60,6 +61,7 @@ class DiskStoreManager:
     Attributes:
         needs_reopening: Whether the store has failed, and accepts no write until `reopen` succeeds.
         rebuild_count: The number of times that lost files have been rebuilt.
+        aside_stores: The earlier stores that were kept.
     """
 
     def __init__(
@@ -72,6 +74,8 @@ class DiskStoreManager:
         write_quad_count(directory, quad_count)
         self.needs_reopening = False
         self.rebuild_count = 0
+        self.aside_stores = AsideStores(directory / "store")
+        self._is_rebuilding = False
         self._next_reopen_at = 0.0
         self._reopen_error_message = ""
         self._last_flushed_sequence_number = -1
@@ -194,6 +198,9 @@ class DiskStoreManager:
         gc.collect()  # the files close when the last reference goes
         try:
             store_files.remove_journal_position_file(self._directory)
+            if not self._is_rebuilding:  # The folder may have somebody else's store by now.
+                self.aside_stores.move_in(path)
+            self._is_rebuilding = True
             remove_store(path)
             store = store_files.open_store(path)
             # The record of a write in progress is not committed, and its writer applies it afterwards.
@@ -204,6 +211,7 @@ class DiskStoreManager:
         else:
             self._store_holder.replace_store(store)
             self.rebuild_count += 1
+            self._is_rebuilding = False
             self._store_lock_status = lock_status  # only now, because it releases the queries that wait
             self.needs_reopening = False
             self._failed_write_delta = None

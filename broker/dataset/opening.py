@@ -24,10 +24,11 @@ from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.journal.receipts import read_checkpoint_sequence_number
 from triplewire.broker.journal.recovery import check_is_not_incomplete_backup, recover
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER, list_segment_start_sequences
-from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_numbers, remove_snapshot
+from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_numbers, snapshot_path
 from triplewire.broker.journal.snapshot_writer import take_snapshot, write_snapshot_draft
 from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock, load_clock_state, save_clock_state
 from triplewire.broker.runtime.disk_space import is_out_of_space
+from triplewire.broker.runtime.files import set_aside
 from triplewire.broker.runtime.progress import log_progress
 
 from .churn import DeletedQuadTracker
@@ -37,13 +38,22 @@ from .dataset import Dataset
 from .disk_engine import DiskStoreManager
 from .engine_file import choose_engine, has_disk_store, remember_engine
 from .epochs import JournalEpochHistory, forget_epochs, read_sequence_at_last_opening
-from .own_files import check_no_foreign_files, remove_store, remove_temporary_files
+from .own_files import (
+    LOADING_FOLDER,
+    check_no_foreign_files,
+    check_store_folder,
+    move_store,
+    remove_store,
+    remove_temporary_files,
+)
 from .persistence import PersistentStorage
-from .quad_count import find_quad_count
+from .quad_count import find_quad_count, read_counted_sequence
 from .read_only_store import open_after_lack_of_space, open_instead_of_rebuilding
 from .shared_journal_queue import SharedJournalQueue
+from .store_aside import AsideStores
 from .store_encoding import open_migrated_store
 from .store_files import (
+    is_empty,
     open_store,
     read_journal_position,
     remove_journal_position_file,
@@ -212,7 +222,7 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
     if not _has_journal_records_or_snapshots(directory, journal) and (position is None or position.sequence == 0):
         remove_journal_position_file(directory)
         store = open_migrated_store(directory)
-        if not _is_empty(store):
+        if not is_empty(store):
             take_snapshot(journal, store, config, now)
         write_journal_position(directory, journal.last_sequence_number)
         return store
@@ -221,7 +231,7 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
     if position.sequence > journal.last_sequence_number:
         return _restart_journal_from_store(directory, position.sequence, journal)
     # The first load writes a snapshot and no record. If the memory engine made it, position 0 does not include it.
-    if position.sequence == 0 and list_snapshot_sequence_numbers(directory) and _is_empty(open_store(path)):
+    if position.sequence == 0 and list_snapshot_sequence_numbers(directory) and is_empty(open_store(path)):
         return _rebuild_disk_store(directory, path, journal)
     store = open_migrated_store(directory)
     record_count = journal.last_sequence_number - position.sequence
@@ -235,10 +245,6 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
         with log_progress("writing a snapshot"):
             take_snapshot(journal, store, config, now, store_may_differ=True)
     return store
-
-
-def _is_empty(store: pyoxigraph.Store) -> bool:
-    return next(store.quads_for_pattern(None, None, None), None) is None and next(store.named_graphs(), None) is None
 
 
 def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal) -> pyoxigraph.Store:
@@ -257,19 +263,33 @@ def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal
     draft.publish(sequence, max(int(time.time() * 1000), journal.last_record_time_ms))
     for snapshot_sequence in list_snapshot_sequence_numbers(directory):
         if snapshot_sequence != sequence:
-            remove_snapshot(directory, snapshot_sequence)
+            set_aside(snapshot_path(directory, snapshot_sequence))  # with the segments, for which it is the base
     journal.restart_empty_after_snapshot(sequence)
     return store
 
 
 def _rebuild_disk_store(directory: Path, path: Path, journal: Journal) -> pyoxigraph.Store:
+    """Build a new store beside the old one, which stays until the journal has proved to be complete and to fit."""
     log.info("store at %s does not match the journal; rebuilding it", path)
-    remove_journal_position_file(directory)
-    remove_store(path)
+    draft = directory / LOADING_FOLDER
+    check_store_folder(draft)
+    try:
+        sequence = _fill_from_journal(directory, draft)
+        if sequence < max(read_counted_sequence(directory), read_sequence_at_last_opening(directory)):
+            AsideStores(path).move_in(path)  # The journal has lost records that the old store may have.
+        remove_journal_position_file(directory)
+        move_store(draft, path)
+    finally:
+        remove_store(draft)
+    write_journal_position(directory, min(sequence, journal.last_sequence_number))
+    return open_store(path)
+
+
+def _fill_from_journal(directory: Path, path: Path) -> int:
+    """Write the journal's dataset into a new store, close that store, and return the number of its last record."""
     store = open_store(path)
     sequence = recover(directory, store, is_on_disk=True).last_sequence_number
     with log_progress("merging the store's files"):
         store.optimize()
     store.flush()
-    write_journal_position(directory, min(sequence, journal.last_sequence_number))
-    return store
+    return sequence

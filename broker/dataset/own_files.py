@@ -12,7 +12,7 @@ from typing import Final
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER
 from triplewire.broker.journal.snapshot import SNAPSHOT_DRAFT_GLOB, SNAPSHOTS_FOLDER
-from triplewire.broker.runtime.files import fsync_folder
+from triplewire.broker.runtime.files import fsync_folder, fsync_folder_recursively
 
 from .engine_file import ENGINE_FILE_NAME
 
@@ -74,18 +74,32 @@ def _make_obstacle_error(path: Path) -> StoreError:
     return StoreError(f"{path} is not a broker's file, and is in the way: move it, or name another directory")
 
 
+def list_store_files(folder: Path) -> list[Path]:
+    """Return the files of an Oxigraph store, with CURRENT first. Without that file, no start opens the others."""
+    files = [path for path in folder.glob("*") if _STORE_FILE_REGEX.fullmatch(path.name)]
+    return sorted(files, key=lambda file: file.name != "CURRENT")
+
+
 def remove_store(folder: Path) -> None:
     """Delete the files of an Oxigraph store, and its folder unless that has other files. Errors are ignored."""
     # Without CURRENT, a start that follows an interruption rebuilds the store instead of opening the remaining files.
     with contextlib.suppress(OSError):
         (folder / "CURRENT").unlink()
         fsync_folder(folder)
-    for path in list(folder.glob("*")):
-        if _STORE_FILE_REGEX.fullmatch(path.name):
-            with contextlib.suppress(OSError):
-                path.unlink()
+    for path in list_store_files(folder):
+        with contextlib.suppress(OSError):
+            path.unlink()
     with contextlib.suppress(OSError):
         folder.rmdir()
+
+
+def move_store(source: Path, folder: Path) -> None:
+    """Replace the closed store in `folder` with the closed store `source`. Raise `OSError` if that fails."""
+    remove_store(folder)
+    folder.mkdir(exist_ok=True)  # It may be a mount point, so only its files are replaced.
+    for file in reversed(list_store_files(source)):
+        shutil.move(file, folder / file.name)
+    fsync_folder_recursively(folder)
 
 
 def remove_temporary_files(directory: Path) -> None:

@@ -34,11 +34,22 @@ def write_quad_count(directory: Path, count: QuadCount) -> None:
         write_atomically(directory / _COUNT_FILE_NAME, json.dumps(count._asdict()).encode(), sync=False)
 
 
+def read_counted_sequence(directory: Path) -> int:
+    """Return the number of a record that the store has had, or 0 if none is known."""
+    with contextlib.suppress(OSError, ValueError, TypeError):
+        return int(_read_quad_count(directory).sequence)
+    return 0
+
+
+def _read_quad_count(directory: Path) -> QuadCount:
+    return QuadCount(**json.loads((directory / _COUNT_FILE_NAME).read_bytes()))
+
+
 def find_quad_count(journal: Journal, previous_epoch: str | None) -> int | None:
     """Return the number of quads after the journal's last record, or None if only the store can tell."""
     last_sequence = journal.last_sequence_number
     with contextlib.suppress(OSError, ValueError, TypeError, StoreError, JournalDamaged):
-        count = QuadCount(**json.loads((journal.directory / _COUNT_FILE_NAME).read_bytes()))
+        count = _read_quad_count(journal.directory)
         if count.epoch == previous_epoch and journal.first_sequence_number - 1 <= count.sequence <= last_sequence:
             with journal.read(count.sequence) as records:
                 return count.quads + sum(

@@ -7,15 +7,13 @@ quad with the old encoding, but can neither find nor delete it. So its quads are
 from __future__ import annotations
 
 import logging
-import shutil
 from pathlib import Path
 
 from pyoxigraph import Quad, QuerySolutions, Store
 
-from triplewire.broker.runtime.files import fsync_folder_recursively
 from triplewire.broker.values.namespaces import XSD
 
-from .own_files import LOADING_FOLDER, check_store_folder, remove_store
+from .own_files import LOADING_FOLDER, check_store_folder, move_store, remove_store
 from .store_files import open_store, read_journal_position
 
 log = logging.getLogger("triplewire.broker.dataset")
@@ -37,12 +35,7 @@ def open_migrated_store(directory: Path) -> Store:
     try:
         _copy_store(store, draft)
         del store  # closes the files
-        remove_store(path)
-        path.mkdir(exist_ok=True)  # It may be a mount point, so only its files are replaced.
-        # Without CURRENT, a start that follows an interruption rebuilds the store from the journal.
-        for file in sorted(draft.iterdir(), key=lambda file: file.name == "CURRENT"):
-            shutil.move(file, path / file.name)
-        fsync_folder_recursively(path)
+        move_store(draft, path)
     finally:
         remove_store(draft)
     return open_store(path)

@@ -63,6 +63,11 @@ def open_read_only(path: Path) -> pyoxigraph.Store | None:
         return None
 
 
+def is_empty(store: pyoxigraph.Store) -> bool:
+    """Return whether a store has neither quads nor named graphs."""
+    return next(store.quads_for_pattern(None, None, None), None) is None and next(store.named_graphs(), None) is None
+
+
 def replay_journal_records(store: pyoxigraph.Store, records: Iterable[JournalRecord]) -> None:
     """Apply journal records, some of which the store may already have. Midway, the store may show any part of them.
 

@@ -17,7 +17,7 @@ from pyoxigraph import BlankNode, NamedNode, RdfFormat
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
-from triplewire.broker.runtime.files import fsync_folder, write_and_fsync
+from triplewire.broker.runtime.files import fsync_folder, set_aside, write_and_fsync
 
 from .journal import Journal
 from .quad_lines import format_graph_name
@@ -95,9 +95,11 @@ class SnapshotDraft:
         with _translate_errors(path):
             write_and_fsync(self.path / MANIFEST_NAME, manifest.encode())
             fsync_folder(self.path)
-            remove_snapshot(self.data_directory, self.sequence_number)
+            replaced_path = set_aside(path) if path.exists() else None  # It may be the only snapshot.
             self.path.rename(path)
             fsync_folder(path.parent)
+        if replaced_path is not None:
+            shutil.rmtree(replaced_path, ignore_errors=True)
         return Snapshot(path, manifest)
 
     def discard(self) -> None:

@@ -14,7 +14,7 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import NamedTuple, TypeVar
 
-from triplewire.broker.dataset.copy_files import CopyCheckpoint, SavedCopy, UnprovenCopy
+from triplewire.broker.dataset.copy_files import CopyCheckpoint, CopyEvidence, SavedCopy, UnprovenCopy
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.disk_copy import DiskCopy
 from triplewire.broker.dataset.store_draft import DiskStoreDraft, StoreDraft, create_draft
@@ -57,11 +57,18 @@ class CopyKeeper:
         self._flush_s = flush_s
         self._read_progress = read_progress
         self._may_resume = True
+        self._is_set_aside = False  # so that a replacement which is retried keeps only one copy
         self._saved_position: object = None
         self._next_checkpoint_at = 0.0
         self._work: asyncio.Future[None] | None = None
 
     # --- the start ------------------------------------------------------------------------------------------------
+
+    async def read_evidence(self) -> CopyEvidence:
+        """Return what an earlier run has noted about its files, even if they cannot be used."""
+        if self._copy is None:
+            return CopyEvidence()
+        return await asyncio.to_thread(self._copy.files.read_evidence)
 
     async def resume(self, catch_up: Callable[[SavedCopy], Awaitable[_T]]) -> _T | None:
         """Return the result of `catch_up` for the files of an earlier run, or None if they must be rebuilt.
@@ -103,8 +110,11 @@ class CopyKeeper:
             if self._copy is not None:
                 release_free_memory()
 
-    async def install(self, draft: StoreDraft, sequence: int, witness: str) -> int:
+    async def install(self, draft: StoreDraft, sequence: int, witness: str, *, supersedes_files: bool) -> int:
         """Give the dataset a store that has exactly the records up to `sequence`, and return its number of quads.
+
+        If that replaces the files of an earlier run, they are set aside, unless the draft `supersedes_files`, which
+        means that it is known to be at least as new.
 
         Raises:
             StoreError: The disk failed.
@@ -113,16 +123,20 @@ class CopyKeeper:
         if self._copy is None:
             self._dataset.set_initial_store(draft.store, quad_count, sequence)
         else:
-            await asyncio.to_thread(self._install_files, self._copy, draft, quad_count, sequence)
+            await asyncio.to_thread(
+                self._install_files, self._copy, draft, quad_count, sequence, supersedes_files=supersedes_files
+            )
             self.mark(sequence, witness)
         draft.close()
         return quad_count
 
-    def _install_files(self, copy: DiskCopy, draft: StoreDraft, quad_count: int, sequence: int) -> None:
+    def _install_files(
+        self, copy: DiskCopy, draft: StoreDraft, quad_count: int, sequence: int, *, supersedes_files: bool
+    ) -> None:
         if isinstance(draft, DiskStoreDraft):  # The old files have been kept until now, in case the journal is lost.
             draft.finish()
             copy.files.invalidate()
-            copy.files.replace_store(draft.path)
+            copy.files.replace_store(draft.path, is_superseded=supersedes_files)
             draft = StoreDraft(open_store(copy.files.store_path))
         self._dataset.set_initial_store(draft.store, quad_count, sequence)
         copy.start()
@@ -130,19 +144,33 @@ class CopyKeeper:
     # --- marks ----------------------------------------------------------------------------------------------------
 
     def mark(self, sequence: int, witness: str) -> None:
-        """Announce the records up to `sequence`, before the store gets them. Raise `StoreError` if that fails."""
+        """Announce confirmed records up to `sequence`, before the store gets them. Raise `StoreError` if that fails."""
         if self._copy is not None:
             self._copy.mark(sequence, witness)
+
+    def confirm(self, sequence: int, witness: str) -> None:
+        """Note that Kafka has committed this broker's own records up to `sequence`, before their senders learn that."""
+        if self._copy is not None:
+            with contextlib.suppress(StoreError):  # the next mark fails too, and refuses its write
+                self._copy.files.confirm_mark(sequence, witness)
 
     async def mark_durably(self, sequence: int, witness: str) -> None:
         """Do the same as `mark`, so that the witness also survives a power loss."""
         if self._copy is not None:
             await asyncio.to_thread(self._copy.mark, sequence, witness, sync=True)
 
-    async def invalidate(self) -> None:
-        """Announce a change that is no record, before the store gets it. Raise `StoreError` if that fails."""
-        if self._copy is not None:
-            await asyncio.to_thread(self._copy.files.invalidate)
+    async def prepare_replacement(self, *, supersedes_files: bool) -> None:
+        """Announce a change to another snapshot, before the store gets it. `supersedes_files` is as for `install`.
+
+        Raises:
+            StoreError: The disk failed.
+        """
+        if self._copy is None:
+            return
+        if not (supersedes_files or self._is_set_aside):
+            await asyncio.to_thread(self._copy.set_copy_aside)
+            self._is_set_aside = True
+        await asyncio.to_thread(self._copy.files.invalidate)
 
     def start_revision(self, sequence: int, witness: str) -> None:
         """State that such a change has led to the record `sequence`. Raise `StoreError` if that fails.
@@ -150,6 +178,7 @@ class CopyKeeper:
         Call this in the same step of the event loop in which `read_progress` changes.
         """
         if self._copy is not None:
+            self._is_set_aside = False
             self._copy.files.start_revision()
             self._copy.mark(sequence, witness)
 

@@ -7,7 +7,8 @@ snapshot and applies the difference as a single change, which subscribers see li
 from the local data throughout.
 
 With the disk engine, a start continues from the files of the last run (copy_keeper.py). Their witness is the leader's
-epoch, so the leader decides as at any reconnection whether its journal still has the follower's records.
+epoch, so the leader decides as at any reconnection whether its journal still has the follower's records. If
+the leader has gone back, the follower follows it, but first sets its files aside.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ from triplewire.broker.journal.record import JournalRecord, RecordFrame
 from triplewire.broker.model import JournalReplayRequest, UpdateResult
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.values.redaction import redact_url_credentials
-from triplewire.gates.journal_feed import JOURNAL_EPOCH_ID_HEADER, OXIGRAPH_VERSION_HEADER
+from triplewire.gates.journal_feed import JOURNAL_EPOCH_ID_HEADER, OXIGRAPH_VERSION_HEADER, PRUNED_ERROR_CODE
 
 from .copy_keeper import CopyKeeper, CopyProgress
 from .forwarder import AppliedRecordTracker
@@ -117,6 +118,10 @@ class ResyncRequired(Exception):
     """Error raised when the leader does not have the record that follows the follower's last record."""
 
 
+class RecordsPruned(ResyncRequired):
+    """Error raised when the leader's dataset has all records of the follower, but its journal has dropped the next."""
+
+
 class Follower:
     """Client that applies a leader's changes through the local scheduler. Create it on the event loop."""
 
@@ -154,12 +159,29 @@ class Follower:
     async def _install_initial_dataset(self) -> None:
         async with contextlib.AsyncExitStack() as stack:
             fetched = await self.copy_keeper.resume(self._continue_saved_copy)
+            supersedes_files = True
             if fetched is None:
                 fetched = await self._fetch_dataset(await stack.enter_async_context(self.copy_keeper.open_draft()))
+                mark = (await self.copy_keeper.read_evidence()).mark
+                supersedes_files = mark is not None and await self._supersedes(
+                    fetched, mark.confirmed_witness, mark.confirmed_sequence
+                )
             sequence = fetched.last_sequence_number
-            quad_count = await self.copy_keeper.install(fetched.draft, sequence, fetched.journal_epoch_id)
+            quad_count = await self.copy_keeper.install(
+                fetched.draft, sequence, fetched.journal_epoch_id, supersedes_files=supersedes_files
+            )
         self._reset_replication_position(fetched)
         log.info("%s: started with %d quads at record %d", self._config.url, quad_count, sequence)
+
+    async def _supersedes(self, fetched: _FetchedDataset, epoch: str, sequence: int) -> bool:
+        """Ask the leader whether a dataset that it has just sent includes the records of `epoch` up to `sequence`."""
+        if not 0 <= sequence <= fetched.last_sequence_number:
+            return False
+        try:
+            async with self._open_record_feed(epoch, sequence):
+                return True
+        except ResyncRequired as reason:
+            return isinstance(reason, RecordsPruned)
 
     async def _continue_saved_copy(self, saved: SavedCopy) -> _FetchedDataset:
         """Have the leader confirm the records that the files may have, and replay all records after the checkpoint."""
@@ -277,7 +299,10 @@ class Follower:
         try:
             async with self._http.stream("GET", self._journal_url, params=parameters) as response:
                 if response.status_code == httpx.codes.GONE:
-                    raise ResyncRequired(await _describe_response(response))
+                    description = await _describe_response(response)
+                    if response.json().get("error") == PRUNED_ERROR_CODE:
+                        raise RecordsPruned(description)
+                    raise ResyncRequired(description)
                 await _raise_for_status(response)
                 yield response
         except httpx.ReadTimeout as error:
@@ -362,7 +387,10 @@ class Follower:
         assert fetched.snapshot_sequence_number is not None
         # The leader keeps all records after its snapshot. If it cannot continue from one, it has been restored.
         is_restored = fetched.snapshot_sequence_number <= self.replication_state.applied_sequence_number
-        await self.copy_keeper.invalidate()
+        supersedes_files = await self._supersedes(
+            fetched, self._leader_journal_epoch_id, self.replication_state.applied_sequence_number
+        )
+        await self.copy_keeper.prepare_replacement(supersedes_files=supersedes_files)
         await scheduler.enqueue_replicated_delta(
             JournalReplayRequest(
                 delta,

@@ -41,6 +41,11 @@ class TopicSurvey(NamedTuple):
     snapshot_range: range
     manifest: KafkaSnapshotManifest | None
 
+    @property
+    def generation(self) -> int:
+        """The generation of the newest snapshot, or 0 if there is none."""
+        return 0 if self.manifest is None else self.manifest.generation
+
     def check_completeness(self) -> None:
         """Raise `JournalTopicDamaged` unless the newest snapshot and all messages after it are retained."""
         manifest = self.manifest
@@ -101,12 +106,11 @@ class TopicInspector:
             if thorough:
                 self._manifest_range = self._verified_end = None
             survey = await self._survey(connections)
-            generation = 0 if survey.manifest is None else survey.manifest.generation
-            if generation > position.generation:
+            if survey.generation > position.generation:
                 raise JournalRepublished
             survey.check_completeness()
             if (
-                generation < position.generation
+                survey.generation < position.generation
                 or survey.journal_range.stop < position.next_offset
                 or (survey.journal_range.stop == position.next_offset and position.sequence < known_sequence)
                 or not await self._has_last_message(connections, survey, position)

@@ -75,16 +75,17 @@ class LocalCopy:
         self.position = position
         self.progress.applied_sequence_number = position.sequence
 
-    async def install(self, content: TopicContent) -> None:
-        """Take over the loaded content, before the broker serves its first request."""
-        await self.keeper.install(content.draft, content.position.sequence, content.position.witness)
+    async def install(self, content: TopicContent, *, supersedes_files: bool) -> None:
+        """Take over the loaded content, before the broker serves its first request. See `CopyKeeper.install`."""
+        position = content.position
+        await self.keeper.install(content.draft, position.sequence, position.witness, supersedes_files=supersedes_files)
         await self._adopt_keys_and_state(content)
 
     async def replace(self, content: TopicContent) -> None:
         """Take over the loaded content. Subscribers receive the difference as one change."""
         sequence = content.position.sequence
         delta = await asyncio.to_thread(content.draft.compute_delta_from, self.store.dataset.store)
-        await self.keeper.invalidate()
+        await self.keeper.prepare_replacement(supersedes_files=sequence >= self.position.sequence)
         await self._enqueue(
             JournalReplayRequest(
                 delta,

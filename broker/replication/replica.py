@@ -81,6 +81,10 @@ _MAX_CLOCK_DIFFERENCE_MS = 60_000  # between the time of a record and that of it
 _RECOVERY_HINT = "run `triplewire journal republish` at a broker that still has the dataset"
 
 
+class _FilesAhead(JournalTopicDamaged):
+    """The topics lack confirmed records of this broker's files. The description has the remedies."""
+
+
 class _Resignation(NamedTuple):
     reason: str
     position: TopicPosition
@@ -128,7 +132,8 @@ class KafkaReplica:
         """Fill the dataset from saved files or the newest snapshot, and from the topic. Wait for Kafka if needed.
 
         Raises:
-            StoreError: Kafka refuses this broker, or the topics do not hold a complete dataset.
+            StoreError: Kafka refuses this broker, or the topics do not hold a complete dataset, or lack records that
+                this broker's files have.
         """
         backoff = Backoff(max_s=MAX_RETRY_DELAY_S)
         damage_count = 0
@@ -142,7 +147,10 @@ class KafkaReplica:
             except JournalTopicDamaged as error:
                 damage_count += 1
                 if damage_count == _CHECKS_TO_CONFIRM_DAMAGE:
-                    raise StoreError(f"{error.description}: {_RECOVERY_HINT}, or else start with --repair") from error
+                    remedy = (
+                        "" if isinstance(error, _FilesAhead) else f": {_RECOVERY_HINT}, or else start with --repair"
+                    )
+                    raise StoreError(error.description + remedy) from error
                 await asyncio.sleep(_CHECK_INTERVAL_S)
             except (KafkaError, OSError, JournalRepublished) as error:
                 self._report_error(f"waiting for Kafka: {describe_error(error)}")
@@ -155,29 +163,51 @@ class KafkaReplica:
         async with TopicAdmin.connect(self._topics) as admin:
             await admin.prepare_topics(repair=self.skips_damage)
             progress = await read_writer_progress(admin)
+        topic = SavedTopic.decode(await self.copy_keeper.read_evidence())
+        loss = ""
+        if topic is not None:
+            self._survey = await self._inspector.survey()
+            loss = await topic.describe_loss(self._topics, self._survey)
+            if loss and not (self.skips_damage and topic.name == self._config.topic):
+                raise _FilesAhead(self._describe_refusal(topic, loss))
         async with contextlib.AsyncExitStack() as stack:
-            content = await self.copy_keeper.resume(partial(self._continue_saved_copy, progress))
+            content = await self.copy_keeper.resume(partial(self._continue_saved_copy, topic, loss, progress))
             if content is None:
                 draft = await stack.enter_async_context(self.copy_keeper.open_draft())
                 content = await self._load_topics(draft, skips_damage=self.skips_damage)
                 self._check_has_reached(content, progress)
-            await self.copy.install(content)
+            supersedes_files = topic is not None and not loss and topic.is_superseded_by(content, self._survey)
+            await self.copy.install(content, supersedes_files=supersedes_files)
 
-    async def _continue_saved_copy(self, progress: TopicPosition, saved: SavedCopy) -> TopicContent:
+    def _describe_refusal(self, topic: SavedTopic, loss: str) -> str:
+        folder = self.copy.store.dataset.directory
+        if topic.name == self._config.topic:
+            recovery = "start the broker that has the most with --repair, and run `triplewire journal republish` at it"
+        else:
+            recovery = f"set journal.topic to {topic.name} again"
+        return (
+            f"{folder} has confirmed records up to number {topic.confirmed_sequence}, and may be their last copy, "
+            f"because {loss}. To keep them, {recovery}. To discard them, delete {folder}"
+        )
+
+    async def _continue_saved_copy(
+        self, topic: SavedTopic | None, loss: str, progress: TopicPosition, saved: SavedCopy
+    ) -> TopicContent:
         """Prove that the topic has the records that the files may have, and replay from their checkpoint."""
-        topic = await asyncio.to_thread(SavedTopic.decode, saved, skips_damage=self.skips_damage)
-        content = topic.content
-        survey = self._survey = await self._inspector.survey()
+        if topic is None:
+            raise UnprovenCopy("the files are not the copy of a topic")
+        content = await asyncio.to_thread(topic.restore_content, saved, skips_damage=self.skips_damage)
+        survey = self._survey
+        if loss:
+            return await self._keep_saved_copy(saved, content, loss)
         with content.handle_damage():
             survey.check_completeness()
         try:
-            await topic.prove(self._topics, survey)
+            await topic.prove(self._topics, survey, saved)
         except UnprovenCopy:
-            if not (self.skips_damage and topic.is_best_remainder(survey)):
+            if not content.damage or topic.has_later_snapshot(survey):
                 raise
-            with content.handle_damage():  # The files are kept, so that they can be republished.
-                raise describe_lost_records(survey, content.position.sequence) from None
-            return content
+            return await self._keep_saved_copy(saved, content, content.damage)
 
         def mark(position: TopicPosition) -> None:
             if position.sequence > saved.mark.sequence:
@@ -190,6 +220,23 @@ class KafkaReplica:
         if content.position.sequence < saved.mark.sequence:
             raise KafkaError("the topic has changed during the start")
         self._check_has_reached(content, progress)
+        return content
+
+    @staticmethod
+    async def _keep_saved_copy(saved: SavedCopy, content: TopicContent, damage: str) -> TopicContent:
+        """Take the files as they are, so that they can be republished. A replay would undo their later records."""
+        await asyncio.to_thread(saved.accept_without_replay)
+        content.damage = damage
+        log.warning("repair: serving this broker's own files, because %s", damage)
+        mark, position = saved.mark, content.position
+        if mark.sequence > position.sequence or not saved.is_mark_reliable:
+            log.warning(
+                "repair: the broker was not stopped in order, so its last update may be incomplete, and the "
+                "idempotency keys and the shared state are those of record %d",
+                position.sequence,
+            )
+        if mark.sequence > position.sequence:
+            content.position = position._replace(sequence=mark.sequence, records_checksum=int(mark.witness))
         return content
 
     def _check_has_reached(self, content: TopicContent, progress: TopicPosition) -> None:

@@ -3,6 +3,9 @@
 Offsets and sequence numbers prove nothing, because a truncated or recreated topic grows again. So the topic must still
 have the messages at which the checkpoint was taken, and the records that follow must have the checksum in the mark.
 A writer also marks the records that Kafka has yet to confirm. If one of them was never committed, the checksum differs.
+
+A start asks two questions. `describe_loss` tells whether the topic lacks a confirmed record of the files, which may
+then be its last copy. `prove` tells whether the files can be brought up to date, or must be rebuilt.
 """
 
 from __future__ import annotations
@@ -12,16 +15,15 @@ import json
 import zlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any
 
-from triplewire.broker.dataset.copy_files import SavedCopy, UnprovenCopy
+from triplewire.broker.dataset.copy_files import CopyEvidence, CopyMark, SavedCopy, UnprovenCopy
 from triplewire.broker.errors import JournalTopicDamaged
 from triplewire.broker.journal.receipts import decode_receipts, encode_receipts
 from triplewire.broker.model import IdempotencyReceipt
 from triplewire.broker.outbound.kafka import close_consumer
 from triplewire.clients.kafka.journal import KafkaJournalTopics, read_message_batches, read_partition_offset_range
 
-from .integrity import TopicSurvey
+from .integrity import TopicSurvey, describe_lost_records
 from .journal_state import JournalState
 from .snapshots import TopicContent
 from .topic import JournalRepublished, TopicPosition, read_next_record
@@ -41,84 +43,140 @@ def encode_topic_details(
 
 @dataclass(slots=True)
 class SavedTopic:
-    """The content of the topic `name` as an earlier run has saved it, up to its checkpoint."""
+    """The position in the topic `name` at which an earlier run has written its checkpoint, and its later mark.
+
+    Attributes:
+        encoded_content: The idempotency keys and the shared state at `position`.
+        is_same_revision: Whether the mark's witnesses continue the checksum of `position`.
+    """
 
     name: str
-    saved: SavedCopy
-    content: TopicContent
+    position: TopicPosition
+    time_ms: int
+    encoded_content: bytes
+    mark: CopyMark
+    is_same_revision: bool
 
     @classmethod
-    def decode(cls, saved: SavedCopy, *, skips_damage: bool) -> SavedTopic:
-        """Read the details of a checkpoint. Raise `UnprovenCopy` if a broker on Kafka has not written them."""
-        head, _, state_lines = saved.checkpoint.details.partition(b"\n\n")
-        header, *receipt_lines = head.split(b"\n")
+    def decode(cls, evidence: CopyEvidence) -> SavedTopic | None:
+        """Read the details of a checkpoint, or return None if there is none that a broker on Kafka has written."""
+        checkpoint = evidence.checkpoint
+        if checkpoint is None:
+            return None
+        header = checkpoint.details.partition(b"\n")[0]
         try:
             fields = json.loads(header)
             name, position = fields["topic"], TopicPosition(**fields["position"])
-        except (ValueError, KeyError, TypeError) as error:
-            raise UnprovenCopy("the files are not the copy of a topic") from error
+        except (ValueError, KeyError, TypeError):
+            return None
+        mark = evidence.mark or CopyMark("")
+        content = checkpoint.details[len(header) :]
+        return cls(name, position, fields["time_ms"], content, mark, mark.revision == checkpoint.revision)
+
+    @property
+    def confirmed_sequence(self) -> int:
+        """The last record that Kafka is known to have committed."""
+        return max(self.position.sequence, self.mark.confirmed_sequence)
+
+    def restore_content(self, saved: SavedCopy, *, skips_damage: bool) -> TopicContent:
+        """Return the content of the topic as of the checkpoint."""
+        receipt_lines, _, state_lines = self.encoded_content.partition(b"\n\n")
         state = JournalState()
         state.apply_message(state_lines)
         content = TopicContent(
-            saved, skips_damage, state=state, position=position, last_record_time_ms=fields["time_ms"]
+            saved, skips_damage, state=state, position=self.position, last_record_time_ms=self.time_ms
         )
-        for line in receipt_lines:
+        for line in receipt_lines.split(b"\n")[1:]:
             content.receipts += decode_receipts(line)
-        return cls(name, saved, content)
+        return content
 
-    def is_best_remainder(self, survey: TopicSurvey) -> bool:
-        """Return whether the files have exactly one state of this topic, and the topics have no later snapshot."""
-        position, manifest = self.content.position, survey.manifest
-        return (
-            self.name == survey.journal_topic.name
-            and self.saved.is_mark_reliable
-            and self.saved.mark.sequence == position.sequence
-            and (manifest is None or (manifest.generation, manifest.sequence) <= position[:2])
-        )
+    async def describe_loss(self, topics: KafkaJournalTopics, survey: TopicSurvey) -> str:
+        """Say why the topic lacks confirmed records of the files, or return "" if it has them, or has been restored.
 
-    async def prove(self, topics: KafkaJournalTopics, survey: TopicSurvey) -> None:
-        """Check that the topic has all that the files may have. This changes nothing.
+        Raises:
+            KafkaError, OSError: Kafka is unavailable.
+        """
+        name = survey.journal_topic.name
+        if survey.generation > self.position.generation:  # Only an operator starts a generation.
+            return ""
+        if self.name != name:
+            return f"the topic {name} is not the topic {self.name}"
+        if survey.generation == self.position.generation and await self._has_confirmed_records(topics, survey):
+            return ""
+        return describe_lost_records(survey, self.confirmed_sequence).description
+
+    def is_superseded_by(self, content: TopicContent, survey: TopicSurvey) -> bool:
+        """Return whether the content of topics without a loss is at least as new as the files."""
+        is_complete = not content.damage and content.position.sequence >= self.confirmed_sequence
+        return is_complete and self.name == survey.journal_topic.name
+
+    def has_later_snapshot(self, survey: TopicSurvey) -> bool:
+        """Return whether the topics' snapshot is newer than the files."""
+        manifest = survey.manifest
+        own = self.position.generation, self.confirmed_sequence
+        return manifest is not None and (manifest.generation, manifest.sequence) > own
+
+    async def prove(self, topics: KafkaJournalTopics, survey: TopicSurvey, saved: SavedCopy) -> None:
+        """Check that topics without a loss also have everything else that the files may have. This changes nothing.
 
         Raises:
             UnprovenCopy: The topic does not show that.
             KafkaError, OSError: Kafka is unavailable.
         """
-        position = self.content.position
-        generation = 0 if survey.manifest is None else survey.manifest.generation
+        position, mark = self.position, self.mark
         if self.name != survey.journal_topic.name:
             raise UnprovenCopy(f"the files are a copy of another topic, {self.name}")
-        if generation != position.generation:
-            raise UnprovenCopy("the topic has been republished, restored or recreated")
+        if survey.generation != position.generation:
+            raise UnprovenCopy("the topic has been republished or restored")
         if position.anchor_offset < survey.journal_range.start:
             raise UnprovenCopy(f"the topic has been pruned, and no longer reaches back to record {position.sequence}")
-        if not self.saved.is_mark_reliable:
+        if not saved.is_mark_reliable:
             raise UnprovenCopy("the system went down while the broker was running")
+        if (mark.sequence, mark.witness) == (mark.confirmed_sequence, mark.confirmed_witness):
+            return
+        if await _find_witness(topics, position, mark.sequence) != mark.witness:
+            raise UnprovenCopy(
+                f"the files may have a write up to record {mark.sequence} that Kafka has never confirmed"
+            )
+
+    async def _has_confirmed_records(self, topics: KafkaJournalTopics, survey: TopicSurvey) -> bool:
+        position, manifest, mark = self.position, survey.manifest, self.mark
+        if position.anchor_offset < survey.journal_range.start:  # Pruned messages can be recognized only by number.
+            if manifest is None or manifest.sequence < position.sequence:
+                return False
+            if manifest.sequence >= self.confirmed_sequence:
+                return True
+            start = TopicPosition(manifest.generation, manifest.sequence, manifest.offset)
+            is_retained = manifest.offset in survey.journal_range
+            return is_retained and await _find_witness(topics, start, self.confirmed_sequence) is not None
+        if position.next_offset > survey.journal_range.stop or not await self._has_last_messages(topics):
+            return False
+        witness = await _find_witness(topics, position, self.confirmed_sequence)
+        if self.is_same_revision and mark.confirmed_sequence >= position.sequence:
+            return witness == mark.confirmed_witness
+        return witness is not None
+
+    async def _has_last_messages(self, topics: KafkaJournalTopics) -> bool:
+        position = self.position
+        checksums = {position.anchor_offset: position.anchor_checksum, position.last_offset: position.last_checksum}
         consumer = await topics.open_consumer()
         try:
-            if position.next_offset > survey.journal_range.stop or not await self._has_last_messages(topics, consumer):
-                raise UnprovenCopy("the topic has been truncated or recreated")
-            if not await self._has_marked_records(topics, consumer):
-                raise UnprovenCopy(
-                    f"the files may have a write up to record {self.saved.mark.sequence} "
-                    "that Kafka has never confirmed, or has lost"
-                )
+            for offset, checksum in checksums.items():
+                batches = read_message_batches(consumer, topics.journal_records_partition, offset, offset + 1)
+                if [zlib.crc32(message.value or b"") async for batch in batches for message in batch] != [checksum]:
+                    return False
+            return True
         finally:
             await close_consumer(consumer)
 
-    async def _has_last_messages(self, topics: KafkaJournalTopics, consumer: Any) -> bool:
-        position = self.content.position
-        checksums = {position.anchor_offset: position.anchor_checksum, position.last_offset: position.last_checksum}
-        for offset, checksum in checksums.items():
-            batches = read_message_batches(consumer, topics.journal_records_partition, offset, offset + 1)
-            if [zlib.crc32(message.value or b"") async for batch in batches for message in batch] != [checksum]:
-                return False
-        return True
 
-    async def _has_marked_records(self, topics: KafkaJournalTopics, consumer: Any) -> bool:
-        position, mark = self.content.position, self.saved.mark
-        if position.sequence == mark.sequence:
-            return position.witness == mark.witness
-        partition = topics.journal_records_partition
+async def _find_witness(topics: KafkaJournalTopics, position: TopicPosition, last_sequence: int) -> str | None:
+    """Read on from `position`, and return the witness after a record, or None if the topic lacks that record."""
+    if position.sequence == last_sequence:
+        return position.witness
+    partition = topics.journal_records_partition
+    consumer = await topics.open_consumer()
+    try:
         _, end = await read_partition_offset_range(consumer, partition)
         with contextlib.suppress(JournalTopicDamaged, JournalRepublished):
             batches = read_message_batches(consumer, partition, position.next_offset, end)
@@ -127,6 +185,8 @@ class SavedTopic:
                     for message in messages:
                         sequence = position.sequence + (read_next_record(message, position) is not None)
                         position = position.advance(message.offset, message.key, message.value or b"", sequence)
-                        if sequence == mark.sequence:
-                            return position.witness == mark.witness
-        return False
+                        if sequence == last_sequence:
+                            return position.witness
+        return None
+    finally:
+        await close_consumer(consumer)

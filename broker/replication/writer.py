@@ -154,6 +154,7 @@ class JournalWriter:
                 position = position._replace(total_bytes=self._copy.position.total_bytes)
             self._copy.move_to(position)
             if writes:
+                self._copy.keeper.confirm(position.sequence, position.witness)
                 self._copy.progress.last_applied_record_time_ms = writes[-1].time_ms
             self._queue.confirm_commit()
             self._copy.state.apply_message(state)

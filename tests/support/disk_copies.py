@@ -5,9 +5,12 @@ from __future__ import annotations
 import json
 import re
 
+import httpx
+
 from triplewire.broker.dataset.copy_files import CopyMark
 
 from .following import dataset, following
+from .running import RunningBroker
 
 
 def list_disk_options(directory):
@@ -29,7 +32,22 @@ def assert_continued(broker):
     assert following(broker)["snapshots"] == 0
 
 
-def assert_rebuilt(broker, reason, source):
+def assert_rebuilt(broker, reason, source, *, is_set_aside=False):
     """Assert that a broker has logged why it rebuilt its files, and that it started with the dataset of `source`."""
     assert re.search(f"rebuilding .*{reason}", broker.log), broker.log
     assert dataset(broker) == dataset(source)
+    assert ("storage" in read_problems(broker)) == is_set_aside
+
+
+def read_problems(broker):
+    return httpx.get(f"{broker.http}/health", timeout=30).json()["problems"]
+
+
+def read_aside_dataset(directory):
+    """Start a broker on the only store that was set aside in a directory, and return its dataset."""
+    (folder,) = directory.glob("*.aside")
+    broker = RunningBroker.start(f"--data={folder}", memory=False)
+    try:
+        return dataset(broker)
+    finally:
+        broker.stop()

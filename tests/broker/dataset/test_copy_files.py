@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import shutil
+import struct
+import zlib
 from contextlib import closing
 
 import pytest
@@ -97,6 +99,27 @@ def test_mark_is_reliable_after_a_reboot_only_if_the_last_run_ended_well(tmp_pat
     assert open_saved_copy(tmp_path).is_mark_reliable is is_clean
     pretend_reboot(tmp_path)
     assert not open_saved_copy(tmp_path).is_mark_reliable
+
+
+def test_evidence_of_confirmed_records_outlasts_later_marks_and_a_damaged_store(tmp_path):
+    def write_marks(files, _):
+        files.write_mark(3, "third", is_confirmed=False)
+        files.confirm_mark(2, "second")
+        files.invalidate()
+
+    write_copy(tmp_path, write_marks)
+    (tmp_path / "journal-copy/store/CURRENT").unlink()
+    files = CopyFiles(tmp_path)
+    checkpoint, mark = files.read_evidence()
+    files.close(is_store_flushed=False)
+    assert (checkpoint.sequence, mark.confirmed_sequence, mark.confirmed_witness) == (1, 2, "second")
+
+
+def test_record_in_a_mark_of_version_1_2_0_counts_as_confirmed(tmp_path):
+    write_copy(tmp_path)
+    body = struct.pack("<16sq64s", open_saved_copy(tmp_path).mark.revision.encode(), 2, b"later")
+    (tmp_path / "journal-copy/mark").write_bytes(body + zlib.crc32(body).to_bytes(4, "little"))
+    assert open_saved_copy(tmp_path).mark[1:] == (2, "later", 2, "later")
 
 
 def flip_byte(path):

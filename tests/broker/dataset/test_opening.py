@@ -138,6 +138,36 @@ def test_disk_store_is_rebuilt_from_the_journal_if_its_journal_position_file_is_
     assert store_files.read_journal_position(tmp_path).sequence == 9
 
 
+def leave_store_without_position(directory):
+    """Leave a disk store that a start must rebuild, with a snapshot of record 5 and four later records."""
+    dataset = open_directory(directory, "disk", segment_bytes=100, keep_bytes=0, snapshots_kept=1)
+    write_values(dataset, range(1, 6))
+    dataset.write_snapshot()
+    write_values(dataset, range(6, 10))
+    dataset.close()
+    store_files.remove_journal_position_file(directory)
+
+
+def test_disk_store_stays_if_the_journal_cannot_replace_it(tmp_path):
+    leave_store_without_position(tmp_path)
+    shutil.rmtree(tmp_path / "snapshots")
+    with pytest.raises((JournalDamaged, StoreError)):
+        open_directory(tmp_path, "disk")
+    assert frozenset(pyoxigraph.Store(str(tmp_path / "store"))) == replacement(9).inserted
+
+
+def test_disk_store_is_set_aside_if_the_journal_has_gone_back(tmp_path):
+    leave_store_without_position(tmp_path)
+    shutil.rmtree(tmp_path / "journal")
+    dataset = open_directory(tmp_path, "disk")
+    assert frozenset(dataset.store) == replacement(5).inserted
+    assert "store.0.aside" in dataset.health_problems()["storage"]
+    dataset.close()
+    dataset = open_directory(tmp_path / "store.0.aside", "auto")
+    assert frozenset(dataset.store) == replacement(9).inserted
+    dataset.close()
+
+
 def test_disk_store_older_than_the_journal_is_rebuilt(tmp_path):
     dataset = open_directory(tmp_path, "disk", segment_bytes=500, keep_bytes=0, snapshots_kept=1)
     write_values(dataset, range(1, 30))

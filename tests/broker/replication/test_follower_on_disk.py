@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import secrets
+import shutil
 import time
 
 import httpx
 import pytest
 from pyoxigraph import Store
-from support.disk_copies import assert_continued, assert_rebuilt, list_disk_options, pretend_reboot
+from support.disk_copies import (
+    assert_continued,
+    assert_rebuilt,
+    list_disk_options,
+    pretend_reboot,
+    read_aside_dataset,
+    read_problems,
+)
 from support.faults import fill_disk, small_disk
 from support.following import PREFIX, dataset, following, journal, rows, update, wait_until_caught_up
 from support.identity_provider import OPEN_PERMISSIONS
@@ -64,18 +72,27 @@ def test_follower_fetches_only_the_records_that_it_lacks(pair, copy, end):
 
 
 @pytest.mark.promise
-def test_follower_drops_a_record_after_its_checkpoint_that_the_restored_leader_lacks(pair, copy, tmp_path):
+def test_follower_sets_aside_a_record_after_its_checkpoint_that_the_restored_leader_lacks(pair, copy, tmp_path):
     update(pair.leader, DATA)
     assert cli.run(["backup", str(tmp_path / "backup"), "--data", str(pair.directory)]) == 0
     follower = pair.follow(*list_disk_options(copy))
     update(follower, "INSERT DATA { :lost :p 1 }")
+    before = dataset(follower)
     follower.kill()
     pair.directory = tmp_path / "restored"
     assert cli.run(["restore", str(tmp_path / "backup"), "--data", str(pair.directory)]) == 0
     restart_leader(pair)
     update(pair.leader, "INSERT DATA { :new :p 1 }")
 
-    assert_rebuilt(pair.follow(*list_disk_options(copy)), "restored", pair.leader)
+    follower = pair.follow(*list_disk_options(copy))
+
+    assert_rebuilt(follower, "restored", pair.leader, is_set_aside=True)
+    follower.stop()
+    follower = pair.follow(*list_disk_options(copy))
+    assert "journal-copy.0.aside" in read_problems(follower)["storage"]["reason"]
+    assert read_aside_dataset(copy) == before
+    shutil.rmtree(copy / "journal-copy.0.aside")
+    wait_until(lambda: not read_problems(follower))
 
 
 def test_follower_that_is_killed_within_a_large_record_completes_it_before_it_serves(pair, copy):
@@ -108,7 +125,7 @@ def test_follower_of_another_leader_rebuilds_its_files(pair, copy, tmp_path):
     for number in range(3):
         update(other, f"INSERT DATA {{ :other :p {number} }}")
 
-    assert_rebuilt(pair.follow(*list_disk_options(copy), url=other.http), "replaced", other)
+    assert_rebuilt(pair.follow(*list_disk_options(copy), url=other.http), "replaced", other, is_set_aside=True)
 
 
 def test_follower_rebuilds_its_files_after_the_leader_has_pruned_the_next_record(pair, copy):
@@ -157,8 +174,10 @@ def test_follower_gets_a_delta_that_a_power_loss_has_left_only_in_the_store_of_i
     assert rows(follower, "SELECT ?o { <urn:only> ?p ?o }") == ["urn:store"]
 
 
+@pytest.mark.promise
 def test_running_follower_adopts_another_journal_and_then_continues_from_it(pair, copy, tmp_path):
     follower = start_follower_and_write(pair, copy)
+    before = dataset(follower)
     subscription = FailoverSubscription([follower], "SELECT ?o { :a :p ?o }")
     pair.directory = tmp_path / "other"
     other = pair.lead()
@@ -176,6 +195,7 @@ def test_running_follower_adopts_another_journal_and_then_continues_from_it(pair
     assert_continued(follower)
     assert dataset(follower) == dataset(pair.leader)
     assert not list(copy.glob("journal-copy/draft-*"))
+    assert read_aside_dataset(copy) == before
 
 
 @pytest.mark.parametrize("name", ["", "journal-copy/store", "journal-copy/mark", "journal-copy/checkpoint"])

@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import secrets
+import shutil
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support.cluster_clients import PERMISSIONS, log_in, register
-from support.disk_copies import assert_continued, assert_rebuilt, pretend_reboot, read_marked_sequence
+from support.disk_copies import (
+    assert_continued,
+    assert_rebuilt,
+    pretend_reboot,
+    read_aside_dataset,
+    read_marked_sequence,
+)
 from support.faults import fill_disk, small_disk
 from support.following import dataset, following, rows, update
 from support.kafka_topics import administer, delete_records
@@ -70,8 +78,8 @@ def stop(sharing, broker):
     assert broker.stop(60) == 0
 
 
-def delete_topics(sharing):
-    names = {sharing.topic, f"{sharing.topic}-snapshots"}
+def delete_topics(sharing, *suffixes):
+    names = {sharing.topic + suffix for suffix in suffixes or ("", "-snapshots")}
     administer(sharing.kafka, lambda admin: admin.delete_topics(list(names)))
     wait_until(lambda: names.isdisjoint(administer(sharing.kafka, lambda admin: admin.list_topics())))
 
@@ -181,8 +189,8 @@ def test_writer_that_has_rolled_a_write_back_continues_without_it_and_its_key(sh
     assert rows(writer, COUNTED) == ["1", "2"]
 
 
-@pytest.mark.parametrize("reason", ["another topic", "recreated"])
-def test_replica_of_other_topics_rebuilds(sharing, copy, reason):
+@pytest.mark.parametrize("reason", ["journal.topic", "recreated"])
+def test_replica_of_other_topics_refuses_to_start_until_its_files_are_deleted(sharing, copy, reason):
     writer, replica = start_writer_and_replica(sharing, copy)
     stop(sharing, replica)
     stop(sharing, writer)
@@ -194,7 +202,10 @@ def test_replica_of_other_topics_rebuilds(sharing, copy, reason):
     for number in range(10, 20):
         add_once(writer, number).raise_for_status()
 
-    assert_rebuilt(sharing.start(data=copy), reason, writer)
+    with pytest.raises(RuntimeError, match=reason):
+        sharing.start(data=copy)
+    shutil.rmtree(copy / "journal-copy")
+    assert dataset(sharing.start(data=copy)) == dataset(writer)
 
 
 def test_replica_rebuilds_after_the_topic_has_been_pruned(sharing, copy):
@@ -260,6 +271,85 @@ def test_files_outlast_damaged_topics_and_can_be_republished(sharing, copy):
     assert add_once(repairing, 2).json()["replayed"]
 
 
+def refuse_and_recover(sharing, copy, expected):
+    """Check that a start names the loss and its remedies, and that a repair brings the whole dataset back."""
+    with pytest.raises(RuntimeError, match=r"truncated or recreated.*--repair.*delete .*journal-copy"):
+        sharing.start(data=copy)
+    sharing.settings.append("--repair")
+    sharing.kill(sharing.start(data=copy))  # an interrupted repair loses nothing either
+    repairing = sharing.start(data=copy)
+    sharing.settings.remove("--repair")
+    assert dataset(repairing) == expected
+    assert "updates" in sharing.health(repairing)["problems"]
+    assert cli.run(["journal", "republish", "--url", repairing.http]) == 0
+    replica = sharing.start()
+    assert dataset(replica) == expected
+    assert sharing.health(repairing)["dataset"]["quads"] == sharing.health(replica)["dataset"]["quads"]
+    add_once(replica, 99).raise_for_status()
+
+
+def start_writer_with_checkpoint(sharing, copy):
+    """Return a writer on disk whose next records follow its last checkpoint."""
+    sharing.configure("store.flush_s=3600")
+    writer = sharing.start(data=copy)
+    update(writer, DATA)
+    wait_until(lambda: following(writer)["snapshots"])
+    stop(sharing, writer)
+    writer = sharing.start(data=copy)
+    add_once(writer, 1).raise_for_status()
+    return writer
+
+
+@pytest.mark.promise_cases(1)
+@pytest.mark.parametrize(
+    ("end", "lost"), [("kill", "both"), ("kill", "journal"), ("stop", "both"), ("power loss", "both")]
+)
+def test_last_copy_outlasts_deleted_topics(sharing, copy, end, lost):
+    writer = start_writer_with_checkpoint(sharing, copy)
+    update(writer, "DROP GRAPH :g")
+    expected = dataset(writer)
+    stop(sharing, writer) if end == "stop" else sharing.kill(writer)
+    if end == "power loss":
+        pretend_reboot(copy)
+    delete_topics(sharing, *(["", "-snapshots"] if lost == "both" else [""]))
+
+    refuse_and_recover(sharing, copy, expected)
+
+
+@pytest.mark.parametrize("end", [pytest.param("kill", marks=pytest.mark.promise), "stop"])
+def test_last_copy_outlasts_the_loss_of_its_last_record(sharing, kafka, copy, end):
+    """After a kill, only the mark tells this record from one that Kafka has never confirmed."""
+    writer = start_writer_with_checkpoint(sharing, copy)
+    update(writer, "DROP GRAPH :g ; INSERT DATA { :a :p 'lost' }")
+    expected = dataset(writer)
+    stop(sharing, writer) if end == "stop" else sharing.kill(writer)
+    kafka.kill()
+    (segment,) = (kafka.folder / "data" / f"{sharing.topic}-0").glob("*.log")
+    os.truncate(segment, segment.read_bytes().index(b"lost"))
+    kafka.go_on()
+
+    refuse_and_recover(sharing, copy, expected)
+
+
+def test_files_are_set_aside_if_a_broker_with_fewer_records_has_republished(sharing, copy, tmp_path):
+    writer = sharing.start(data=copy)
+    update(writer, DATA)
+    stop(sharing, sharing.start(data=tmp_path / "behind"))
+    behind = dataset(writer)
+    add_once(writer, 1).raise_for_status()
+    ahead = dataset(writer)
+    stop(sharing, writer)
+    delete_topics(sharing)
+    sharing.settings.append("--repair")
+    repairing = sharing.start(data=tmp_path / "behind")
+    sharing.settings.remove("--repair")
+    assert cli.run(["journal", "republish", "--url", repairing.http, "--force"]) == 0
+    assert dataset(repairing) == behind
+
+    assert_rebuilt(sharing.start(data=copy), "republished", repairing, is_set_aside=True)
+    assert read_aside_dataset(copy) == ahead
+
+
 def test_writer_with_a_full_disk_lets_another_broker_write(sharing, tmp_path):
     with small_disk(tmp_path / "disk", 64) as disk:
         writer = sharing.start(data=disk / "copy")
@@ -293,7 +383,7 @@ def test_backup_and_restore_with_the_settings_of_a_broker_on_disk(sharing, copy,
 
     writer = sharing.start(data=restored)
     assert (dataset(writer), read_points(writer)) == expected
-    assert_rebuilt(sharing.start(data=copy), "another topic", writer)
+    assert_rebuilt(sharing.start(data=copy), "another topic", writer, is_set_aside=True)
 
 
 def test_single_broker_moves_to_brokers_on_disk(sharing, pair, copy):
