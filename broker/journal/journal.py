@@ -97,7 +97,10 @@ class Journal:
         lock = DirectoryLock(directory)
         try:
             check_is_not_copy(directory)
-            (directory / SEGMENTS_FOLDER).mkdir(exist_ok=True)
+            if not (directory / SEGMENTS_FOLDER).is_dir():
+                (directory / SEGMENTS_FOLDER).mkdir()
+                with contextlib.suppress(PermissionError):  # The directory is not new if its parent is closed to us.
+                    fsync_folder(directory.absolute().parent)
             fsync_folder(directory)
             return cls(directory, config, lock)
         except OSError as error:

@@ -33,6 +33,7 @@ class ConnectorFactory:
         self._merge = merge
         self._limits = config.limits
         self._recognizes_keys = not config.store.query_endpoint
+        self._syncs_keys = config.has_own_journal and config.journal.fsync == "always"
         self._scheduler = scheduler
         self._update_executor = writes
         self._kept_queues: dict[str, UndeliveredEventQueue] = {}
@@ -94,7 +95,9 @@ class ConnectorFactory:
         from triplewire.gates.connectors.inputs.assembly import assemble_input
 
         config = settings.config
-        state = InputConnectorStateFile(state_path, config.in_flight, session, config.client_id)
+        state = InputConnectorStateFile(
+            state_path, config.in_flight, session, config.client_id, syncs_keys=self._syncs_keys
+        )
         if state_path is not None and session is None:
             write_origin_note(state_path, config.url, state.mqtt_or_kafka_client_name)
         return assemble_input(

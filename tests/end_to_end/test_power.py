@@ -1,7 +1,10 @@
-"""A power loss discards unsynced data. With `journal.fsync = "always"`, no acknowledged update is lost."""
+"""A power loss discards unsynced data. With the default settings, nothing that was acknowledged is lost."""
 
 from __future__ import annotations
 
+import re
+import shutil
+import subprocess
 import threading
 import time
 from contextlib import suppress
@@ -9,8 +12,10 @@ from contextlib import suppress
 import httpx
 import pyoxigraph
 import pytest
+from paho.mqtt import publish
 from support.faults import SingleConnectionClient
 from support.power import PowerFailureSimulator
+from support.requirements import not_permitted, program
 from support.running import RunningBroker
 from support.waiting import wait_until
 
@@ -85,7 +90,7 @@ def parse_number(text):
 
 
 def test_update_is_acknowledged_only_after_its_journal_record_and_file_name_are_fsynced(tmp_path):
-    power, acknowledged = write_and_kill(tmp_path / "one", 200, "journal.fsync=always", "journal.segment_bytes=50000")
+    power, acknowledged = write_and_kill(tmp_path / "one", 200, "journal.segment_bytes=50000")
     data = tmp_path / "one" / "data"
     assert len(list_segment_start_sequences(data)) > 1
     durable_at = {}
@@ -102,17 +107,17 @@ def test_update_is_acknowledged_only_after_its_journal_record_and_file_name_are_
         reader.close()
     late = {number for number, at in acknowledged.items() if durable_at[number] > at}
     assert not late
+    assert any(path == str(data.parent) and data.name in names for _, path, _, names in power.syncs())
 
 
-@pytest.mark.parametrize("fsync", ["always", "interval"])
-def test_synced_updates_survive_power_loss_at_any_byte(tmp_path, fsync):
+@pytest.mark.parametrize("settings", [(), ("journal.fsync=interval",)], ids=["default", "interval"])
+def test_synced_updates_survive_power_loss_at_any_byte(tmp_path, settings):
     """Snapshots are written and segments are removed during the run."""
-    settings = [f"journal.fsync={fsync}"]
     busy = ["journal.segment_bytes=100000", "journal.snapshot_bytes=200000", "journal.keep_bytes=100000"]
     count = 700
     power, acknowledged = write_and_kill(tmp_path / "one", count, *settings, *busy)
     data = tmp_path / "one" / "data"
-    expected = set(acknowledged if fsync == "always" else range(count))
+    expected = set(range(count) if settings else acknowledged)
     last = segment_path(data, list_segment_start_sequences(data)[-1])
     synced = max((size for _, path, size, _ in power.syncs() if path == str(last)), default=0)
     unsynced = last.stat().st_size - synced
@@ -125,3 +130,59 @@ def test_synced_updates_survive_power_loss_at_any_byte(tmp_path, fsync):
         assert expected <= client.numbers()
         assert client.insert(1_000_000)
     assert broker.stop() == 0
+
+
+def test_acknowledged_mqtt_messages_survive_power_loss_and_are_applied_once(tmp_path, mosquitto):
+    count = 3000
+    power = PowerFailureSimulator(tmp_path)
+    data = tmp_path / "data"
+    settings = f"url=mqtt://127.0.0.1:{mosquitto.port}/a", "update=INSERT DATA { [] <urn:n> ?n }", "bindings=n=$body"
+    arguments = [f"--set=inputs.numbers.{setting}" for setting in (*settings, "in_flight=20")]
+    broker = RunningBroker.start("--data", str(data), *arguments, memory=False, env=power.env)
+    try:
+        wait_until(lambda: "SUBACK" in mosquitto.log.read_text())
+        messages = [("a", str(number), 1) for number in range(count)]
+        publish.multiple(messages[: count // 2], hostname="127.0.0.1", port=mosquitto.port)
+        wait_until(lambda: mosquitto.log.read_text().count("Received PUBACK") >= 100)
+    finally:
+        broker.kill()
+    publish.multiple(messages[count // 2 :], hostname="127.0.0.1", port=mosquitto.port)
+    remains = power.lost(data, tmp_path / "left")
+    shutil.copytree(data / "inputs", remains / "inputs", dirs_exist_ok=True)  # The hook cannot see SQLite's syncs.
+    broker = RunningBroker.start("--data", str(remains), *arguments, memory=False)
+
+    def read_numbers():
+        response = httpx.get(f"{broker.http}/query", params={"query": "SELECT ?n { [] <urn:n> ?n }"}, timeout=30)
+        return sorted(int(row["n"]["value"]) for row in response.json()["results"]["bindings"])
+
+    try:
+        wait_until(lambda: count - 1 in read_numbers(), 120)
+        assert read_numbers() == list(range(count))
+    finally:
+        broker.stop()
+
+
+@pytest.mark.parametrize(("settings", "is_synced"), [((), True), (("journal.fsync=interval",), False)])
+def test_key_of_a_message_is_synced_before_its_update(tmp_path, mosquitto, settings, is_synced):
+    """Otherwise the update could survive without its key, and the redelivered message would be applied again."""
+    trace = tmp_path / "trace"
+    section = f"url=mqtt://127.0.0.1:{mosquitto.port}/a", "update=INSERT DATA { [] <urn:n> ?n }", "bindings=n=$body"
+    options = [f"--set={setting}" for setting in (*settings, *(f"inputs.numbers.{each}" for each in section))]
+    broker = RunningBroker.start("--data", str(tmp_path / "data"), *options, memory=False)
+    command = [program("strace"), "-fy", "-e", "trace=write,fsync,fdatasync", "-o", trace, f"-p{broker.process.pid}"]
+    try:
+        wait_until(lambda: "SUBACK" in mosquitto.log.read_text())
+        with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as tracer:
+            try:
+                if "attached" not in tracer.stderr.readline():
+                    not_permitted("tracing a process")
+                publish.single("a", "1", qos=1, hostname="127.0.0.1", port=mosquitto.port)
+                wait_until(lambda: "Received PUBACK" in mosquitto.log.read_text())
+            finally:
+                tracer.terminate()
+                tracer.communicate()
+    finally:
+        broker.stop()
+    calls_before_record, record, _ = trace.read_text().partition(".twj>, ")
+    assert record
+    assert bool(re.search(r"sync\(\d+<.*numbers\.db", calls_before_record)) == is_synced

@@ -51,11 +51,18 @@ class InputConnectorStateFile(ConnectorStateFile):
     """
 
     def __init__(
-        self, path: Path | None, in_flight: int = 0, session: StateSession | None = None, client_id: str = ""
+        self,
+        path: Path | None,
+        in_flight: int = 0,
+        session: StateSession | None = None,
+        client_id: str = "",
+        *,
+        syncs_keys: bool = False,
     ) -> None:
         """Open or create the file. Up to `in_flight` messages can be unacknowledged, and thus be redelivered.
 
-        A new file gets `client_id`, or else a random one. An existing file keeps its own.
+        A new file gets `client_id`, or else a random one. An existing file keeps its own. `syncs_keys` is for a
+        journal that survives a power loss. A message whose update survived, but not its key, would be applied again.
 
         Raises:
             StoreError: If the file cannot be used, or another process has it open.
@@ -64,6 +71,7 @@ class InputConnectorStateFile(ConnectorStateFile):
         schema = _SQLITE_SCHEMA + SET_ASIDE_SCHEMA + LOSS_SCHEMA + POSITION_SCHEMA + SEEN_VALUES_SCHEMA
         super().__init__(path, schema, session)
         self._max_retained_idempotency_keys = max(_MIN_RETAINED_IDEMPOTENCY_KEYS, in_flight + 1000)
+        self._key_durability = "FULL" if syncs_keys else "NORMAL"
         self._idempotency_key_prefix = uuid.uuid4().hex
         with self._transaction("FULL"):
             if self._database.execute("SELECT COUNT(*) FROM input").fetchone() == (0,):
@@ -103,7 +111,7 @@ class InputConnectorStateFile(ConnectorStateFile):
         Raises:
             StoreError: If the file cannot be written.
         """
-        with self._transaction("NORMAL"):  # a power loss may lose the last updates too
+        with self._transaction(self._key_durability):
             keys = self._assign_keys(messages)
             self._database.execute(
                 "DELETE FROM taken WHERE place <= (SELECT MAX(place) FROM taken) - ?",

@@ -72,7 +72,7 @@ def test_tracker_may_listen_on_all_interfaces_with_tls_and_auth_or_with_open_to_
     ("arguments", "expected_error"),
     [
         (["--host", "0.0.0.0"], "tracker.host = '0.0.0.0' opens the broker to the network"),
-        (["--host", "0.0.0.0", "--secure", "--set", "security.provider=http://p", "--set", OPEN_PERMISSIONS], "in plain text"),
+        (["--host=0.0.0.0", "--secure", "--set=security.provider=http://p", "--set", OPEN_PERMISSIONS], "plain text"),
         (["--secure"], "security.enabled needs"),
         (["--set", "tracker.degree=1"], "tracker.degree must be 2 to 32, not 1"),
         (["--set", "tracker.choice=best"], "tracker.choice must be one of detour, uniform"),
