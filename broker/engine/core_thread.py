@@ -1,12 +1,13 @@
 """The core thread: runs queued requests one at a time, and returns their outcomes to the event loop in the same order.
 
-    event loop --submit--> core thread --> [sync thread] --on_finished--> event loop
+    event loop --submit--> core thread --> [group commit] --on_finished--> event loop
 
 Jobs run first in, first out, with two exceptions. Other jobs overtake a crowd of subscribers (`job_order.py`), and a
 bulk job yields to ordinary jobs for up to `scheduler.bulk_wait_s`.
 
-If the store must be durable before a response is sent, outcomes pass through a sync thread. That thread syncs once for
-all jobs that the core completed during the previous sync (group commit), so the core never waits for the disk.
+The jobs of one iteration of the event loop are handed over together, at its end. Otherwise the two threads would
+pass the GIL back and forth for each of them. If the store must be durable before a response is sent, outcomes pass
+through `group_commit.py`.
 
 A job that waits too long is refused by the event loop, because the core thread may be busy for much longer. Whichever
 of the two threads *claims* a job first decides its fate. Apart from that, the threads share only deques.
@@ -16,49 +17,40 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import threading
 import time
 from collections import deque
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from functools import partial
-from typing import TypeAlias, TypeVar
+from typing import TypeVar
 
 from triplewire.broker.config import SchedulerConfig
 from triplewire.broker.errors import (
     BrokerError,
     EndpointError,
     EngineError,
-    NotTheJournalWriter,
-    Overloaded,
-    RequestError,
     StoreError,
     WaitTimedOut,
     strip_tracebacks,
 )
 from triplewire.broker.model import (
     ClockTick,
-    CoreRequest,
     CoreRequestOutcome,
-    GraphStoreWrite,
     JournalReplayRequest,
     OffloadedTaskDone,
     SubscribeRequest,
-    SubscriberId,
     SubscriberLeft,
     UnsubscribeRequest,
     Update,
-    UpdateResult,
 )
 from triplewire.broker.runtime.threads import WorkerThreads
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
-from triplewire.broker.telemetry.tracing import Trace
 
 from .core import RequestExecutor
+from .core_job import CoreCall, CoreJob, FinishedJob, JobRequest
+from .group_commit import GroupCommit
 from .job_order import JobLanes
 from .result_stream import call_on_loop
-from .rollback import cancel_out_notifications, ends_rollback
 from .series import UpdateSeries, execute_series
 
 log = logging.getLogger("triplewire.broker.scheduler")
@@ -69,45 +61,12 @@ _THREAD_EXIT_TIMEOUT_S = 1.0
 _MIN_TIMEOUT_CHECK_INTERVAL_S = 0.02  # each check reads the whole queue
 
 
-@dataclass(frozen=True, slots=True)
-class CoreCall:
-    """A function that the core thread runs between two requests. Its outcome is delivered like that of a request."""
-
-    run: Callable[[], CoreRequestOutcome]
-
-
-JobRequest: TypeAlias = CoreRequest | CoreCall | UpdateSeries
-
 # The broker makes these requests itself, and its state would be inconsistent if one were dropped.
 _REQUESTS_WITHOUT_TIMEOUT = (CoreCall, SubscriberLeft, JournalReplayRequest, OffloadedTaskDone, ClockTick)
 
 
-@dataclass(slots=True)
-class CoreJob:
-    """A request for the core, with the future through which its sender receives the result."""
-
-    request: JobRequest
-    result_future: asyncio.Future[UpdateResult | None]
-    enqueued_at: float
-    trace: Trace | None = None
-    # The lost connection whose subscription the request resumes.
-    resumed_subscriber_id: SubscriberId | None = None
-    disk_sync_error: BrokerError | None = None  # fails the sender; subscribers are notified regardless
-    _claim: threading.Lock = field(default_factory=threading.Lock)
-
-    def try_claim(self) -> bool:
-        """Return True for the first caller, who then either runs or refuses the job."""
-        return self._claim.acquire(blocking=False)
-
-    def fail(self, error: BrokerError) -> None:
-        """Give the sender an error, unless it has an outcome already or has stopped waiting."""
-        if not self.result_future.done():
-            self.result_future.set_exception(error)
-            self.result_future.exception()  # prevents asyncio's warning if the sender has disconnected
-
-
 class CoreThread:
-    """The thread that executes writes and subscribe requests in order, and an optional one that syncs to disk.
+    """The thread that executes writes and subscribe requests in order.
 
     Attributes:
         executor: The core, or what wraps it. Only a `CoreCall` may replace it.
@@ -119,17 +78,17 @@ class CoreThread:
     ) -> None:
         """Start the threads. `on_finished` is called on the event loop, and must empty `finished_jobs`."""
         self.executor = core
-        self._store = store
         self._config = config
         self._on_finished = on_finished
         self._loop = asyncio.get_running_loop()
         self._thread = WorkerThreads(1, "core")
-        self._disk_sync_thread = WorkerThreads(1, "sync") if store.requires_sync_before_response else None
         self._normal_priority_jobs: JobLanes[CoreJob] = JobLanes()
         self._low_priority_jobs: deque[CoreJob] = deque()
-        self._jobs_awaiting_disk_sync: deque[tuple[CoreJob, CoreRequestOutcome | BrokerError]] = deque()
-        self._jobs_awaiting_rollback: list[tuple[CoreJob, CoreRequestOutcome | BrokerError]] = []
-        self.finished_jobs: deque[tuple[CoreJob, CoreRequestOutcome | BrokerError]] = deque()
+        self._calls_to_hand_over: list[Callable[[], None]] = []
+        self.finished_jobs: deque[FinishedJob] = deque()
+        self._group_commit: GroupCommit | None = None
+        if store.requires_sync_before_response:
+            self._group_commit = GroupCommit(store, self.finished_jobs, self._wake_event_loop)
         self._is_loop_wakeup_pending = False
         self._busy_since: float | None = None
         self._timeout_timer: asyncio.TimerHandle | None = None
@@ -142,15 +101,21 @@ class CoreThread:
 
     def submit(self, job: CoreJob, *, bulk: bool) -> None:
         """Hand a job from the event loop to the core thread."""
-        # The job is queued before the call that takes it, because the core thread can run that call at once.
+        if not self._calls_to_hand_over:
+            self._loop.call_soon(self._hand_over_calls)
         if bulk:
             self._low_priority_jobs.append(job)
-            self._thread.submit(self._run_low_priority_job)
+            self._calls_to_hand_over.append(self._run_low_priority_job)
         else:
             self._normal_priority_jobs.add(job, is_from_subscriber=_is_from_subscriber(job.request))
-            self._thread.submit(self._run_normal_priority_job)
+            self._calls_to_hand_over.append(self._run_normal_priority_job)
         if self._timeout_timer is None:
             self._set_timeout_timer(job.enqueued_at)
+
+    def _hand_over_calls(self) -> None:
+        for call in self._calls_to_hand_over:
+            self._thread.submit(call)
+        self._calls_to_hand_over.clear()
 
     def _set_timeout_timer(self, enqueued_at: float) -> None:
         delay_s = max(enqueued_at + self._config.timeout_s - time.monotonic(), _MIN_TIMEOUT_CHECK_INTERVAL_S)
@@ -183,10 +148,11 @@ class CoreThread:
 
     async def stop(self) -> None:
         """Let the threads finish their queued jobs and exit, waiting briefly for each."""
-        for thread in (self._thread, self._disk_sync_thread):
-            if thread is not None:
-                thread.stop()
-                await asyncio.to_thread(thread.join, _THREAD_EXIT_TIMEOUT_S)
+        self._hand_over_calls()
+        threads = [self._thread] if self._group_commit is None else [self._thread, self._group_commit.thread]
+        for thread in threads:
+            thread.stop()
+            await asyncio.to_thread(thread.join, _THREAD_EXIT_TIMEOUT_S)
 
     # --- on the core thread -------------------------------------------------------------------------------------
 
@@ -210,13 +176,12 @@ class CoreThread:
         self._busy_since = None
         self.queue_wait_histogram.observe(waited_s)
         self.work_duration_histogram.observe(time.monotonic() - started_at)
-        if self._disk_sync_thread is None:
+        if self._group_commit is None:
             self.finished_jobs.append((job, outcome))
             self._wake_event_loop()
         else:
-            # An outcome without a write takes this way too. Otherwise it could overtake a write's notifications.
-            self._jobs_awaiting_disk_sync.append((job, outcome))
-            self._disk_sync_thread.submit(self._sync_store_and_finish_jobs)
+            is_idle = not (self._normal_priority_jobs or self._low_priority_jobs)
+            self._group_commit.add(job, outcome, is_core_idle=is_idle)
 
     def _execute_job_request(self, job: CoreJob, waited_s: float) -> CoreRequestOutcome | BrokerError:
         """Pass a job's request to the core, unless it has timed out in the queue."""
@@ -235,56 +200,6 @@ class CoreThread:
 
     def _execute_update(self, update: Update) -> CoreRequestOutcome | BrokerError:
         return call_core_catching_errors("Update request", partial(self.executor.execute_request, update))
-
-    # --- on the sync thread -------------------------------------------------------------------------------------
-
-    def _sync_store_and_finish_jobs(self) -> None:
-        """Sync the store to disk once for all jobs executed so far, and hand their outcomes to the event loop."""
-        # Count before the sync. The core keeps appending jobs, whose writes this sync may miss.
-        job_count = len(self._jobs_awaiting_disk_sync)
-        if not job_count:
-            return
-        sync_error = self._sync_store_to_disk()
-        is_rolling_back = isinstance(sync_error, Overloaded)
-        if not is_rolling_back:
-            self._finish_jobs_after_rollback()
-        for _ in range(job_count):
-            job, outcome = self._jobs_awaiting_disk_sync.popleft()
-            if job.trace is not None:
-                job.trace.end_span("sync")
-            is_write = isinstance(outcome, CoreRequestOutcome) and outcome.update_result is not None
-            if is_write and not isinstance(job.request, JournalReplayRequest):
-                job.disk_sync_error = sync_error
-            if is_rolling_back:
-                self._withhold_until_rolled_back(job, outcome)
-            else:
-                self.finished_jobs.append((job, outcome))
-        self._wake_event_loop()
-
-    def _withhold_until_rolled_back(self, job: CoreJob, outcome: CoreRequestOutcome | BrokerError) -> None:
-        if isinstance(outcome, RequestError) and isinstance(job.request, Update | GraphStoreWrite):
-            # The refusal may rest on data that is out of date, so the next writer decides.
-            outcome = NotTheJournalWriter("this broker is no longer the writer; nothing has changed")
-        self._jobs_awaiting_rollback.append((job, outcome))
-        if not isinstance(job.request, CoreCall | UpdateSeries) and ends_rollback(job.request):
-            self._finish_jobs_after_rollback()
-
-    def _finish_jobs_after_rollback(self) -> None:
-        if self._jobs_awaiting_rollback:
-            jobs, outcomes = zip(*self._jobs_awaiting_rollback, strict=True)
-            self._jobs_awaiting_rollback.clear()
-            self.finished_jobs.extend(zip(jobs, cancel_out_notifications(outcomes), strict=True))
-
-    def _sync_store_to_disk(self) -> BrokerError | None:
-        """Make the store's writes durable. If that fails, return the error for the clients that sent them."""
-        try:
-            self._store.sync()
-        except Overloaded as error:  # another broker became the writer, and the writes here are rolled back
-            return strip_tracebacks(error)
-        except Exception as error:  # the senders must get a response, and later jobs must still be synced
-            log.log(logging.ERROR, "cannot sync the store: %s", error, exc_info=not isinstance(error, StoreError))
-            return strip_tracebacks(StoreError(f"the update was applied, but may not survive a loss of power: {error}"))
-        return None
 
     # --- back to the event loop ---------------------------------------------------------------------------------
 

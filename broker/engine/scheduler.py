@@ -11,7 +11,7 @@ it:
 
 - `write_queue.py` admits updates, subscribes and unsubscribes, and delivers their outcomes in order.
 - `write_admission.py` holds or refuses writes while the broker's triggers and outputs do not run.
-- `core_thread.py` runs those requests one at a time.
+- `core_thread.py` runs those requests one at a time, and `group_commit.py` makes their writes durable.
 - `series.py` lets several updates of one sender share a turn on that thread.
 - `input_writes.py` applies a message of an input in portions, and lets an input wait for the alarm rules.
 - `query_pool.py` runs queries on reader threads, independently of the write queue.
@@ -56,7 +56,8 @@ from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 
 from .core import RequestExecutor
-from .core_thread import CoreCall, call_core_catching_errors
+from .core_job import CoreCall
+from .core_thread import call_core_catching_errors
 from .counters import SchedulerStatistics
 from .input_writes import InputWriter
 from .query_pool import QueryThreadPool

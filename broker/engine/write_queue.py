@@ -50,7 +50,8 @@ from triplewire.broker.telemetry import metrics
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 
 from .core import RequestExecutor
-from .core_thread import CoreJob, CoreThread, JobRequest
+from .core_job import CoreJob, JobRequest
+from .core_thread import CoreThread
 from .counters import SchedulerStatistics
 from .result_stream import call_on_loop
 from .send_queues import SendQueueRegistry

@@ -113,7 +113,7 @@ class EndpointStore:
         self._max_wait_s = max_wait_s
         self.store_lock = FairLock()
         self.quad_count = 0
-        self.requires_sync_before_response = False
+        self.requires_sync_before_response = self.has_local_journal = False
         self.now_ns = 0  # the endpoint uses its own clock
         self._connection = EndpointConnection(config)
         max_writes = max(1, config.endpoint_connections // 2)  # the other connections are for queries

@@ -426,6 +426,11 @@ class EmbeddedStore:
         """Whether a write must be made durable with `sync` before the client gets its response."""
         return self.dataset.requires_sync_before_response
 
+    @property
+    def has_local_journal(self) -> bool:
+        """Implement `Store.has_local_journal`."""
+        return self.dataset.persistent_storage is not None
+
     def sync(self) -> None:
         """Make the writes so far durable. Raise `StoreError` if the disk fails."""
         self.dataset.sync()

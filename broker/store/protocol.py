@@ -176,6 +176,10 @@ class Store(Protocol):
     def requires_sync_before_response(self) -> bool:
         """Whether a write must be made durable with `sync` before the client gets its response."""
 
+    @property
+    def has_local_journal(self) -> bool:
+        """Whether `sync` waits only for a disk of this machine."""
+
     def sync(self) -> None:
         """Make the writes so far durable, so that they survive a power loss. Any thread may call this."""
 
