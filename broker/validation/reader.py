@@ -101,7 +101,8 @@ def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
         )
     if not (reader.queries or any(shape.has_targets for shape in shapes)):
         problem = f"no shape in {', '.join(config.shapes)} has a target, so nothing is validated"
-        if not (skipped_parts or any(graph.get_values(node, sh("deactivated")) for node in graph.subjects)):
+        has_switch = any(graph.get_values(node, sh("deactivated")) for node in graph.subjects)
+        if not (config.skip_unsupported or has_switch):
             raise InvalidSetting(SHAPES_SETTING, f"{problem}; add one such as sh:targetClass, with sh: as <{SHACL}>")
         log.warning("%s", problem)
     return LoadedShapes(shapes, skipped_parts, reader.queries, graph.documents_digest)

@@ -204,7 +204,7 @@ def test_soda_hall_has_the_results_of_pyshacl(start, tmp_path):
     brick = [quad.triple for quad in parse(path=schema)]
     data = [quad.triple for quad in parse(path=building)]
     data += [triple for triple in brick if triple.predicate.value == f"{RDFS}subClassOf"]
-    settings = (f"validation.shapes={write_core_shapes(tmp_path, brick)}", "validation.skip_unsupported=true")
+    settings = (f"validation.shapes={write_core_shapes(tmp_path, brick)}",)
     broker = start("--memory", *(f"--set={setting}" for setting in settings))
     url, body = f"{broker.http}/rdf-graph-store", serialize(data, format=RdfFormat.N_TRIPLES)
     httpx.put(f"{url}?default", content=body, headers={"Content-Type": "text/turtle"}, timeout=300).raise_for_status()

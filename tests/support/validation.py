@@ -33,8 +33,9 @@ def write_shapes(directory, turtle):
 
 
 def write_core_shapes(directory, triples):
-    """Save shapes without their SPARQL constraints and targets, and return the file's name."""
-    core = (triple for triple in triples if triple.predicate.value not in {f"{SHACL}sparql", f"{SHACL}target"})
+    """Save shapes without their imports, SPARQL constraints and SPARQL targets, and return the file's name."""
+    left_out = {"http://www.w3.org/2002/07/owl#imports", f"{SHACL}sparql", f"{SHACL}target"}
+    core = (triple for triple in triples if triple.predicate.value not in left_out)
     return write_shapes(directory, serialize(core, format=RdfFormat.N_TRIPLES).decode())
 
 

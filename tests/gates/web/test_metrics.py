@@ -110,6 +110,7 @@ def test_leader_and_follower_export_replication_metrics(persistent_broker):
 OPTIONAL_FEATURES = (
     "--set=inference.rules=rdfs-plus",
     f"--set=validation.shapes={os.devnull}",
+    "--set=validation.skip_unsupported=true",
     "--set=triggers.t.update=DELETE WHERE { ?s <urn:p> ?o }",
     "--set=retention.r.time_property=urn:at",
     "--set=retention.r.max_age=P1D",
