@@ -440,7 +440,7 @@ def test_triggers_do_not_run_again_for_their_handled_solutions(stored):
     stored_lines = Path("stored.nq").read_text(encoding="utf-8").splitlines()
     with serve("--config", "broker.toml") as broker:
         client = Client(broker.http)
-        assert len(client.read_dataset()) == len(stored_lines)
+        assert sum(not line.startswith("#") for line in client.read_dataset()) == len(stored_lines)
         stored.check("times", client.select("SELECT ?time { <urn:pump> <urn:changed> ?time }"))
         client.update("INSERT DATA { <urn:pump> <urn:fault> <urn:noise> }")
         assert len(client.select("SELECT * { ?ticket <urn:ticketFor> <urn:pump> }")) == 7
