@@ -59,11 +59,20 @@ class Client:
 
     def read_dataset(self) -> list[str]:
         """Return a sorted line for each quad, and then for each graph. Equal datasets have equal lines."""
-        rows = self.select("SELECT ?g ?s ?p ?o { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }")
+        # The graphs of inferred triples match only where a query names them.
+        sources = [row["g"] for row in self.select("SELECT ?g { GRAPH ?g { } }")]
+        suffixes = ["", *(f":{source['value']}" for source in sources if source["type"] == "uri")]
+        inferred_graphs = [f"<urn:triplewire:inferred{suffix}>" for suffix in suffixes]
+
+        def match_in_all_graphs(pattern):
+            named = [f"{{ GRAPH {graph} {{ {pattern} }} BIND({graph} AS ?g) }}" for graph in inferred_graphs]
+            return " UNION ".join([f"{{ GRAPH ?g {{ {pattern} }} }}", *named])
+
+        rows = self.select(f"SELECT DISTINCT ?g ?s ?p ?o {{ {{ ?s ?p ?o }} UNION {match_in_all_graphs('?s ?p ?o')} }}")
         quads = [[_format_term(row[name]) if name in row else "" for name in "spog"] for row in rows]
         names = {node: f"_:{label}" for node, label in _label_blank_nodes(quads).items()}
         lines = [" ".join(names.get(term, term) for term in quad if term) + " ." for quad in quads]
-        graphs = self.select("SELECT DISTINCT ?g { GRAPH ?g { } }")
+        graphs = self.select(f"SELECT DISTINCT ?g {{ {match_in_all_graphs('')} }}")
         return sorted(lines) + sorted(f"# graph {_format_term(row['g'])}" for row in graphs)
 
     def read_events(self, stream: str) -> list[str]:

@@ -151,7 +151,7 @@ def use_stored_token(url, identity):
 def test_tokens_secrets_and_permissions_stay_valid(stored):
     url = relocation.choose_secure_ports()
     settings = Path("broker.toml")
-    settings.write_text(settings.read_text().replace("hide_derived = true\n", ""))  # a step of the upgrade to 2.0
+    settings.write_text(re.sub(r"(?m)^hide_derived = .*", "", settings.read_text()))  # a step of the upgrade to 2.0
     relocation.redirect_file(CREDENTIALS_FILE, url)
     revoked = Client(url, read_credentials("gone")["access_token"])
 
