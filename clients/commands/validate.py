@@ -20,6 +20,7 @@ from triplewire.broker.model import Term
 from triplewire.broker.model.derived_graphs import (
     CHECKS_NOTHING,
     DASHBOARDS_GRAPH,
+    HANDLED_GRAPH,
     FAILURE,
     OMITTED_CHECKS,
     PENDING,
@@ -264,7 +265,7 @@ def _describe_unchecked_shapes(reports: Sequence[dict[str, list[Term]]], *, is_s
 
 
 def _list_data_graphs(names: Iterable[Term | DefaultGraph]) -> list[Term | DefaultGraph]:
-    graphs = (name for name in names if name != DASHBOARDS_GRAPH and not is_derived_graph(name))
+    graphs = (name for name in names if name not in {DASHBOARDS_GRAPH, HANDLED_GRAPH} and not is_derived_graph(name))
     return sorted(graphs, key=lambda name: (name != DefaultGraph(), str(name)))
 
 

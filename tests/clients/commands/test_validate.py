@@ -54,6 +54,7 @@ def validate(directory, shapes, data, *options):
         (SENSOR_SHAPE, "_:g { :s a :Sensor }", ["--graph", "default"], 0),
         (SENSOR_SHAPE, "<urn:triplewire:mine> { :s a :Sensor }", [], 2),
         (SENSOR_SHAPE, "<urn:triplewire:dashboards> { :d :title 'a' } <urn:triplewire:report> { :a :b :c }", [], 0),
+        (SENSOR_SHAPE, "<urn:triplewire:handled> { :a :b :c }", [], 0),
         (SENSOR_SHAPE, ":g { :s a :Sensor }", ["--graph", "http://example.org/*"], 2),
     ],
 )
