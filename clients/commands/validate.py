@@ -20,8 +20,8 @@ from triplewire.broker.model import Term
 from triplewire.broker.model.derived_graphs import (
     CHECKS_NOTHING,
     DASHBOARDS_GRAPH,
-    HANDLED_GRAPH,
     FAILURE,
+    HANDLED_GRAPH,
     OMITTED_CHECKS,
     PENDING,
     REPORT_GRAPH,
