@@ -58,6 +58,10 @@ class OwnerFile:
         except (ValueError, TypeError) as error:
             raise ConfigError(f"{path} is damaged: restart the broker") from error
 
+    def is_at(self, url: str) -> bool:
+        """Return whether `url` is the address of this broker."""
+        return url.rstrip("/").replace("//localhost:", "//127.0.0.1:") == self.url
+
     @contextmanager
     def publish(self, directory: Path) -> Iterator[None]:
         """Keep the file in `directory` while the block runs."""

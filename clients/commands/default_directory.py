@@ -15,35 +15,39 @@ from click.core import ParameterSource
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.runtime.owner_file import DEFAULT_DATA_DIRECTORY, OwnerFile
 
-# With one of these parameters, the user has chosen a broker or a login, which the owner's key must not replace.
-_CHOICES_OF_A_BROKER = ("url", "profile", "identity", "token", "token_file")
+# With one of these parameters, the user has chosen a login, or a profile whose address must not get the owner's key.
+_OTHER_CHOICES = ("profile", "identity", "token", "token_file")
 _CONNECT_TIMEOUT_S = 5.0
 
 
-def find_default_directory(
-    *, may_be_stopped: bool = False, choices: Iterable[str] = _CHOICES_OF_A_BROKER
-) -> Path | None:
+def find_default_directory(*, may_be_stopped: bool = False, choices: Iterable[str] = _OTHER_CHOICES) -> Path | None:
     """Return the default data directory, or None if the running command should use its URL instead.
 
-    The directory applies if a broker runs on it. With `may_be_stopped`, it also applies if a broker has run on it, and
-    no other broker listens at the default URL. It never applies if one of the parameters `choices` is given.
+    The directory applies if a broker runs on it, unless `TRIPLEWIRE_URL` names another address. With `may_be_stopped`,
+    it also applies if a broker has run on it, and no other broker listens at the default URL. It never applies if
+    `--url` or one of the parameters `choices` is given.
     """
     context = click.get_current_context()
-    if any(context.get_parameter_source(name) not in (None, ParameterSource.DEFAULT) for name in choices):
+    url_source = context.get_parameter_source("url")
+    sources = [context.get_parameter_source(name) for name in choices]
+    if url_source is ParameterSource.COMMANDLINE or set(sources) - {None, ParameterSource.DEFAULT}:
         return None
+    url = context.params["url"]
+    has_default_url = url_source is ParameterSource.DEFAULT
     directory = Path(DEFAULT_DATA_DIRECTORY)
-    if context.params.get("engine"):  # This option is only for a stopped broker, and may create its directory.
+    if has_default_url and context.params.get("engine"):  # This option may create a stopped broker's directory.
         return directory
     # A folder that someone else has supplied can have an `owner.json` with any address, but not a lock that is held.
     if not os.path.exists(directory / "lock"):  # noqa: PTH110 - false without the right to look
         return None
     try:
-        OwnerFile.find_running_broker(directory)
+        owner = OwnerFile.find_running_broker(directory)
     except ConfigError:
-        if not may_be_stopped or _is_listening(context.params["url"]):
+        if not (may_be_stopped and has_default_url) or _is_listening(url):
             return None
         print(f"no broker is running, so this command uses the directory {directory}", file=sys.stderr)
-    return directory
+        return directory
+    return directory if has_default_url or owner.is_at(url) else None
 
 
 def _is_listening(url: str) -> bool:

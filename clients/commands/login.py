@@ -43,13 +43,13 @@ def register(url: str, data: Path | None, access: CredentialAndTlsOptions, *, sh
     permissions file.
     """
     owner_key = None
-    if data := data or find_default_directory(choices=("url",)):
+    if data := data or find_default_directory(choices=()):
         owner = OwnerFile.find_running_broker(data)
         if not owner.key:
             raise click.UsageError(f"the broker on {data} has no authentication: start it with --secure")
         owner_key = owner.key
         # The secret is stored under the URL, so the default stays if it leads to this broker.
-        if url == DEFAULT_BROKER_URL and owner.url != url.replace("localhost", "127.0.0.1"):
+        if url == DEFAULT_BROKER_URL and not owner.is_at(url):
             url = owner.url
         require_one_broker(url)  # the key is valid only there
     credentials = access.create_oauth_credentials(url)

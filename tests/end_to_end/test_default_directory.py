@@ -77,6 +77,14 @@ def test_command_is_the_owner_only_without_an_address_or_a_login():
         assert "urn:s" in run("export")
 
 
+def test_variable_keeps_the_owner_only_if_it_names_the_same_broker(monkeypatch):
+    with serve("--secure") as broker, serve("--memory") as other:
+        for target in (broker, other):
+            monkeypatch.setenv("TRIPLEWIRE_URL", target.http.replace("127.0.0.1", "localhost"))
+            run("update", "INSERT DATA { [] <urn:p> 1 }")
+        assert count_quads(other) == 1
+
+
 def test_owner_key_is_not_sent_to_the_address_of_a_profile():
     with serve("--secure") as broker:
         protocol = {"protocol": "http", "port": httpx.URL(broker.http).port}

@@ -218,14 +218,13 @@ class PageRun:
                 declared[argument] = int(next(rest))
             else:
                 given.append(self._substitute_addresses(argument))
-        if "--data" in given:  # a tab that stays open must find the broker again after a restart
+        if "--memory" not in given:  # a tab that stays open must find the broker again after a restart
             http_port = self.ports[declared["--http-port"]] if declared["--http-port"] in self.brokers else free_port()
             given += ["--http-port", str(http_port)]
             if declared["--http-port"] in self.brokers:  # a saved profile also names the WebSocket port
                 given += ["--ws-port", str(self.ports[declared["--ws-port"]])]
         self._end(declared["--http-port"])
-        memory = not {"--data", "--follow"} & set(given)
-        broker = RunningBroker.start("--https-port", "0", "--wss-port", "0", *given, memory=memory)
+        broker = RunningBroker.start("--https-port", "0", "--wss-port", "0", *given, memory=False)
         self.brokers[declared["--http-port"]] = broker
         urls = (broker.http, broker.ws, broker.streams, broker.https, broker.wss)
         for port, url in zip(declared.values(), urls, strict=True):
