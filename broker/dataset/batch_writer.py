@@ -12,9 +12,11 @@ import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.journal.line_sets import QuadLines, split_into_batches
-from triplewire.broker.journal.long_nquads import iter_blocks
+from triplewire.broker.journal.line_states import ABSENT, PRESENT
+from triplewire.broker.journal.long_nquads import BYTES_PER_BLOCK, iter_blocks
 from triplewire.broker.journal.quad_lines import load_nquads, parse_graph_name, parse_quads, serialize_quads
 from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.journal.recovery import NetDatasetChange
 from triplewire.broker.journal.write_buffers import WriteBufferLimiter
 from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.runtime.memory import require_memory_to_load
@@ -47,6 +49,17 @@ class BatchWriter:
                 map(parse_graph_name, record.dropped_graphs), map(parse_graph_name, record.created_or_written_graphs)
             )
             self._insert(_check_memory_for_each(iter_blocks(record.inserted_nquads)))
+
+    def write_change(self, change: NetDatasetChange) -> None:
+        """Apply the combined effect of some records, of which the store may have any part already."""
+        graphs = change.is_present_by_graph
+        with translate_write_errors():
+            self._delete(change.lines.iter_chunks(ABSENT, BYTES_PER_BLOCK))
+            self._change_graphs(
+                (parse_graph_name(graph) for graph in graphs if not graphs[graph]),
+                (parse_graph_name(graph) for graph in graphs if graphs[graph]),
+            )
+            self._insert(change.lines.iter_chunks(PRESENT, BYTES_PER_BLOCK))
 
     def _delete(self, blocks: Iterable[bytes]) -> None:
         for block in blocks:

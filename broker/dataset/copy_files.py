@@ -17,6 +17,9 @@ mark yields a state of the journal, whatever part of them the store had. Otherwi
 The files can be the last copy of the dataset. So a replaced store is deleted only if the journal is known to have the
 last *confirmed* record, and is otherwise set aside. Only a writer on Kafka marks records that are not confirmed yet.
 
+A start on a full disk cannot replay anything. It opens the store read-only, and serves it if it is exactly the state
+after one of the marked records (whole_state.py).
+
 A mark is not synced, because that would delay each record. If the system goes down, the store can thus be ahead of the
 mark. Only its witness is then reliable, and only if it was written with `sync`.
 
@@ -38,7 +41,7 @@ import struct
 import threading
 import zlib
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -49,16 +52,27 @@ from triplewire.broker.journal.copy_folder import COPY_FOLDER, check_may_hold_co
 from triplewire.broker.journal.lock import DirectoryLock
 from triplewire.broker.journal.long_nquads import count_lines
 from triplewire.broker.journal.record import JournalRecord
-from triplewire.broker.readers.store_copies import READER_STORE_COPIES_FOLDER
+from triplewire.broker.journal.recovery import NetDatasetChange
+from triplewire.broker.readers.store_copies import READER_STORE_COPIES_FOLDER, mark_checkpoint_as_kept
 from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.runtime.file_guard import describe_file_loss
 from triplewire.broker.runtime.files import fsync_descriptor, fsync_folder, write_atomically
 
+from .batch_writer import BatchWriter
+from .checkpoint_restore import settle_checkpoint
 from .own_files import check_no_foreign_files, remove_temporary_files
 from .store_aside import AsideStores
 from .store_draft import DRAFT_PREFIX, StoreDraft
-from .store_files import open_store, read_journal_position, remove_journal_position_file, write_journal_position
+from .store_files import (
+    has_change,
+    open_store,
+    read_journal_position,
+    remove_journal_position_file,
+    write_journal_position,
+)
 from .store_inventory import StoreInventory
+from .whole_state import WholeStateFinder
+from .write_costs import estimate_disk_bytes_of_record, require_disk_space
 
 _FORMAT_VERSION = 1
 # The fields of `CopyMark`. A CRC-32 follows. It fits into one sector, so a write is atomic.
@@ -69,6 +83,14 @@ _NO_SEQUENCE = -1
 
 class UnprovenCopy(Exception):
     """Error raised when the files may not be an earlier state of the journal. The message says why."""
+
+
+class StoreBehindMark(StoreError):
+    """Error raised when a read-only store lacks the marked records after `sequence`, and has no part of them."""
+
+    def __init__(self, description: str, sequence: int) -> None:
+        super().__init__(description)
+        self.sequence = sequence
 
 
 class CopyMark(NamedTuple):
@@ -137,29 +159,85 @@ class SavedCopy(StoreDraft):
 
     Attributes:
         is_mark_reliable: False if the system went down, so that the store may also have records after the mark.
+        write_error: Why the store was opened read-only, or an empty string.
     """
 
     def __init__(
-        self, store: pyoxigraph.Store, checkpoint: CopyCheckpoint, mark: CopyMark, *, is_mark_reliable: bool
+        self,
+        store: pyoxigraph.Store,
+        path: Path,
+        checkpoint: CopyCheckpoint,
+        mark: CopyMark,
+        *,
+        is_mark_reliable: bool,
+        write_error: str = "",
     ) -> None:
         super().__init__(store)
         self.checkpoint = checkpoint
         self.mark = mark
         self.is_mark_reliable = is_mark_reliable
+        self.write_error = write_error
+        if write_error:
+            self.last_wanted_sequence = mark.sequence
+        self._path = path
         self._quad_count = checkpoint.quad_count
+        self._marked_change = NetDatasetChange()
+        self._marked_disk_bytes = 0
+        self._state_finder = WholeStateFinder(checkpoint.sequence)
+
+    def check_room(self, records: Sequence[JournalRecord]) -> None:
+        """Raise `StoreError` if the disk lacks the space for the records that the store cannot have yet."""
+        new_records = [record for record in records if record.sequence_number > self.mark.sequence]
+        require_disk_space(self._path, sum(map(estimate_disk_bytes_of_record, new_records)))
 
     def apply_records(self, records: Sequence[JournalRecord]) -> None:
-        """Apply the next records after the checkpoint.
+        """Apply the next records after the checkpoint. Those up to the mark may wait for `complete_marked_records`.
 
         Raises:
             UnprovenCopy: The store is damaged.
             StoreError: The disk is full.
         """
-        with _blame_files():
-            super().apply_records(records)
+        new_records = []
         for record in records:
+            if record.sequence_number <= self.mark.sequence:
+                self._add_marked_record(record)
+            else:
+                new_records.append(record)
             if record.sequence_number > self.checkpoint.counted_sequence:
                 self._quad_count += count_lines(record.inserted_nquads) - count_lines(record.deleted_nquads)
+        if new_records:
+            self.complete_marked_records()
+            with _blame_files():
+                super().apply_records(new_records)
+
+    def _add_marked_record(self, record: JournalRecord) -> None:
+        self._marked_change.apply_record(record)
+        self._marked_disk_bytes += estimate_disk_bytes_of_record(record)
+        if self.write_error:
+            with _blame_files():
+                self._state_finder.observe(self.store, record)
+
+    def complete_marked_records(self) -> None:
+        """Write what the store lacks of the records up to the mark.
+
+        Raises:
+            StoreBehindMark: The store is read-only, but may serve as an earlier state.
+            UnprovenCopy, StoreError: As for `apply_records`.
+        """
+        if not self._marked_disk_bytes and not self._marked_change.is_present_by_graph:
+            return
+        with _blame_files():
+            is_complete = has_change(self.store, self._marked_change)
+            earlier_sequence = None if is_complete else self._state_finder.find_earlier_state(self.store)
+        if earlier_sequence is not None:
+            raise StoreBehindMark(self.write_error, earlier_sequence)
+        if not is_complete:
+            if self.write_error:
+                raise StoreError(self.write_error)
+            require_disk_space(self._path, self._marked_disk_bytes)
+            with _blame_files():
+                BatchWriter(self.store).write_change(self._marked_change)
+        self._marked_change, self._marked_disk_bytes = NetDatasetChange(), 0
 
     def accept_without_replay(self) -> None:
         """Take the store as it is, because the journal has lost its records. Raise `UnprovenCopy` if it is damaged."""
@@ -198,12 +276,21 @@ class CopyFiles:
             check_may_hold_copy(directory)  # A single broker may have started and stopped since the first check.
             with self._translate_errors():
                 remove_temporary_files(directory)
+                self._settle_checkpoint()
                 for leftover in (*self.path.glob(f"{DRAFT_PREFIX}*"), self.path / READER_STORE_COPIES_FOLDER):
                     shutil.rmtree(leftover, ignore_errors=True)
                 self._mark_descriptor = self._open_mark_file()
         except BaseException:
             self._directory_lock.release()
             raise
+
+    def _settle_checkpoint(self) -> None:
+        """Take back a large write that has failed, or that a kill has interrupted. The replay repeats it if it fits."""
+        position = read_journal_position(self.path)
+        if position is not None and position.is_consistent_with_journal:  # A power loss can bring back an old one.
+            with contextlib.suppress(FileNotFoundError):
+                mark_checkpoint_as_kept(self.store_path)
+        settle_checkpoint(self.store_path)
 
     def _open_mark_file(self) -> int:
         self.path.mkdir(exist_ok=True)
@@ -225,8 +312,10 @@ class CopyFiles:
                 mark = CopyMark.decode((self.path / "mark").read_bytes())
         return CopyEvidence(checkpoint, mark)
 
-    def open_saved_copy(self) -> SavedCopy | None:
+    def open_saved_copy(self, write_error: str = "") -> SavedCopy | None:
         """Open the store of an earlier run, or return None if there has been none.
+
+        With the `write_error` of an attempt that has found the disk full, the store is opened read-only.
 
         Raises:
             UnprovenCopy: The files are damaged, or do not tell which records they have.
@@ -245,12 +334,29 @@ class CopyFiles:
                 raise UnprovenCopy("the files have been changed since their last checkpoint")
             if damage := inventory.describe_damage(self.store_path):
                 raise UnprovenCopy(f"the files are damaged: {damage}")
-            if is_mark_reliable:  # Otherwise the doubt must last until a checkpoint follows the replay.
-                write_journal_position(self.path, checkpoint.sequence)
-            store = open_store(self.store_path)
+            if not write_error:
+                self.note_writing()
+                store = open_store(self.store_path)
+            elif is_mark_reliable:
+                store = pyoxigraph.Store.read_only(str(self.store_path))
+            else:
+                raise OSError(write_error)
         self._mark = mark
         self._inventory = inventory
-        return SavedCopy(store, checkpoint, mark, is_mark_reliable=is_mark_reliable)
+        return SavedCopy(
+            store, self.store_path, checkpoint, mark, is_mark_reliable=is_mark_reliable, write_error=write_error
+        )
+
+    def note_writing(self) -> None:
+        """Revoke the note of an orderly stop, before the store is opened for writing. Raise `OSError` if that fails."""
+        position = read_journal_position(self.path)
+        if position is not None and position.ended_well:  # Any other doubt lasts until the next checkpoint.
+            write_journal_position(self.path, position.sequence)
+
+    def forget_missing_tables(self) -> None:
+        """Drop the tables of a failed write from the inventory, because RocksDB will use their names again."""
+        tables = {name: table for name, table in self._inventory.tables.items() if (self.store_path / name).exists()}
+        self._inventory = replace(self._inventory, tables=tables)
 
     def _read_checkpoint(self) -> tuple[CopyCheckpoint, StoreInventory]:
         header, _, details = gzip.decompress((self.path / "checkpoint").read_bytes()).partition(b"\n")
@@ -292,6 +398,14 @@ class CopyFiles:
         """State that the journal has confirmed the marked records up to `sequence`."""
         with self._mark_lock, self._translate_errors():
             self._store_mark(self._mark._replace(confirmed_sequence=sequence, confirmed_witness=witness))
+
+    def lower_mark(self, sequence: int, witness: str) -> None:
+        """State that the store has no part of the marked records after `sequence`."""
+        with self._mark_lock, self._translate_errors():
+            mark = self._mark
+            if mark.sequence > sequence:
+                confirmed = min((mark.confirmed_sequence, mark.confirmed_witness), (sequence, witness))
+                self._store_mark(CopyMark(mark.revision, sequence, witness, *confirmed))
 
     def _store_mark(self, mark: CopyMark) -> None:
         self._mark = mark

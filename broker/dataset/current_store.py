@@ -6,6 +6,7 @@ Readers therefore fetch the store once per query. A replaced store lives as long
 
 from __future__ import annotations
 
+import contextlib
 import os
 import pickle
 import tempfile
@@ -21,12 +22,13 @@ from triplewire.broker.errors import NotEnoughMemory, StoreError
 from triplewire.broker.journal.snapshot_writer import SnapshotDraft, write_snapshot_draft
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers.forking import INHERITED_FILE_FD, run_job_in_forked_process
-from triplewire.broker.readers.store_copies import StoreCopier
+from triplewire.broker.readers.store_copies import StoreCopier, get_checkpoint_path
 from triplewire.broker.runtime.memory import MAX_UNCHECKED_QUADS, require_memory
 from triplewire.broker.runtime.threads import FairLock
 
 from . import write_costs
 from .batch_writer import BatchWriter
+from .checkpoint_restore import restore_checkpoint
 from .churn import DeletedQuadTracker
 from .copying import copy_store, load_nquads_dump
 from .delta_writer import (
@@ -38,6 +40,7 @@ from .delta_writer import (
 )
 from .lookup_cache import LookupCache
 from .memory_floor import MemoryFloor
+from .store_files import open_read_only
 
 _DUMP_BUFFER_BYTES = 1024 * 1024
 
@@ -145,6 +148,36 @@ class OxigraphStoreHolder:
             if isinstance(error, NotEnoughMemory):
                 self._deleted_quad_tracker.record_reverted_insertion(delta)
             raise
+
+    def fall_back_to_checkpoint(self, delta: QuadDelta) -> bool:
+        """Serve the state before a delta whose batches have failed, read-only. Return False if there is no such state.
+
+        The caller holds both locks, and must call `restore_checkpoint` before it reopens the store.
+        """
+        copier = self.store_copier
+        if copier is None or not self.needs_batches(delta):
+            return False
+        with contextlib.suppress(OSError):
+            copier.keep_checkpoint()
+        if copier.has_kept_checkpoint:
+            self.replace_store(open_read_only(get_checkpoint_path(copier.store_path)))
+        return copier.has_kept_checkpoint
+
+    def restore_checkpoint(self) -> bool:
+        """Take the store's files back to the kept checkpoint, and return whether there was one.
+
+        The store stays read-only. The caller holds both locks.
+
+        Raises:
+            StoreError: That is not possible yet.
+        """
+        copier = self.store_copier
+        if copier is None or not copier.has_kept_checkpoint:
+            return False
+        restore_checkpoint(copier.store_path)
+        self.replace_store(open_read_only(copier.store_path))
+        copier.discard_checkpoint()
+        return True
 
     def revert_delta(self, delta: QuadDelta) -> None:
         """Undo `apply_delta` for a delta that it `may_refuse_midway`. The caller still holds `write_lock`."""

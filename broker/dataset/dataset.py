@@ -46,7 +46,7 @@ from .disk_engine import DiskStoreManager
 from .maintenance import DatasetMaintenance
 from .persistence import DurableWriter, PersistentStorage
 from .shared_journal_queue import SharedJournalQueue, UncommittedWrite
-from .write_costs import check_disk_space
+from .write_costs import MAX_WEIGHT_WITHOUT_DISK_CHECK, estimate_disk_bytes, require_disk_space
 
 
 class RecordListener(Protocol):
@@ -281,6 +281,8 @@ class Dataset:
         """Call `write` to apply a delta, and pass the delta to the digests, a running compaction and the listeners."""
         holder = self._store_holder
         holder.check_memory(delta)
+        if self.is_on_disk and delta.weigh() > MAX_WEIGHT_WITHOUT_DISK_CHECK:
+            self._prepare_disk_for(delta)
         for listener in self.pre_write_listeners.copy():
             listener(delta)
         with self.graph_digests.track_write(delta):
@@ -293,11 +295,19 @@ class Dataset:
             for listener in self._write_listeners:
                 listener(delta)
 
+    def _prepare_disk_for(self, delta: QuadDelta) -> None:
+        """Raise `StoreError` unless the on-disk store is writable, and has room for a delta."""
+        manager, directory = self.disk_store_manager, self.directory
+        assert manager is not None
+        assert directory is not None
+        if manager.needs_reopening:
+            with self._store_holder.write_lock:
+                manager.reopen()
+        require_disk_space(directory / "store", estimate_disk_bytes(delta))
+
     def _write_isolated_from_readers(self, copier: StoreCopier, delta: QuadDelta, write: Callable[[], None]) -> None:
         """Call `write` so that the reader processes of an on-disk store see all of a delta or none of it."""
         if self._store_holder.needs_batches(delta):
-            # A write that fills the disk halfway cannot be undone, and the store cannot be read until it is.
-            check_disk_space(copier.store_path, delta)
             with copier.serve_checkpoint():
                 write()
         else:
@@ -311,7 +321,13 @@ class Dataset:
             )
             if self.disk_copy is not None:
                 self.disk_copy.mark(change.sequence_number, str(change.records_checksum), is_confirmed=False)
-            self._write_to_store(delta)
+            try:
+                self._write_to_store(delta)
+            except StoreError:
+                if self.disk_copy is not None:
+                    witness = str(self.shared_journal_queue.records_checksum)
+                    self.disk_copy.withdraw_mark(self.last_sequence_number, witness)
+                raise
             self.shared_journal_queue.add(change)
             self.last_sequence_number = change.sequence_number
         elif self._durable_writer is not None:
@@ -503,3 +519,5 @@ class Dataset:
                 self.disk_copy.close()
                 self.disk_copy = None
             self._store_holder.store = self._compactor.old_store = None
+            if self._store_holder.store_copier is not None:
+                self._store_holder.store_copier.close()

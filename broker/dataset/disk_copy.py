@@ -1,14 +1,14 @@
 """The on-disk store of a follower or a broker on Kafka while it serves: writes, flushes, and recovery from failures.
 
 This is the counterpart of disk_engine.py for a broker that has no journal to replay. It keeps the deltas since the last
-flush in memory instead. After a failed write, it reopens the files, writes those deltas again, and undoes the rejected
-one. Until then the mark stays where it is (copy_files.py), so a restart repairs the store too.
+flush in memory instead. After a failed write, it reopens the files, completes those deltas, and undoes the rejected
+one. The mark covers a rejected delta for as long as the files may have a part of it (copy_files.py), so a restart
+repairs the store too.
 """
 
 from __future__ import annotations
 
 import contextlib
-import gc
 import logging
 import os
 import threading
@@ -16,14 +16,14 @@ import time
 from collections.abc import Iterator
 
 from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.file_guard import describe_file_loss
 
 from . import store_files
-from .batch_writer import BatchWriter
 from .copy_files import CopyFiles
 from .current_store import OxigraphStoreHolder
-from .disk_engine import discard_if_tainted
+from .disk_engine import combine_with_undo, discard_if_tainted, reopen_files
 from .store_draft import DiskStoreDraft
 
 log = logging.getLogger("triplewire.broker.dataset")
@@ -58,8 +58,9 @@ class DiskCopy:
         self._replacement: DiskStoreDraft | None = None
         self._next_reopen_at = 0.0
 
-    def start(self) -> None:
-        """Watch the files of the store that the dataset has just been given."""
+    def start(self, write_error: str = "") -> None:
+        """Watch the files of the store that the dataset has just been given. With `write_error`, it is read-only."""
+        self._failure = self._failure or write_error
         self._store_lock_status = self._store_lock_path.stat()
 
     @property
@@ -90,6 +91,19 @@ class DiskCopy:
         self.check_has_not_failed()
         self.files.write_mark(sequence, witness, is_confirmed=is_confirmed, sync=sync)
 
+    def withdraw_mark(self, sequence: int, witness: str) -> None:
+        """Take the mark back to `sequence` after a writer's own write has failed, because Kafka will never confirm it.
+
+        The caller holds the write lock. The mark stays if the files may have a part of that write.
+        """
+        rejected = self._rejected_delta  # Only a new opening shows whether RocksDB's log has it.
+        if (
+            rejected is None
+            or discard_if_tainted(store_files.open_read_only(self.files.store_path), rejected) is not None
+        ):
+            with contextlib.suppress(StoreError):
+                self.files.lower_mark(sequence, witness)
+
     def write(self, delta: QuadDelta) -> None:
         """Write a delta that the mark covers. The caller holds both locks of the store.
 
@@ -101,9 +115,10 @@ class DiskCopy:
         try:
             self._store_holder.apply_delta(delta)
         except BaseException as error:  # includes a panic inside Oxigraph
-            self._rejected_delta = delta
             self._record_failure(str(error) or repr(error))
-            self._store_holder.replace_store(discard_if_tainted(self._store_holder.store, delta))
+            if not self._store_holder.fall_back_to_checkpoint(delta):
+                self._rejected_delta = delta
+                self._store_holder.replace_store(discard_if_tainted(self._store_holder.store, delta))
             raise
         self._unflushed_deltas.append(delta)
         self._written_quad_count += _QUADS_PER_DELTA + delta.weigh()
@@ -141,27 +156,20 @@ class DiskCopy:
 
     def _reopen_files(self) -> None:
         holder, path = self._store_holder, self.files.store_path
+        if holder.restore_checkpoint():
+            self.files.forget_missing_tables()
         if self._replacement is None:
             store_files.check_free_space(path)
-        holder.replace_store(None)
-        gc.collect()  # the files close when the last reference goes
-        if self._replacement is not None:
+        else:
+            holder.replace_store(None)
             self.files.replace_store(self._replacement.path)
             self._replacement.close()
             self._replacement = None
             self.rebuild_count += 1
             self.start()
-        try:
-            store = store_files.open_store(path)
-        except StoreError:
-            holder.store = discard_if_tainted(store_files.open_read_only(path), self._rejected_delta)
-            raise
-        writer = BatchWriter(store)
-        for delta in self._unflushed_deltas.copy():
-            writer.write_delta(delta)
-        if self._rejected_delta is not None:
-            writer.write_delta(self._rejected_delta.inverse())
-        holder.store = store
+        self.files.note_writing()
+        records = (JournalRecord.from_delta(delta, 0, 0, "") for delta in self._unflushed_deltas.copy())
+        reopen_files(holder, path, combine_with_undo(records, self._rejected_delta))
         self._rejected_delta = None
 
     def flush(self) -> None:

@@ -1,13 +1,15 @@
 """The on-disk store while the broker runs: writes, flushes, and recovery from failures.
 
 After a failure such as a full disk, RocksDB accepts no write until its files are reopened. A write that RocksDB
-rejected may still be in its log, and become visible on reopening at the latest. A large write can also fail after
-some of its batches. Recovery therefore has three steps:
+rejected may still be in its log, and become visible on reopening at the latest. Recovery therefore has three steps:
 
 1. Delete the position file, so that a restart rebuilds the store instead of trusting it. If the rejected delta is
    already visible, stop serving reads.
-2. Reopen the files, and replay the journal from the last position that was known to be flushed.
-3. Undo the rejected delta.
+2. Reopen the files. Queries read them through a read-only store meanwhile, and for as long as this step fails.
+3. Complete the journal's records after the last position that was known to be flushed, and undo the rejected delta.
+
+A large write can fail after some of its batches. The files then go back to a checkpoint (checkpoint_restore.py), and
+have no rejected delta.
 
 If the store's folder was deleted or replaced, step 2 rebuilds it from the newest snapshot and the journal.
 """
@@ -19,18 +21,19 @@ import gc
 import logging
 import os
 import time
+from collections.abc import Iterable
 from pathlib import Path
 
 import pyoxigraph
 
 from triplewire.broker.errors import JournalDamaged, NotEnoughMemory, StoreError
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.recovery import recover
+from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.journal.recovery import NetDatasetChange, recover
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.file_guard import describe_file_loss
 
 from . import store_files
-from .batch_writer import BatchWriter
 from .current_store import OxigraphStoreHolder
 from .own_files import remove_store
 from .quad_count import QuadCount, write_quad_count
@@ -53,6 +56,38 @@ def discard_if_tainted(store: pyoxigraph.Store | None, rejected: QuadDelta | Non
     except (OSError, RuntimeError):
         return None
     return None if is_tainted else store
+
+
+def combine_with_undo(records: Iterable[JournalRecord], rejected: QuadDelta | None) -> NetDatasetChange:
+    """Return the effect of some records, followed by the undoing of a delta whose write has failed."""
+    change = store_files.combine_records(records)
+    if rejected is not None:
+        change.apply_record(JournalRecord.from_delta(rejected.inverse(), 0, 0, ""))
+    return change
+
+
+def reopen_files(holder: OxigraphStoreHolder, path: Path, change: NetDatasetChange) -> None:
+    """Close a failed store, open its files for writing, and complete `change`. The caller holds both locks.
+
+    Raises:
+        StoreError: The files are not writable yet. They stay readable if they have the whole change.
+    """
+    holder.store = _open_read_only_if_complete(path, change)
+    gc.collect()  # the files close when the last reference goes
+    try:
+        store = store_files.open_store(path)
+        store_files.complete_change(store, change)
+    except StoreError:
+        holder.store = _open_read_only_if_complete(path, change)  # the attempt may have replaced some files
+        raise
+    holder.store = store
+
+
+def _open_read_only_if_complete(path: Path, change: NetDatasetChange) -> pyoxigraph.Store | None:
+    with contextlib.suppress(OSError, RuntimeError):
+        if (store := store_files.open_read_only(path)) is not None and store_files.has_change(store, change):
+            return store
+    return None
 
 
 class DiskStoreManager:
@@ -98,7 +133,7 @@ class DiskStoreManager:
         return f"{self._store_lock_path.parent} was deleted or replaced"
 
     def write(self, delta: QuadDelta) -> None:
-        """Write a delta to the store. If that fails, reopen the store and try once more.
+        """Write a delta to the store. If a single transaction fails, reopen the store and try once more.
 
         Raises:
             StoreError: The delta could not be written.
@@ -109,6 +144,8 @@ class DiskStoreManager:
             self._store_holder.apply_delta(delta)
         except StoreError:
             self._record_failed_write(delta)
+            if self._store_holder.needs_batches(delta):
+                raise
         except BaseException:  # a panic inside Oxigraph rolls back only one transaction
             self._record_failed_write(delta)
             raise
@@ -131,7 +168,7 @@ class DiskStoreManager:
     def _record_failed_write(self, delta: QuadDelta) -> None:
         """Remember a delta whose write failed, and distrust the store's files, even on restart, until it is undone."""
         self.needs_reopening = True
-        if self._failed_write_delta is not None:
+        if self._failed_write_delta is not None or self._store_holder.fall_back_to_checkpoint(delta):
             return
         self._failed_write_delta = delta
         position = store_files.read_journal_position(self._directory)
@@ -149,6 +186,7 @@ class DiskStoreManager:
         if time.monotonic() < self._next_reopen_at:
             raise StoreError(self._reopen_error_message)
         path = self._directory / "store"
+        self._store_holder.restore_checkpoint()
         if self.describe_loss():
             self._rebuild(path)
             return
@@ -158,26 +196,18 @@ class DiskStoreManager:
             raise StoreError(f"the store can't be reopened: {error}") from error
         replay_after = self.read_durable_sequence_number()
         started_at = time.monotonic()
-        store = self._store_holder.store = None
-        gc.collect()  # the files close when the last reference goes
+        with self._journal.read(replay_after) as records:
+            change = combine_with_undo(records, self._failed_write_delta)
         try:
-            store = store_files.open_store(path)
-            with self._journal.read(replay_after) as reader:
-                store_files.replay_journal_records(store, reader)
-            if self._failed_write_delta is not None:
-                BatchWriter(store).write_delta(self._failed_write_delta.inverse())
+            reopen_files(self._store_holder, path, change)
         except StoreError as error:
             self._reopen_error_message = error.description
         else:
-            self._store_holder.store = store
             self.needs_reopening = False
             self._failed_write_delta = None
             self._last_flushed_sequence_number = -1
             log.warning("reopened the store after a failure")
             return
-        if store is None:  # otherwise the replay stopped midway, and the files hold an outdated state
-            self._store_holder.store = discard_if_tainted(store_files.open_read_only(path), self._failed_write_delta)
-        store = None  # closes the files
         self._next_reopen_at = time.monotonic() + _REOPEN_DELAY_TO_DURATION_RATIO * (time.monotonic() - started_at)
         raise StoreError(self._reopen_error_message)
 

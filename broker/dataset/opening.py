@@ -31,6 +31,7 @@ from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.runtime.files import set_aside
 from triplewire.broker.runtime.progress import log_progress
 
+from .checkpoint_restore import settle_checkpoint
 from .churn import DeletedQuadTracker
 from .copy_files import CopyFiles
 from .copying import copy_store
@@ -53,11 +54,12 @@ from .shared_journal_queue import SharedJournalQueue
 from .store_aside import AsideStores
 from .store_encoding import open_migrated_store
 from .store_files import (
+    combine_records,
+    complete_change,
     is_empty,
     open_store,
     read_journal_position,
     remove_journal_position_file,
-    replay_journal_records,
     write_journal_position,
 )
 
@@ -93,6 +95,7 @@ def open_dataset(
     journal = Journal.open(directory, journal_config)
     try:
         remove_temporary_files(directory)
+        settle_checkpoint(directory / "store")
         _resume_clock(clock, directory, journal)
         engine = choose_engine(config)
         is_on_disk = engine == "disk"
@@ -239,7 +242,7 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
         JournalReader(directory, position.sequence) as reader,
         log_progress("replaying the journal", "records", record_count) as progress,
     ):
-        replay_journal_records(store, progress.track(reader))
+        complete_change(store, combine_records(progress.track(reader)))
     if not position.is_consistent_with_journal:
         # The machine lost power, so the store may have deltas that the journal lost. The store's content prevails.
         with log_progress("writing a snapshot"):

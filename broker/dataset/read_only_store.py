@@ -15,11 +15,10 @@ import pyoxigraph
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.line_states import PRESENT
-from triplewire.broker.journal.quad_lines import format_graph_name, parse_graph_name, parse_quads
-from triplewire.broker.journal.recovery import NetDatasetChange, rebuild_dataset
+from triplewire.broker.journal.quad_lines import format_graph_name, parse_quads
+from triplewire.broker.journal.recovery import rebuild_dataset
 
-from .store_files import open_read_only, read_journal_position
+from .store_files import combine_records, has_change, open_read_only, read_journal_position
 
 # Loading needs temporary files, so a rebuild may take this many times the space of the old files, besides their own.
 _REBUILD_SPACE_FACTOR = 2
@@ -35,7 +34,11 @@ def open_instead_of_rebuilding(directory: Path) -> pyoxigraph.Store | None:
         return None
     if shutil.disk_usage(path).free > _REBUILD_SPACE_FACTOR * sum(file.stat().st_size for file in path.iterdir()):
         return None
-    store = open_read_only(path)
+    return _open_if_whole(directory)
+
+
+def _open_if_whole(directory: Path) -> pyoxigraph.Store | None:
+    store = open_read_only(directory / "store")
     return store if store is not None and _has_whole_dataset(store, directory) else None
 
 
@@ -47,6 +50,8 @@ def open_after_lack_of_space(directory: Path, journal: Journal, write_error: str
     """
     gc.collect()  # the files of the failed attempt close when the last reference goes
     position = read_journal_position(directory)
+    if position is None and (store := _open_if_whole(directory)) is not None:  # its rebuild has not fitted after all
+        return store
     if position is None or not journal.first_sequence_number - 1 <= position.sequence <= journal.last_sequence_number:
         raise StoreError(write_error)
     store = open_read_only(directory / "store")
@@ -70,12 +75,5 @@ def _has_whole_dataset(store: pyoxigraph.Store, directory: Path) -> bool:
 
 
 def _has_records_after(store: pyoxigraph.Store, journal: Journal, sequence: int) -> bool:
-    change = NetDatasetChange()
     with journal.read(sequence) as records:
-        for record in records:
-            change.apply_record(record)
-    for line, state in change.lines.iter_states():
-        if (next(parse_quads(line)) in store) != (state == PRESENT):
-            return False
-    graphs = change.is_present_by_graph.items()
-    return all(store.contains_named_graph(parse_graph_name(graph)) == is_present for graph, is_present in graphs)
+        return has_change(store, combine_records(records))

@@ -61,6 +61,7 @@ class SharedJournalQueue:
 
     The replication code sets `wait_for_commit` to a function that blocks until the journal has every queued write.
     `on_commit` is called on the event loop with the sequence number of the last write that a commit has confirmed.
+    `records_checksum` covers the records up to the last queued one.
     """
 
     def __init__(self, clock: DeletionClock | None = None) -> None:
@@ -71,7 +72,7 @@ class SharedJournalQueue:
         self._queued_writes: deque[UncommittedWrite] = deque()
         self._writes_in_flight: list[UncommittedWrite] = []
         self.last_record_time_ms = 0
-        self._records_checksum = 0
+        self.records_checksum = 0
         self._needs_confirmation = self._is_committing = False
         self.max_record_bytes = MAX_RECORD_BYTES
 
@@ -111,7 +112,7 @@ class SharedJournalQueue:
             )
         self.last_record_time_ms = time_ms
         return UncommittedWrite(
-            sequence, delta, client, data, time_ms, extend_records_checksum(self._records_checksum, data)
+            sequence, delta, client, data, time_ms, extend_records_checksum(self.records_checksum, data)
         )
 
     def _choose_record_time_ms(self) -> int:
@@ -124,7 +125,7 @@ class SharedJournalQueue:
 
     def add(self, write: UncommittedWrite) -> None:
         """Queue a write that has been applied to the local store."""
-        self._records_checksum = write.records_checksum
+        self.records_checksum = write.records_checksum
         self._queued_writes.append(write)
 
     def sync(self) -> None:
@@ -143,7 +144,7 @@ class SharedJournalQueue:
         assert self._writer_state is _WriterState.NOT_WRITER
         assert not self._queued_writes
         self.last_record_time_ms = last_record_time_ms
-        self._records_checksum = records_checksum
+        self.records_checksum = records_checksum
         self._writer_state = _WriterState.IS_WRITER
 
     def take_uncommitted_writes(self) -> list[UncommittedWrite]:

@@ -17,6 +17,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.feed import SnapshotStreamHeader, load_snapshot
 from triplewire.broker.journal.quad_lines import parse_quads, partition_lines_by_blank_nodes
 from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.journal.segment import MAX_SEQUENCE_NUMBER
 from triplewire.broker.journal.write_buffers import MIN_BULK_PORTION_BYTES, measure_bulk_portion_bytes
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.progress import log_progress
@@ -32,10 +33,14 @@ class StoreDraft:
     """A store in memory that does not serve yet. The methods block, so the event loop calls them in a thread.
 
     The files of a store close with its last reference. So pass the draft to other threads, and never its `store`.
+
+    Attributes:
+        last_wanted_sequence: The last record that the store can take.
     """
 
     def __init__(self, store: pyoxigraph.Store | None = None) -> None:
         self._store: pyoxigraph.Store | None = pyoxigraph.Store() if store is None else store
+        self.last_wanted_sequence = MAX_SEQUENCE_NUMBER
 
     @property
     def store(self) -> pyoxigraph.Store:
@@ -57,6 +62,9 @@ class StoreDraft:
             StoreError, OSError: The store cannot be written.
         """
         return load_snapshot(file, self.store)
+
+    def check_room(self, records: Sequence[JournalRecord]) -> None:
+        """Raise `StoreError` if some records should not be begun. A draft that can be discarded just tries them."""
 
     def apply_records(self, records: Sequence[JournalRecord]) -> None:
         """Apply the next records, of which the store may already have any part. Raise `StoreError` if that fails."""

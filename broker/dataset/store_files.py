@@ -19,15 +19,21 @@ from pathlib import Path
 import pyoxigraph
 
 from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.line_states import ABSENT, PRESENT
+from triplewire.broker.journal.long_nquads import BYTES_PER_BLOCK
+from triplewire.broker.journal.quad_lines import parse_graph_name, parse_quads
 from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.journal.recovery import NetDatasetChange
 from triplewire.broker.runtime.files import write_atomically
 from triplewire.broker.runtime.system import (
     read_boot_time,
 )
 
 from .batch_writer import BatchWriter
+from .delta_writer import translate_write_errors
 
 _JOURNAL_POSITION_FILE_NAME = "store.json"
+_BYTES_TO_OPEN = 512 * 1024  # for a new manifest, options file and text log
 _BOOT_ID_PATH = Path("/proc/sys/kernel/random/boot_id")
 
 
@@ -50,7 +56,8 @@ def check_free_space(path: Path) -> None:
     Raises:
         StoreError: The disk is too full.
     """
-    needed_bytes = sum(log.stat().st_size for log in path.glob("*.log"))
+    needed_bytes = max((log.stat().st_size for log in path.glob("*.log")), default=0)  # the others wait for reuse
+    needed_bytes += _BYTES_TO_OPEN
     if shutil.disk_usage(path).free < needed_bytes:
         raise StoreError(f"No space left on device: opening the store in {path} takes {needed_bytes} bytes")
 
@@ -59,7 +66,7 @@ def open_read_only(path: Path) -> pyoxigraph.Store | None:
     """Open the store read-only, which needs no disk space. Return None if it can't be read."""
     try:
         return pyoxigraph.Store.read_only(str(path))
-    except OSError:
+    except (OSError, RuntimeError):
         return None
 
 
@@ -77,6 +84,37 @@ def replay_journal_records(store: pyoxigraph.Store, records: Iterable[JournalRec
     writer = BatchWriter(store)
     for record in records:
         writer.write_record(record)
+
+
+def combine_records(records: Iterable[JournalRecord]) -> NetDatasetChange:
+    """Return the combined effect of some records."""
+    change = NetDatasetChange()
+    for record in records:
+        change.apply_record(record)
+    return change
+
+
+def has_change(store: pyoxigraph.Store, change: NetDatasetChange) -> bool:
+    """Return whether a store has the whole effect of some records."""
+    for state in (PRESENT, ABSENT):
+        for chunk in change.lines.iter_chunks(state, BYTES_PER_BLOCK):
+            if any((quad in store) != (state == PRESENT) for quad in parse_quads(chunk)):
+                return False
+    graphs = change.is_present_by_graph.items()
+    return all(store.contains_named_graph(parse_graph_name(graph)) == is_present for graph, is_present in graphs)
+
+
+def complete_change(store: pyoxigraph.Store, change: NetDatasetChange) -> None:
+    """Write the effect of some records, unless the store has it already, as is usual after a failure or a kill.
+
+    A replay of the records would take such a store through its earlier states, and a full disk could leave it in one.
+
+    Raises:
+        StoreError: The store can't be read or written.
+    """
+    with translate_write_errors():
+        if not has_change(store, change):
+            BatchWriter(store).write_change(change)
 
 
 def make_store_error(summary: str, error: Exception) -> StoreError:

@@ -15,8 +15,10 @@ from pyoxigraph import DefaultGraph
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.line_sets import LINES_PER_BATCH, QuadLines
+from triplewire.broker.journal.long_nquads import count_lines
+from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.model import GraphName, QuadDelta
-from triplewire.broker.model.quad_sets import BYTES_PER_QUAD, count_by_graph
+from triplewire.broker.model.quad_sets import BYTES_PER_QUAD, count_by_graph, measure_text
 from triplewire.broker.runtime.memory import MIN_STORED_BYTES_PER_QUAD
 
 from .churn import DeletedQuadTracker
@@ -35,7 +37,13 @@ _COPIES_OF_SERIALIZED_TEXT = 3  # for the record of quads that are not text yet
 # The readers of a large delta group it by predicate and graph, after the write. In a small graph, most groups are tiny.
 _GROUPING_BYTES_PER_QUAD, _GROUPING_BYTES_PER_QUAD_OF_SMALL_GRAPH = 12, 200
 _MAX_QUADS_OF_SMALL_GRAPH = 300
-_DISK_BYTES_PER_QUAD = 170
+# A lighter write is not checked, because it is one transaction, and a failed one wastes little space.
+MAX_WEIGHT_WITHOUT_DISK_CHECK = 1000
+# The peak in RocksDB's log and new tables together, for a quad of the default graph and for one of a named graph, which
+# has six indexes instead of three. tests/broker/dataset/test_write_costs.py compares these with real files.
+_DISK_BYTES_PER_INSERTION = 450, 1000
+_DISK_BYTES_PER_DELETION = 300, 650
+_DISK_COPIES_OF_INSERTED_TEXT = 3  # in the log, a table and the journal, if it cannot be compressed
 
 
 def estimate_memory_in_place(delta: QuadDelta, tracker: DeletedQuadTracker) -> float:
@@ -68,14 +76,33 @@ def estimate_memory_in_one_transaction(delta: QuadDelta, *, is_on_disk: bool) ->
     return needed_bytes + _estimate_other_steps(delta)
 
 
-def check_disk_space(store_path: Path, delta: QuadDelta) -> None:
-    """Raise `StoreError` if the disk lacks the space that the store's log takes for a delta."""
-    count = len(delta.inserted) + _count_deleted_outside(delta, delta.emptied_graphs & {DefaultGraph()})
-    needed_bytes = count * _DISK_BYTES_PER_QUAD + _measure_long_insertions(delta)
+def estimate_disk_bytes(delta: QuadDelta) -> int:
+    """Return the free space that an on-disk store needs to write and flush a delta."""
+    needed_bytes = measure_text(delta.inserted) * _DISK_COPIES_OF_INSERTED_TEXT
+    for graph, count in count_by_graph(delta.inserted).items():
+        needed_bytes += count * _DISK_BYTES_PER_INSERTION[not isinstance(graph, DefaultGraph)]
+    for graph, count in count_by_graph(delta.deleted).items():
+        is_named = not isinstance(graph, DefaultGraph)
+        if is_named or graph not in delta.emptied_graphs:  # RocksDB clears the default graph at once
+            needed_bytes += count * _DISK_BYTES_PER_DELETION[is_named]
+    return needed_bytes
+
+
+def estimate_disk_bytes_of_record(record: JournalRecord) -> int:
+    """Return at least `estimate_disk_bytes` for the delta of a record, without parsing it."""
+    return (
+        len(record.inserted_nquads) * _DISK_COPIES_OF_INSERTED_TEXT
+        + count_lines(record.inserted_nquads) * _DISK_BYTES_PER_INSERTION[bool(record.created_or_written_graphs)]
+        + count_lines(record.deleted_nquads) * max(_DISK_BYTES_PER_DELETION)
+    )
+
+
+def require_disk_space(store_path: Path, needed_bytes: int) -> None:
+    """Raise `StoreError` unless a store's disk has `needed_bytes` free."""
     with contextlib.suppress(OSError):  # a lost folder is for the write to handle
         if shutil.disk_usage(store_path).free < needed_bytes:
             raise StoreError(
-                f"No space left on device: this write takes about {needed_bytes / 1e6:.0f} MB in {store_path}; "
+                f"No space left on device: this write takes about {needed_bytes / 1e6:.1f} MB in {store_path}; "
                 "nothing has changed"
             )
 

@@ -9,6 +9,7 @@ import fcntl
 import gc
 import sys
 import threading
+import time
 from contextlib import suppress
 from pathlib import Path
 
@@ -19,11 +20,12 @@ from triplewire.broker.runtime.threads import THREAD_STACK_BYTES
 from .child import ReaderProcessLoop
 from .forking import detach_child_from_parent
 from .memory import AddressSpaceLimit
-from .store_copies import lock_store_folder
+from .store_copies import get_checkpoint_path, lock_store_folder
 from .wire import FrameChannel
 
 # RocksDB writes a new file at most every few seconds, and opening takes 10 ms.
 _MAX_OPEN_ATTEMPTS = 5
+_LOCK_POLL_INTERVAL_S = 0.02
 
 
 def open_broker_store_read_only(path: Path) -> pyoxigraph.Store:
@@ -35,14 +37,25 @@ def open_broker_store_read_only(path: Path) -> pyoxigraph.Store:
 
     Raises:
         OSError, RuntimeError: The store can't be opened, or changes during every attempt.
+        BlockingIOError: The files have a part of a write.
     """
     for _ in range(_MAX_OPEN_ATTEMPTS):
-        with lock_store_folder(path, fcntl.LOCK_SH):  # waits for the end of a large write
+        with lock_store_folder(path, fcntl.LOCK_SH | fcntl.LOCK_NB):
             manifest_version = _read_rocksdb_manifest_version(path)
             store = pyoxigraph.Store.read_only(str(path))
         if _read_rocksdb_manifest_version(path) == manifest_version:
             return store
     raise OSError(f"the files in {path} change too often to be opened")
+
+
+def open_store_or_checkpoint(path: Path) -> pyoxigraph.Store:
+    """Open the broker's store read-only, or its checkpoint while the store has a part of a write."""
+    while True:
+        with suppress(BlockingIOError):
+            return open_broker_store_read_only(path)
+        with suppress(OSError, RuntimeError):  # the write has just ended
+            return pyoxigraph.Store.read_only(str(get_checkpoint_path(path)))
+        time.sleep(_LOCK_POLL_INTERVAL_S)
 
 
 def _read_rocksdb_manifest_version(path: Path) -> tuple[str, int]:
@@ -60,7 +73,7 @@ def main(socket_fd: str, parent_pid: str, memory_bytes: str, private_path: str, 
         if Path(private_path).is_dir():
             with suppress(OSError):  # no disk space for what RocksDB writes on opening
                 return pyoxigraph.Store(private_path)
-        return open_broker_store_read_only(Path(shared_path))
+        return open_store_or_checkpoint(Path(shared_path))
 
     loop = ReaderProcessLoop(channel, open_best_store, AddressSpaceLimit(int(memory_bytes)), _MAX_OPEN_ATTEMPTS)
     threading.stack_size(THREAD_STACK_BYTES)  # as on the broker's own threads

@@ -6,10 +6,11 @@ lock, so a write is either in the copy or in the process's backlog. A process ca
 write or notifies subscribers.
 
 A large write holds that lock for long, and the store has only a part of it meanwhile. So the writer first makes a
-*checkpoint*, which is one more copy. Until the write has ended, new processes copy that instead.
+*checkpoint*, which is one more copy. Until the write has ended, new processes copy that instead. If the write fails,
+the checkpoint is *kept*, and goes on serving until it has replaced the store (`broker/dataset/checkpoint_restore.py`).
 
-Without space for a copy, a process opens the broker's own files. A lock on their folder keeps it from doing that during
-a large write, and after a failed one until the store is repaired.
+Without space for a copy, a process opens the broker's own files. While those have a part of a write, a lock on their
+folder makes it open the checkpoint instead.
 """
 
 from __future__ import annotations
@@ -27,12 +28,27 @@ import pyoxigraph
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.files import fsync_folder, write_and_fsync
 
 from .query import CancelCheck
 from .wire import CANCEL_CHECK_INTERVAL_S
 
 # A sibling of the store's folder, in which each copy is a subfolder.
 READER_STORE_COPIES_FOLDER = "readers"
+# An empty file in the checkpoint, which gets the second name if the write fails. Renaming works on a full disk.
+_WRITING_MARKER, KEPT_MARKER = "WRITING", "KEPT"
+
+
+def get_checkpoint_path(store_path: Path) -> Path:
+    """Return the folder of a store's checkpoint, which exists only during a large write or after a failed one."""
+    return store_path.with_name(READER_STORE_COPIES_FOLDER) / "checkpoint"
+
+
+def mark_checkpoint_as_kept(store_path: Path) -> Path:
+    """Mark and return the checkpoint of an unfinished write. Raise `FileNotFoundError` if there is none."""
+    checkpoint = get_checkpoint_path(store_path)
+    (checkpoint / _WRITING_MARKER).rename(checkpoint / KEPT_MARKER)
+    return checkpoint
 
 
 class StoreCopier:
@@ -45,11 +61,13 @@ class StoreCopier:
 
     Attributes:
         write_listeners: The functions through which the pools learn of a write.
+        has_kept_checkpoint: Whether the store's files have a part of a failed write, so that the checkpoint serves.
     """
 
     def __init__(self, store_path: Path, write_lock: threading.Lock, get_store: Callable[[], pyoxigraph.Store]) -> None:
         self.store_path = store_path
         self.write_listeners: list[Callable[[QuadDelta], None]] = []
+        self.has_kept_checkpoint = False
         self._write_lock = write_lock
         self._get_store = get_store
         self._checkpoint: Path | None = None
@@ -73,7 +91,9 @@ class StoreCopier:
                     yield _try_link_files(self._checkpoint, folder)
                     return
             if self._write_lock.acquire(timeout=CANCEL_CHECK_INTERVAL_S):
-                break
+                if self._checkpoint is None:
+                    break
+                self._write_lock.release()  # a write has begun and failed meanwhile
             if check_canceled is not None:
                 check_canceled()
         try:
@@ -88,21 +108,60 @@ class StoreCopier:
 
     @contextmanager
     def serve_checkpoint(self) -> Iterator[None]:
-        """Let the processes that start during the block see the store as it is now. The caller holds the write lock."""
-        checkpoint = self.make_copy_path()
-        with suppress(StoreError):  # the write then fails too, or rebuilds the store
-            if self._try_back_up(checkpoint):
-                self._checkpoint = checkpoint
-        self._folder_lock.close()
+        """Let the processes that start during the block see the store as it is now. The caller holds the write lock.
+
+        Raises:
+            StoreError: No checkpoint can be made, so a write could not be undone.
+        """
+        self._checkpoint = self._make_checkpoint()
         self._folder_lock.enter_context(lock_store_folder(self.store_path, fcntl.LOCK_EX))
         try:
             yield
         finally:
-            with suppress(StoreError):
-                self._require_intact_store()
-            with self._checkpoint_lock:
-                self._checkpoint = None
+            if not self.has_kept_checkpoint:
+                self.discard_checkpoint()
+
+    def keep_checkpoint(self) -> Path:
+        """Durably make the checkpoint outlast `serve_checkpoint`, and return it. Raise `OSError` if that fails."""
+        checkpoint = mark_checkpoint_as_kept(self.store_path)
+        self.has_kept_checkpoint = True
+        fsync_folder(checkpoint)
+        return checkpoint
+
+    def discard_checkpoint(self) -> None:
+        """Let new processes see the store again. The caller holds the write lock."""
+        self.has_kept_checkpoint = False
+        with suppress(StoreError):
+            self._require_intact_store()
+        with self._checkpoint_lock:
+            self._checkpoint = None
+        checkpoint = get_checkpoint_path(self.store_path)
+        with suppress(OSError):  # first, so that no start restores a part of the checkpoint
+            (checkpoint / _WRITING_MARKER).unlink()
+        shutil.rmtree(checkpoint, ignore_errors=True)
+
+    def close(self) -> None:
+        """Unlock the store's folder. A kept checkpoint stays for the next start."""
+        self._folder_lock.close()
+
+    def _make_checkpoint(self) -> Path:
+        checkpoint, draft = get_checkpoint_path(self.store_path), self.make_copy_path()
+        store = self._require_intact_store()
+        try:
+            store.flush()
+            draft.parent.mkdir(exist_ok=True)
+            store.backup(str(draft))
+            for log in draft.glob("*.log"):  # RocksDB reuses its logs, so one can be large although it has no write
+                log.unlink()
+            write_and_fsync(draft / "IDENTITY", (self.store_path / "IDENTITY").read_bytes())
+            (draft / _WRITING_MARKER).touch()
+            draft.rename(checkpoint)
+            fsync_folder(checkpoint.parent)
+        except (OSError, RuntimeError) as error:
+            shutil.rmtree(draft, ignore_errors=True)
             shutil.rmtree(checkpoint, ignore_errors=True)
+            raise StoreError(f"the store cannot be saved before a large write: {error!s:.300}") from error
+        return checkpoint
 
     def _require_intact_store(self) -> pyoxigraph.Store:
         """Return the store, and unlock its folder. A store that has a part of a failed write raises `StoreError`."""
@@ -123,12 +182,20 @@ class StoreCopier:
 
 @contextmanager
 def lock_store_folder(path: Path, operation: int) -> Iterator[None]:
-    """Hold a lock of `flock` on a store's folder during the block, unless the folder is lost or cannot be locked."""
+    """Hold a lock of `flock` on a store's folder during the block, unless the folder is lost or cannot be locked.
+
+    Raises:
+        BlockingIOError: `operation` includes `LOCK_NB`, and another process has the lock.
+    """
     descriptor = -1
     try:
-        with suppress(OSError):
+        try:
             descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
             fcntl.flock(descriptor, operation)
+        except BlockingIOError:
+            raise
+        except OSError:
+            pass
         yield
     finally:
         if descriptor >= 0:

@@ -14,12 +14,16 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import NamedTuple, TypeVar
 
-from triplewire.broker.dataset.copy_files import CopyCheckpoint, CopyEvidence, SavedCopy, UnprovenCopy
+from triplewire.broker.dataset.copy_files import CopyCheckpoint, CopyEvidence, SavedCopy, StoreBehindMark, UnprovenCopy
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.disk_copy import DiskCopy
 from triplewire.broker.dataset.store_draft import DiskStoreDraft, StoreDraft, create_draft
 from triplewire.broker.dataset.store_files import open_store
+from triplewire.broker.dataset.write_costs import estimate_disk_bytes, require_disk_space
 from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.segment import MAX_SEQUENCE_NUMBER
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.runtime.gc import release_free_memory
 from triplewire.broker.runtime.progress import log_progress
 from triplewire.broker.runtime.supervisor import Supervisor
@@ -74,19 +78,41 @@ class CopyKeeper:
         """Return the result of `catch_up` for the files of an earlier run, or None if they must be rebuilt.
 
         `catch_up` must prove that the journal has the marked records, and replay at least those. Otherwise it raises
-        `UnprovenCopy`. After any other error, this method can be called again.
+        `UnprovenCopy`. After any other error, this method can be called again. If the disk is too full to catch up,
+        `catch_up` gets the files again, read-only, and must stop at their `last_wanted_sequence`.
         """
         if self._copy is None or not self._may_resume:
             return None
         try:
-            saved = await asyncio.to_thread(self._copy.files.open_saved_copy)
+            return await self._resume(self._copy, catch_up)
+        except StoreError as error:
+            if not is_out_of_space(error):
+                raise
+            write_error = error.description
+        log.warning("opening %s read-only: %s", self._copy.files.path, write_error)
+        try:
+            return await self._resume(self._copy, catch_up, write_error)
+        except StoreBehindMark as error:
+            last_sequence = error.sequence
+        return await self._resume(self._copy, catch_up, write_error, last_sequence)
+
+    async def _resume(
+        self,
+        copy: DiskCopy,
+        catch_up: Callable[[SavedCopy], Awaitable[_T]],
+        write_error: str = "",
+        last_sequence: int = MAX_SEQUENCE_NUMBER,
+    ) -> _T | None:
+        try:
+            saved = await asyncio.to_thread(copy.files.open_saved_copy, write_error)
             if saved is not None:
+                saved.last_wanted_sequence = min(saved.last_wanted_sequence, last_sequence)
                 result = await self._catch_up_or_close(saved, catch_up)
-                log.info("continued from %s after record %d", self._copy.files.path, saved.checkpoint.sequence)
+                log.info("continued from %s after record %d", copy.files.path, saved.checkpoint.sequence)
                 return result
-            log.info("copying the dataset into %s", self._copy.files.path)
+            log.info("copying the dataset into %s", copy.files.path)
         except UnprovenCopy as reason:
-            log.warning("rebuilding %s, because %s", self._copy.files.path, reason)
+            log.warning("rebuilding %s, because %s", copy.files.path, reason)
         self._may_resume = False
         return None
 
@@ -94,7 +120,9 @@ class CopyKeeper:
     async def _catch_up_or_close(saved: SavedCopy, catch_up: Callable[[SavedCopy], Awaitable[_T]]) -> _T:
         try:
             with log_progress("catching up with the journal"):
-                return await catch_up(saved)
+                result = await catch_up(saved)
+                await asyncio.to_thread(saved.complete_marked_records)
+                return result
         except BaseException:
             saved.close()
             raise
@@ -127,6 +155,7 @@ class CopyKeeper:
                 self._install_files, self._copy, draft, quad_count, sequence, supersedes_files=supersedes_files
             )
             self.mark(sequence, witness)
+            self._copy.start(draft.write_error if isinstance(draft, SavedCopy) else "")
         draft.close()
         return quad_count
 
@@ -139,7 +168,6 @@ class CopyKeeper:
             copy.files.replace_store(draft.path, is_superseded=supersedes_files)
             draft = StoreDraft(open_store(copy.files.store_path))
         self._dataset.set_initial_store(draft.store, quad_count, sequence)
-        copy.start()
 
     # --- marks ----------------------------------------------------------------------------------------------------
 
@@ -159,14 +187,16 @@ class CopyKeeper:
         if self._copy is not None:
             await asyncio.to_thread(self._copy.mark, sequence, witness, sync=True)
 
-    async def prepare_replacement(self, *, supersedes_files: bool) -> None:
-        """Announce a change to another snapshot, before the store gets it. `supersedes_files` is as for `install`.
+    async def prepare_replacement(self, delta: QuadDelta, *, supersedes_files: bool) -> None:
+        """Announce the delta to another snapshot, before the store gets it. `supersedes_files` is as for `install`.
 
         Raises:
-            StoreError: The disk failed.
+            StoreError: The disk has failed, or lacks the space.
         """
         if self._copy is None:
             return
+        # If the core refused the delta instead, a restart could no longer use the unchanged files.
+        require_disk_space(self._copy.files.store_path, await asyncio.to_thread(estimate_disk_bytes, delta))
         if not (supersedes_files or self._is_set_aside):
             await asyncio.to_thread(self._copy.set_copy_aside)
             self._is_set_aside = True

@@ -390,7 +390,7 @@ class Follower:
         supersedes_files = await self._supersedes(
             fetched, self._leader_journal_epoch_id, self.replication_state.applied_sequence_number
         )
-        await self.copy_keeper.prepare_replacement(supersedes_files=supersedes_files)
+        await self.copy_keeper.prepare_replacement(delta, supersedes_files=supersedes_files)
         await scheduler.enqueue_replicated_delta(
             JournalReplayRequest(
                 delta,
@@ -433,20 +433,22 @@ class Follower:
     async def _apply_existing_records(
         self, response: httpx.Response, fetched: _FetchedDataset, before_write: Callable[[int], None]
     ) -> None:
-        """Apply the records that the leader has so far. `before_write` gets the last number of each batch."""
+        """Apply the leader's records that the draft wants. `before_write` gets the last number of each batch."""
         parser = JournalFeedParser(self._config.record_bytes)
         oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, OXIGRAPH_VERSION)
         fetched.journal_epoch_id = _read_epoch(response)
         async for data in response.aiter_raw():
             messages = parser.feed(data)
             frames = [message for message in messages if not isinstance(message, JournalHeartbeat)]
+            frames = [frame for frame in frames if frame.sequence_number <= fetched.draft.last_wanted_sequence]
             if frames:
                 records = [decode_and_normalize_record(frame, oxigraph_version) for frame in frames]
+                await asyncio.to_thread(fetched.draft.check_room, records)
                 before_write(frames[-1].sequence_number)
                 await asyncio.to_thread(fetched.draft.apply_records, records)
                 fetched.last_sequence_number = frames[-1].sequence_number
                 fetched.last_record_time_ms = frames[-1].time_ms
-            if len(frames) < len(messages):  # the first heartbeat follows the last existing record
+            if len(frames) < len(messages):  # a heartbeat follows the last existing record, or a record is unwanted
                 return
         raise LeaderUnavailable("the leader ended the connection")
 

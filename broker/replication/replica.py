@@ -217,9 +217,10 @@ class KafkaReplica:
             await content.catch_up(self._topics, survey, mark)
         except JournalTopicDamaged as error:  # The newest snapshot may be later than the damage.
             raise UnprovenCopy(error.description) from error
-        if content.position.sequence < saved.mark.sequence:
+        if content.position.sequence < min(saved.mark.sequence, saved.last_wanted_sequence):
             raise KafkaError("the topic has changed during the start")
-        self._check_has_reached(content, progress)
+        if not saved.write_error:
+            self._check_has_reached(content, progress)
         return content
 
     @staticmethod

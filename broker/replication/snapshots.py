@@ -156,7 +156,9 @@ class TopicContent:
     async def catch_up(
         self, topics: KafkaJournalTopics, survey: TopicSurvey, before_write: Callable[[TopicPosition], None]
     ) -> None:
-        """Apply all messages after `position`. `before_write` gets the position after each batch, in a thread.
+        """Apply the messages after `position`, as far as the draft wants them.
+
+        `before_write` gets the position after each batch, in a thread.
 
         This raises the same errors as `load`.
         """
@@ -165,8 +167,11 @@ class TopicContent:
         try:
             _, end = await read_partition_offset_range(consumer, partition)
             start = max(self.position.next_offset, survey.journal_range.start)
-            async for messages in read_message_batches(consumer, partition, start, end):
-                await asyncio.to_thread(self._apply_messages, messages, before_write)
+            async with contextlib.aclosing(read_message_batches(consumer, partition, start, end)) as batches:
+                async for messages in batches:
+                    await asyncio.to_thread(self._apply_messages, messages, before_write)
+                    if self.position.sequence >= self.draft.last_wanted_sequence:
+                        return
             self.position = self.position._replace(next_offset=max(start, end))
         finally:
             await close_consumer(consumer)
@@ -208,12 +213,15 @@ class TopicContent:
         records = []
         for message in messages:
             sequence = self.position.sequence
+            if sequence >= self.draft.last_wanted_sequence:
+                break
             if (record := self._read_message(message)) is not None:
                 records.append(record)
                 sequence = max(sequence, record.sequence_number)
                 self.last_record_time_ms = record.time_ms
                 self.receipts.append(decode_receipt_from_record(record.receipt_and_client, sequence, record.time_ms))
             self.position = self.position.advance(message.offset, message.key, message.value or b"", sequence)
+        self.draft.check_room(records)
         before_write(self.position)
         self.draft.apply_records(records)
 

@@ -9,6 +9,8 @@ import sqlite3
 from collections.abc import Iterator
 from pathlib import Path
 
+from triplewire.broker.errors import StoreError
+
 _ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 # SQLite reports SQLITE_IOERR_SHMSIZE if it cannot extend the index of a write-ahead log.
 _SQLITE_CODES = (sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR_SHMSIZE)
@@ -20,8 +22,8 @@ def is_out_of_space(error: BaseException | None) -> bool:
     for cause in _iter_causes(error):
         if getattr(cause, "sqlite_errorcode", None) in _SQLITE_CODES:
             return True
-        # Oxigraph's errors have the operating system's message, but no errno.
-        if isinstance(cause, OSError) and any(os.strerror(number) in str(cause) for number in _ERRNOS):
+        # Oxigraph's errors and the store's own checks have the operating system's message, but no errno.
+        if isinstance(cause, OSError | StoreError) and any(os.strerror(number) in str(cause) for number in _ERRNOS):
             return True
     return False
 

@@ -13,7 +13,7 @@ from pyoxigraph import Literal, NamedNode, Quad
 from support.disk_copies import pretend_reboot
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.dataset.copy_files import CopyCheckpoint, CopyFiles, UnprovenCopy
+from triplewire.broker.dataset.copy_files import CopyCheckpoint, CopyFiles, StoreBehindMark, UnprovenCopy
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.dataset.store_draft import DiskStoreDraft
 from triplewire.broker.dataset.store_files import open_store
@@ -64,8 +64,27 @@ def test_replay_repairs_any_part_of_a_marked_record(tmp_path, written_count):
     assert (saved.checkpoint.sequence, saved.checkpoint.details) == (1, b"details\n\nmore")
     assert (saved.mark.sequence, saved.mark.witness) == (2, "later")
     saved.apply_records([make_record(2, range(100, 150), range(10))])
+    saved.complete_marked_records()
     assert set(saved.store) == make_quads(range(10, 150))
     assert saved.count_quads() == 140
+
+
+@pytest.mark.parametrize(("written_count", "sequence"), [(0, 1), (10, 2), (15, None), (20, 3), (30, 4)])
+def test_read_only_store_serves_only_as_the_state_after_a_whole_record(tmp_path, written_count, sequence):
+    def write_part(files, store):
+        files.write_mark(4, "later")
+        store.extend(make_quads(range(100, 100 + written_count)))
+
+    write_copy(tmp_path, write_part)
+    files = CopyFiles(tmp_path)
+    saved = files.open_saved_copy("No space left on device")
+    files.close(is_store_flushed=False)
+    saved.apply_records([make_record(number, range(80 + 10 * number, 90 + 10 * number)) for number in (2, 3, 4)])
+    try:
+        saved.complete_marked_records()
+        assert sequence == 4
+    except StoreError as error:
+        assert sequence == (error.sequence if isinstance(error, StoreBehindMark) else None)  # noqa: PT017 - any outcome
 
 
 def test_checkpoint_of_an_earlier_revision_does_not_count(tmp_path):

@@ -124,7 +124,8 @@ def test_disk_store_that_lacks_a_record_is_not_served(disk):
 
 @pytest.mark.slow
 @pytest.mark.promise
-def test_disk_store_is_served_without_a_rebuild_after_its_own_write_has_filled_the_disk(disk):
+def test_disk_store_is_served_without_a_rebuild_after_its_own_write_has_filled_the_disk(disk, monkeypatch):
+    monkeypatch.setattr("triplewire.broker.dataset.dataset.require_disk_space", lambda *_: None)
     filler = fill_disk(disk, left=3_000_000)
     with open_on(disk, JournalConfig(), "disk") as dataset:
         dataset.write_delta(create_delta())

@@ -12,7 +12,6 @@ from support.deltas import replacement
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset import current_store, maintenance, store_files
-from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.dataset.own_files import remove_store
 from triplewire.broker.errors import StoreError
@@ -125,8 +124,7 @@ def test_disk_store_reopens_although_the_journal_was_pruned(tmp_path, monkeypatc
     dataset.close()
 
 
-def test_disk_store_is_unreadable_until_its_journal_replay_has_completed(tmp_path, monkeypatch):
-    """This happens if the disk fills up again while the store catches up with the journal."""
+def test_disk_store_is_readable_and_current_while_it_cannot_be_reopened(tmp_path, monkeypatch):
     dataset = open_dataset(StoreConfig(data=str(tmp_path), engine="disk"), JournalConfig())
     for number in range(1, 6):
         dataset.write_delta(replacement(number))
@@ -134,17 +132,12 @@ def test_disk_store_is_unreadable_until_its_journal_replay_has_completed(tmp_pat
     def refuse(*_):
         raise StoreError("full")
 
-    def replay_one_then_fail(store, records):
-        write_delta(store, next(iter(records)).to_quad_delta())
-        raise StoreError("full")
-
     with monkeypatch.context() as failure:
         failure.setattr(current_store.OxigraphStoreHolder, "apply_delta", refuse)
-        failure.setattr(store_files, "replay_journal_records", replay_one_then_fail)
+        failure.setattr(store_files, "open_store", refuse)
         with pytest.raises(StoreError, match="full"):
             dataset.write_delta(replacement(6))
-        with pytest.raises(StoreError, match="not open"):
-            _ = dataset.store
+        assert frozenset(dataset.store) == replacement(5).inserted
     # Skips the delay before the next attempt.
     dataset._durable_writer.disk_store_manager._next_reopen_at = 0.0
     dataset.ensure_writable()

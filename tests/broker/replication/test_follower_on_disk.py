@@ -19,7 +19,7 @@ from support.disk_copies import (
     read_problems,
 )
 from support.faults import fill_disk, small_disk
-from support.following import PREFIX, dataset, following, journal, rows, update, wait_until_caught_up
+from support.following import dataset, following, journal, rows, update, wait_until_caught_up
 from support.identity_provider import OPEN_PERMISSIONS
 from support.running import RunningBroker
 from support.sharing import FailoverSubscription, wait_for_same_dataset
@@ -220,8 +220,7 @@ def test_follower_reports_a_full_disk_and_catches_up_when_it_has_space(pair, tmp
         update(pair.leader, f"DELETE WHERE {{ :a :p ?o }} ; INSERT DATA {{ :a :p '{secrets.token_hex(500_000)}' }}")
         wait_until(lambda: read_health(follower)["problems"].keys() & {"updates", "leader"})
         assert following(follower)["sequence"] == 2
-        response = httpx.get(f"{follower.http}/query", params={"query": PREFIX + "ASK {}"}, timeout=30)
-        assert response.is_server_error or dataset(follower) == before
+        assert dataset(follower) == before
         filler.unlink()
         wait_until_caught_up(pair.leader, follower)
         assert dataset(follower) == dataset(pair.leader)

@@ -1,0 +1,67 @@
+"""Taking an on-disk store back to the checkpoint that was made before a large write, after that write has failed.
+
+Undoing the write quad by quad would need more space than the write did. Instead, the store's files are replaced with
+hard links to those of the checkpoint (`broker/readers/store_copies.py`), which also frees what the write has used. The
+checkpoint stays marked as kept until that is complete, so a start can repeat it.
+"""
+
+from __future__ import annotations
+
+import gc
+import os
+import shutil
+from pathlib import Path
+
+import pyoxigraph
+
+from triplewire.broker.errors import StoreError
+from triplewire.broker.readers.store_copies import KEPT_MARKER, get_checkpoint_path
+from triplewire.broker.runtime.files import fsync_folder
+
+from .own_files import list_store_files
+
+_OPEN_IN_THIS_PROCESS_MESSAGE = "lock hold by current process"  # Oxigraph has no class for this status of RocksDB
+
+
+def settle_checkpoint(store_path: Path) -> None:
+    """Restore a checkpoint that an earlier run has kept, and delete any checkpoint. Raises `StoreError`."""
+    checkpoint = get_checkpoint_path(store_path)
+    if (checkpoint / KEPT_MARKER).exists():
+        restore_checkpoint(store_path)
+    shutil.rmtree(checkpoint, ignore_errors=True)
+
+
+def restore_checkpoint(store_path: Path) -> None:
+    """Replace a store's files with those of its kept checkpoint. Delete the checkpoint before you write to the store.
+
+    Raises:
+        StoreError: The store is still open, or the disk has failed. The checkpoint is unchanged.
+    """
+    checkpoint = get_checkpoint_path(store_path)
+    try:
+        store_path.mkdir(exist_ok=True)
+        _check_is_closed(store_path)
+        for file in list_store_files(store_path):
+            if file.name != "LOCK":  # by which the broker recognizes its own folder
+                file.unlink()
+        for file in reversed(list_store_files(checkpoint)):
+            if file.stat().st_dev == store_path.stat().st_dev:
+                os.link(file, store_path / file.name)
+            else:  # the store's folder is a mount point
+                shutil.copyfile(file, store_path / file.name)
+        fsync_folder(store_path)
+        (checkpoint / KEPT_MARKER).unlink(missing_ok=True)
+        fsync_folder(checkpoint)
+    except OSError as error:
+        raise StoreError(f"{store_path} cannot be taken back to its state before a failed write: {error}") from error
+
+
+def _check_is_closed(store_path: Path) -> None:
+    """Raise `StoreError` if a long read still has the store open, because RocksDB would go on deleting its files."""
+    gc.collect()  # the files close when the last reference goes
+    (store_path / "CURRENT").unlink(missing_ok=True)  # so that the attempt below recovers nothing
+    try:
+        pyoxigraph.Store(str(store_path))
+    except (OSError, RuntimeError) as error:
+        if _OPEN_IN_THIS_PROCESS_MESSAGE in str(error):
+            raise StoreError("a write has failed, and the store is still being read; try again") from error

@@ -1,0 +1,81 @@
+"""A large write that fails halfway leaves the on-disk store as it was, for queries, later writes and a restart."""
+
+from __future__ import annotations
+
+import contextlib
+
+import pytest
+from pyoxigraph import Literal, NamedNode, Quad
+
+from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.dataset import batch_writer, opening, write_costs
+from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.errors import StoreError
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.readers.disk_reader import open_store_or_checkpoint
+from triplewire.broker.readers.store_copies import get_checkpoint_path
+
+
+def make_quads(numbers):
+    return frozenset(
+        Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(each), NamedNode("urn:g")) for each in numbers
+    )
+
+
+OLD, NEW = make_quads(range(5)), make_quads(range(5, 30))
+
+
+def open_directory(directory):
+    dataset = open_dataset(StoreConfig(data=str(directory), engine="disk"), JournalConfig())
+    dataset.open_store_copier(directory / "store")
+    return contextlib.closing(dataset)
+
+
+@pytest.fixture
+def fail_halfway(monkeypatch):
+    """Provide a function that has a replacement of `OLD` fail after its deletions and insertions are in the store."""
+    monkeypatch.setattr(write_costs, "MAX_WEIGHT_IN_ONE_TRANSACTION", 10)
+    load_nquads = batch_writer.load_nquads
+
+    def load_and_fail(store, block):
+        load_nquads(store, block)
+        store.flush()
+        raise OSError("No space left on device")
+
+    def write(dataset):
+        with monkeypatch.context() as patch:
+            patch.setattr(batch_writer, "load_nquads", load_and_fail)
+            with pytest.raises(StoreError, match="No space"):
+                dataset.write_delta(QuadDelta(NEW, OLD))
+
+    return write
+
+
+def test_checkpoint_serves_until_the_last_reader_of_the_failed_store_has_ended(tmp_path, fail_halfway):
+    with open_directory(tmp_path) as dataset:
+        dataset.write_delta(QuadDelta(OLD, frozenset()))
+        long_read = dataset.store
+        fail_halfway(dataset)
+        with pytest.raises(StoreError, match="still being read"):
+            dataset.ensure_writable()
+        assert frozenset(dataset.store) == frozenset(open_store_or_checkpoint(tmp_path / "store")) == OLD
+
+        del long_read
+        dataset.ensure_writable()
+        assert frozenset(dataset.store) == OLD
+        dataset.write_delta(QuadDelta(NEW, OLD))
+        assert frozenset(dataset.store) == NEW
+        assert not get_checkpoint_path(tmp_path / "store").exists()
+        assert not dataset.health_problems()
+
+
+def test_start_restores_a_kept_checkpoint_instead_of_rebuilding(tmp_path, fail_halfway, monkeypatch):
+    with open_directory(tmp_path) as dataset:
+        dataset.write_delta(QuadDelta(OLD, frozenset()))
+        fail_halfway(dataset)
+    monkeypatch.delattr(opening, "recover")
+    with open_directory(tmp_path) as dataset:
+        assert frozenset(dataset.store) == OLD
+        dataset.write_delta(QuadDelta(NEW, frozenset()))
+    with open_directory(tmp_path) as dataset:
+        assert frozenset(dataset.store) == OLD | NEW
