@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import os
 import shutil
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -18,12 +19,14 @@ from triplewire.broker.runtime.file_copies import copy_file
 from triplewire.broker.runtime.files import atomic_writer, fsync_folder, fsync_folder_recursively, write_and_fsync
 from triplewire.broker.runtime.privacy import find_umask_like
 
+from .commit_lock import wait_for_commit
 from .inspection import verify_data_directory, verify_segment
 from .journal import compute_snapshot_interval
 from .point_in_time import PointInTime, find_clock_anomaly
 from .receipts import RECEIPT_CHECKPOINT_FILE_NAME, read_checkpoint_sequence_number
+from .record import RECORD_HEADER
 from .recovery import INCOMPLETE_BACKUP_FILE_NAME, check_is_not_incomplete_backup, choose_base_snapshot, rebuild_dataset
-from .segment import SEGMENTS_FOLDER, list_segment_start_sequences, segment_path
+from .segment import SEGMENTS_FOLDER, SegmentReader, list_segment_start_sequences, segment_path
 from .snapshot import MANIFEST_NAME, SNAPSHOTS_FOLDER, Snapshot, list_snapshot_sequence_numbers, snapshot_path
 
 _MAX_COPY_ATTEMPTS = 5
@@ -61,7 +64,7 @@ def back_up(directory: Path, out: Path, side_files: SideFileCopier | None = None
     """Copy the newest intact snapshot, the recent records and the idempotency keys to the new data directory `out`.
 
     The broker can keep running, because snapshots never change and segments only grow. If the broker deletes a file
-    during the copy, the copy starts again. The copy is verified before this function returns.
+    during the copy, the copy starts again. It ends at a committed record, and is verified before this function returns.
 
     Raises:
         StoreError: `out` is not empty or cannot be written, or there is nothing to copy.
@@ -202,6 +205,29 @@ def _attempt_copy(
         raise _SourceChanged  # the first request with a key has arrived
     if min(segment_sizes, default=0) > max([first_sequence, *oldest_segment]):
         raise _SourceChanged  # retention has deleted a segment that the copy needs
+    if segment_sizes:
+        _drop_uncommitted_record(directory, out, max(segment_sizes))
+
+
+def _drop_uncommitted_record(directory: Path, out: Path, last_segment: int) -> None:
+    """Cut off the last record of the copy, unless the broker has committed it."""
+    path = segment_path(out, last_segment)
+    last_frame = None
+    with contextlib.closing(SegmentReader(path)) as reader:
+        start = end = reader.offset
+        for frame in reader.iter_record_frames():
+            last_frame, start, end = frame, end, reader.offset
+    if last_frame is None:
+        return
+    if wait_for_commit(directory, last_frame.sequence_number):
+        with segment_path(directory, last_segment).open("rb") as source:
+            source.seek(start)
+            header = source.read(RECORD_HEADER.size)  # It has the record's time and checksum.
+        with path.open("rb") as copy:
+            copy.seek(start)
+            if copy.read(RECORD_HEADER.size) == header:
+                return
+    os.truncate(path, start)
 
 
 def _copy_newest_snapshot(directory: Path, out: Path) -> int:

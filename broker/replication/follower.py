@@ -20,7 +20,7 @@ import tempfile
 import time
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import httpx
@@ -68,13 +68,31 @@ class ReplicationState:
     last_received_at: float = 0.0
     snapshot_count: int = 0
     connection_count: int = 0
+    caught_up_at_ms: int = field(default_factory=lambda: int(time.time() * 1000))  # when nothing was known to wait
+    _received_records: deque[tuple[int, int]] = field(default_factory=deque)  # their sequence numbers and times
+
+    def note_received(self, sequence: int, time_ms: int) -> None:
+        """Remember the time of a record that waits to be applied."""
+        records = self._received_records
+        while records and records[0][0] <= self.applied_sequence_number:
+            records.popleft()
+        if records and records[-1][0] >= sequence:  # The earlier attempt has failed.
+            records.clear()
+        records.append((sequence, time_ms))
+
+    def _find_time_of_next_record_ms(self) -> int:
+        """Return the time of the oldest record that is not applied, or a bound if it has not arrived yet."""
+        for sequence, time_ms in self._received_records:
+            if sequence == self.applied_sequence_number + 1:
+                return time_ms
+        return max(self.last_applied_record_time_ms, self.caught_up_at_ms)
 
     @property
     def lag_s(self) -> float:
-        """Replication lag in seconds: 0 if all announced records are applied and the leader was heard from recently."""
+        """The age of the oldest record that is not applied, plus the time for which the leader has been silent."""
         silence_s = time.monotonic() - self.last_received_at
         behind_ms = (
-            self.leader_time_ms - self.last_applied_record_time_ms
+            self.leader_time_ms - self._find_time_of_next_record_ms()
             if self.applied_sequence_number < self.leader_sequence_number
             else 0
         )
@@ -343,6 +361,7 @@ class Follower:
                         self.replication_state.leader_sequence_number, message.sequence_number
                     )
                     self.replication_state.leader_time_ms = max(self.replication_state.leader_time_ms, message.time_ms)
+                    self.replication_state.note_received(message.sequence_number, message.time_ms)
                     self.copy_keeper.mark(message.sequence_number, self._leader_journal_epoch_id)
                     pending.append((message, scheduler.enqueue_replicated_delta(change)))
                     if len(pending) > self._config.waiting:

@@ -133,6 +133,7 @@ class LocalCopy:
                 position = position.advance(message.offset, message.key, message.value or b"", sequence)
                 future = None
                 if record is not None:
+                    self.progress.note_received(sequence, record.time_ms)
                     self.keeper.mark(sequence, position.witness)
                     future = self._enqueue(
                         JournalReplayRequest(

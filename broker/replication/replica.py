@@ -512,6 +512,8 @@ class KafkaReplica:
         state.last_received_at = time.monotonic()
         self.last_error = self._transition_error
         state.leader_time_ms = int(time.time() * 1000)
+        if not is_behind:
+            state.caught_up_at_ms = state.leader_time_ms
         state.leader_sequence_number = state.applied_sequence_number + is_behind
 
     async def republish(self, *, force: bool) -> int:

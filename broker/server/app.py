@@ -16,6 +16,7 @@ from typing import TypeAlias
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.opening import describe_missing_journal
 from triplewire.broker.errors import ConfigError, StoreError
+from triplewire.broker.journal.commit_lock import RELEASE_INTERVAL_S, CommitLock
 from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.runtime.clock import seconds_since_boot
 from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock
@@ -23,6 +24,7 @@ from triplewire.broker.runtime.file_guard import FileGuard
 from triplewire.broker.runtime.sqlite import is_database_damage
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.runtime.threads import check_room_for_threads
+from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import Store
 from triplewire.gates.tls import ServerCertificate
 
@@ -121,7 +123,8 @@ async def serve_broker(
         broker.running_order.block_updates()
         supervisor, reloader = broker.supervisor, broker.reloader
         async with (
-            _run_dataset(broker, settings, deletion_clock, repair=repair),  # first, so that no port opens too early
+            _show_commits_to_backups(supervisor, store),
+            _run_dataset(broker, settings, deletion_clock, repair=repair),  # before any port opens
             disk_monitor.running(supervisor),
             open_gates(broker, tls) as addresses,
         ):
@@ -167,6 +170,23 @@ async def _run_dataset(
             await broker.applier.start(settings)
             async with replication.running(broker.supervisor), saving_clock:
                 yield
+
+
+@contextlib.asynccontextmanager
+async def _show_commits_to_backups(supervisor: Supervisor, store: Store) -> AsyncIterator[None]:
+    """Keep backups from taking a record that may still be refused, while the block runs."""
+    storage = store.dataset.persistent_storage if isinstance(store, EmbeddedStore) else None
+    if storage is None:
+        yield
+        return
+
+    async def release() -> None:
+        lock.release_up_to(storage.journal.committed_sequence_number)
+
+    with contextlib.closing(CommitLock(storage.directory)) as lock:
+        await release()
+        async with supervisor.repeating("showing commits to backups", RELEASE_INTERVAL_S, release):
+            yield
 
 
 @contextlib.asynccontextmanager
