@@ -39,10 +39,9 @@ _GROUPING_BYTES_PER_QUAD, _GROUPING_BYTES_PER_QUAD_OF_SMALL_GRAPH = 12, 200
 _MAX_QUADS_OF_SMALL_GRAPH = 300
 # A lighter write is not checked, because it is one transaction, and a failed one wastes little space.
 MAX_WEIGHT_WITHOUT_DISK_CHECK = 1000
-# The peak in RocksDB's log and new tables together, for a quad of the default graph and for one of a named graph, which
-# has six indexes instead of three. tests/broker/dataset/test_write_costs.py compares these with real files.
-_DISK_BYTES_PER_INSERTION = 450, 1000
-_DISK_BYTES_PER_DELETION = 300, 650
+# The peak in RocksDB's log and new tables together, for inserting or deleting a quad of the default graph, and one of
+# a named graph, which has six indexes instead of three. A test compares these with real files.
+_DISK_BYTES_PER_QUAD = 450, 1000
 _DISK_COPIES_OF_INSERTED_TEXT = 3  # in the log, a table and the journal, if it cannot be compressed
 
 
@@ -80,11 +79,11 @@ def estimate_disk_bytes(delta: QuadDelta) -> int:
     """Return the free space that an on-disk store needs to write and flush a delta."""
     needed_bytes = measure_text(delta.inserted) * _DISK_COPIES_OF_INSERTED_TEXT
     for graph, count in count_by_graph(delta.inserted).items():
-        needed_bytes += count * _DISK_BYTES_PER_INSERTION[not isinstance(graph, DefaultGraph)]
+        needed_bytes += count * _DISK_BYTES_PER_QUAD[not isinstance(graph, DefaultGraph)]
     for graph, count in count_by_graph(delta.deleted).items():
         is_named = not isinstance(graph, DefaultGraph)
         if is_named or graph not in delta.emptied_graphs:  # RocksDB clears the default graph at once
-            needed_bytes += count * _DISK_BYTES_PER_DELETION[is_named]
+            needed_bytes += count * _DISK_BYTES_PER_QUAD[is_named]
     return needed_bytes
 
 
@@ -92,8 +91,8 @@ def estimate_disk_bytes_of_record(record: JournalRecord) -> int:
     """Return at least `estimate_disk_bytes` for the delta of a record, without parsing it."""
     return (
         len(record.inserted_nquads) * _DISK_COPIES_OF_INSERTED_TEXT
-        + count_lines(record.inserted_nquads) * _DISK_BYTES_PER_INSERTION[bool(record.created_or_written_graphs)]
-        + count_lines(record.deleted_nquads) * max(_DISK_BYTES_PER_DELETION)
+        + count_lines(record.inserted_nquads) * _DISK_BYTES_PER_QUAD[bool(record.created_or_written_graphs)]
+        + count_lines(record.deleted_nquads) * max(_DISK_BYTES_PER_QUAD)
     )
 
 
