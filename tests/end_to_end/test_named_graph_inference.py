@@ -14,7 +14,9 @@ pytestmark = pytest.mark.slow
 
 DATA = """INSERT DATA { <urn:C> rdfs:subClassOf <urn:D>
     GRAPH <urn:g:open> { <urn:open> a <urn:C> } GRAPH <urn:g:secret> { <urn:secret> a <urn:C> } }"""
-GRAPHS = "SELECT ?g { GRAPH ?g { ?s a <urn:D> } } ORDER BY ?g"
+SOURCES = ["urn:g:open", "urn:g:secret"]
+DATASET = " ".join(f"FROM NAMED <{graph}> FROM NAMED <urn:triplewire:inferred:{graph}>" for graph in SOURCES)
+GRAPHS = f"SELECT ?g {DATASET} {{ GRAPH ?g {{ ?s a <urn:D> }} }} ORDER BY ?g"
 READABLE = ["urn:g:open", "urn:triplewire:inferred:urn:g:open"]
 LISTED = '["urn:g:open", "urn:triplewire:inferred:urn:g:secret"]'
 PERMISSIONS = f"""

@@ -30,10 +30,12 @@ def rows(broker, text):
 
 
 def dataset(broker):
-    """Return a broker's whole dataset, with blank node labels preserved."""
+    """Return a broker's dataset with the default graph's inferred triples marked, and blank node labels preserved."""
+    inferred = "GRAPH <urn:triplewire:inferred> { ?s ?p ?o } BIND(<urn:triplewire:inferred> AS ?g)"
+    patterns = "{ ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } UNION { GRAPH ?g {} }"
     response = httpx.post(
         f"{broker.http}/query",
-        data={"query": "SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } UNION { GRAPH ?g {} } }"},
+        data={"query": f"SELECT * {{ {patterns} UNION {{ {inferred} }} }}"},
         headers={"Accept": "text/tab-separated-values"},
         timeout=30,
     )

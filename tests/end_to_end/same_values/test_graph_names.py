@@ -81,7 +81,8 @@ def test_graphs_of_inference_and_validation(tmp_path, section, setting, text, ki
         store = open_store(build_config(**{section: {setting: [str(file)], "graphs": [name]}}))
         try:
             store.apply_update(Update(INSERT_GRAPHS))
-            names = {row[0].value for row in store.evaluate(Query("SELECT ?g { GRAPH ?g { ?s ?p ?o } }")).rows}
+            query = Query("SELECT ?g { GRAPH ?g { ?s ?p ?o } }", sees_inferred_graphs=True)
+            names = {row[0].value for row in store.evaluate(query).rows}
         finally:
             store.close()
         return {iri for iri in GRAPHS if f"urn:triplewire:{kind}:{iri}" in names}
