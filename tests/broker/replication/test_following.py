@@ -238,9 +238,11 @@ def test_journal_request_with_an_invalid_or_unknown_position_gets_400_or_410(pai
         assert response.json()["error_description"]
 
 
-def test_broker_refuses_to_start_with_both_the_follow_and_data_options(tmp_path):
-    with pytest.raises(RuntimeError, match=r"follow\.url excludes"):
-        RunningBroker.start("--follow", "http://127.0.0.1:9", "--data", str(tmp_path), memory=False)
+def test_follower_with_a_data_directory_refuses_the_memory_engine(tmp_path):
+    with pytest.raises(RuntimeError, match=r"store\.engine"):
+        RunningBroker.start(
+            "--follow", "http://127.0.0.1:9", "--data", str(tmp_path), "--set=store.engine=memory", memory=False
+        )
     assert not list(Path(tmp_path).iterdir())
 
 
