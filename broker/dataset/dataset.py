@@ -281,7 +281,7 @@ class Dataset:
         """Call `write` to apply a delta, and pass the delta to the digests, a running compaction and the listeners."""
         holder = self._store_holder
         holder.check_memory(delta)
-        if self.is_on_disk and delta.weigh() > MAX_WEIGHT_WITHOUT_DISK_CHECK:
+        if self.deleted_quad_tracker.is_on_disk and delta.weigh() > MAX_WEIGHT_WITHOUT_DISK_CHECK:
             self._prepare_disk_for(delta)
         for listener in self.pre_write_listeners.copy():
             listener(delta)

@@ -172,6 +172,7 @@ class StoreCopier:
     def _try_back_up(self, folder: Path) -> bool:
         store = self._require_intact_store()
         try:
+            store.flush()  # fails for a read-only store, whose backup would silently lack the writes in its log
             folder.parent.mkdir(exist_ok=True)
             store.backup(str(folder))
         except (OSError, RuntimeError):  # out of disk space or file descriptors, or a store that is read-only

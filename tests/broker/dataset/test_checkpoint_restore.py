@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
+import threading
 
 import pytest
-from pyoxigraph import Literal, NamedNode, Quad
+from pyoxigraph import Literal, NamedNode, Quad, Store
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset import batch_writer, opening, write_costs
@@ -13,7 +14,7 @@ from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers.disk_reader import open_store_or_checkpoint
-from triplewire.broker.readers.store_copies import get_checkpoint_path
+from triplewire.broker.readers.store_copies import StoreCopier, get_checkpoint_path
 
 
 def make_quads(numbers):
@@ -67,6 +68,15 @@ def test_checkpoint_serves_until_the_last_reader_of_the_failed_store_has_ended(t
         assert frozenset(dataset.store) == NEW
         assert not get_checkpoint_path(tmp_path / "store").exists()
         assert not dataset.health_problems()
+
+
+def test_reader_gets_no_copy_that_lacks_the_log_of_a_read_only_store(tmp_path):
+    Store(str(tmp_path / "store")).extend(OLD)
+    store = Store.read_only(str(tmp_path / "store"))
+    copier = StoreCopier(tmp_path / "store", threading.Lock(), lambda: store)
+    folder = copier.make_copy_path()
+    with copier.copy(folder, None) as has_copy:
+        assert frozenset(Store(str(folder)) if has_copy else open_store_or_checkpoint(tmp_path / "store")) == OLD
 
 
 def test_start_restores_a_kept_checkpoint_instead_of_rebuilding(tmp_path, fail_halfway, monkeypatch):
