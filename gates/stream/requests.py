@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 from urllib.parse import parse_qsl, unquote
@@ -20,7 +20,6 @@ from triplewire.broker.wire.positions import POSITION_PREFIX
 from triplewire.gates.bearer import parse_bearer_token
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.request import ClientDisconnected
-from triplewire.gates.stream.filters.filters import FILTER_PARAMETER_NAMES
 from triplewire.gates.stream.formats import LDJSON_FORMAT, SSE_FORMAT, ZTREAMY_WIRE_FORMAT, StreamFormat
 
 READ_METHODS = ("GET", "HEAD", "OPTIONS")
@@ -117,11 +116,11 @@ class StreamRequest:
             raise MalformedRequest(f"the URL has more than {_MAX_QUERY_PARAMETERS} parameters") from error
         return tuple(pairs)
 
-    def check_parameters(self) -> None:
+    def check_parameters(self, filter_names: Iterable[str]) -> None:
         """Raise `MalformedRequest` for an unknown parameter or an empty filter, which would select other events."""
         if not self.query:
             return
-        names = () if self.method == "POST" else (*FILTER_PARAMETER_NAMES, *_NON_FILTER_QUERY_PARAMETERS)
+        names = () if self.method == "POST" else (*filter_names, *_NON_FILTER_QUERY_PARAMETERS)
         UrlParameters(self.query_parameters()).refuse_unknown(*names)
         for name, value in self.filter_parameters():
             if not value:

@@ -33,6 +33,7 @@ from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import LocalQuotaAccounts, QuotaAccounts, StreamQuotaReservation
 from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.filters.filters import FILTER_PARAMETER_NAMES
 from triplewire.gates.stream.filters.views import FilteredFeed
 from triplewire.gates.stream.requests import (
     ALLOWED_METHODS_BY_ENDPOINT,
@@ -275,7 +276,7 @@ class StreamServer:
         if request.method not in allowed_methods:
             raise MethodNotAllowed(f"{request.method} is not allowed for this path", allowed_methods=allowed_methods)
         access = await self._authenticate(request)
-        request.check_parameters()
+        request.check_parameters(FILTER_PARAMETER_NAMES)
         if target.endpoint in _READ_ENDPOINTS:
             return await self._handle_stream_read_request(connection, request, access)
         feed = self._feed_for_publishing(access, target)
