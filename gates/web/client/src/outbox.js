@@ -11,7 +11,14 @@
 // Keys belong to a user. An update is therefore always sent as the user who made it, also after a logout.
 
 import { InterruptibleDelay, computeRetryDelay } from "./backoff.js";
-import { BrokerError, ConnectionLost, ConnectionSilent, callApplication, isTemporary, isUpdateTooSlow } from "./errors.js";
+import {
+  BrokerError,
+  ConnectionLost,
+  ConnectionSilent,
+  callApplication,
+  isTemporary,
+  isUpdateTooSlow,
+} from "./errors.js";
 import { identifyUser } from "./login.js";
 
 const REFUSAL_CODES = new Set(["overloaded", "not_the_writer", "journal_damaged"]);
