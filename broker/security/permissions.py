@@ -113,7 +113,7 @@ class Permissions:
     """The operations (scopes), graphs and streams that the permissions file allows each client.
 
     Attributes:
-        updates_write_own_graphs: Whether a named update writes to its caller's own graph.
+        has_own_graphs: Whether the dataset has had a user's own graph, or a named update could write one.
     """
 
     def __init__(
@@ -132,7 +132,7 @@ class Permissions:
             ConfigError: The file is unreadable or invalid. The message names the offending key.
         """
         self.provider_kind = provider_kind
-        self.updates_write_own_graphs = False
+        self.has_own_graphs = False
         self._path = path
         self._source_graphs = source_graphs or {}
         self._prefixes = prefixes
@@ -214,7 +214,7 @@ class Permissions:
         """Return what an invited person may do. Neither the person's name nor `[default]` affects that."""
         if (group := self._parsed_permissions.permissions_by_group.get(role.data_role.value)) is not None:
             _, rights = group
-        elif self.updates_write_own_graphs or self.grants_own_graphs():
+        elif self.has_own_graphs or self.grants_own_graphs():
             rights = _ROLE_RIGHTS_BESIDE_OWN_GRAPHS
         else:
             rights = ALL_RIGHTS

@@ -213,10 +213,10 @@ class TokenAuthority:
         self._permissions.set_source_graphs(source_graphs)
         self.notify_permissions_changed()
 
-    def set_updates_write_own_graphs(self, is_written: bool, /) -> None:
-        """Say whether a named update writes to its caller's own graph, which limits the roles without a group."""
-        if is_written != self._permissions.updates_write_own_graphs:
-            self._permissions.updates_write_own_graphs = is_written
+    def protect_own_graphs(self) -> None:
+        """Keep the roles without a group out of users' own graphs from now on."""
+        if not self._permissions.has_own_graphs:
+            self._permissions.has_own_graphs = True
             self.notify_permissions_changed()
 
     def _recompute_cached_access(self, key: bytes, entry: _CachedToken) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -10,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.dataset_id import ensure_dataset_id
+from triplewire.broker.errors import ConfigError
 from triplewire.broker.model.dataset_facts import DatasetFacts
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -20,6 +22,7 @@ from triplewire.gates.web.monitor import OperationsMonitor
 
 from .access.access_control import AccessControl
 from .access.credentials import ReloadableCredentials
+from .access.own_graph_watch import watch_for_own_graphs
 from .catch_up import CatchUp
 from .engine import Engine
 from .gate_wrappers import GateWrappers
@@ -34,6 +37,8 @@ from .streams.broker_streams import BrokerEventStreams
 
 if TYPE_CHECKING:
     from triplewire.broker.remote_store.store import EndpointStore
+
+log = logging.getLogger("triplewire.broker.security")
 
 
 @contextlib.contextmanager
@@ -79,7 +84,9 @@ class Broker:
         source: SettingsSource | None = None,
     ) -> None:
         self.access_control = access_control
-        self.credentials = ReloadableCredentials(tls, access_control.reload_permissions)
+        self.credentials = ReloadableCredentials(tls, self._reload_permissions)
+        if config.security.enabled and isinstance(store, EmbeddedStore):
+            watch_for_own_graphs(store.dataset, access_control.protect_own_graphs)
         self.quotas = Quotas(config.limits)
         self.origin_policy = create_origin_policy(config)
         self.supervisor = Supervisor()
@@ -121,6 +128,17 @@ class Broker:
     def config(self) -> Config:
         """The settings in force."""
         return self.applier.settings.config
+
+    def _reload_permissions(self) -> bool:
+        """Reload the permissions, unless an alarm rule that is running would then reveal private data."""
+        from .settings.private_data import check_running_alarm_rules
+
+        try:
+            check_running_alarm_rules(self.config, self.applier.settings.sections)
+        except ConfigError as error:
+            log.error("the previous permissions stay in force until this rule changes: %s", error)  # noqa: TRY400 - no bug
+            return False
+        return self.access_control.reload_permissions()
 
     async def close(self) -> None:
         """Finish the accepted requests, and reject new ones. This follows the end of `running_order.running`."""

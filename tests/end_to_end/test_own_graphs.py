@@ -149,20 +149,45 @@ def test_invited_people_have_their_own_graphs_within_their_roles(broker):
     [
         pytest.param('[groups.staff]\nread = ["self"]', "", True, id="granted"),
         pytest.param("", NOTE_UPDATE, True, id="named update"),
-        pytest.param("", "", False, id="unused"),
+        pytest.param("", "", False, id="only data"),
     ],
 )
 def test_role_without_a_group_has_no_other_users_graph(tmp_path, permissions, settings, is_limited):
     own = "urn:triplewire:user:person:eve"
+    query = "SELECT ?o { { ?s <urn:p> ?o } UNION { GRAPH ?g { ?s <urn:p> ?o } } }"
     (tmp_path / "broker.toml").write_text(settings)
     with SecuredBroker(tmp_path, permissions=PERMISSIONS + permissions, config=tmp_path / "broker.toml") as broker:
-        quads = f"<urn:s> <urn:p> 1 GRAPH <{ANN}> {{ <urn:s> <urn:p> 2 }} GRAPH <{own}> {{ <urn:s> <urn:p> 3 }}"
+        broker.update("INSERT DATA { <urn:s> <urn:p> 1 GRAPH <urn:g> { <urn:s> <urn:p> 4 } }").raise_for_status()
+        viewer = broker.invited_headers("vi")
+        assert select(broker, viewer, query) == (["1"] if is_limited else ["1", "4"])
+        quads = f"GRAPH <{ANN}> {{ <urn:s> <urn:p> 2 }} GRAPH <{own}> {{ <urn:s> <urn:p> 3 }}"
         broker.update(f"INSERT DATA {{ {quads} }}").raise_for_status()
-        query = "SELECT ?o { { ?s <urn:p> ?o } UNION { GRAPH ?g { ?s <urn:p> ?o } } }"
+        assert select(broker, viewer, query) == ["1"]
         for role in ("viewer", "editor", "admin"):
             headers = broker.invited_headers("eve", role)
-            assert select(broker, headers, query) == (["1", "3"] if is_limited else ["1", "2", "3"])
-        assert broker.update(f"CLEAR GRAPH <{ANN}>", headers).status_code == (403 if is_limited else 200)
+            assert select(broker, headers, query) == ["1", "3"]
+        assert broker.update(f"CLEAR GRAPH <{ANN}>", headers).status_code == 403
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_permissions_that_would_make_an_alarm_rule_reveal_data_wait_for_its_graph(tmp_path):
+    rule = '[alarms.a]\nquery = "SELECT * { GRAPH ?g { ?s <urn:p> ?v } }"\nkey = "s"\nwhen = "?v > 1"\n'
+    settings = tmp_path / "broker.toml"
+    settings.write_text(rule)
+    permissions = '[clients.ann]\nscopes = ["query"]\nread = ["*"]\n'
+    with SecuredBroker(tmp_path, permissions=permissions, config=settings) as broker:
+        ann = broker.headers("ann")
+
+        def reload():
+            result = broker.http.post("/reload", headers=broker.owner_headers()).json()["result"]
+            return result, select(broker, ann, "SELECT ?g { GRAPH ?g { ?s ?p ?o } }")
+
+        broker.update("INSERT DATA { GRAPH <urn:g> { <urn:s> <urn:p> 0 } }", broker.owner_headers()).raise_for_status()
+        (tmp_path / "permissions.toml").write_text(permissions.replace("*", "default"))
+        assert reload() == ("refused", ["urn:g"])
+        settings.write_text(rule + 'graph = "<urn:private>"\n')
+        assert reload() == ("applied", [])
 
 
 def test_own_graph_gets_inference_and_validation(broker):

@@ -30,7 +30,7 @@ class AccessControl:
         reload_permissions: Reloads the permissions file, and returns whether that succeeded.
         set_source_graphs: Names the graphs whose derived graphs their readers may read too.
         set_prefixes: Replaces the prefixes with which `reload_permissions` reads the names of graphs.
-        set_updates_write_own_graphs: Says whether a named update writes to its caller's own graph.
+        protect_own_graphs: Keeps roles without a group out of users' own graphs from now on.
         cluster_security: What the broker shares with the other brokers on Kafka, if it has a cluster key.
         authorization_server: Issues tokens, unless only an identity provider does.
         session_path: The URL path below which the web interface starts sessions, or "" if it cannot.
@@ -44,7 +44,7 @@ class AccessControl:
     reload_permissions: Callable[[], bool] = lambda: True
     set_source_graphs: Callable[[SourceSelections], None] = lambda _: None
     set_prefixes: Callable[[Mapping[str, str]], None] = lambda _: None
-    set_updates_write_own_graphs: Callable[[bool], None] = lambda _: None
+    protect_own_graphs: Callable[[], None] = lambda: None
     cluster_security: ClusterSecurity | None = None
     authorization_server: AuthorizationServer | None = None
     session_path: str = ""

@@ -114,7 +114,7 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
         reload_permissions=authority.reload_permissions,
         set_source_graphs=authority.set_source_graphs,
         set_prefixes=permissions.set_prefixes,
-        set_updates_write_own_graphs=authority.set_updates_write_own_graphs,
+        protect_own_graphs=authority.protect_own_graphs,
     )
     if cluster is not None:
         cluster.entries.on_revocation = authority.notify_permissions_changed

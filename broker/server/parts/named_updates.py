@@ -75,5 +75,6 @@ class _UpdatesChange(Change):
         self._access_control = access_control
 
     def adopt(self) -> None:
-        self._access_control.set_updates_write_own_graphs(writes_own_graphs(self._updates))
+        if writes_own_graphs(self._updates):
+            self._access_control.protect_own_graphs()
         self._registry.by_name = self._updates

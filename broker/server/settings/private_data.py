@@ -31,6 +31,8 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.update.operations import ModifyOperation, parse_operations
 from triplewire.broker.update.templates import TemplateVariable
 
+from .login_checks import check_permissions
+
 
 class _Flow(NamedTuple):
     """The graphs that a section reads, and one into which it inserts. The target is None if a variable names it."""
@@ -64,7 +66,7 @@ def check_spreading_data(
 
     `sections` has the result of each part's `check`, and must be free of errors.
     """
-    permissions.updates_write_own_graphs = writes_own_graphs(sections[NamedUpdatesPart])
+    permissions.has_own_graphs = writes_own_graphs(sections[NamedUpdatesPart])
     readers = permissions.list_readers(has_provider=bool(config.security.provider))
     if all(rights.readable_graphs is None for rights in readers.values()):
         return
@@ -77,6 +79,14 @@ def check_spreading_data(
             problems.warnings.append(f"{flow.section} {description}")
         else:
             problems.add(InvalidSetting(flow.section, description))
+
+
+def check_running_alarm_rules(config: Config, sections: Mapping[type[Part[Any]], Any]) -> None:
+    """Raise `ConfigError` if the permissions file, as it is now, refuses an alarm rule of the settings in force."""
+    if config.alarms and sections and (permissions := check_permissions(config, ProblemCollector())):
+        problems = ProblemCollector()
+        check_spreading_data(config, sections, permissions, problems)
+        problems.raise_if_any()
 
 
 def check_alarm_graphs_for_grants(config: Config, sections: Mapping[type[Part[Any]], Any]) -> None:
