@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import atexit
+import logging
+import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from os import PathLike
 from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
 
+from triplewire.broker.errors import ClientError
 from triplewire.broker.model import QuadCounts
 from triplewire.clients.changes import Change
 from triplewire.clients.history_editor import HistoryEditor
@@ -23,6 +27,9 @@ from .live_queries import LiveBlock
 
 # These callbacks may block and may use the connection, so they must not run on the event loop.
 _CALLBACK_OPTION_NAMES = {"on_disconnect", "on_reconnect", "on_refused"}
+
+logger = logging.getLogger("triplewire.clients")
+_connections_without_outbox_file: weakref.WeakSet[AsyncConnection] = weakref.WeakSet()
 
 
 class Connection(Closing):
@@ -46,6 +53,8 @@ class Connection(Closing):
         for name in async_options.keys() & _CALLBACK_OPTION_NAMES:
             async_options[name] = _wrap_to_run_on_thread(async_options[name])
         self._async_connection = AsyncConnection(broker, **async_options)
+        if "outbox" not in async_options:
+            _connections_without_outbox_file.add(self._async_connection)
 
     @property
     def profile(self) -> Profile:
@@ -256,11 +265,23 @@ class Connection(Closing):
         Raises:
             UpdateUnconfirmed: The outbox has no file, and updates from `send` are left in it.
         """
+        _connections_without_outbox_file.discard(self._async_connection)
         SHARED_EVENT_LOOP_THREAD.run(self._async_connection.close())
 
     def __enter__(self) -> Self:
         SHARED_EVENT_LOOP_THREAD.run(self._async_connection.__aenter__())
         return self
+
+
+@atexit.register
+def _send_queued_updates() -> None:
+    """Close the connections that the program has left open with queued updates, which would be lost otherwise."""
+    for connection in list(_connections_without_outbox_file):
+        if not connection.is_inherited and connection.unsaved_count:
+            try:
+                SHARED_EVENT_LOOP_THREAD.run(connection.close())
+            except ClientError as error:
+                logger.error("%s", error)  # noqa: TRY400 - the message says it all
 
 
 async def _enqueue_update(connection: AsyncConnection, update: str, values: Mapping[str, object]) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import random
+import subprocess
+import sys
 import threading
 import time
 from contextlib import suppress
@@ -111,6 +113,22 @@ async def test_closing_does_not_repeat_an_error_that_the_caller_has_got(fake):
         update.cancel()
         await asyncio.wait([update])
         assert app.unsaved_count == 1
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_program_that_does_not_close_its_connection_still_sends_its_updates():
+    script = (
+        "import sys; from triplewire.clients import Connection; app = Connection(sys.argv[1])\n"
+        "for number in range(500): app.send(f'INSERT DATA {{ <urn:s> <urn:p> {number} }}')"
+    )
+    broker = RunningBroker.start()
+    try:
+        subprocess.run([sys.executable, "-P", "-c", script, broker.http], check=True, timeout=100)
+        with connect(broker.http) as app:
+            assert len(app.query("SELECT * { ?s ?p ?o }")) == 500
+    finally:
+        broker.stop()
 
 
 def test_unsent_updates_stay_in_file_for_next_run(tmp_path):
