@@ -32,7 +32,6 @@ pytestmark = pytest.mark.slow
 def tour_empty_views(page, _broker):
     expect(page.locator(".welcome")).to_be_visible()
     yield "welcome"
-    click_button(page, "Dismiss this warning")
     for title in ("Query", "Dashboards", "JSAP"):
         select_tab(page, title)
         yield f"{title.lower()}-empty"

@@ -99,9 +99,10 @@ def test_js_client_in_node_has_the_same_rows_as_the_python_client_after_broker_r
 def test_js_client_in_a_browser_has_the_same_rows_as_the_python_client_after_broker_restarts(
     browser, persistent_broker
 ):
-    """The page has another origin, and imports the module from the broker."""
+    """The page has another local origin, and imports the module from the broker."""
     broker, port, broker_arguments = persistent_broker
     page = browser.new_page()
+    page.goto(f"http://localhost:{port}/health")
     page.evaluate(
         f"""async ([URL, QUERY]) => {{
           const {{ Triplewire }} = await import(URL + "/triplewire.js");
@@ -133,6 +134,7 @@ def test_subscribe_is_retried_when_the_broker_is_busy(browser, broker):
         route.on_message(on_message)
 
     page.route_web_socket("**/subscribe", intercept)
+    page.goto(f"{broker.http}/health")
     numbers = page.evaluate(
         """async URL => {
           const { Triplewire } = await import(URL + "/triplewire.js");

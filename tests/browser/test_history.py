@@ -499,7 +499,6 @@ def test_history_views_are_accessible_and_fit_the_window(browser, broker, axe, p
             containers = page.locator("html, main > section, dialog")
             assert containers.evaluate_all("all => all.every(node => node.scrollWidth <= node.clientWidth)"), name
 
-        click_button(page, "Dismiss this warning")
         expect_chart(open_history(page, "roof", "readings"), "°C")
         audit("sensor")
         import_tiles(

@@ -37,7 +37,7 @@ ONE_GRAPH = {
     "ex:site": {f"{EX}site"},
     "ex:old": {f"{EX}old"},
     "<ex:old>": {"ex:old"},
-    "other:site": {"other:site"},
+    "<other:site>": {"other:site"},
 }
 
 NOON = datetime(2026, 7, 1, 12, tzinfo=UTC)

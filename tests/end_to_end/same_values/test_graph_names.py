@@ -37,9 +37,10 @@ from triplewire.broker.wire.items import Item, encode_event
 pytestmark = pytest.mark.timeout(600)
 
 BOTH_GRAPHS = ONE_GRAPH | {"ex:old": {f"{EX}old", "ex:old"}}
-EXISTING_GRAPH = ONE_GRAPH | {"ex:old": {"ex:old"}}
+UNDECLARED_IRI = {"other:site": {"other:site"}}
+EXISTING_GRAPH = ONE_GRAPH | UNDECLARED_IRI | {"ex:old": {"ex:old"}}
 DECLARED_ONLY = ONE_GRAPH | {"other:site": REFUSED}
-IRI_ONLY = EXISTING_GRAPH | {f"<{EX}site>": REFUSED, "<ex:old>": REFUSED, "ex:site": set()}
+IRI_ONLY = EXISTING_GRAPH | {f"<{EX}site>": REFUSED, "<ex:old>": REFUSED, "<other:site>": REFUSED, "ex:site": set()}
 
 
 def find_read_graphs(text):
@@ -78,7 +79,8 @@ def test_graphs_of_inference_and_validation(tmp_path, section, setting, text, ki
     file.write_text(text)
 
     def derive(name):
-        store = open_store(build_config(**{section: {setting: [str(file)], "graphs": [name]}}))
+        config = build_config(**{section: {setting: [str(file)], "graphs": [name]}})
+        store = open_store(check_settings(config).config)
         try:
             store.apply_update(Update(INSERT_GRAPHS))
             query = Query("SELECT ?g { GRAPH ?g { ?s ?p ?o } }", sees_inferred_graphs=True)
@@ -87,7 +89,7 @@ def test_graphs_of_inference_and_validation(tmp_path, section, setting, text, ki
             store.close()
         return {iri for iri in GRAPHS if f"urn:triplewire:{kind}:{iri}" in names}
 
-    assert_meanings(derive, BOTH_GRAPHS)
+    assert_meanings(derive, BOTH_GRAPHS | {"other:site": REFUSED})
 
 
 def test_graphs_of_retention():
@@ -115,7 +117,7 @@ def test_graphs_of_permissions(tmp_path, key):
         _, rights = Permissions(tmp_path / "permissions.toml", prefixes=PREFIXES).get_client_scopes_and_rights("a")
         return (rights.readable_graphs if key == "read" else rights.writable_graphs) & set(GRAPHS)
 
-    assert_meanings(list_granted, BOTH_GRAPHS)
+    assert_meanings(list_granted, BOTH_GRAPHS | UNDECLARED_IRI)
 
 
 @pytest.mark.slow
