@@ -160,7 +160,7 @@ def read_settings(
 def add_default_directory(config: Config) -> Config:
     """Return the settings with the default data directory, unless they name another place for the dataset."""
     store = config.store
-    if store.data or store.query_endpoint or (config.is_copy and store.engine != "disk"):
+    if store.data or store.query_endpoint or config.is_copy:
         return config
     return replace(config, store=replace(store, data=DEFAULT_DATA_DIRECTORY))
 

@@ -24,7 +24,7 @@ def find_default_directory(*, may_be_stopped: bool = False, choices: Iterable[st
     """Return the default data directory, or None if the running command should use its URL instead.
 
     The directory applies if a broker runs on it, unless `TRIPLEWIRE_URL` names another address. With `may_be_stopped`,
-    it also applies if a broker has run on it, and no other broker listens at the default URL. It never applies if
+    it also applies if it has a dataset, and no other broker listens at the default URL. It never applies if
     `--url` or one of the parameters `choices` is given.
     """
     context = click.get_current_context()
@@ -37,17 +37,36 @@ def find_default_directory(*, may_be_stopped: bool = False, choices: Iterable[st
     directory = Path(DEFAULT_DATA_DIRECTORY)
     if has_default_url and context.params.get("engine"):  # This option may create a stopped broker's directory.
         return directory
+    if owner := _find_running_broker(directory):
+        return directory if has_default_url or owner.is_at(url) else None
+    has_data = any(os.path.exists(directory / name) for name in ("lock", "journal"))  # noqa: PTH110 - as below
+    return directory if may_be_stopped and has_default_url and has_data and _confirm_stopped(url) else None
+
+
+def check_default_directory_is_meant(default_url: str) -> None:
+    """Raise `UsageError` if no broker runs on the default directory, but another one listens at `default_url`."""
+    if not _find_running_broker(Path(DEFAULT_DATA_DIRECTORY)) and not _confirm_stopped(default_url):
+        raise click.UsageError(
+            f"the broker at {default_url} does not use {DEFAULT_DATA_DIRECTORY}; give the directory with --data"
+        )
+
+
+def _find_running_broker(directory: Path) -> OwnerFile | None:
     # A folder that someone else has supplied can have an `owner.json` with any address, but not a lock that is held.
     if not os.path.exists(directory / "lock"):  # noqa: PTH110 - false without the right to look
         return None
     try:
-        owner = OwnerFile.find_running_broker(directory)
+        return OwnerFile.find_running_broker(directory)
     except ConfigError:
-        if not (may_be_stopped and has_default_url) or _is_listening(url):
-            return None
-        print(f"no broker is running, so this command uses the directory {directory}", file=sys.stderr)
-        return directory
-    return directory if has_default_url or owner.is_at(url) else None
+        return None
+
+
+def _confirm_stopped(url: str) -> bool:
+    """Return whether nothing listens at `url`, and in that case say that the command uses the default directory."""
+    if _is_listening(url):
+        return False
+    print(f"no broker is running, so this command uses the directory {DEFAULT_DATA_DIRECTORY}", file=sys.stderr)
+    return True
 
 
 def _is_listening(url: str) -> bool:

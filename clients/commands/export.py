@@ -64,7 +64,7 @@ _STANDARD_OUTPUT_NAMES = (Path("-"), Path("/dev/stdout"))
     "--config",
     "config_path",
     type=click.Path(exists=True, dir_okay=False, path_type=Path),
-    help="With --data: the settings of a stopped broker, for their prefixes.",
+    help="The settings of a stopped broker, for their prefixes.",
 )
 @click.option("--graph", metavar="IRI", help='Export only this graph, or "default" for the default graph.')
 @click.option(

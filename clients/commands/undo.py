@@ -45,7 +45,7 @@ _HISTORY_NOTES = {
 
 @click.command(
     cls=SectionedCommand,
-    epilog=format_examples("triplewire undo 42 --dry-run", "triplewire undo 42 --data data --on-conflict overwrite"),
+    epilog=format_examples("triplewire undo 42 --dry-run", "triplewire undo 42 --on-conflict overwrite"),
 )
 @click.argument("sequence", type=click.IntRange(min=1))
 @click.option(

@@ -16,7 +16,8 @@ from triplewire.broker.errors import ConfigError
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.runtime.owner_file import DEFAULT_DATA_DIRECTORY
 from triplewire.broker.values.times import parse_time_option
-from triplewire.clients.commands.common import format_count
+from triplewire.clients.commands.common import DEFAULT_BROKER_URL, format_count
+from triplewire.clients.commands.default_directory import check_default_directory_is_meant
 from triplewire.clients.commands.help import format_examples
 
 from .serve import config_option, config_override_option
@@ -85,7 +86,10 @@ def backup(out: Path, data: Path | None, config_path: Path | None, settings: tup
 
         report = back_up_topics(config, out)
     else:
-        report = back_up_directory(_get_data_directory(loaded), out, loaded.given_config, complete=True)
+        directory = _get_data_directory(loaded)
+        if data is None and config_path is None and directory == Path(DEFAULT_DATA_DIRECTORY) and directory.exists():
+            check_default_directory_is_meant(DEFAULT_BROKER_URL)
+        report = back_up_directory(directory, out, loaded.given_config, complete=True)
         report.failures.extend(describe_overlooked_keys(config))
     return print_backup_report(out, report, loaded, sys.stdout)
 

@@ -67,7 +67,7 @@ def defer_sighup() -> Iterator[None]:
     "allowed_origins",
     metavar="ORIGIN",
     multiple=True,
-    help="Allow only web pages from this origin. Can be repeated.  [local: this machine; with --secure, any]",
+    help="Allow only web pages from this origin. Can be repeated.  [this machine's, or with logins any]",
 )
 @click.option(
     "--host",

@@ -9,7 +9,7 @@ import click
 import pytest
 
 from triplewire.broker.runtime.owner_file import OwnerFile
-from triplewire.clients.commands.default_directory import find_default_directory
+from triplewire.clients.commands.default_directory import check_default_directory_is_meant, find_default_directory
 
 DIRECTORY = Path("triplewire-data")
 
@@ -30,8 +30,9 @@ def find(port, **options):
         return find_default_directory(**options)
 
 
-def test_stopped_broker_is_used_only_if_no_other_broker_listens(port):
-    (DIRECTORY / "lock").touch()
+@pytest.mark.parametrize("entry", ["lock", "journal"], ids=["stopped", "restored"])
+def test_stopped_broker_is_used_only_if_no_other_broker_listens(port, entry):
+    (DIRECTORY / entry).touch()
     assert find(port) is None
     assert find(port, may_be_stopped=True) == DIRECTORY
     port.listen()
@@ -41,3 +42,12 @@ def test_stopped_broker_is_used_only_if_no_other_broker_listens(port):
 def test_address_in_a_directory_without_a_broker_is_ignored(port):
     with OwnerFile("http://elsewhere.example", "").publish(DIRECTORY):
         assert find(port) is None
+
+
+def test_backup_does_not_take_a_leftover_directory_for_that_of_the_running_broker(port, capsys):
+    url = f"http://127.0.0.1:{port.getsockname()[1]}"
+    check_default_directory_is_meant(url)
+    assert str(DIRECTORY) in capsys.readouterr().err
+    port.listen()
+    with pytest.raises(click.UsageError, match="--data"):
+        check_default_directory_is_meant(url)
