@@ -29,6 +29,7 @@ from triplewire.broker.store.protocol import Store
 from triplewire.gates.tls import ServerCertificate
 
 from . import programs, routes
+from .access.own_graph_watch import watch_for_own_graphs
 from .access.owner import publish_owner_files
 from .banner import format_startup_banner
 from .clock_keeping import resume_clock
@@ -165,6 +166,8 @@ async def _run_dataset(
     if replication.cluster is not None:
         clock.resume(ClockState(0))  # nothing is old until the topic has been read
     async with replication.connected(repair=repair):
+        if settings.config.security.enabled and (store := broker.engine.embedded_store) is not None:
+            watch_for_own_graphs(store.dataset, broker.access_control.protect_own_graphs)
         saving_clock = resume_clock(clock, settings.config, replication.cluster, broker.supervisor)
         with contextlib.closing(broker.applier):
             await broker.applier.start(settings)

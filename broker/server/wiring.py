@@ -22,7 +22,6 @@ from triplewire.gates.web.monitor import OperationsMonitor
 
 from .access.access_control import AccessControl
 from .access.credentials import ReloadableCredentials
-from .access.own_graph_watch import watch_for_own_graphs
 from .catch_up import CatchUp
 from .engine import Engine
 from .gate_wrappers import GateWrappers
@@ -85,8 +84,6 @@ class Broker:
     ) -> None:
         self.access_control = access_control
         self.credentials = ReloadableCredentials(tls, self._reload_permissions)
-        if config.security.enabled and isinstance(store, EmbeddedStore):
-            watch_for_own_graphs(store.dataset, access_control.protect_own_graphs)
         self.quotas = Quotas(config.limits)
         self.origin_policy = create_origin_policy(config)
         self.supervisor = Supervisor()

@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 from support.node_client import run_in_node
+from support.running import RunningBroker
 from support.secured import PERMISSIONS, SecuredBroker
 
 from triplewire.clients import BrokerRefused, ClientSettings, connect
@@ -167,6 +168,21 @@ def test_role_without_a_group_has_no_other_users_graph(tmp_path, permissions, se
             headers = broker.invited_headers("eve", role)
             assert select(broker, headers, query) == ["1", "3"]
         assert broker.update(f"CLEAR GRAPH <{ANN}>", headers).status_code == 403
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_follower_keeps_a_role_out_of_the_own_graphs_in_its_first_copy(tmp_path):
+    leader = RunningBroker.start("--data", str(tmp_path / "leader"), memory=False)
+    try:
+        with connect(leader.http) as app:
+            app.update(f"INSERT DATA {{ <urn:s> <urn:p> 1 GRAPH <{ANN}> {{ <urn:s> <urn:p> 2 }} }}")
+        with SecuredBroker(tmp_path, f"follow.url={leader.http}") as follower:
+            query = "SELECT ?o { { ?s <urn:p> ?o } UNION { GRAPH ?g { ?s <urn:p> ?o } } }"
+            assert select(follower, follower.headers(), query) == ["1", "2"]
+            assert select(follower, follower.invited_headers("vi"), query) == ["1"]
+    finally:
+        leader.stop()
 
 
 @pytest.mark.slow
