@@ -32,8 +32,8 @@ PREFIXES = {
 }
 
 
-def read_recipe(heading):
-    return tomllib.loads(re.search(rf"# {heading}\n.*?```{{ .toml .*?\n(.*?)```", PAGE, re.DOTALL)[1])
+def read_recipe(name):
+    return tomllib.loads(re.search(rf"^\[triggers\.{name}\]\n.*?(?=```)", PAGE, re.DOTALL | re.MULTILINE)[0])
 
 
 @pytest.fixture
@@ -102,7 +102,7 @@ def test_delay_of_waiting_readings_is_measured_by_their_times(start, values_by_a
 
 def test_counter_counts_each_event_once(start):
     for events, expected in [(1, 1), (30, 31), (0, 31)]:
-        with start(read_recipe("Write a trigger")) as broker:
+        with start(read_recipe("count")) as broker:
             broker.update(f"INSERT DATA {{ {'[] :opened :front . [] :opened :back . ' * events} }}")
             assert broker.select("SELECT ?door ?n { ?door :count ?n }") == [f"back {expected}", f"front {expected}"]
             assert len(broker.quads) == 2

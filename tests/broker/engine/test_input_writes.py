@@ -571,8 +571,8 @@ async def test_clock_that_is_ahead_is_reported_from_its_first_reading():
         assert "sensor/zoneless" in trouble and "`zone`" in trouble
 
 
-async def test_upload_without_time_warns_only_if_it_loses_values():
-    async with running_site(SHORT_FORM | {"time": ""}) as site:
+async def test_upload_with_the_time_of_arrival_warns_only_if_it_loses_values():
+    async with running_site(SHORT_FORM | {"time": "$time"}) as site:
         await site.post([*build_series(1, 1), *build_series(2, sensor="b")])
         assert site.connectors.status().report["inputs"]["of"]["a"]["warning"] == ""
         await site.post(build_series(1, 2))

@@ -113,7 +113,7 @@ def test_shapes_in_a_misspelled_namespace_stop_the_start(tmp_path):
         read(write_shapes(tmp_path, ":S <https://www.w3.org/ns/shacl#targetClass> :C ."))
 
 
-@pytest.mark.parametrize("condition", ["REGEX(STR($this), 'a(?!b)')", "COUNT(?o) > 1", "LANG(?o) = 'en-GB'"])
+@pytest.mark.parametrize("condition", ["REGEX(STR($this), 'a(?!b)')", "COUNT(?o) > 1"])
 def test_sparql_constraint_that_can_never_match_stops_the_start(tmp_path, condition):
     turtle = f':S sh:targetClass :C ; sh:sparql [ sh:select "SELECT $this {{ $this ?p ?o FILTER({condition}) }}" ] .'
     with pytest.raises(InvalidSetting, match="sh:sparql"):

@@ -227,12 +227,10 @@ def test_consumer_reconnects_directly_to_its_previous_relay_if_the_tracker_fails
 
 def test_consumer_gets_events_through_the_next_tracker_url_if_earlier_ones_are_down(kind):
     with FakeTracker() as dead, FakeStream() as stream, FakeStream() as second:
-        dead.close()
-        with (
-            FakeTracker({"r1": stream.url.removesuffix("/events")}) as first,
-            FakeTracker({"r2": second.url.removesuffix("/events")}) as other,
-            BackgroundConsumer(kind, dead.url, first.url, other.url) as followed,
-        ):
+        first = FakeTracker({"r1": stream.url.removesuffix("/events")})
+        other = FakeTracker({"r2": second.url.removesuffix("/events")})
+        dead.close()  # only now, or one of the others could get its port
+        with first, other, BackgroundConsumer(kind, dead.url, first.url, other.url) as followed:
             stream.until(lambda: stream.followers)
             for each in (stream, second):
                 each.publish(Item("e1", "s", "text/plain"))
