@@ -87,7 +87,7 @@ def explain_query(
     """
     if analyze_query is None:
         return QueryExplanation(f"full: {NO_EXACT_DELTAS_REASON}", (EVERY_CHANGE_DESCRIPTION,))
-    analysis = analyze_query(replace(query, sees_inferred_graphs=True))  # without the filters that the broker adds
+    analysis = analyze_query(replace(query, sees_internal_graphs=True))  # without the filters that the broker adds
     patterns = (
         [EVERY_CHANGE_DESCRIPTION]
         if analysis.is_affected_by_every_write

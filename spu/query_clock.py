@@ -216,7 +216,7 @@ class QueryClock:
             if link in self._watched_links:
                 linked = f"?s {'^' if link.is_backwards else ''}{link.predicate} {constant}"
                 pattern = f"{_in_any_graph(linked, '?h')} LATERAL {{ {pattern} }}"
-            timestamps_query = Query(_build_timestamps_query(pattern, since), sees_inferred_graphs=True)
+            timestamps_query = Query(_build_timestamps_query(pattern, since), sees_internal_graphs=True)
             for row in dataset.evaluate(timestamps_query).rows:
                 timestamps_found.update(dict.fromkeys(term for term in row if term is not None))
         return timestamps_found

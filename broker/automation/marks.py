@@ -14,6 +14,9 @@ solution back. So a journal can end with a mark whose solution is gone, but neve
 While a trigger runs, its solutions in memory are the authority, and the marks follow them. The marks are read only
 when the trigger subscribes, and after a client has changed their graph, as by loading a dump.
 
+After a start, NOW() can be held at a time before the last runs (`engine/clock_hold.py`). A mark without a solution then
+*waits* for the end of the hold, which may bring its solution. `lapses.py` finds the marks that time has outdated.
+
 Marks belong to the trigger's name, so an edited trigger keeps them. They stay when the trigger is removed, because a
 start with the wrong settings must not repeat every run. A trigger also takes over those of a removed trigger with the
 same update, which is how it keeps them when it is renamed.
@@ -26,10 +29,10 @@ digest, which leaves out the values that can be replaced.
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Container, Iterable, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Sequence
 from hashlib import blake2b
 from itertools import islice
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, TypeAlias
 from urllib.parse import quote
 
 from pyoxigraph import Literal, NamedNode, Quad, Triple
@@ -43,6 +46,8 @@ from .trigger_update import TriggerUpdate
 _PREFIX = f"{HANDLED_GRAPH.value}:"
 _DIGEST_SEPARATOR = "-"
 MAX_MARKS_PER_WRITE = 10_000
+
+_RowFilter: TypeAlias = Callable[[set[Row]], set[Row]]
 
 
 class _Trigger(Protocol):
@@ -107,6 +112,7 @@ class Marks:
         self._rows_to_mark: set[Row] = set()
         self._rows_to_unmark: set[Row] = set()
         self._obsolete_quads: set[Quad] = set()
+        self._waiting_quads: dict[str, Quad] = {}  # by the digest of the solution
 
     def reset(self) -> None:
         """Forget which marks are stored."""
@@ -114,6 +120,32 @@ class Marks:
         self.retry.reset()
         for entries in (self._marked_rows, self._rows_to_mark, self._rows_to_unmark, self._obsolete_quads):
             entries.clear()
+        self._waiting_quads.clear()
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether some marks wait for solutions that the end of a hold may bring."""
+        return bool(self._waiting_quads)
+
+    def begin_waiting(self) -> None:
+        """Keep the marks that `read` has found no solution for."""
+        self._waiting_quads = {_read_digests(quad)[0]: quad for quad in self._obsolete_quads}
+        self._obsolete_quads.difference_update(self._waiting_quads.values())
+
+    def end_waiting(self) -> None:
+        """Give up the marks whose solutions have not come."""
+        self._obsolete_quads.update(self._waiting_quads.values())
+        self._waiting_quads.clear()
+
+    def _apply_waiting_mark(self, row: Row) -> None:
+        mark = self._build_mark(row)
+        if (stored := self._waiting_quads.pop(_read_digests(mark)[0], None)) is None:
+            return
+        self._trigger.skip_run(row)
+        if stored == mark:
+            self._marked_rows.add(row)
+        else:
+            self._obsolete_quads.add(stored)
 
     @property
     def change_count(self) -> int:
@@ -123,6 +155,8 @@ class Marks:
     def follow(self, rows: Iterable[Row]) -> None:
         """Note the changes that the marks of these solutions need, after the solutions have changed their state."""
         for row in rows:
+            if self._waiting_quads and row in self._trigger.rows:
+                self._apply_waiting_mark(row)
             self._rows_to_mark.discard(row)
             self._rows_to_unmark.discard(row)
             if not self._trigger.is_done(row):
@@ -133,10 +167,11 @@ class Marks:
         if not self.change_count:
             self.retry.reset()
 
-    def read(self, match_quads: QuadMatcher, active_owners: Container[object]) -> None:
+    def read(self, match_quads: QuadMatcher, active_owners: Container[object], find_lapsed: _RowFilter) -> None:
         """Let the solutions with a stored mark count as handled, and note the changes that the stored marks need.
 
-        `active_owners` has the `owner` of each trigger in the settings.
+        `active_owners` has the `owner` of each trigger in the settings. `find_lapsed` returns those of the marked
+        solutions that have gone and come back since their run.
         """
         stored = set(match_quads(self.owner, None, None, HANDLED_GRAPH))
         of_same_update = match_quads(None, self._predicate, None, HANDLED_GRAPH)
@@ -144,23 +179,26 @@ class Marks:
         known_rows = self._marked_rows.copy()  # if one of these is pending, then it has gone and come back
         self.reset()
         if stored:
-            self._compare(stored, known_rows)
+            self._compare(stored, known_rows, find_lapsed)
         self.follow(self._trigger.rows)
 
-    def _compare(self, stored: set[Quad], known_rows: Container[Row]) -> None:
+    def _compare(self, stored: set[Quad], known_rows: Container[Row], find_lapsed: _RowFilter) -> None:
         stored_digests = [_read_digests(quad) for quad in stored]
         full_digests = {full for full, _ in stored_digests}
         kept_digests = {kept for _, kept in stored_digests}
         self._obsolete_quads = stored.copy()
+        handled_rows = set()
         for row in self._trigger.rows:
             mark = self._build_mark(row)
             full, kept = _read_digests(mark)
             was_replaced = bool(kept) and kept in kept_digests and self._has_noted_value(row, full_digests)
             if (full in full_digests or was_replaced) and row not in known_rows:
-                self._trigger.skip_run(row)
+                handled_rows.add(row)
             if mark in stored:
                 self._marked_rows.add(row)
                 self._obsolete_quads.discard(mark)
+        for row in handled_rows - find_lapsed(handled_rows & self._marked_rows):
+            self._trigger.skip_run(row)
 
     def _has_noted_value(self, row: Row, stored_digests: Container[str]) -> bool:
         return any(

@@ -43,6 +43,7 @@ from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.protocol import BeforeWriteCallback
 
 from .batches import Batch, choose_batch, list_remaining_runs
+from .lapses import find_lapsed_rows
 from .loops import NO_CHAIN, TriggerChain
 from .marks import MAX_MARKS_PER_WRITE, MarkChanges, Marks
 from .retry import is_due
@@ -81,6 +82,7 @@ class TriggerRunner:
         self.busy_triggers: set[Trigger] = set()
         self._positions: dict[Trigger, int] = {}  # in the settings
         self._marks: dict[Trigger, Marks] = {}  # alarm rules have none
+        self._unwatched_since_ns: dict[Trigger, int] = {}  # the time of the last record before this term
         self._last_chain = NO_CHAIN  # of the current request's last write
         self._core = core
         self._store = store
@@ -138,6 +140,7 @@ class TriggerRunner:
         for trigger in self.triggers.values():
             self._unsubscribe(trigger)
         self.busy_triggers = set(self._positions)
+        self._unwatched_since_ns = dict.fromkeys(self._marks, self._store.dataset.last_record_time_ms * 1_000_000)
 
     def replace_triggers(self, triggers: Collection[Trigger]) -> None:
         """Continue with other triggers. Those that are running already keep their subscriptions and solutions."""
@@ -324,14 +327,30 @@ class TriggerRunner:
         """Read the marks that may have changed. A subscription that lags may not have their solutions yet."""
         for trigger in self.busy_triggers:
             marks = self._marks.get(trigger)
-            if marks is None or not marks.must_read or not trigger.spuid:
+            if marks is None or not (marks.must_read or marks.is_waiting) or not trigger.spuid:
                 continue
-            if trigger.subscriber_id not in self._core.list_outdated_subscribers():
-                self._read_marks_of(marks)
+            if trigger.subscriber_id in self._core.list_outdated_subscribers():
+                continue
+            if marks.must_read:
+                self._read_marks_of(trigger, marks)
+            elif not self._core.is_clock_behind(trigger.spuid):
+                marks.end_waiting()
 
-    def _read_marks_of(self, marks: Marks) -> None:
-        with self._store.store_lock:
-            marks.read(self._store.match_quads, {each.owner for each in self._marks.values()})
+    def _read_marks_of(self, trigger: Trigger, marks: Marks) -> None:
+        store, now_ns = self._store, self._core.clock()
+        since_ns = self._unwatched_since_ns.pop(trigger, 0) or now_ns
+
+        def find_lapsed(rows: set[Row]) -> set[Row]:
+            try:
+                return find_lapsed_rows(trigger, rows, store, since_ns, now_ns)
+            except BrokerError as error:
+                trigger.run_log.record_error(now_ns, 0, f"runs may have been missed in the stop: {error.description}")
+                return set()
+
+        with store.store_lock:
+            marks.read(store.match_quads, {each.owner for each in self._marks.values()}, find_lapsed)
+        if self._core.is_clock_behind(trigger.spuid):
+            marks.begin_waiting()
 
     # --- messages -----------------------------------------------------------------------------------------------
 
@@ -397,6 +416,6 @@ class TriggerRunner:
         if isinstance(message, Notification):
             trigger.receive(message, cause)
             if trigger.marks is not None and trigger.marks.must_read:
-                self._read_marks_of(trigger.marks)
+                self._read_marks_of(trigger, trigger.marks)
         elif isinstance(message, Failure | BrokerError):
             trigger.record_subscription_failure(BrokerError(message.description), self._core.clock())

@@ -205,7 +205,7 @@ class Trigger:
     @property
     def is_idle(self) -> bool:
         """Whether the trigger has nothing to do until it receives a message."""
-        if self.marks is not None and (self.marks.must_read or self.marks.change_count):
+        if self.marks is not None and (self.marks.must_read or self.marks.change_count or self.marks.is_waiting):
             return False
         return self.is_subscribed and not (self._pending or self._failed or self._unconfirmed)
 

@@ -362,6 +362,13 @@ class Dataset:
         self._maintenance_scheduler.warn_of_long_pause()
 
     @property
+    def last_record_time_ms(self) -> int:
+        """The time of the last record of the journal that this broker writes, or 0 if there is none."""
+        if self.persistent_storage is not None:
+            return self.persistent_storage.journal.last_record_time_ms
+        return 0 if self.shared_journal_queue is None else self.shared_journal_queue.last_record_time_ms
+
+    @property
     def requires_sync_before_response(self) -> bool:
         """Whether a write must be made durable with `sync` before the client gets its response."""
         return self.shared_journal_queue is not None or (

@@ -491,6 +491,12 @@ class Core:
             group.query_clock.schedule_next_deadline(force=True)
         return CoreRequestOutcome(subscriber_messages=tuple(messages))
 
+    def is_clock_behind(self, spuid: str) -> bool:
+        """Check whether a subscription's NOW() is held, or has yet to reach a deadline that has passed."""
+        group = self._subscriptions.find_query_group(spuid)
+        clock = None if group is None else group.query_clock
+        return clock is not None and (clock.is_held or self._is_due(clock))
+
     def advance_overdue_clock(self, spuid: str) -> CoreRequestOutcome | None:
         """Do the work of the next tick for one subscription. Return None if its clock is not due."""
         group = self._subscriptions.find_query_group(spuid)

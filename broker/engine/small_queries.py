@@ -22,7 +22,7 @@ from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Bindings, Query, QueryForm
 from triplewire.broker.sparql.budget import SlowQueryCooldowns
 from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS, check_query_limits
-from triplewire.broker.sparql.inferred_graphs import hide_inferred_graphs
+from triplewire.broker.sparql.internal_graphs import hide_internal_graphs
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import MAX_CACHEABLE_TEXT_CHARS, SparqlTextShape, split_into_shape_and_constants
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -84,7 +84,7 @@ class SmallQueryEvaluator:
 
     def _try_rules(self, query: Query) -> Bindings | None:
         if len(query.sparql) <= MAX_CACHEABLE_TEXT_CHARS:
-            query = hide_inferred_graphs(query)  # plans are cached by the shape that the analysis sees
+            query = hide_internal_graphs(query)  # plans are cached by the shape that the analysis sees
         shaped = split_into_shape_and_constants(query.sparql, self._prologue)
         if shaped is None:
             return None

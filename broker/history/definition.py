@@ -13,7 +13,7 @@ from triplewire.broker.config.short_form import find_units, find_value_ranges, l
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.sparql.guard import check_query_limits
-from triplewire.broker.sparql.inferred_graphs import add_graph_filters
+from triplewire.broker.sparql.internal_graphs import add_graph_filters
 from triplewire.broker.sparql.prologue import format_prefix_declarations, is_valid_prefix_name, select_used_prefixes
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder, analyze_query

@@ -6,7 +6,7 @@ import json
 import re
 from typing import NamedTuple
 
-from triplewire.broker.sparql.inferred_graphs import add_graph_filters
+from triplewire.broker.sparql.internal_graphs import add_graph_filters
 from triplewire.broker.sparql.prologue import select_used_prefixes
 
 _IRI_PATTERN = re.compile(r"<[^<>\x00-\x20]*>")

@@ -53,7 +53,7 @@ class DerivedKind(Enum):
 INFERRED_GRAPH = DerivedKind.INFERRED.name_graph(DefaultGraph())
 REPORT_GRAPH = DerivedKind.REPORT.name_graph(DefaultGraph())
 DASHBOARDS_GRAPH = NamedNode(f"{_NAMESPACE}dashboards")  # an ordinary graph, which the web interface writes
-HANDLED_GRAPH = NamedNode(f"{_NAMESPACE}handled")  # an ordinary graph, in which triggers mark their solutions
+HANDLED_GRAPH = NamedNode(f"{_NAMESPACE}handled")  # in which triggers mark their solutions; no variable matches it
 # The properties with which a report says that it does not cover everything.
 OMITTED_CHECKS = NamedNode(f"{_NAMESPACE}omittedChecks")  # how many have results beyond `validation.max_results`
 SKIPPED_PARTS = NamedNode(f"{_NAMESPACE}skippedParts")  # how many parts of the shapes are left out

@@ -71,8 +71,8 @@ class Query:
     If `default_graphs` or `named_graphs` is given, the two define the dataset and override FROM (2.1.4). The
     query sees only the part of that dataset that is in `readable_graphs`; None means all graphs. If the broker has
     added sort columns or `tables`, `original_sparql` is the client's text. A query that `has_own_clock` shares its
-    NOW() with no client's subscription (`engine/clock_hold.py`). In a query that `sees_inferred_graphs`, a variable
-    also matches the graphs of inferred triples.
+    NOW() with no client's subscription (`engine/clock_hold.py`). In a query that `sees_internal_graphs`, a variable
+    also matches the graphs of inferred triples and of triggers' marks.
 
     Exports use three further fields. With `ignores_union`, the embedded store reads its own default graph despite
     `sparql.union_default_graph`. A query that `is_unlimited` may exceed `limits.query_s` and `limits.result_bytes`.
@@ -88,7 +88,7 @@ class Query:
     readable_graphs: GraphSet = None
     original_sparql: str = field(default="", compare=False, repr=False)
     has_own_clock: bool = field(default=False, repr=False)
-    sees_inferred_graphs: bool = field(default=False, repr=False)
+    sees_internal_graphs: bool = field(default=False, repr=False)
     ignores_union: bool = field(default=False, repr=False)
     is_unlimited: bool = field(default=False, repr=False)
     is_download: bool = field(default=False, repr=False, kw_only=True)

@@ -72,13 +72,16 @@ class QueryRunner:
                 return self._evaluator.evaluate(validated, given)
             return evaluate_with_variable_values(validated, given, self._evaluate_on_this_thread)
 
-    def evaluate_within_update_limits(self, query: Query) -> list[Row]:
-        """Evaluate a SELECT for the core, with the limits of an update's WHERE clause.
+    def evaluate_within_update_limits(self, query: Query, now_ns: int = 0) -> list[Row]:
+        """Evaluate a SELECT for the core, with the limits of an update's WHERE clause, and any `now_ns` as NOW().
 
         Raise `BrokerError` if it fails.
         """
-        assert self._evaluator is not None
+        if self._evaluator is None:
+            return list(self.evaluate(query, None, now_ns).rows)
         validated = self._preparer.prepare(query)
+        if now_ns:
+            validated = validated.with_clock(now_ns).with_now_and_values_clause()
         solve = self._evaluator.make_where_clause_solver(validated.text)
         with self._dataset.deleted_quad_tracker.measure_evaluation(), translate_query_errors(validated):
             return [tuple(row) for row in solve(validated.text, validated.build_oxigraph_options())]

@@ -15,7 +15,7 @@ from triplewire.broker.readers.query import ValidatedQuery
 from triplewire.broker.rights import DEFAULT_GRAPH, graph_name_to_term, resolve_readable_dataset
 from triplewire.broker.sparql.budget import query_fingerprint
 from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
-from triplewire.broker.sparql.inferred_graphs import hide_inferred_graphs
+from triplewire.broker.sparql.internal_graphs import hide_internal_graphs
 from triplewire.broker.sparql.joins.figures import Storage
 from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.prologue import Prologue
@@ -146,7 +146,7 @@ class QueryPreparer:
             find_figures=find_figures,
             storage=self._storage,
         )
-        rewritten = hide_inferred_graphs(query)
+        rewritten = hide_internal_graphs(query)
         try:
             translated = translate(rewritten.sparql)
         except SparqlSyntaxError:

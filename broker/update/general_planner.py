@@ -17,7 +17,7 @@ from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.errors import CannotRunInline, MalformedRequest, RequestError
 from triplewire.broker.model import QuadDelta, Term, Update
-from triplewire.broker.sparql.inferred_graphs import add_graph_filters
+from triplewire.broker.sparql.internal_graphs import add_graph_filters
 from triplewire.broker.sparql.joins.figures import FigureRequest, Figures
 from triplewire.broker.sparql.long_values import LargeValuesBlock
 from triplewire.broker.sparql.prologue import end_of_declarations, format_prefix_declarations
@@ -123,7 +123,7 @@ class GeneralUpdatePlanner:
         authorized = [
             authorize(apply_using_graph_parameters(operation, update), update.rights) for operation in operations
         ]
-        resolved = [_hide_inferred_graphs(self._convert_load_to_insert_data(operation)) for operation in authorized]
+        resolved = [_hide_internal_graphs(self._convert_load_to_insert_data(operation)) for operation in authorized]
         figures = None if self._create_figure_reader is None else self._create_figure_reader()
         solvers = None
         if evaluator is not None:
@@ -184,8 +184,8 @@ def apply_using_graph_parameters(operation: Operation, update: Update) -> Operat
     )
 
 
-def _hide_inferred_graphs(operation: Operation) -> Operation:
-    """Keep the variables of an operation from matching inferred graphs. The other planners decline to read those."""
+def _hide_internal_graphs(operation: Operation) -> Operation:
+    """Keep the variables of an operation from matching internal graphs. The other planners decline to read those."""
     if isinstance(operation, ModifyOperation) and not operation.using_named_graphs:
         return replace(operation, where_text=add_graph_filters(operation.where_text))
     return operation

@@ -12,7 +12,7 @@ import pyoxigraph
 from pyoxigraph import DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.model.derived_graphs import is_derived_graph
+from triplewire.broker.model.derived_graphs import HANDLED_GRAPH, is_derived_graph
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 
 DEFAULT_GRAPH = DefaultGraph()  # compared by identity
@@ -121,7 +121,8 @@ class StoreOverlay:
 
     def _check_readable(self, graph: Any) -> None:
         _check_graph(graph, self._rights.may_read)
-        if self._named_graphs is not None and graph is not self.default_graph and graph not in self._named_graphs:
+        is_unlisted = self._named_graphs is not None and graph not in self._named_graphs
+        if graph == HANDLED_GRAPH or (is_unlisted and graph is not self.default_graph):
             raise NeedsGeneralPlannerError
 
     def _hide_deleted(self, quads: list[Quad], graph: Any) -> list[Quad]:

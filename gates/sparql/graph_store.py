@@ -168,7 +168,7 @@ class GraphStoreGate:
         query = Query(
             build_all_quads_query(union_default_graph=self._has_union_default_graph),
             readable_graphs=request.client_access.rights.readable_graphs,
-            sees_inferred_graphs=True,
+            sees_internal_graphs=True,
             is_download=True,
             dump=QuadDump() if format_ is N_QUADS and not self._has_union_default_graph else None,
         )
@@ -195,7 +195,7 @@ class GraphStoreGate:
             sparql,
             readable_graphs=access.rights.readable_graphs,
             ignores_union=True,
-            sees_inferred_graphs=True,
+            sees_internal_graphs=True,
             is_unlimited=is_unlimited,
             dump=dump if format_ is N_QUADS else None,
         )

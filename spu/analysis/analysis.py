@@ -21,7 +21,7 @@ from pyoxigraph import Variable
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Query, QueryForm
 from triplewire.broker.rights import DEFAULT_GRAPH, GraphSet
-from triplewire.broker.sparql.inferred_graphs import hide_inferred_graphs
+from triplewire.broker.sparql.internal_graphs import hide_internal_graphs
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.parser import ParsedSparql, parse_query
@@ -206,7 +206,7 @@ def analyze_query(
     """Find out which writes can affect a query's results.
 
     This never raises. A query that is not understood counts as affected by every write. The result's `query` has the
-    filters of `hide_inferred_graphs`.
+    filters of `hide_internal_graphs`.
 
     Args:
         query: The query to analyze.
@@ -219,7 +219,7 @@ def analyze_query(
         if len(query.sparql) > _MAX_ANALYZED_QUERY_CHARS:
             shape_or_error: QueryShapeAnalysis | str = f"more than {_MAX_ANALYZED_QUERY_CHARS} characters"
         else:
-            rewritten = hide_inferred_graphs(query)
+            rewritten = hide_internal_graphs(query)
             query_shape, constants = split_into_shape_and_constants(rewritten.sparql, defaults) or (
                 SparqlTextShape.from_fixed_text(rewritten.sparql),
                 (),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import lru_cache
 
 from .naive import Feature
-from .rdf import DEFAULT, PROLOGUE, TYPE, View, expand, is_blank, is_literal
+from .rdf import DEFAULT, HANDLED, PROLOGUE, TYPE, View, expand, is_blank, is_literal
 
 INFERRED = "tw:inferred"
 SENSORS = (":s1", ":s2", ":s3")
@@ -29,8 +29,8 @@ class Inference(Feature):
         return {"inference": {"rules": rules, "graphs": graphs}}
 
     def restrict_view(self, view):
-        """Return the quads that a query sees which names no graph of inferred triples."""
-        return View(quad for quad in view.quads if not quad[3].startswith(INFERRED))
+        """Return the quads that a query sees which names no internal graph."""
+        return View(quad for quad in view.quads if not quad[3].startswith((INFERRED, HANDLED)))
 
     def draw_quads(self, rng, model):
         c, d = rng.sample([":Thermometer", ":Probe", ":Sensor"], 2)

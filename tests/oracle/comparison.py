@@ -21,8 +21,7 @@ from support.running import RunningBroker
 from support.subscriber import AccumulatedResults, Subscriber
 
 TOLERANCES = tomllib.loads((Path(__file__).parent / "tolerances.toml").read_text(encoding="utf-8"))
-# Jena has no graph for the solutions that triggers have handled.
-ALL_QUADS = Query("SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } FILTER(?g != <urn:triplewire:handled>) } }")
+ALL_QUADS = Query("SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }")
 BACKGROUND_TIMEOUT_S = 30
 QUERIES_PER_SCENARIO = 26
 SUBSCRIPTIONS_PER_SCENARIO = 8

@@ -8,7 +8,7 @@ from typing import Any
 
 from pyoxigraph import NamedNode, QueryBoolean, QuerySolutions, QueryTriples, Store
 
-from triplewire.broker.sparql.inferred_graphs import skip_needless_filters
+from triplewire.broker.sparql.internal_graphs import skip_needless_filters
 from triplewire.broker.sparql.sort_keys import SORT_KEY_FUNCTION, compute_key_part
 
 from .choices import CHOICE_FUNCTIONS

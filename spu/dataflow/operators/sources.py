@@ -63,7 +63,7 @@ class SourceQuery:
         """Return the query, followed by further solution modifiers."""
         text = f"{self.base_declaration} SELECT {self.projection} {self.dataset_clauses} {self.body} {modifiers}"
         # The results must equal the rows of a rule or a table, to which an outer filter on the graph does not apply.
-        return replace(self.original, sparql=text, sees_inferred_graphs=True)
+        return replace(self.original, sparql=text, sees_internal_graphs=True)
 
     def make_distinct(self) -> SourceQuery:
         """Return the query with DISTINCT."""

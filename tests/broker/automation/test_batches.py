@@ -12,7 +12,7 @@ from support.examples import examples
 
 from triplewire.broker.automation import runner
 from triplewire.broker.automation.batches import choose_batch
-from triplewire.broker.sparql.inferred_graphs import hide_inferred_graphs
+from triplewire.broker.sparql.internal_graphs import hide_internal_graphs
 from triplewire.broker.update.canonical import canonicalize_quads
 
 INFERENCE = {"rules": ["rdfs-plus"]}
@@ -124,7 +124,7 @@ def test_each_batch_equals_its_runs_one_by_one(seed, monkeypatch):
         for run in batch.runs:
             state = Store()
             state.extend(compute_naive_closure(asserted))
-            rows = state.query(hide_inferred_graphs(update.query).sparql)
+            rows = state.query(hide_internal_graphs(update.query).sparql)
             solutions = [{name: row[name] for name in run.solution} for row in rows]
             checks.append(describe(run) in map(describe, update.build_runs(solutions, now_ns)))
             asserted = asserted.difference(run.deleted).union(run.inserted)

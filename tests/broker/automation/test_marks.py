@@ -13,8 +13,9 @@ from support.clocked import SECOND, START, time_literal
 from support.examples import examples, slow_after
 
 from triplewire.broker.errors import StoreError
-from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite
+from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, Query
 from triplewire.broker.model.derived_graphs import HANDLED_GRAPH
+from triplewire.spu.query_clock import HeldTime
 
 TICKET = "INSERT { ?ticket :for ?m } WHERE { ?m :state 'broken' BIND(UUID() AS ?ticket) }"
 TICKETS = "SELECT ?m { ?ticket :for ?m }"
@@ -102,6 +103,45 @@ def test_only_what_became_due_during_a_stop_runs_at_the_start(start):
     for _ in range(2):
         with start(START + 60 * SECOND, due=due) as broker:
             assert broker.select(TICKETS) == ["a", "b"]
+
+
+@pytest.mark.parametrize(("stopped_h", "tickets"), [(9, 1), (12, 1), (25, 2), (24 * 400, 2)])
+@pytest.mark.parametrize("scheduler", [{"reader_isolation": "thread"}, READER_PROCESSES], ids=["thread", "process"])
+def test_daily_run_is_due_again_if_its_hours_have_returned_during_a_stop(tmp_path, scheduler, stopped_h, tickets):
+    daily = "INSERT { [] :for ?m } WHERE { ?m :from ?h FILTER(HOURS(NOW()) >= ?h && (HOURS(NOW()) < 18 || ?h = 0)) }"
+    sections = {"triggers": triggers(daily=daily), "store": {"data": str(tmp_path)}, "scheduler": scheduler}
+    for hours in (0, stopped_h, stopped_h):
+        now = START + hours * 3600 * SECOND
+        with mock.patch("time.time", return_value=now / SECOND), AutomatedBroker(now, **sections) as broker:
+            broker.update("INSERT DATA { :day :from 8 . :always :from 0 }")
+            assert broker.select(TICKETS) == ["always", *["day"] * (tickets if hours else 1)]
+
+
+def test_hold_of_the_clock_at_a_time_before_a_run_does_not_repeat_it(start):
+    with start(due="INSERT { [] :for ?m } WHERE { ?m :due ?t FILTER(?t <= NOW()) }") as broker:
+        due = f":due {time_literal(5)}"
+        broker.update(f"INSERT DATA {{ :a {due} . :b {due} . :late :due {time_literal(30)} }}")
+        broker.advance(6)
+        broker.now += 60 * SECOND
+        broker.subscriptions.clock_hold.begin(HeldTime(START, broker.now))
+        broker.core.start_term()
+        broker.update("INSERT DATA { }")
+        broker.advance()
+        broker.update(f"DELETE DATA {{ :b {due} }}")
+        assert broker.select(TICKETS) == ["a", "b"]
+        broker.subscriptions.clock_hold.end()
+        broker.advance()
+        assert broker.select(TICKETS) == ["a", "b", "late"]
+        broker.update(f"INSERT DATA {{ :b {due} }}")
+        assert broker.select(TICKETS) == ["a", "b", "b", "late"]
+
+
+def test_graph_variable_does_not_match_the_marks(start):
+    with start(ticket=TICKET) as broker:
+        broker.update(BREAK % "pump")
+        assert list_marks(broker)
+        broker.update("INSERT { GRAPH :copy { ?s ?p ?o } } WHERE { GRAPH ?g { ?s ?p ?o } }")
+        assert not broker.store.evaluate(Query("SELECT * { GRAPH ?g { ?s ?p ?o } }")).rows
 
 
 def test_solution_that_time_removes_loses_its_mark(start):

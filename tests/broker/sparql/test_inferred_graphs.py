@@ -22,7 +22,7 @@ from triplewire.broker.model import Query, SubscribeRequest, Update
 from triplewire.broker.rights import DEFAULT_GRAPH, Rights
 from triplewire.broker.server.parts.deriver_swap import DeriverSections, start_derivers
 from triplewire.broker.server.query_analyzers import choose_query_analyzer
-from triplewire.broker.sparql.inferred_graphs import add_graph_filters, skip_needless_filters
+from triplewire.broker.sparql.internal_graphs import add_graph_filters, skip_needless_filters
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -59,7 +59,7 @@ class Site:
 
     def evaluate_in_sources(self, query):
         """Evaluate a query without the rewrite, for a client that may read no derived graph."""
-        return self.store.evaluate(replace(query, readable_graphs=SOURCE_GRAPHS, sees_inferred_graphs=True)).bag()
+        return self.store.evaluate(replace(query, readable_graphs=SOURCE_GRAPHS, sees_internal_graphs=True)).bag()
 
 
 @pytest.mark.parametrize(
@@ -142,7 +142,7 @@ def test_generated_queries_see_the_dataset_without_the_graphs_of_inferred_triple
         except RequestError:
             continue
         rows_by_query[query] = site.subscribe(query)
-        assert has_plan(query) == has_plan(replace(query, sees_inferred_graphs=True)), query.sparql
+        assert has_plan(query) == has_plan(replace(query, sees_internal_graphs=True)), query.sparql
     for _ in range(6):
         site.update(f"{rng.choice(['INSERT', 'DELETE'])} DATA {{ GRAPH :g {{ {expand_rule(rng, 'SAID')} }} }}")
         for query, rows in rows_by_query.items():

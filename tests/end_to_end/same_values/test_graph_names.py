@@ -83,7 +83,7 @@ def test_graphs_of_inference_and_validation(tmp_path, section, setting, text, ki
         store = open_store(check_settings(config).config)
         try:
             store.apply_update(Update(INSERT_GRAPHS))
-            query = Query("SELECT ?g { GRAPH ?g { ?s ?p ?o } }", sees_inferred_graphs=True)
+            query = Query("SELECT ?g { GRAPH ?g { ?s ?p ?o } }", sees_internal_graphs=True)
             names = {row[0].value for row in store.evaluate(query).rows}
         finally:
             store.close()

@@ -1,4 +1,6 @@
-"""The rewrite after which `GRAPH ?g` matches no graph of inferred triples, and so finds each triple once.
+"""The rewrite after which `GRAPH ?g` matches no internal graph.
+
+The internal graphs are those of inferred triples, which repeat triples of their sources, and that of triggers' marks.
 
 Each `GRAPH ?g` gets a FILTER in its own group. Every solution of that group binds `?g` to the name of the graph, so the
 filter removes exactly the matches in those graphs. The dataflow and Oxigraph both evaluate the rewritten text. It does
@@ -19,7 +21,7 @@ from itertools import pairwise
 from pyoxigraph import Store
 
 from triplewire.broker.model import Query
-from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.model.derived_graphs import HANDLED_GRAPH, INFERRED_GRAPH
 
 from .lexer import replace_text_spans, tokens
 from .long_texts import iter_chunks
@@ -29,9 +31,9 @@ _END_OF_NAMES = f'"{INFERRED_GRAPH.value};"'
 _MAX_CHECKED_GRAPHS = 500  # listing more would noticeably delay a small query
 
 
-def hide_inferred_graphs(query: Query) -> Query:
-    """Return a query whose variables match no graph of inferred triples. That is `query` itself if it already is."""
-    if query.sees_inferred_graphs or query.named_graphs:
+def hide_internal_graphs(query: Query) -> Query:
+    """Return a query whose variables match no internal graph. That is `query` itself if it already is."""
+    if query.sees_internal_graphs or query.named_graphs:
         return query
     text = add_graph_filters(query.sparql)
     return query if text is query.sparql else replace(query, sparql=text)
@@ -59,11 +61,11 @@ def add_graph_filters(text: str) -> str:
 
 
 def skip_needless_filters(text: str, store: Store) -> str:
-    """Disable the filters in a translated query, if the store is sure to have no graph of inferred triples."""
+    """Disable the filters in a translated query, if the store is sure to have no internal graph."""
     if _END_OF_NAMES not in text:
         return text
     for count, graph in enumerate(store.named_graphs()):
-        if count == _MAX_CHECKED_GRAPHS or graph.value.startswith(INFERRED_GRAPH.value):
+        if count == _MAX_CHECKED_GRAPHS or graph.value.startswith((INFERRED_GRAPH.value, HANDLED_GRAPH.value)):
             return text
     return _compile_translated_condition().sub("true", text)
 
@@ -81,4 +83,5 @@ def _format_condition(variable: str) -> str:
     # The names with the prefix are a range of strings, because `;` follows `:`. The dataflow compares strings itself,
     # whereas it would ask Oxigraph for the STRSTARTS of each graph. STR fails for a blank node.
     name, start, end = f"STR({variable})", f'"{INFERRED_GRAPH.value}:"', _END_OF_NAMES
-    return f"COALESCE(IF({name} < {start}, !sameTerm({variable}, {INFERRED_GRAPH}), {name} >= {end}), true)"
+    is_other = f"!sameTerm({variable}, {INFERRED_GRAPH}) && !sameTerm({variable}, {HANDLED_GRAPH})"
+    return f"COALESCE(IF({name} < {start}, {is_other}, {name} >= {end}), true)"
