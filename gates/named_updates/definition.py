@@ -16,6 +16,7 @@ from triplewire.broker.model import Update
 from triplewire.broker.rights import ALL_RIGHTS, Access, GraphSet, Rights, unite_names
 from triplewire.broker.security.callers import CallerIris, get_caller_name
 from triplewire.broker.sparql.mistakes import Findings
+from triplewire.broker.sparql.unbound_variables import describe_unbound_variables
 from triplewire.gates.connectors.conversion.binder import UpdateBinder
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
 from triplewire.jsap.terms import format_term
@@ -93,7 +94,10 @@ class NamedUpdate:
         for reason in reasons:
             problems.add(InvalidSetting(f"{path}.refuse", reason))
         if not config.store.query_endpoint:  # a remote store has a dialect of its own
-            for reason in _describe_query_mistakes(usage):
+            reasons = _describe_query_mistakes(usage)
+            for where in usage.where_clauses:
+                reasons += describe_unbound_variables(where)
+            for reason in reasons:
                 problems.add(InvalidSetting(f"{path}.{'update' if section.update else 'jsap'}", reason))
         problems.raise_if_any()
 

@@ -20,6 +20,7 @@ from triplewire.broker.sparql.mistakes import Findings
 from triplewire.broker.sparql.parser import parse_query_or_where_clauses
 from triplewire.broker.sparql.prologue import Prologue, end_of_declarations
 from triplewire.broker.sparql.texts import is_update
+from triplewire.broker.sparql.unbound_variables import describe_unbound_variables
 from triplewire.gates.connectors.names import list_configured_connectors
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
@@ -29,7 +30,11 @@ def check_for_mistakes(config: Config, sections: Mapping[type[Part[Any]], Any], 
     if config.store.query_endpoint:  # a remote store has a dialect of its own
         return
     defaults = Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes)
-    for setting, text in _list_texts(config, sections):
+    # The variables of a condition are the columns of its alarm's query, and the alarm rule checks them.
+    conditions: dict[str, str] = {}
+    for name in sections[AutomationPart].alarm_rules:
+        conditions.update(_list_conditions(name, config.alarms[name]))
+    for setting, text in (*_list_texts(config, sections), *conditions.items()):
         try:
             check_query_limits(text, config.limits)
             roots = parse_query_or_where_clauses(text, defaults, update=is_update(text))
@@ -37,10 +42,14 @@ def check_for_mistakes(config: Config, sections: Mapping[type[Part[Any]], Any], 
             continue
         for mistake in Findings(roots).list_mistakes():
             problems.add(InvalidSetting(setting, mistake.message))
+        if setting not in conditions:
+            for root in roots:
+                for message in describe_unbound_variables(root):
+                    problems.add(InvalidSetting(setting, message))
 
 
 def _list_texts(config: Config, sections: Mapping[type[Part[Any]], Any]) -> Iterator[tuple[str, str]]:
-    """Yield the name and the SPARQL of each setting that has some. For a text from a profile, the setting is `id`."""
+    """Yield the name and the SPARQL of each query and update. For a text from a profile, the setting is `id`."""
     for (_, name), connector in list_configured_connectors(config).items():
         with contextlib.suppress(ConfigError):  # the section's own check reports that
             yield from _list_texts_of_connector(name, connector, config)
@@ -55,8 +64,6 @@ def _list_texts(config: Config, sections: Mapping[type[Part[Any]], Any]) -> Iter
         for name, section in getattr(config, table).items():
             if section.is_enabled:
                 yield f"{table}.{name}.query", section.query
-    for name in sections[AutomationPart].alarm_rules:
-        yield from _list_conditions(name, config.alarms[name])
 
 
 def _list_conditions(name: str, alarm: AlarmConfig) -> Iterator[tuple[str, str]]:

@@ -18,6 +18,7 @@ ALARM = {"query": ROWS, "key": "s", "when": "?v > 30"}
 AVERAGE = "SELECT ?s (AVG(?t) AS ?v) { ?s <urn:t> ?t FILTER(AVG(?t) > -50) } GROUP BY ?s"
 FILTERED = f"SELECT * {{ ?s <urn:t> ?v FILTER {LOOKAHEAD} }}"
 UPDATE = f"INSERT {{ ?s <urn:hot> true }} WHERE {{ ?s <urn:t> ?v FILTER {LOOKAHEAD} }}"
+MISSPELLED = "INSERT { ?s <urn:hot> true } WHERE { ?s <urn:t> ?temp FILTER(?tmp > 30) }"
 WEBHOOK = "http://127.0.0.1:1/"  # a check connects nowhere
 
 
@@ -44,6 +45,11 @@ def list_refused_settings(tmp_path, **sections):
         ("alarms.a.query", ALARM | {"query": "SELECT * { ?s <urn:max> ?m { ?s <urn:t> ?v FILTER(?v > ?m) } }"}),
         ("alarms.a.when", ALARM | {"when": f"?v > 30 && {LOOKAHEAD}"}),
         ("alarms.a.when", ALARM | {"query": f"PREFIX p: <urn:> {ROWS}", "when": f"?s != p:a && {LOOKAHEAD} # hot"}),
+        ("alarms.a.query", ALARM | {"query": "SELECT ?s ?v { ?s <urn:t> ?v FILTER(?vv > -50) }"}),
+        ("alarms.a.query", ALARM | {"query": "SELECT ?s ?v { ?s <urn:t> ?t BIND(IF(?tt > 0, ?t, 0) AS ?v) }"}),
+        ("triggers.a.update", {"update": MISSPELLED}),
+        ("updates.a.update", {"update": MISSPELLED}),
+        ("inputs.a.update", {"receive": True, "update": MISSPELLED}),
         ("triggers.a.update", {"update": UPDATE}),
         ("updates.a.update", {"update": UPDATE}),
         ("updates.a.refuse", {"update": "CLEAR DEFAULT", "refuse": {"no": f"?s <urn:t> ?v FILTER {LOOKAHEAD}"}}),
@@ -55,6 +61,31 @@ def list_refused_settings(tmp_path, **sections):
 )
 def test_mistake_that_leaves_an_expression_without_a_value_is_refused_with_its_setting(tmp_path, setting, section):
     assert list_refused_settings(tmp_path, **{setting.partition(".")[0]: {"a": section}}) == [setting]
+
+
+@pytest.mark.parametrize(
+    "pattern",
+    [
+        "FILTER(!BOUND(?limit) || ?v > ?limit)",
+        "FILTER(?v > COALESCE(?limit + 1, 30))",
+        "BIND(IF(?v > 30, ?v, ?nothing) AS ?high)",
+        "VALUES ?limit { 30 } FILTER(?v > ?limit)",
+        "GRAPH ?g { ?s a [] } FILTER(?g != <urn:g>)",
+        "{ SELECT (MAX(?t) AS ?limit) { [] <urn:t> ?t } } FILTER(?v = ?limit)",
+        "FILTER NOT EXISTS { ?s <urn:max> ?limit FILTER(?v < ?limit) }",
+        "<< ?s <urn:max> ?limit ~ ?claim >> <urn:by> ?who FILTER(?v > ?limit && ?claim != ?who)",
+        "?s <urn:says> <<( ?s <urn:max> ?limit )>> {| <urn:by> ?who |} FILTER(?v > ?limit && ?s != ?who)",
+    ],
+)
+def test_variable_that_is_bound_or_left_unbound_on_purpose_is_accepted(tmp_path, pattern):
+    stream = {"kind": "subscription", "query": f"SELECT ?s {{ ?s <urn:t> ?v . {pattern} }}"}
+    assert not list_refused_settings(tmp_path, streams={"a": stream})
+
+
+def test_variable_that_a_message_or_a_call_supplies_is_accepted(tmp_path):
+    section = {"update": MISSPELLED, "types": {"tmp": "xsd:integer"}}
+    assert not list_refused_settings(tmp_path, inputs={"a": section | {"receive": True, "bindings": {"tmp": "t"}}})
+    assert not list_refused_settings(tmp_path, updates={"a": section})
 
 
 def test_summary_whose_range_is_always_empty_is_refused(tmp_path):
