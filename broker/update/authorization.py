@@ -8,7 +8,7 @@ content from whether an update is rejected.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 
 from pyoxigraph import DefaultGraph, NamedNode
@@ -21,7 +21,20 @@ from triplewire.broker.rights import DEFAULT_GRAPH, Rights, graph_name_for_right
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_group_pattern
 from triplewire.broker.sparql.texts import parse_named_node
-from triplewire.broker.sparql.tree import NamedGraphPattern, Service, TreeNode, TriplesBlock, children_of, walk
+from triplewire.broker.sparql.tree import (
+    Bind,
+    Constant,
+    NamedGraphPattern,
+    Service,
+    SubjectOrObject,
+    Term,
+    TermKind,
+    TreeNode,
+    TriplesBlock,
+    Values,
+    children_of,
+    walk,
+)
 
 from .operations import (
     ClearOperation,
@@ -33,7 +46,7 @@ from .operations import (
     Operation,
     VisibleGraphs,
 )
-from .templates import GraphRef
+from .templates import GraphRef, TemplateVariable
 
 # Stands for a graph that the client may not read. It is always empty, because no client can know its random name.
 UNREADABLE_GRAPH_PLACEHOLDER = NamedNode(f"{placeholders.IRI_NAMESPACE}nowhere")
@@ -73,26 +86,60 @@ def authorize_operation(operation: Operation, rights: Rights) -> Operation:
 
 
 def _refuse_reading_write_only_graphs(operation: ModifyOperation, rights: Rights) -> None:
-    """Raise `Forbidden` if the WHERE clause names a graph that the client may write but not read.
+    """Raise `Forbidden` if the WHERE clause names a graph that the client may change but not read.
 
-    The clause would find nothing there, so an update that should replace a value would add a second one.
+    The clause would find nothing there, so an update that should replace a value would add a second one, and a guard
+    with NOT EXISTS would always pass. A graph that the client may only append to counts if the operation inserts there.
     """
-    if rights.may_read_all(rights.writable_graphs):
+    if rights.may_read_all(rights.writable_graphs) and rights.may_read_all(rights.appendable_graphs):
         return
     default_graphs: Iterable[GraphRef] = operation.using_graphs
     if not (operation.using_graphs or operation.using_named_graphs):
         default_graphs = [operation.with_graph or DefaultGraph()]
-    for graph in _list_read_graphs(parse_group_pattern(operation.where_text).syntax_tree, default_graphs):
+    where = parse_group_pattern(operation.where_text).syntax_tree
+    for graph in _list_read_graphs(where, default_graphs, _collect_assigned_iris(where)):
         name = graph_name_for_rights(graph)
-        if rights.may_write(name) and not rights.may_read(name):
+        if rights.may_read(name):
+            continue
+        if rights.may_write(name) or (rights.may_append(name) and _may_insert_into(operation, graph)):
             raise Forbidden(
-                f"the WHERE clause reads {_describe_graph(name)}, which this client may write but not read; "
+                f"the WHERE clause reads {_describe_graph(name)}, which this client may change but not read; "
                 "add the graph to `read` in the permissions, or use a named update"
             )
 
 
-def _list_read_graphs(node: TreeNode, active_graphs: Iterable[GraphRef]) -> Iterator[GraphRef]:
-    """Yield the graphs in which the triple patterns below a node are matched, except for those of `GRAPH ?g`."""
+def _may_insert_into(operation: ModifyOperation, graph: GraphRef) -> bool:
+    """Check whether the INSERT template has a quad in a graph, or in the graph of a variable."""
+    if operation.insert_template is None:
+        return False
+    default_graph = operation.with_graph or DefaultGraph()
+    for *_, term in operation.insert_template.quads:
+        target = default_graph if isinstance(term, DefaultGraph) else term
+        if target == graph or (isinstance(target, TemplateVariable) and isinstance(graph, NamedNode)):
+            return True
+    return False
+
+
+def _collect_assigned_iris(where: TreeNode) -> dict[str, list[str]]:
+    """Map each variable to the texts of the IRIs that VALUES or BIND gives it as constants."""
+    iris: dict[str, list[str]] = {}
+    for node in walk(where, services=False):
+        assignments: list[tuple[str, SubjectOrObject]] = []
+        match node:
+            case Values(rows=list(rows)):
+                assignments = [pair for row in rows for pair in row.items()]
+            case Bind(Term(constant), variable):
+                assignments = [(variable, constant)]
+        for variable, value in assignments:
+            if isinstance(value, Constant) and value.kind is TermKind.IRI:
+                iris.setdefault(variable, []).append(value.text)
+    return iris
+
+
+def _list_read_graphs(
+    node: TreeNode, active_graphs: Iterable[GraphRef], assigned_iris: Mapping[str, list[str]]
+) -> Iterator[GraphRef]:
+    """Yield the graphs in which the triple patterns below a node are matched, as far as the text names them."""
     match node:
         case TriplesBlock():
             yield from active_graphs
@@ -100,9 +147,10 @@ def _list_read_graphs(node: TreeNode, active_graphs: Iterable[GraphRef]) -> Iter
         case Service():
             return
         case NamedGraphPattern(graph_name=name):
-            active_graphs = () if isinstance(name, str) else [parse_named_node(name.text)]
+            iris = assigned_iris.get(name, []) if isinstance(name, str) else [name.text]
+            active_graphs = [parse_named_node(iri) for iri in dict.fromkeys(iris)]
     for child in children_of(node):
-        yield from _list_read_graphs(child, active_graphs)
+        yield from _list_read_graphs(child, active_graphs, assigned_iris)
 
 
 def silence_hidden_graphs(operation: Operation, rights: Rights) -> Operation:

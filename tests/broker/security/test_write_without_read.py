@@ -36,6 +36,9 @@ def test_permissions_warn_only_of_the_client_that_cannot_read_what_it_writes(tmp
         "INSERT { <urn:s> <urn:v> 2 } WHERE { OPTIONAL { GRAPH <urn:g> { ?s ?p ?o } } }",
         "INSERT { <urn:s> <urn:v> 2 } USING <urn:g> WHERE { OPTIONAL { ?s ?p ?o } }",
         "WITH <urn:g> INSERT { <urn:s> <urn:v> 2 } WHERE { OPTIONAL { ?s ?p ?o } }",
+        "DELETE { GRAPH ?g { <urn:s> <urn:v> ?o } } INSERT { GRAPH ?g { <urn:s> <urn:v> 2 } } "
+        "WHERE { VALUES ?g { <urn:g> } OPTIONAL { GRAPH ?g { <urn:s> <urn:v> ?o } } }",
+        "INSERT { GRAPH ?g { <urn:s> <urn:v> 2 } } WHERE { BIND(<urn:g> AS ?g) OPTIONAL { GRAPH ?g { ?s ?p ?o } } }",
     ],
 )
 def test_update_that_would_read_a_write_only_graph_is_refused(memory, text):
@@ -57,6 +60,39 @@ def test_updates_that_read_no_write_only_graph_apply(memory):
     ):
         memory.apply_update(Update(text, rights=rights))
     assert [value.value for (value,) in memory.evaluate(Query("SELECT ?o { ?s ?p ?o }")).rows] == ["3"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "INSERT { GRAPH <urn:g> { <urn:s> <urn:v> 2 } } WHERE { FILTER NOT EXISTS { GRAPH <urn:g> { ?s ?p ?o } } }",
+        "INSERT { GRAPH ?g { <urn:s> <urn:v> 2 } } WHERE { VALUES ?g { <urn:g> } MINUS { GRAPH ?g { ?s ?p ?o } } }",
+        "WITH <urn:g> INSERT { <urn:s> <urn:v> 2 } WHERE { FILTER NOT EXISTS { <urn:s> <urn:v> ?o } }",
+        "INSERT { <urn:s> <urn:v> 2 } WHERE { FILTER NOT EXISTS { <urn:s> <urn:v> ?o } }",
+    ],
+)
+def test_guard_in_an_append_only_graph_is_refused(memory, text):
+    rights = Rights(frozenset(), DEFAULT_ONLY | {"urn:g"}, frozenset())
+    for _ in range(3):  # a repeated shape can take a fast path
+        with pytest.raises(Forbidden, match="`read`"):
+            memory.apply_update(Update(text, rights=rights))
+    assert memory.quad_count == 0
+
+
+@pytest.mark.parametrize(
+    ("text", "quad_count"),
+    [
+        ("INSERT { ?s ?p ?o } WHERE { GRAPH <urn:read> { ?s ?p ?o } }", 2),
+        ("INSERT { GRAPH ?to { ?s ?p ?o } } WHERE { VALUES ?to { <urn:write> } GRAPH ?g { ?s ?p ?o } }", 2),
+        ("DELETE { GRAPH ?g { ?s ?p ?o } } WHERE { GRAPH ?g { ?s ?p ?o } FILTER(?g != <urn:write>) }", 0),
+        ("DELETE { GRAPH ?g { ?s ?p ?o } } WHERE { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }", 0),
+    ],
+)
+def test_client_with_unreadable_graphs_can_use_its_readable_one(memory, text, quad_count):
+    rights = Rights(frozenset({"urn:read"}), DEFAULT_ONLY, frozenset({"urn:read", "urn:write"}))
+    memory.apply_update(Update("INSERT DATA { GRAPH <urn:read> { <urn:s> <urn:v> 1 } }"))
+    memory.apply_update(Update(text, rights=rights))
+    assert memory.quad_count == quad_count
 
 
 def test_replacement_leaves_one_value_with_the_right_to_read(memory):
