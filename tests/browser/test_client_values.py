@@ -89,6 +89,23 @@ def test_refusal_of_a_plain_value_says_what_to_write(run):
       assert.throws(() => sparql`delete data { ${row.book} <urn:lentTo> ${row.reader} }`, /TypeError.*IRI.*termsOf/);
       assert.throws(() => sparql`SELECT * { ?book <urn:lentTo> ${row.reader} }`, /TypeError.*IRI.*termsOf/);
       assert.throws(() => sparql`SELECT * { VALUES ?reader { ${[row.reader]} } }`, /TypeError.*IRI.*termsOf/);
+      for (const build of [
+        () => sparql`?room <urn:t> ${row.t}`,
+        () => sparql`?book <urn:lentTo> ${row.reader}`,
+        () => sparql`SELECT * { ?s ?p ?o FILTER(?s = ${row.book}) }`,
+        () => sparql`SELECT * { ?s ?p ?o FILTER(${row.book} != ?s) }`,
+        () => sparql`SELECT * { ?s ?p ?o FILTER(?s NOT IN (${[row.book]})) }`,
+        () => sparql`SELECT * { ?s ?p ?o FILTER(sameTerm(?s, ${row.book})) }`,
+        () => sparql`SELECT * { BIND(${row.book} AS ?s) ?s ?p ?o }`,
+      ]) {
+        assert.throws(build, /TypeError.*termsOf/);
+      }
+      for (const condition of [
+        sparql`?t = ${row.t} && ?t > ${0.5}`,
+        sparql`STR(?s) = ${row.room} && STR(?s) IN (${[row.room]}) && ?s = IRI(${row.room})`,
+      ]) {
+        assert(await broker.ask(`ASK { ?s <urn:t> ?t FILTER(${condition}) }`));
+      }
       assert.equal((await set(termsOf(row), new Literal(22, { datatype: "xsd:decimal" }))).removed, 1);
       assert.deepEqual(await broker.query("SELECT ?t { ?room <urn:t> ?t }"), [{ t: 22 }]);
     """)

@@ -44,11 +44,15 @@ class Fragment {
   toString() {
     const positions = classifyPositions(this.texts);
     const schemes = new Set();
-    const isUpdate = (this.texts.join(" ").match(TOKEN) ?? []).some(token => /^(?:INSERT|DELETE)$/i.test(token));
+    const tokens = this.texts.join(" ").match(TOKEN) ?? [];
+    const isUpdate = tokens.some(token => /^(?:INSERT|DELETE)$/i.test(token));
+    const isQuery = tokens.some(token => /^(?:SELECT|ASK|CONSTRUCT|DESCRIBE)$/i.test(token));
     const serialize = (value, position) => {
       // In a query, a plain value is usually a search word or a limit. Only a string in the place of an IRI is refused.
-      if (isUpdate) refuseAmbiguousValue(value);
-      else if (position === "object" || position === "data") refuseAmbiguousResource(value);
+      // Any other text is a part that may end up in an update, where a decimal must not become a double.
+      const isMatched = position === "object" || position === "data";
+      if (isUpdate || (!isQuery && isMatched && isFraction(value))) refuseAmbiguousValue(value);
+      else if (isMatched || position === "variable" || position === "variableList") refuseAmbiguousResource(value);
       const term = serializeTerm(value);
       // Only an IRI or a datatype ends with this bracket.
       if (term.endsWith(">")) schemes.add(term.slice(term.lastIndexOf("<")).match(/^<([\w.-]+):(?!\/\/)/)?.[1]);
@@ -63,6 +67,8 @@ class Fragment {
     return result;
   }
 }
+
+const isFraction = value => Number.isFinite(value) && !Number.isInteger(value);
 
 /** Throw a TypeError if the scheme of a value's IRI is a standard prefix, or one that the template uses or declares. */
 function refusePrefixAsScheme(scheme, texts) {
@@ -123,13 +129,15 @@ const TOKEN = new RegExp(
   "g",
 );
 const STARTS_TERM = /^(?:[\0?$"'[(^+\d-]|<.|(?:a|true|false|!)$)|:/;
+const VARIABLE = /^[?$]./;
+const PREDICATE = /^(?:[?$<].|a$)|:/;
 const BEFORE_IRI = /^(?:GRAPH|FROM|NAMED|WITH|USING|DESCRIBE)$/i;
 const BEFORE_CONDITION = /^(?:FILTER|HAVING|IF|BY|ASC|DESC|[&|!(])$/i;
 
 /**
  * Classify the position of each value in a template: "count", "list" (of IN), "data" (of VALUES), "condition" (of
- * FILTER, HAVING or ORDER BY), "iri", "object" (of a triple), "term", "comment", or "quoted" (inside a string or an
- * IRI).
+ * FILTER, HAVING or ORDER BY), "iri", "object" (of a triple), "variable" (equated with one), "variableList" (of IN
+ * after a variable), "term", "comment", or "quoted" (inside a string or an IRI).
  */
 function classifyPositions(texts) {
   const template = texts.map(text => text.replaceAll("\0", " ")).join("\0");
@@ -158,14 +166,37 @@ function classifyPositions(texts) {
 function classifyPosition(tokens, index, bracket) {
   const [before = "", after = ""] = [tokens[index - 1], tokens[index + 1]];
   if (/^(?:LIMIT|OFFSET)$/i.test(before)) return "count";
-  if (/^IN$/i.test(tokens[index - 2]) && before === "(" && after === ")") return "list";
+  if (/^IN$/i.test(tokens[index - 2]) && before === "(" && after === ")") {
+    const operand = tokens[/^NOT$/i.test(tokens[index - 3]) ? index - 4 : index - 3];
+    return VARIABLE.test(operand) ? "variableList" : "list";
+  }
   if (bracket === "data") return "data";
   const startsCondition = /^[&|!]$/.test(before) || (before === "(" && BEFORE_CONDITION.test(tokens[index - 2]));
   if (bracket === "(" && startsCondition && /^[&|),]$/.test(after)) return "condition";
   // In a triple, only the subject and the predicate are directly followed by another term.
   const isInTriple = bracket === "{" || bracket === "[";
   if ((isInTriple && STARTS_TERM.test(after)) || BEFORE_IRI.test(before)) return "iri";
-  return isInTriple ? "object" : "term";
+  // A part of a pattern can have a triple without braces around it.
+  if (isInTriple || (bracket === undefined && PREDICATE.test(before))) return "object";
+  return isEquatedWithVariable(tokens, index) ? "variable" : "term";
+}
+
+/** Return whether a value is the whole expression of a BIND, or is compared with a variable by =, != or sameTerm. */
+function isEquatedWithVariable(tokens, index) {
+  const abbreviate = token => (VARIABLE.test(token) ? "?" : token);
+  const before = tokens
+    .slice(Math.max(index - 4, 0), index)
+    .map(abbreviate)
+    .join(" ");
+  const after = tokens
+    .slice(index + 1, index + 3)
+    .map(abbreviate)
+    .join(" ");
+  return (
+    /(?:\? !?=|sameTerm \( \? ,)$/i.test(before) ||
+    /^!?= \?$/.test(after) ||
+    (/(?:BIND|sameTerm) \($/i.test(before) && /^(?:AS|,) \?$/i.test(after))
+  );
 }
 
 function serializeValue(value, position, serialize) {
@@ -181,7 +212,7 @@ function serializeValue(value, position, serialize) {
     throw new TypeError(`${JSON.stringify(value)} would become a string: build it with sparql.fragment to nest it`);
   }
   if (Array.isArray(value) || value instanceof Set) {
-    if (position === "list") return [...value].map(serialize).join(", ") || EMPTY_LIST;
+    if (position === "list" || position === "variableList") return [...value].map(serialize).join(", ") || EMPTY_LIST;
     if (position === "data") return [...value].map(serialize).join(" ");
     throw new TypeError(
       "a list is only allowed as the whole content of IN (...), in VALUES { ... }, or in sparql.join",
