@@ -14,7 +14,7 @@ _QUOTED_TAG = re.compile(r"""["']+[A-Za-z0-9-]+["']+""")
 
 
 def list_compared_tags(root: TreeNode) -> list[Term]:
-    """Return the strings that a query or a pattern compares with the result of LANG."""
+    """Return the strings that a query or a pattern compares with the result of LANG, or with its STR."""
     strings: list[Term] = []
     for node in walk(root, services=False):
         match node:
@@ -26,6 +26,8 @@ def list_compared_tags(root: TreeNode) -> list[Term]:
 
 
 def _list_tags(operand: Expression, others: list[Expression]) -> list[Term]:
+    while isinstance(operand, FunctionCall) and operand.name == "STR" and operand.arguments:
+        operand = operand.arguments[0]
     if not (isinstance(operand, FunctionCall) and operand.name == "LANG"):
         return []
     return [other for other in others if isinstance(other, Term) and other.constant.kind is TermKind.STRING]

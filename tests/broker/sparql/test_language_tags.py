@@ -10,6 +10,8 @@ VALUES_BY_CONDITION = {
     "('en-US') = lang(?label)": ["Elevator"],
     'LANG(?label) NOT IN ("en-GB", "DE")': ["Elevator"],
     'LANG(?label) = "de" || STR(?label) = "Lift"': ["Aufzug", "Lift"],
+    'STR(LANG(?label)) = "en-GB"': ["Lift"],
+    'STR(LANG(?label)) != "en-GB"': ["Aufzug", "Elevator"],
     'UCASE(LANG(?label)) = "DE"': ["Aufzug"],
 }
 
