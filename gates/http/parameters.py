@@ -17,6 +17,7 @@ from triplewire.broker.errors import MalformedRequest
 
 BODY_DECODE_CHUNK_BYTES = 8 * 1024
 PAUSE_BETWEEN_DECODED_CHUNKS_S = 0.001
+CACHE_BUSTER_PARAMETER = "_"  # jQuery adds it for `cache: false`
 _PERCENT_ESCAPE_LENGTH = len(b"%XX")
 _MAX_PARAMETER_COUNT = 1000
 
@@ -89,13 +90,13 @@ class UrlParameters:
         return values[0] if values else None
 
     def refuse_unknown(self, *names: str) -> None:
-        """Raise `MalformedRequest` for a parameter that is not one of `names`.
+        """Raise `MalformedRequest` for a parameter that is neither one of `names` nor the cache buster.
 
         To ignore a misspelled parameter would answer another question. The broker's own routes therefore call this,
         whereas those of standard protocols tolerate what other tools send.
         """
         for name, _ in self.pairs:
-            if name not in names:
+            if name not in names and name != CACHE_BUSTER_PARAMETER:
                 known = f"the parameters here are {', '.join(names)}" if names else "this request has no parameters"
                 raise MalformedRequest(f"the parameter {name!r:.100} is unknown; {known}")
 

@@ -18,7 +18,7 @@ from triplewire.broker.errors import MalformedRequest, NotFound, Unauthorized
 from triplewire.broker.wire.media import bare_media_type, names_media_type
 from triplewire.broker.wire.positions import POSITION_PREFIX
 from triplewire.gates.bearer import parse_bearer_token
-from triplewire.gates.http.parameters import UrlParameters
+from triplewire.gates.http.parameters import CACHE_BUSTER_PARAMETER, UrlParameters
 from triplewire.gates.http.request import ClientDisconnected
 from triplewire.gates.stream.formats import LDJSON_FORMAT, SSE_FORMAT, ZTREAMY_WIRE_FORMAT, StreamFormat
 
@@ -127,12 +127,11 @@ class StreamRequest:
                 raise MalformedRequest(f"the filter {name} is empty; leave it out to receive all events")
 
     def filter_parameters(self) -> tuple[tuple[str, str], ...]:
-        """Return the query parameters that may be event filters: all but those for replay, polling and the token."""
-        return (
-            tuple(pair for pair in self.query_parameters() if pair[0] not in _NON_FILTER_QUERY_PARAMETERS)
-            if self.query
-            else ()
-        )
+        """Return the query parameters that may be event filters: all that have no other purpose, such as replay."""
+        if not self.query:
+            return ()
+        other_names = (*_NON_FILTER_QUERY_PARAMETERS, CACHE_BUSTER_PARAMETER)
+        return tuple(pair for pair in self.query_parameters() if pair[0] not in other_names)
 
     def replay_parameters(self) -> ReplayParameters:
         """Return the parameters that say which past events the client wants replayed, such as `last-seen`.

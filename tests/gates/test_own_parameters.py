@@ -78,6 +78,12 @@ def test_route_for_other_tools_tolerates_their_parameters(http, url):
     assert http.get(f"{url}timeout=5&_=1").status_code == 200
 
 
+@pytest.mark.parametrize("path", ["/history/levels", "/prefixes", "/streams"])
+def test_own_route_ignores_the_cache_buster(http, path):
+    response = http.get(path, params={"_": "1799157600000"})
+    assert (response.status_code, response.text) == (200, http.get(path).text)
+
+
 def test_graphs_in_the_url_count_for_a_query_in_a_form(http):
     for path in ("/query", "/query", "/sparql"):
         response = http.post(path, params={"default-graph-uri": "urn:empty"}, data={"query": "ASK { ?s ?p ?o }"})

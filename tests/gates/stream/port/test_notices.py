@@ -39,6 +39,11 @@ async def test_misspelled_or_empty_parameter_is_refused(port):
     assert (await port.follow("/events/stream?source=a&away=1&region=north")).status == 200
 
 
+async def test_cache_buster_is_ignored(port):
+    for parameters in ("_=1799157600000", "_="):
+        assert (await port.request("GET", f"/events/long-polling?non-blocking=1&{parameters}")).status == 200
+
+
 async def test_publisher_is_told_the_number_of_duplicates(port):
     for endpoint, names, count in (
         ("publish", "a", None),
