@@ -102,6 +102,11 @@ class CopyMark(NamedTuple):
     confirmed_sequence: int = _NO_SEQUENCE
     confirmed_witness: str = ""
 
+    @property
+    def knows_confirmed_record(self) -> bool:
+        """Whether the mark says which of its records were confirmed."""
+        return self.confirmed_sequence != _NO_SEQUENCE
+
     def encode(self) -> bytes:
         """Encode the mark with a checksum."""
         revision, sequence, witness, confirmed_sequence, confirmed_witness = self
@@ -116,9 +121,8 @@ class CopyMark(NamedTuple):
         body, checksum = data[:-4], int.from_bytes(data[-4:], "little")
         if len(body) not in (_MARK_STRUCT.size, _SHORT_MARK_STRUCT.size) or zlib.crc32(body) != checksum:
             raise ValueError("the mark has a wrong checksum")
-        if len(body) == _SHORT_MARK_STRUCT.size:  # Its record may have been confirmed, so it must count as such.
-            revision, *record = _SHORT_MARK_STRUCT.unpack(body)
-            body = _MARK_STRUCT.pack(revision, *record, *record)
+        if len(body) == _SHORT_MARK_STRUCT.size:  # It does not say whether its record was confirmed.
+            body = _MARK_STRUCT.pack(*_SHORT_MARK_STRUCT.unpack(body), _NO_SEQUENCE, b"")
         revision, sequence, witness, confirmed_sequence, confirmed_witness = _MARK_STRUCT.unpack(body)
         return cls(
             revision.decode(),

@@ -273,7 +273,7 @@ def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal
 
 def _rebuild_disk_store(directory: Path, path: Path, journal: Journal) -> pyoxigraph.Store:
     """Build a new store beside the old one, which stays until the journal has proved to be complete and to fit."""
-    log.info("store at %s does not match the journal; rebuilding it", path)
+    log.info("store at %s does not match the journal; rebuilding it, which needs room for a second store", path)
     draft = directory / LOADING_FOLDER
     check_store_folder(draft)
     try:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import logging
 import math
 import os
 import shutil
@@ -28,6 +29,8 @@ from .record import RECORD_HEADER
 from .recovery import INCOMPLETE_BACKUP_FILE_NAME, check_is_not_incomplete_backup, choose_base_snapshot, rebuild_dataset
 from .segment import SEGMENTS_FOLDER, SegmentReader, list_segment_start_sequences, segment_path
 from .snapshot import MANIFEST_NAME, SNAPSHOTS_FOLDER, Snapshot, list_snapshot_sequence_numbers, snapshot_path
+
+log = logging.getLogger("triplewire.broker.journal")
 
 _MAX_COPY_ATTEMPTS = 5
 
@@ -227,6 +230,10 @@ def _drop_uncommitted_record(directory: Path, out: Path, last_segment: int) -> N
             copy.seek(start)
             if copy.read(RECORD_HEADER.size) == header:
                 return
+    else:
+        log.warning(
+            "record %d is left out, because the broker has not said that it is committed", last_frame.sequence_number
+        )
     os.truncate(path, start)
 
 

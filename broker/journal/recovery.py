@@ -220,7 +220,8 @@ def recover(
         for graph in state.graphs:
             store.add_graph(parse_graph_name(graph))
     except (SyntaxError, ValueError, OSError) as error:
-        raise StoreError(f"the store could not be filled from the journal: {error}") from error
+        hint = "; if the disk is full, move the outdated folder `store` to another one" if is_on_disk else ""
+        raise StoreError(f"the store could not be filled from the journal: {error}{hint}") from error
     return state
 
 

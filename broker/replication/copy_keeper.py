@@ -197,7 +197,7 @@ class CopyKeeper:
             return
         # If the core refused the delta instead, a restart could no longer use the unchanged files.
         require_disk_space(self._copy.files.store_path, await asyncio.to_thread(estimate_disk_bytes, delta))
-        if not (supersedes_files or self._is_set_aside):
+        if delta.deleted and not (supersedes_files or self._is_set_aside):
             await asyncio.to_thread(self._copy.set_copy_aside)
             self._is_set_aside = True
         await asyncio.to_thread(self._copy.files.invalidate)

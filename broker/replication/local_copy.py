@@ -85,7 +85,8 @@ class LocalCopy:
         """Take over the loaded content. Subscribers receive the difference as one change."""
         sequence = content.position.sequence
         delta = await asyncio.to_thread(content.draft.compute_delta_from, self.store.dataset.store)
-        await self.keeper.prepare_replacement(delta, supersedes_files=sequence >= self.position.sequence)
+        is_newer = content.position.generation == self.position.generation and sequence >= self.position.sequence
+        await self.keeper.prepare_replacement(delta, supersedes_files=is_newer)
         await self._enqueue(
             JournalReplayRequest(
                 delta,

@@ -106,9 +106,14 @@ class SavedTopic:
         return describe_lost_records(survey, self.confirmed_sequence).description
 
     def is_superseded_by(self, content: TopicContent, survey: TopicSurvey) -> bool:
-        """Return whether the content of topics without a loss is at least as new as the files."""
-        is_complete = not content.damage and content.position.sequence >= self.confirmed_sequence
-        return is_complete and self.name == survey.journal_topic.name
+        """Return whether the content of topics without a loss is at least as new as the files.
+
+        Another generation may have begun before the files' last record, and have other records with the same numbers.
+        """
+        if not self.mark.knows_confirmed_record and self.mark.sequence > self.position.sequence:
+            return False
+        is_same_journal = (self.name, self.position.generation) == (survey.journal_topic.name, survey.generation)
+        return is_same_journal and not content.damage and content.position.sequence >= self.confirmed_sequence
 
     def has_later_snapshot(self, survey: TopicSurvey) -> bool:
         """Return whether the topics' snapshot is newer than the files."""

@@ -16,7 +16,7 @@ log = logging.getLogger("triplewire.broker.threads")
 
 # Oxigraph's parser and evaluator recurse. The limits of the SPARQL guard need far less stack than this.
 THREAD_STACK_BYTES = 64 * 1024 * 1024
-_SPARE_BYTES = 16 * 1024 * 1024
+_SPARE_BYTES = 32 * 1024 * 1024
 THREAD_START_FAILURE = (
     "there is not enough memory to start the threads, or there are too many processes: raise the limit, such as "
     "ulimit -d, -v or -u. A limit on data or on the address space also counts about 600 MB of unused stacks"

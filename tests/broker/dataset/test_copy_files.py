@@ -134,11 +134,12 @@ def test_evidence_of_confirmed_records_outlasts_later_marks_and_a_damaged_store(
     assert (checkpoint.sequence, mark.confirmed_sequence, mark.confirmed_witness) == (1, 2, "second")
 
 
-def test_record_in_a_mark_of_version_1_2_0_counts_as_confirmed(tmp_path):
+def test_record_in_a_mark_of_version_1_2_0_is_not_known_to_be_confirmed(tmp_path):
     write_copy(tmp_path)
     body = struct.pack("<16sq64s", open_saved_copy(tmp_path).mark.revision.encode(), 2, b"later")
     (tmp_path / "journal-copy/mark").write_bytes(body + zlib.crc32(body).to_bytes(4, "little"))
-    assert open_saved_copy(tmp_path).mark[1:] == (2, "later", 2, "later")
+    mark = open_saved_copy(tmp_path).mark
+    assert (mark.sequence, mark.witness, mark.knows_confirmed_record) == (2, "later", False)
 
 
 def flip_byte(path):

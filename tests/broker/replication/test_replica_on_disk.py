@@ -245,7 +245,7 @@ def test_republishing_replaces_the_files_of_a_running_and_of_a_stopped_replica(s
     add_once(running, 4).raise_for_status()
     wait_until(lambda: sorted(subscription.rows.elements()) == [("1",), ("2",), ("3",), ("4",)])
     subscription.close()
-    assert_rebuilt(sharing.start(data=tmp_path / "stopped"), "republished", writer)
+    assert_rebuilt(sharing.start(data=tmp_path / "stopped"), "republished", writer, is_set_aside=True)
     stop(sharing, running)
     restarted = sharing.start(data=copy)
     assert "rebuilding" not in restarted.log
@@ -345,6 +345,7 @@ def test_files_are_set_aside_if_a_broker_with_fewer_records_has_republished(shar
     sharing.settings.remove("--repair")
     assert cli.run(["journal", "republish", "--url", repairing.http, "--force"]) == 0
     assert dataset(repairing) == behind
+    update(repairing, "INSERT DATA { :a :p 'another record with the same number' }")
 
     assert_rebuilt(sharing.start(data=copy), "republished", repairing, is_set_aside=True)
     assert read_aside_dataset(copy) == ahead
