@@ -39,7 +39,7 @@ each = "$[*]"
 sensor = "id"
 time = "at"
 values.power = { unit = "kW" }
-history = "readings"
+history = "meters"
 
 [inputs.plant]
 receive = true

@@ -182,7 +182,6 @@ class Site:
 
     def edit_settings(self, old, new):
         self.settings.write_text(self.settings.read_text().replace(old, new))
-        return self.run("reload").output
 
 
 @pytest.fixture
@@ -248,9 +247,10 @@ def test_mistakes_with_units_states_times_and_ids_get_warnings(site, tmp_path):
     assert 'unit = "kWh"' in backfill(["fan"], 'property = "energy", unit = "Wh"')
     assert not backfill(["fan"], 'property = "energy", unit = "unit:KiloW-HR"')
 
-    output = site.edit_settings('unit = "kWh", factor = 0.001', 'unit = "Wh"')
-    assert output.count("inputs.shelly.values.energy") == 2  # the other inputs, and its own earlier points
+    site.edit_settings('unit = "kWh", factor = 0.001', 'unit = "Wh"')
     checked = CliRunner().invoke(cli, ["check", str(site.settings), f"--set=store.data={tmp_path}/data"])
+    assert checked.exit_code != 0
     assert "inputs.shelly.values.energy" in checked.output
     site.edit_settings('unit = "kWh"', 'unit = "Wh"')
+    site.run("reload", "--yes")
     assert not backfill(["fan"], 'property = "energy", unit = "Wh"')

@@ -20,7 +20,7 @@ def test_run_names_the_missing_recordings_and_history(tmp_path):
             (tmp_path / path.relative_to(ROOT)).symlink_to(path)
 
     # The tests that are left out start brokers, or would start this test again.
-    selection = "not released_surface and not manual and not bundled_alerts and not source_package"
+    selection = "not surface_of_the_last_release and not manual and not bundled_alerts and not source_package"
     command = [sys.executable, "-P", "-m", "pytest", "-q", "tests/released", "-k", selection]
     result = subprocess.run(
         command, cwd=tmp_path, env=os.environ | {"CI": ""}, capture_output=True, text=True, check=False

@@ -176,19 +176,15 @@ def test_process_that_starts_between_two_batches_sees_none_of_the_write(open_wit
 
 @pytest.mark.slow
 @pytest.mark.promise
-def test_process_without_a_copy_waits_for_the_last_batch(open_with_engine, client, call_between_batches, monkeypatch):
-    store, queries = open_with_engine("disk"), []
+def test_process_without_a_copy_sees_no_batch_before_the_last(open_with_engine, client, call_between_batches, monkeypatch):
+    store, counts = open_with_engine("disk"), []
     monkeypatch.setattr("triplewire.broker.readers.store_copies._try_link_files", lambda *_: False)
 
-    def start_query():
-        if not queries:
-            queries.append(client.submit(count_quads, store))
-            wait_until(lambda: queries[0].done() or "-> FLOCK" in Path("/proc/locks").read_text())
-
-    call_between_batches(start_query)
+    call_between_batches(lambda: counts.append(client.submit(count_quads, store).result(30)))
     with store.store_lock:
         update(store)
-    assert queries[0].result(30) == 30
+    assert counts == [0, 0, 0]
+    assert client.submit(count_quads, store).result(30) == 30
 
 
 @pytest.mark.slow
@@ -215,20 +211,18 @@ def test_write_that_fails_between_two_batches_leaves_nothing(open_with_engine, c
 def test_process_without_a_copy_never_sees_a_part_of_a_failed_write(
     open_with_engine, client, call_between_batches, monkeypatch
 ):
-    store, queries = open_with_engine("disk"), []
+    store, counts = open_with_engine("disk"), []
     monkeypatch.setattr("triplewire.broker.readers.store_copies._try_link_files", lambda *_: False)
 
-    def start_query_and_fail():
-        if not queries:
-            queries.append(client.submit(count_quads, store))
-        wait_until(lambda: queries[0].done() or "-> FLOCK" in Path("/proc/locks").read_text())
+    def query_and_fail():
+        counts.append(client.submit(count_quads, store).result(30))
         raise OSError("No space left on device")
 
-    call_between_batches(start_query_and_fail)
+    call_between_batches(query_and_fail)
     with store.store_lock, pytest.raises(StoreError):
         update(store)
-    with pytest.raises(TimeoutError):
-        queries[0].result(1)
+    assert set(counts) == {0}
+    assert client.submit(count_quads, store).result(30) == 0
     call_between_batches(lambda: None)
     wait_until(lambda: store.run_maintenance() or not store.dataset.health_problems())
-    assert count_quads(store) == queries[0].result(30) == 0
+    assert count_quads(store) == 0

@@ -24,7 +24,7 @@ RULES = {
     "judged": ONE_SENSOR | {"late": "2h", "graph": "urn:alarms", "value": "value"},
     "plain": ONE_SENSOR,
     "other": ONE_SENSOR | {"query": ONE_SENSOR["query"].replace("ex:property ex:value", "ex:property ex:wind")},
-    "area": ONE_SENSOR | {"query": ONE_SENSOR["query"].replace("?sensor", "?sensor ex:has []. [] "), "late": "1d"},
+    "area": ONE_SENSOR | {"query": ONE_SENSOR["query"].replace("?sensor", "?sensor ex:has []. [] ")},
     "silent": {
         "query": "SELECT DISTINCT ?sensor { ?sensor ex:reading [] }",
         "key": "sensor",
