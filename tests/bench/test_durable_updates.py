@@ -11,8 +11,7 @@ import os
 import socket
 import statistics
 import threading
-from contextlib import ExitStack, contextmanager
-from functools import partial
+from contextlib import ExitStack, contextmanager, suppress
 
 import httpx
 import pytest
@@ -41,10 +40,13 @@ UPDATE readings SET value = :value WHERE sensor = :sensor;
 @contextmanager
 def drain(connection):
     """Read and discard the notifications on a socket during the block, and assert that there were some."""
-    chunk_counts = []
+    chunk_count = 0
 
     def read():
-        chunk_counts.append(sum(1 for _ in iter(partial(connection.recv, 1 << 20), b"")))
+        nonlocal chunk_count
+        with suppress(ConnectionResetError):  # a notification can arrive after the shutdown
+            while connection.recv(1 << 20):
+                chunk_count += 1
 
     connection.settimeout(None)
     reader = threading.Thread(target=read)
@@ -55,7 +57,7 @@ def drain(connection):
         connection.shutdown(socket.SHUT_RDWR)
         reader.join()
         connection.close()
-    assert chunk_counts[0] > 100
+    assert chunk_count > 100
 
 
 def subscribe(broker):
