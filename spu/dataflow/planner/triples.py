@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import islice
 from typing import NamedTuple, TypeAlias
 
 from pyoxigraph import NamedNode
@@ -44,6 +43,8 @@ from .lists import ListConstant
 
 # Compiling a rule takes cubic time in the number of its joins. The patterns of an OPTIONAL count twice.
 _MAX_JOINS, _MAX_NESTED_JOINS = 64, 128
+# A branch of a union that is a single lookup, as in `:a|:b`, joins nothing. This many of them count as one join.
+_SINGLE_LOOKUPS_PER_JOIN = 8
 
 
 class Binding(NamedTuple):
@@ -322,7 +323,13 @@ def select_certain(scope: Scope) -> Scope:
 
 def check_size(items: Sequence[Item]) -> None:
     """Raise UnsupportedQuery if a body has too many joins."""
-    for limit, candidates in ((_MAX_JOINS, items), (_MAX_NESTED_JOINS, walk_items(items))):
-        joins = (item for item in candidates if isinstance(item, Lookup | Union))
-        if next(islice(joins, limit, None), None) is not None:
+    if sum(isinstance(item, Lookup | Union) for item in items) > _MAX_JOINS:
+        raise UnsupportedQuery("too many patterns")
+    count = 0.0
+    for item in walk_items(items):
+        count += isinstance(item, Lookup | Union)
+        if isinstance(item, Union):
+            single_count = sum(len(branch) == 1 and isinstance(branch[0], Lookup) for branch in item.branches)
+            count -= single_count * (1 - 1 / _SINGLE_LOOKUPS_PER_JOIN)
+        if count > _MAX_NESTED_JOINS:
             raise UnsupportedQuery("too many patterns")
