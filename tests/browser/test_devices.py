@@ -33,14 +33,6 @@ power = { unit = "W" }
 open = "open"
 state = "state"
 
-[inputs.meters]
-receive = true
-each = "$[*]"
-sensor = "id"
-time = "at"
-values.power = { unit = "kW" }
-history = "meters"
-
 [inputs.plant]
 receive = true
 each = "$[*]"
@@ -85,6 +77,13 @@ def report(broker, device, minutes_ago=0, input_name="zigbee", **values):
     httpx.post(f"{broker.http}/inputs/{input_name}", json=message, timeout=60).raise_for_status()
 
 
+def report_kilowatts(broker, device, minutes_ago, power):
+    """Give one device another unit than the others, as only an update can."""
+    report(broker, device, minutes_ago, power=power)
+    where = f"sensor:{device} ex:reading ?r . ?r ex:unit ?unit"
+    post_update(broker, f'DELETE {{ ?r ex:unit ?unit }} INSERT {{ ?r ex:unit "kW" }} WHERE {{ {where} }}')
+
+
 def describe_reading(device, value):
     return f"""<urn:x:{device}> <urn:x:reading> [ <urn:x:property> <urn:x:level> ; <urn:x:value> {value} ;
         <urn:x:time> "{datetime.now(UTC).isoformat()}"^^xsd:dateTime ]"""
@@ -112,7 +111,7 @@ def test_list_follows_readings_places_and_alarms_with_trouble_first(site, browse
     report(site, "valve", state="<b>heat</b>", open=False)
     report(site, "shed", 3 * 24 * 60, temperature=4)
     report(site, "boiler", 90, "plant", pressure=1.8)  # its history lets a reading hold for an hour
-    report(site, "meter", 90, "meters", power=2)
+    report_kilowatts(site, "meter", 90, 2)
     post_update(
         site,
         """INSERT DATA { sensor:a1 rdfs:label "Thermometer" ; ex:room ex:r1 ; ex:floor 1 . ex:r1 rdfs:label "Küche" .
@@ -276,7 +275,7 @@ def test_history_opens_on_one_quantity_with_its_unit_and_draws_states_in_lanes(s
 def test_tile_has_a_unit_only_if_all_its_keys_have_that_unit(site, browser):
     report(site, "plug", 5, power=40)
     report(site, "lamp", 5, power=7)
-    report(site, "main", 5, "meters", power=3)
+    report_kilowatts(site, "main", 5, 3)
     report(site, "boiler", 5, "plant", pressure=2)
     watts = {"sensor": [f"<http://example.org/sensor/{name}>" for name in ("plug", "lamp")]}
     total = {"name": "readings", "aggregate": "last", "combine": "sum"}

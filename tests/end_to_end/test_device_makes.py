@@ -236,7 +236,7 @@ def test_mistakes_with_units_states_times_and_ids_get_warnings(site, tmp_path):
     site.wait_for_points(3)
     clause = "SELECT * { SERVICE h:readings { [] h:key_sensor <http://example.org/sensor/A\xa0B> ; h:mean ?mean } }"
     for arguments in (("points", "readings", "--aggregates=weighted_mean"), ("query", clause)):
-        assert '"heat"' in site.run(*arguments).stderr
+        wait_until(lambda arguments=arguments: '"heat"' in site.run(*arguments).stderr)
     assert not site.run("points", "readings", "--aggregates=count").stderr
 
     assert "trim_ids" in site.read_input("posts")["warning"]
@@ -249,8 +249,7 @@ def test_mistakes_with_units_states_times_and_ids_get_warnings(site, tmp_path):
 
     site.edit_settings('unit = "kWh", factor = 0.001', 'unit = "Wh"')
     checked = CliRunner().invoke(cli, ["check", str(site.settings), f"--set=store.data={tmp_path}/data"])
-    assert checked.exit_code != 0
-    assert "inputs.shelly.values.energy" in checked.output
+    assert "inputs.shelly.values.energy" in str(checked.exception)
     site.edit_settings('unit = "kWh"', 'unit = "Wh"')
     site.run("reload", "--yes")
     assert not backfill(["fan"], 'property = "energy", unit = "Wh"')

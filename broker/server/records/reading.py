@@ -30,7 +30,8 @@ def check_request(request: HttpRequest, context: PartContext) -> None:
         raise UnsupportedOperation("this broker has no journal, because it uses a remote store (store.query_endpoint)")
     if not (config.store.data or config.journal.kafka or config.follow.url):
         raise UnsupportedOperation(
-            "this broker has no journal of its earlier updates, because it has no data directory"
+            "this broker has no journal of its earlier updates, because it has no data directory; "
+            "start it without --memory, or with --data"
         )
 
 

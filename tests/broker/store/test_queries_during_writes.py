@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad
@@ -176,7 +175,9 @@ def test_process_that_starts_between_two_batches_sees_none_of_the_write(open_wit
 
 @pytest.mark.slow
 @pytest.mark.promise
-def test_process_without_a_copy_sees_no_batch_before_the_last(open_with_engine, client, call_between_batches, monkeypatch):
+def test_process_without_a_copy_sees_no_batch_before_the_last(
+    open_with_engine, client, call_between_batches, monkeypatch
+):
     store, counts = open_with_engine("disk"), []
     monkeypatch.setattr("triplewire.broker.readers.store_copies._try_link_files", lambda *_: False)
 

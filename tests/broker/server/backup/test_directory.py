@@ -191,6 +191,7 @@ NOT_NEEDED = (
     "dataset-id",
     "lock",
     "history/lock",
+    "journal/lock",
     "keys/.lock",
     "owner.json",
     "epochs.json",
@@ -205,7 +206,9 @@ STORE_FOLDERS = ("store", "store.json", "readers")
 @pytest.mark.slow
 def test_complete_backup_has_every_file_of_a_broker_with_all_features(start, mosquitto, pager, tmp_path, engine):
     data, out = tmp_path / "data", tmp_path / "backup"
-    (tmp_path / "shapes.ttl").write_text("<urn:shape> a <http://www.w3.org/ns/shacl#NodeShape> .")
+    (tmp_path / "shapes.ttl").write_text(
+        "PREFIX sh: <http://www.w3.org/ns/shacl#> <urn:shape> sh:targetNode <urn:a> ; sh:nodeKind sh:IRI ."
+    )
     pager.answer = lambda _: 422
     settings = [
         *list_settings(tmp_path, mosquitto.port, pager.url),
