@@ -118,3 +118,8 @@ def test_invalid_relay_settings_are_refused(overrides, wrong):
 )
 def test_local_or_secured_relay_settings_are_accepted(overrides):
     load(environment={}, overrides=overrides)
+
+
+def test_identity_provider_needs_a_permissions_file():
+    with pytest.raises(ConfigError, match=r"security\.permissions"):
+        load(overrides=["security.enabled=true", "security.provider=https://id.example.org"], environment={})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random
+import signal
 import subprocess
 import sys
 import threading
@@ -120,11 +121,17 @@ async def test_closing_does_not_repeat_an_error_that_the_caller_has_got(fake):
 def test_program_that_does_not_close_its_connection_still_sends_its_updates():
     script = (
         "import sys; from triplewire.clients import Connection; app = Connection(sys.argv[1])\n"
-        "for number in range(500): app.send(f'INSERT DATA {{ <urn:s> <urn:p> {number} }}')"
+        "for number in range(500): app.send(f'INSERT DATA {{ <urn:s> <urn:p> {number} }}')\n"
+        "print('queued', flush=True)"
     )
     broker = RunningBroker.start()
     try:
-        subprocess.run([sys.executable, "-P", "-c", script, broker.http], check=True, timeout=100)
+        broker.process.send_signal(signal.SIGSTOP)
+        with subprocess.Popen([sys.executable, "-P", "-c", script, broker.http], stdout=subprocess.PIPE) as program:
+            program.stdout.readline()
+            with suppress(subprocess.TimeoutExpired):
+                program.wait(1)
+            broker.process.send_signal(signal.SIGCONT)
         with connect(broker.http) as app:
             assert len(app.query("SELECT * { ?s ?p ?o }")) == 500
     finally:
