@@ -25,6 +25,7 @@ from support.running import RunningBroker
 from support.waiting import wait_until
 
 from triplewire.clients.cli import cli
+from triplewire.clients.commands.library_log import configure_library_log
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(600)]
 
@@ -188,6 +189,7 @@ class Site:
 def site(tmp_path, mosquitto, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     monkeypatch.chdir(tmp_path)
+    configure_library_log()  # as the program does before it runs a command
     site = Site(tmp_path, mosquitto)
     yield site
     site.broker.kill()
@@ -236,7 +238,7 @@ def test_mistakes_with_units_states_times_and_ids_get_warnings(site, tmp_path):
     site.wait_for_points(3)
     clause = "SELECT * { SERVICE h:readings { [] h:key_sensor <http://example.org/sensor/A\xa0B> ; h:mean ?mean } }"
     for arguments in (("points", "readings", "--aggregates=weighted_mean"), ("query", clause)):
-        wait_until(lambda arguments=arguments: '"heat"' in site.run(*arguments).stderr)
+        assert '"heat"' in site.run(*arguments).stderr
     assert not site.run("points", "readings", "--aggregates=count").stderr
 
     assert "trim_ids" in site.read_input("posts")["warning"]

@@ -97,6 +97,7 @@ def _draw_reading(rng, _):
     sensor, value = rng.choice(SENSORS), rng.choice(["20", "35"])
 
     def plan(model, client):
+        require(client.may_read(DEFAULT) or not client.may_append(DEFAULT))
         old_values = model.view_as(client).objects(sensor, ":temperature")
         deleted = [(sensor, ":temperature", old, DEFAULT) for old in old_values]
         return Change(deleted, [(sensor, ":temperature", value, DEFAULT)])
@@ -120,6 +121,7 @@ def _draw_renaming(rng, _):
     old, new = rng.sample(SENSORS, 2)
 
     def plan(model, client):
+        require(client.may_read(DEFAULT) or not client.may_append(DEFAULT))
         visible = model.view_as(client).quads
         quads = [q for q in _select_graph(visible, DEFAULT) if q[0] == old and (*q[:3], INFERRED) not in visible]
         return Change(quads, [(new, *quad[1:]) for quad in quads])
