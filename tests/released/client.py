@@ -59,13 +59,13 @@ class Client:
 
     def read_dataset(self) -> list[str]:
         """Return a sorted line for each quad, and then for each graph. Equal datasets have equal lines."""
-        # The graphs of inferred triples match only where a query names them.
+        # The internal graphs match only where a query names them.
         sources = [row["g"] for row in self.select("SELECT ?g { GRAPH ?g { } }")]
         suffixes = ["", *(f":{source['value']}" for source in sources if source["type"] == "uri")]
-        inferred_graphs = [f"<urn:triplewire:inferred{suffix}>" for suffix in suffixes]
+        internal_graphs = ["<urn:triplewire:handled>", *(f"<urn:triplewire:inferred{suffix}>" for suffix in suffixes)]
 
         def match_in_all_graphs(pattern):
-            named = [f"{{ GRAPH {graph} {{ {pattern} }} BIND({graph} AS ?g) }}" for graph in inferred_graphs]
+            named = [f"{{ GRAPH {graph} {{ {pattern} }} BIND({graph} AS ?g) }}" for graph in internal_graphs]
             return " UNION ".join([f"{{ GRAPH ?g {{ {pattern} }} }}", *named])
 
         rows = self.select(f"SELECT DISTINCT ?g ?s ?p ?o {{ {{ ?s ?p ?o }} UNION {match_in_all_graphs('?s ?p ?o')} }}")
