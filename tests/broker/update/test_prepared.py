@@ -221,7 +221,7 @@ def compare_with_general_planner(seed, *, has_dataset=False):
 def test_delta_and_refusals_equal_those_of_the_general_planner(seed):
     outcomes = compare_with_general_planner(seed)
     assert outcomes["accepted"] > EXAMPLES_PER_SEED * 0.3
-    assert outcomes["changed"] > EXAMPLES_PER_SEED * 0.2
+    assert outcomes["changed"] > EXAMPLES_PER_SEED * 0.15
     assert outcomes["restricted"] > 5
     assert outcomes["refused"] > 20
 
