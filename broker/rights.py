@@ -82,6 +82,11 @@ class Rights:
         """Return whether the client may add quads to `graph`, remove quads from it, and drop it."""
         return self.writable_graphs is None or graph in self.writable_graphs
 
+    @property
+    def may_change_unreadable_graph(self) -> bool:
+        """Whether the client may write or append to a graph that it may not read."""
+        return not (self.may_read_all(self.writable_graphs) and self.may_read_all(self.appendable_graphs))
+
     def may_publish(self, stream: str) -> bool:
         """Return whether the client may publish events to `stream`."""
         return self.publishable_streams is None or stream in self.publishable_streams

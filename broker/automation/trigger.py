@@ -117,9 +117,7 @@ class Trigger:
         delta.apply_in_place(self._rows)
         for row in delta.removed:
             if row not in self._rows:
-                for rows in (self._pending, self._failed, self._unconfirmed):
-                    rows.pop(row, None)
-                self._stopped.discard(row)
+                self._cancel_run(row)
         self._clear_error_if_recovered()
         if self.marks is not None:
             self.marks.must_read |= not notification.sequence
@@ -175,10 +173,13 @@ class Trigger:
 
     def skip_run(self, row: Row) -> None:
         """Count a solution as done, because its mark shows that it has had its run."""
+        self._cancel_run(row)
+        self._clear_error_if_recovered()
+
+    def _cancel_run(self, row: Row) -> None:
         for rows in (self._pending, self._failed, self._unconfirmed):
             rows.pop(row, None)
         self._stopped.discard(row)
-        self._clear_error_if_recovered()
 
     @property
     def newest_cause(self) -> Cause | None:

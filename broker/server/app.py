@@ -117,8 +117,6 @@ async def serve_broker(
         deletion_clock = DeletionClock(config.store.confirmed_date, clock, monotonic_clock)
         store = open_store_without_derivers(config, deletion_clock, take_store)
         stack.callback(store.close)
-        # The dataset may have taken the room that there was at the start. Syncs need a further thread.
-        check_room_for_threads(_count_worker_threads(config) + store.requires_sync_before_response)
         broker = Broker(config, store, access_control, clock=clock, tls=tls, source=source)
         broker.status.add_source(lambda: Status(problems={"storage": file_guard.describe_problem()}))
         disk_monitor = DiskMonitor(lambda: broker.config)
@@ -157,10 +155,6 @@ async def serve_broker(
             ):
                 yield RunningServer(addresses, broker.credentials.reload if reloader is None else reloader.reload_soon)
             await broker.close()
-
-
-def _count_worker_threads(config: Config) -> int:
-    return _OTHER_WORKER_THREADS + config.scheduler.readers + config.scheduler.evaluators
 
 
 @contextlib.asynccontextmanager
@@ -256,7 +250,7 @@ def run(
         JournalDamaged: The stored data is damaged, and `repair` is false.
         OSError: A port cannot be opened.
     """
-    check_room_for_threads(_count_worker_threads(config))
+    check_room_for_threads(_OTHER_WORKER_THREADS + config.scheduler.readers + config.scheduler.evaluators)
     programs.configure_server_process(config.log)
     check_kind_of_directory(config)
     if repair:

@@ -91,7 +91,7 @@ def _refuse_reading_write_only_graphs(operation: ModifyOperation, rights: Rights
     The clause would find nothing there, so an update that should replace a value would add a second one, and a guard
     with NOT EXISTS would always pass. A graph that the client may only append to counts if the operation inserts there.
     """
-    if rights.may_read_all(rights.writable_graphs) and rights.may_read_all(rights.appendable_graphs):
+    if not rights.may_change_unreadable_graph:
         return
     default_graphs: Iterable[GraphRef] = operation.using_graphs
     if not (operation.using_graphs or operation.using_named_graphs):

@@ -120,9 +120,8 @@ class StoreOverlay:
         return quads
 
     def _check_readable(self, graph: Any) -> None:
-        rights = self._rights
-        _check_graph(graph, rights.may_read)
-        if not (rights.may_read_all(rights.writable_graphs) and rights.may_read_all(rights.appendable_graphs)):
+        _check_graph(graph, self._rights.may_read)
+        if self._rights.may_change_unreadable_graph:
             raise NeedsGeneralPlannerError  # It refuses a pattern for such a graph, even if no solution gets that far.
         is_unlisted = self._named_graphs is not None and graph not in self._named_graphs
         if graph == HANDLED_GRAPH or (is_unlisted and graph is not self.default_graph):

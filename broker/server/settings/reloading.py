@@ -145,7 +145,7 @@ class SettingsReloader:
         if not report.is_dry_run:
             self._file_contents = contents
             self._credential_digests = credential_digests
-            if changes.affect("sparql") or changes.affect("alarms"):  # the permissions may have waited for that
+            if changes.affect("sparql", "alarms"):  # the permissions may need a new prefix, or a rule's new graph
                 self._credentials.reload()
 
     def _check_is_running(self) -> None:

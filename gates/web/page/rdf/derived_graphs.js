@@ -6,7 +6,6 @@ import { isValidIri } from "./prefixes.js";
 
 const INFERRED_GRAPH = "urn:triplewire:inferred";
 const REPORT_GRAPH = "urn:triplewire:report";
-const HANDLED_GRAPH = "urn:triplewire:handled"; // written by triggers, to remember their solutions
 export const DASHBOARDS_GRAPH = "urn:triplewire:dashboards"; // written by the page, and no part of the user's data
 
 // Matches `name` and `name:G`, but not `names`.
@@ -16,8 +15,7 @@ const isOfKind = (variable, name) => `STRSTARTS(CONCAT(STR(${variable}), ":"), "
 export const REPORT_FILTER = `FILTER(${isOfKind("?report", REPORT_GRAPH)})`;
 
 /** Expression that is true if ?graph is one of the user's own. */
-export const DATA_GRAPH_TEST = `isBlank(?graph) || !(${isOfKind("?graph", REPORT_GRAPH)}
-  || ?graph = <${DASHBOARDS_GRAPH}> || ?graph = <${HANDLED_GRAPH}>)`;
+export const DATA_GRAPH_TEST = `isBlank(?graph) || !(${isOfKind("?graph", REPORT_GRAPH)} || ?graph = <${DASHBOARDS_GRAPH}>)`;
 
 /** Filter that keeps only the user's own graphs in ?graph. */
 export const DATA_GRAPH_FILTER = `FILTER(${DATA_GRAPH_TEST})`;
