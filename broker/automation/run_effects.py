@@ -1,4 +1,4 @@
-"""What a run does to the solutions of its own trigger, as far as that is certain before the run is written.
+"""Predicting whether a trigger's run removes its own solution, before the run is written.
 
 Most triggers remove their own solution. They delete a triple that the WHERE clause requires, or insert triples that a
 `FILTER NOT EXISTS` forbids. Such a run needs no mark (`marks.py`). For any other run, the mark is written, and is

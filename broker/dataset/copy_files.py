@@ -152,7 +152,7 @@ class CopyCheckpoint(NamedTuple):
 
 
 class CopyEvidence(NamedTuple):
-    """What an earlier run has noted about its store. A field is None if its file is missing or damaged."""
+    """The checkpoint and the mark of an earlier run. A field is None if its file is missing or damaged."""
 
     checkpoint: CopyCheckpoint | None = None
     mark: CopyMark | None = None

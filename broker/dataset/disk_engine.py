@@ -228,7 +228,7 @@ class DiskStoreManager:
         gc.collect()  # the files close when the last reference goes
         try:
             store_files.remove_journal_position_file(self._directory)
-            if not self._is_rebuilding:  # The folder may have somebody else's store by now.
+            if not self._is_rebuilding:  # Another process may have put its store into the folder.
                 self.aside_stores.move_in(path)
             self._is_rebuilding = True
             remove_store(path)

@@ -69,7 +69,7 @@ class CopyKeeper:
     # --- the start ------------------------------------------------------------------------------------------------
 
     async def read_evidence(self) -> CopyEvidence:
-        """Return what an earlier run has noted about its files, even if they cannot be used."""
+        """Return the checkpoint and the mark of an earlier run, even if its store cannot be used."""
         if self._copy is None:
             return CopyEvidence()
         return await asyncio.to_thread(self._copy.files.read_evidence)

@@ -39,7 +39,7 @@ def find_default_directory(*, may_be_stopped: bool = False, choices: Iterable[st
         return directory
     if owner := _find_running_broker(directory):
         return directory if has_default_url or owner.is_at(url) else None
-    has_data = any(os.path.exists(directory / name) for name in ("lock", "journal"))  # noqa: PTH110 - as below
+    has_data = any(os.path.exists(directory / name) for name in ("lock", "journal"))  # noqa: PTH110 - may lack access
     return directory if may_be_stopped and has_default_url and has_data and _confirm_stopped(url) else None
 
 

@@ -171,7 +171,7 @@ class UpdateOutboxSender:
         Running `on_refused` callbacks may finish within the same time limit.
 
         Raises:
-            UpdateUnconfirmed: Updates for which nobody waits are left in an outbox in memory.
+            UpdateUnconfirmed: The outbox is in memory, and still has updates that no caller is waiting for.
         """
         was_closed = self._is_closed
         self._is_closed = True

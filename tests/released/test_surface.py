@@ -1,4 +1,4 @@
-"""What the last release offered to programs is still there, except for the breaks in `intended.toml`."""
+"""The last release's public interfaces still exist, except for the breaks in `intended.toml`."""
 
 from __future__ import annotations
 
