@@ -33,6 +33,7 @@ class AlarmConfig:
     graph: str = ""
     max_age: str = "30d"
     late: str = ""
+    missing: str = "keep"
 
     @property
     def is_enabled(self) -> bool:

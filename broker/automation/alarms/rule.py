@@ -66,13 +66,16 @@ class AlarmRule:
         if self.delay_ns and self.query.is_condition_on_time_alone():
             reason = "the clock makes this condition true, so the delay cannot follow the readings; remove `time`"
             raise InvalidSetting(f"{self.path}.time", reason)
-        if self.query.is_condition_in_filter():
+        if section.missing not in {"keep", "clear"}:
+            raise InvalidSetting(f"{self.path}.missing", f'it must be "keep" or "clear", not {section.missing!r:.80}')
+        self._clears_missing = section.missing == "clear"
+        if not self._clears_missing and self.query.is_condition_in_filter():
             reason = (
                 "every row of `query` meets this condition, so no alarm would clear; remove that FILTER from the "
-                "query, which must also list the keys that are normal"
+                'query, which must also list the keys that are normal, or set missing = "clear"'
             )
             raise InvalidSetting(f"{self.path}.when", reason)
-        writer = TransitionWriter(self.query, terms, self.graph, self.delay_ns)
+        writer = TransitionWriter(self.query, terms, self.graph, self.delay_ns, clears_missing=self._clears_missing)
         with translate_setting_errors(f"{self.path}.query"):
             self.transitions = {
                 transition: _load_update(text, config) for transition, text in writer.write_transitions().items()
@@ -110,10 +113,11 @@ class AlarmRule:
     def list_warnings(self) -> list[str]:
         """Return warnings about settings that are valid, but probably not what the operator intended."""
         warnings = []
-        if self.query.has_constant_condition:
+        if self.query.has_constant_condition and not self._clears_missing:
             warnings.append(
                 f"{self.path}: every row of `query` meets `when`, so an alarm ends only if it is acknowledged after "
-                "its row has gone; for an all-clear, let the query also list the keys that are normal"
+                "its row has gone; for an all-clear, let the query also list the keys that are normal, or set "
+                'missing = "clear"'
             )
         if self.query.shape.ignores_a_time:
             warnings.append(

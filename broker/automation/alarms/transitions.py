@@ -28,7 +28,7 @@ notices the row. If it started at the row's own time, every short peak in a back
 An open alarm whose key has no row gets `tw:missingSince`, and ends only if it is acknowledged after that. The order of
 the two is stored in flags, because clocks can be wrong. `tw:seenBeforeMissing` says that the first acknowledgment does
 not count, and a further one adds `tw:seenWhileMissing`. *clear* also maintains these triples, since another transition
-that reads the rows would add to the cost of every reading.
+that reads the rows would add to the cost of every reading. With `missing = "clear"`, such an alarm ends at once.
 
 The state is in triples whose subject is the alarm, because updates often replace all triples of a key. The one
 exception is `tw:openAlarm`, which no transition relies on, and which a further transition, *relink*, restores.
@@ -72,11 +72,14 @@ class _Reading(NamedTuple):
 class TransitionWriter:
     """A writer of the SPARQL updates of one rule."""
 
-    def __init__(self, query: AlarmQuery, terms: RuleTerms, graph: SourceGraph, delay_ns: int) -> None:
+    def __init__(
+        self, query: AlarmQuery, terms: RuleTerms, graph: SourceGraph, delay_ns: int, *, clears_missing: bool
+    ) -> None:
         self._query = query
         self._terms = terms
         self._graph = graph
         self._delay_ns = delay_ns
+        self._clears_missing = clears_missing
         self._alarm = query.create_variable("alarm")
         self._since = query.create_variable("since")
         self._noticed_at = query.create_variable("noticedAt")
@@ -232,6 +235,7 @@ class TransitionWriter:
         }
         state = missing_state | {alarm_terms.SEEN_AT: seen_at, alarm_terms.SINCE: self._since}
         is_dismissed = f"BOUND({missing_since}) && (BOUND({seen_while}) || BOUND({seen_at}) && !BOUND({seen_before}))"
+        ends_without_rows = "true" if self._clears_missing else is_dismissed
         return self._format_update(
             delete=f"""
                 {self._format_is_open(cleared)} {self._format_link(cleared)} {self._format_state(missing_state)}""",
@@ -242,7 +246,7 @@ class TransitionWriter:
             where=f"""
                 {self._format_is_open()} {self._format_row_summary(has_rows, is_normal, last_time)}
                 {self._format_optional_state(state)}
-                BIND(IF({has_rows}, {is_normal}, {is_dismissed}) AS {is_over})
+                BIND(IF({has_rows}, {is_normal}, {ends_without_rows}) AS {is_over})
                 FILTER({is_over} || {has_rows} = BOUND({missing_since}))
                 BIND(IF({is_over}, {alarm}, {NO_VALUE}) AS {cleared})
                 BIND(IF({is_over} || {has_rows}, {NO_VALUE}, {alarm}) AS {lost})

@@ -169,6 +169,38 @@ def test_acknowledged_alarm_outlasts_its_row_until_it_is_acknowledged_again(grap
         assert broker.counts == (1, 1)
 
 
+@pytest.mark.parametrize("graph", ["", ":alarms"])
+def test_alarm_ends_with_the_last_row_of_its_key_if_missing_is_clear(graph):
+    with start(TOO_WARM | {"graph": graph, "missing": "clear"}) as broker:
+        broker.report(31)
+        broker.report(31, "b")
+        broker.update("INSERT DATA { :a :t 32 . :b :limit 30 }")
+        broker.update("DELETE DATA { :a :t 31 }")
+        broker.update("DELETE WHERE { :b :t ?t } ; INSERT DATA { :b :t 35 }")
+        assert broker.counts == (2, 0)
+        broker.update("DELETE WHERE { :a :t ?t }")
+        assert (broker.open_keys, broker.counts) == (["b"], (2, 1))
+        broker.update("INSERT DATA { :a :t 31 }")
+        assert (broker.counts, broker.problem) == ((3, 1), "")
+
+
+def test_condition_may_be_in_the_query_if_missing_is_clear():
+    rule = {"query": "SELECT * { ?s :t ?t FILTER(?t > 30) }", "key": "s", "when": "?t > 30", "missing": "clear"}
+    with start(rule) as broker:
+        broker.report(31)
+        broker.report(20)
+        assert broker.counts == (1, 1)
+
+
+def test_setting_missing_to_clear_ends_the_alarms_whose_keys_have_gone_before():
+    with start(TOO_WARM) as broker:
+        broker.report(31)
+        broker.update("DELETE WHERE { :a :t ?t }")
+        broker.reload(alarms={"warm": TOO_WARM | {"missing": "clear"}})
+        assert broker.counts == (1, 1)
+        assert broker.select(f"{TW} SELECT ?since {{ ?alarm tw:missingSince ?since }}") == []
+
+
 def test_acknowledgment_does_not_count_if_the_row_returns_before_the_rule_runs():
     with start(TOO_WARM) as broker:
         broker.report(31)
