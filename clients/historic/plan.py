@@ -2,7 +2,8 @@ r"""The mapping plan: a language-independent description of how source rows beco
 
 RML, R2RML, YARRRML and short mappings are all parsed into a plan, which Spark executes
 (`execution/execution.py`). A plan is pure data and does not depend on an engine, so `plain/evaluation.py` can also
-execute it row by row, for previews and small files. The tests compare the two.
+execute it row by row, for previews and small files. The tests compare the two. `plan_text.py` says which fields
+identify a plan in stored manifests and logs.
 
 The output is canonical N-Quads (RDF 1.2 N-Quads, section 3). Literals escape `\b \t \n \f \r \" \\`, and
 write other control characters, U+007F, U+FFFE and U+FFFF as `\uXXXX` with uppercase digits. All other
@@ -12,9 +13,9 @@ characters are unescaped. The datatype xsd:string is omitted.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from triplewire.broker.values.scales import Scale, parse_scale
 from triplewire.broker.values.states import States, parse_states
@@ -35,17 +36,6 @@ MAX_PRODUCT_DIGITS: Final = 25
 """Spark's limit for the whole digits of a value times a `Scale.multiplier`, if there is an offset or a fraction."""
 HUGE_EXPONENT_PATTERN: Final = r"[eE][+-]?0*[1-9][0-9]{3}"
 """An exponent with which a value is not scaled, because the product would have too many digits."""
-
-
-def _format_with_set_fields(instance: Any, *later_names: str) -> str:
-    """Return the `repr` of a dataclass, with those of the fields in `later_names` that are set.
-
-    A plan's `repr` identifies it in stored manifests and logs. So a field that is added after a release has
-    `repr=False`, and is named here.
-    """
-    names = [member.name for member in fields(instance) if member.repr]
-    names += [name for name in later_names if getattr(instance, name)]
-    return f"{type(instance).__name__}({', '.join(f'{name}={getattr(instance, name)!r}' for name in names)})"
 
 
 class TermType(StrEnum):
@@ -100,14 +90,11 @@ class SourceFieldReference:
     value_format: ValueFormat | None = None
     concatenated_parts: tuple[str | SourceFieldReference, ...] = ()
     missing_value_markers: tuple[str, ...] = ()
-    is_id: bool = field(default=False, repr=False)
-    is_trimmed: bool = field(default=False, repr=False)
-
-    def __repr__(self) -> str:
-        return _format_with_set_fields(self, "is_trimmed")
+    is_id: bool = False
+    is_trimmed: bool = False
 
 
-@dataclass(frozen=True, slots=True, repr=False)
+@dataclass(frozen=True, slots=True)
 class FilteredField(SourceFieldReference):
     """A field that is null except in the rows whose `key` has exactly one of the texts in `names`."""
 
@@ -177,10 +164,7 @@ class NumberFormat:
     thousands_separator: str = ""
     scale_factor: str = ""
     suffix: str = ""
-    offset: str = field(default="", repr=False)
-
-    def __repr__(self) -> str:
-        return _format_with_set_fields(self, "offset")
+    offset: str = ""
 
     @property
     def scale(self) -> Scale | None:
@@ -188,7 +172,7 @@ class NumberFormat:
         return parse_scale(self.scale_factor, self.offset)
 
 
-@dataclass(frozen=True, slots=True, repr=False)
+@dataclass(frozen=True, slots=True)
 class MixedFormat(NumberFormat):
     """Instruction to read a value as an xsd:double if it is a number, and otherwise as a boolean or a string.
 
@@ -357,18 +341,14 @@ class MappingSource:
     options: tuple[tuple[str, str], ...] = ()
     keep: tuple[tuple[SourceFieldReference, tuple[str, ...]], ...] = ()
     drop: tuple[tuple[SourceFieldReference, tuple[str, ...]], ...] = ()
-    # The user's files, if `path` has copies of them. The field is left out of the `repr`, because that text identifies
-    # a mapping in stored manifests and logs.
-    origins: FileOrigins = field(default=FileOrigins(), repr=False, compare=False)
-    sheets: tuple[str, ...] = field(default=(), repr=False)  # Names or `*`. The default is the first visible sheet.
-    notes: tuple[str, ...] = field(default=(), repr=False, compare=False)  # What unpacking has left out.
-    each: str = field(default="", repr=False)
+    # The user's files, if `path` has copies of them.
+    origins: FileOrigins = field(default=FileOrigins(), compare=False)
+    sheets: tuple[str, ...] = ()  # Names or `*`. The default is the first visible sheet.
+    notes: tuple[str, ...] = field(default=(), compare=False)  # What unpacking has left out.
+    each: str = ""
     # These two only check the files, so they are no part of the mapping's identity.
-    expected_header: tuple[str, ...] = field(default=(), repr=False)  # The labels of the first columns.
-    declared_path: str = field(default="", repr=False, compare=False)  # The mapping's own path, if it is overridden.
-
-    def __repr__(self) -> str:
-        return _format_with_set_fields(self, "sheets", "each")
+    expected_header: tuple[str, ...] = ()  # The labels of the first columns.
+    declared_path: str = field(default="", compare=False)  # The mapping's own path, if it is overridden.
 
     @property
     def uses_spark_reader(self) -> bool:
@@ -396,7 +376,7 @@ class QuadMappingRule:
     join: SourceJoin | None = None
     rejects_row_on_null_term: bool = False
     skip_if_null_fields: tuple[SourceFieldReference, ...] = ()
-    is_reading: bool = field(default=False, repr=False)
+    is_reading: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -413,8 +393,7 @@ class MappingPlan:
     sources: tuple[MappingSource, ...]
     rules: tuple[QuadMappingRule, ...]
     base_iri: str = "http://localhost/"
-    # The rules imply this field, so the `repr` identifies the plan without it.
-    reading_prefixes: tuple[str, ...] = field(default=(), repr=False)
+    reading_prefixes: tuple[str, ...] = ()
 
 
 def list_optional_fields(mapping: MappingPlan, source_name: str) -> list[SourceFieldReference]:

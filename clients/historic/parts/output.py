@@ -13,12 +13,13 @@ import hashlib
 import json
 import re
 from dataclasses import asdict, dataclass, field, replace
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 from uuid import uuid4
 
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.part_files import MANIFEST_FILE, NQUADS_FORMAT, PartFileManifestEntry
-from triplewire.clients.historic.plan import MappingPlan
+from triplewire.clients.historic.plan import MappingPlan, MappingSource
+from triplewire.clients.historic.plan_text import serialize_plan
 
 from .report import RejectedRowLimit
 
@@ -126,12 +127,9 @@ class MappingRunSettings:
         return self.rejected_rows_folder or f"{out.rstrip('/')}/quarantine"
 
 
-def hash_mapping_plan(mapping: Any) -> str:
-    """Return a SHA-256 hash that identifies a parsed mapping.
-
-    The hash is taken from the `repr`, which includes every field of the mapping's dataclasses.
-    """
-    return hashlib.sha256(repr(mapping).encode()).hexdigest()
+def hash_mapping_plan(mapping: MappingPlan | MappingSource) -> str:
+    """Return a SHA-256 hash that identifies a parsed mapping, or one of its sources."""
+    return hashlib.sha256(serialize_plan(mapping).encode()).hexdigest()
 
 
 def hash_mapping_without_paths(plan: MappingPlan) -> str:

@@ -12,7 +12,7 @@ from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.execution.records import records_from_nquads_lines
 from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFileManifestEntry
 from triplewire.clients.historic.parts import sorting
-from triplewire.clients.historic.parts.output import PartFileSettings, PartsManifest, hash_mapping_plan
+from triplewire.clients.historic.parts.output import PartFileSettings, PartsManifest
 from triplewire.clients.historic.parts.parts import (
     parse_partition_number,
     write_nquads_part_files,
@@ -131,11 +131,5 @@ def test_unknown_compression_is_rejected_with_valid_choices():
         PartFileSettings("lzma")
 
 
-@pytest.mark.slow
-def test_manifest_sums_lines_and_mapping_hash_depends_on_content():
+def test_manifest_sums_lines():
     assert PartsManifest((PartFileManifestEntry("a", 2, 20), PartFileManifestEntry("b", 3, 30))).total_lines == 5
-    assert (
-        hash_mapping_plan(PartFileManifestEntry("a", 2, 20))
-        == hash_mapping_plan(PartFileManifestEntry("a", 2, 20))
-        != hash_mapping_plan(PartFileManifestEntry("a", 2, 21))
-    )
