@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import logging
 import ssl
-from pathlib import Path
 
 from triplewire.broker.config.connectors import ServerLogin
 from triplewire.broker.errors import ClientError, ConfigError
+from triplewire.broker.runtime.text_files import read_secret
 from triplewire.broker.runtime.tls import RenewingContext, check_authority_file, client_context
 from triplewire.broker.values.redaction import describe_unreadable_secret
 
@@ -23,7 +23,7 @@ def read_password(path: str, config: ServerLogin) -> str | None:
     if not config.secret:
         return None
     try:
-        return Path(config.secret).read_text(encoding="utf-8-sig").partition("\n")[0].rstrip("\r")
+        return read_secret(config.secret).partition("\n")[0]
     except (OSError, UnicodeDecodeError) as error:
         raise ConfigError(describe_unreadable_secret(f"{path}.secret", config.secret, error)) from None
 

@@ -9,7 +9,7 @@ from itertools import chain
 
 from pyoxigraph import RdfFormat
 
-from triplewire.broker.runtime.text_files import BOM, detect_encoding, transcode_to_utf8
+from triplewire.broker.runtime.text_files import detect_encoding, transcode_to_utf8
 from triplewire.broker.wire.media import media_type_parameter
 
 from .chunks import peek
@@ -27,10 +27,10 @@ def transcode_document(data: bytes, format_: RdfFormat) -> bytes:
     """Return a document in UTF-8. Raise `ValueError` if it is not valid in another encoding that it declares."""
     if format_ != RdfFormat.RDF_XML:
         return transcode_to_utf8(data)
-    encoding, bom_length = _detect_declared_encoding(data)
+    encoding = _detect_declared_encoding(data)
     if encoding is None:
         return data  # The parser will report the unknown encoding.
-    return _transcode_xml(data[bom_length:], encoding)
+    return _transcode_xml(data.removeprefix(codecs.BOM_UTF8), encoding)
 
 
 def convert_to_utf_8(chunks: Iterator[bytes]) -> Iterator[bytes]:
@@ -39,10 +39,10 @@ def convert_to_utf_8(chunks: Iterator[bytes]) -> Iterator[bytes]:
     The iteration raises `UnreadableFile` at an invalid byte of another encoding. Invalid UTF-8 is left to the parser.
     """
     head, chunks = peek(chunks, _PEEK_BYTES)
-    encoding, bom_length = _detect_declared_encoding(head)
+    encoding = _detect_declared_encoding(head)
     if encoding is None:
         return chunks  # The parser will report the unknown encoding.
-    chunks = chain([next(chunks)[bom_length:]], chunks)
+    chunks = chain([next(chunks).removeprefix(codecs.BOM_UTF8)], chunks)
     if encoding != "utf-8":
         chunks = _transcode_chunks(chunks, encoding)
     _, chunks = peek(chunks, _PEEK_BYTES)
@@ -59,7 +59,7 @@ def apply_charset(data: bytes, format_: RdfFormat, content_type: str | None) -> 
         ValueError: The document is not valid in the charset.
     """
     charset = media_type_parameter(content_type, "charset") if format_ == RdfFormat.RDF_XML else None
-    if not charset or _detect_unicode_encoding(data) != ("utf-8", 0):
+    if not charset or detect_encoding(data) != "utf-8":
         return data
     encoding = _find_encoding(charset, data)
     # ASCII is a part of the declared encoding, so that one reads a correct document too, and also a mislabeled one.
@@ -68,32 +68,22 @@ def apply_charset(data: bytes, format_: RdfFormat, content_type: str | None) -> 
     return _transcode_xml(data, encoding)
 
 
-def _detect_declared_encoding(head: bytes) -> tuple[str | None, int]:
+def _detect_declared_encoding(head: bytes) -> str | None:
     """Return the result of `detect_encoding`, but honor an XML declaration. The encoding is None if it is unknown."""
-    encoding, bom_length = _detect_unicode_encoding(head)
-    if encoding != "utf-8" or bom_length or not (declared := _XML_DECLARATION.match(head)):
-        return encoding, bom_length
+    encoding = detect_encoding(head)
+    if encoding != "utf-8" or not (declared := _XML_DECLARATION.match(head)):
+        return encoding.removesuffix("-sig")
     name = declared[1].decode()
     if name.lower().replace("-", "").startswith("utf16"):  # the declaration itself was not in UTF-16
-        return "utf-8", 0
+        return "utf-8"
     declared_encoding = _find_encoding(name, head)
-    return ("utf-8" if declared_encoding == "ascii" else declared_encoding), 0
+    return "utf-8" if declared_encoding == "ascii" else declared_encoding
 
 
 def _declare_utf_8(head: bytes) -> bytes:
     """Return the start of a text with UTF-8 as the encoding in its XML declaration, if it declares any."""
     declared = _XML_DECLARATION.match(head)
     return head if declared is None else head[: declared.start(1)] + b"UTF-8" + head[declared.end(1) :]
-
-
-def _detect_unicode_encoding(head: bytes) -> tuple[str, int]:
-    """Return the result of `detect_encoding`, but also recognize XML in UTF-32 (XML 1.0, appendix F)."""
-    for encoding in ("utf-32-le", "utf-32-be"):
-        if head.startswith(BOM.encode(encoding)):
-            return encoding, 4
-        if head.startswith("<".encode(encoding)):
-            return encoding, 0
-    return detect_encoding(head)
 
 
 def _find_encoding(name: str, data: bytes) -> str | None:

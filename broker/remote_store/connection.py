@@ -29,6 +29,7 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.outbound.http import create_http_client
 from triplewire.broker.outbound.retry_after import parse_retry_after
+from triplewire.broker.runtime.text_files import read_secret
 from triplewire.broker.values.redaction import describe_unreadable_secret, redact_url
 
 log = logging.getLogger("triplewire.broker.endpoint")
@@ -325,7 +326,7 @@ class _FileCredentials(httpx.Auth):
 
     def _read_credentials(self) -> str:
         try:
-            credentials = self._path.read_text(encoding="utf-8").strip()
+            credentials = read_secret(self._path).strip()
         except (OSError, UnicodeDecodeError) as error:
             raise StoreError(describe_unreadable_secret("store.endpoint_credentials", str(self._path), error)) from None
         if ":" not in credentials and _make_bearer_auth(credentials) is None:

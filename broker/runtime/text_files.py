@@ -1,4 +1,4 @@
-"""Decoding of text files as editors save them: a byte order mark (BOM) selects the encoding and is removed.
+"""Decoding of text files as editors save them. `detect_encoding` is the one place that chooses an encoding.
 
 `explain_syntax_error` adds the likely cause to JSON and TOML errors, whose parsers only report what they expected.
 """
@@ -9,14 +9,24 @@ import codecs
 import re
 import tomllib
 import unicodedata
+from pathlib import Path
 from typing import Any, Final
 
 BOM: Final = "\ufeff"
-_ENCODING_BY_BOM: Final = {
-    codecs.BOM_UTF8: "utf-8",
-    codecs.BOM_UTF16_LE: "utf-16-le",
-    codecs.BOM_UTF16_BE: "utf-16-be",
-}
+_UNICODE_ENCODINGS: Final = (
+    "ascii",
+    "utf-8",
+    "utf-8-sig",
+    "utf-16",
+    "utf-16-le",
+    "utf-16-be",
+    "utf-32",
+    "utf-32-le",
+    "utf-32-be",
+)
+HEAD_BYTES: Final = 256
+"""The length of a text's start that tells the Unicode encodings apart."""
+_MAX_SECRET_BYTES: Final = 1 << 20
 _TOML_ERROR_POSITION_PATTERN = re.compile(r"at line (\d+), column (\d+)")
 
 
@@ -28,41 +38,54 @@ class NotUtf8(UnicodeDecodeError):
         return f"line {line} is not in UTF-8 (byte 0x{self.object[self.start]:02X}): save it as UTF-8"
 
 
-def detect_encoding(start: bytes) -> tuple[str, int]:
-    """Return the encoding of a text (UTF-8 by default) and the length of its byte order mark, given its first bytes.
+def detect_encoding(data: bytes, *, may_be_windows_1252: bool = False) -> str:
+    """Return the name of a codec for a text or its start. That codec also removes a byte order mark.
 
-    All supported formats start with an ASCII character, so UTF-16 is also detected without a byte order mark.
+    Only a format that prescribes no encoding, such as CSV, `may_be_windows_1252`. ASCII and binary data count as UTF-8.
     """
-    for bom, name in _ENCODING_BY_BOM.items():
-        if start.startswith(bom):
-            return name, len(bom)
-    is_zero = [byte == 0 for byte in start[:4]]
-    if is_zero[:2] == is_zero[2:] and any(is_zero) and not all(is_zero):
-        return ("utf-16-be" if is_zero[0] else "utf-16-le"), 0
-    return "utf-8", 0
+    import chardet  # Many processes read no text file, and need not load the models.
+
+    encoding = chardet.detect(
+        data,
+        include_encodings=(*_UNICODE_ENCODINGS, "cp1252") if may_be_windows_1252 else _UNICODE_ENCODINGS,
+        no_match_encoding="utf-8",
+        max_bytes=len(data) + 1 if may_be_windows_1252 else HEAD_BYTES,
+        compat_names=False,
+    )["encoding"]
+    return "utf-8" if encoding is None or encoding == "ascii" else encoding
 
 
-def decode_text(data: bytes) -> str:
+def decode_text(data: bytes, *, may_be_windows_1252: bool = False) -> str:
     """Decode bytes in their detected encoding, leaving line endings unchanged.
 
     Raises:
         NotUtf8: The data is in an unsupported encoding.
     """
-    encoding, bom_length = detect_encoding(data)
     try:
-        return data[bom_length:].decode(encoding)
+        return data.decode(detect_encoding(data, may_be_windows_1252=may_be_windows_1252))
     except UnicodeDecodeError as error:
-        raise NotUtf8(error.encoding, data, error.start + bom_length, error.end + bom_length, error.reason) from None
+        raise NotUtf8(error.encoding, error.object, error.start, error.end, error.reason) from None
 
 
 def transcode_to_utf8(data: bytes) -> bytes:
-    """Convert encoded text to UTF-8 without a byte order mark.
+    """Convert encoded text to UTF-8 without a byte order mark. Invalid UTF-8 is left to the caller's parser.
 
     Raises:
         NotUtf8: The data looks like UTF-16 but is invalid.
     """
-    encoding, bom_length = detect_encoding(data)
-    return data[bom_length:] if encoding == "utf-8" else decode_text(data).encode()
+    is_utf_8 = detect_encoding(data).startswith("utf-8")
+    return data.removeprefix(codecs.BOM_UTF8) if is_utf_8 else decode_text(data).encode()
+
+
+def read_secret(path: str | Path) -> str:
+    """Return the text of a file with a password, a token or a key. All line endings become line feeds.
+
+    Raises:
+        OSError: The file cannot be read.
+        NotUtf8: The file is in an unsupported encoding.
+    """
+    with Path(path).open("rb") as file:
+        return re.sub(r"\r\n?", "\n", decode_text(file.read(_MAX_SECRET_BYTES)))
 
 
 def explain_syntax_error(text: str, line: int, column: int) -> str:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, NoReturn
 
-from triplewire.broker.runtime.text_files import decode_text, detect_encoding, explain_syntax_error
+from triplewire.broker.runtime.text_files import decode_text, explain_syntax_error
 
 from .check import SCHEMA, CheckResult, Dashboard, check_dashboard
 
@@ -21,8 +21,8 @@ def check_file(content: bytes) -> CheckResult:
     """Check the bytes of a dashboard's file."""
     if len(content) > MAX_BYTES:
         return CheckResult(errors=[TOO_LARGE])
-    text = _decode(content)
     try:
+        text = decode_text(content, may_be_windows_1252=True)
         result = check_dashboard(parse_json(text))
     except ValueError as error:
         return CheckResult(errors=[str(error)])
@@ -64,15 +64,6 @@ def _parse_number(text: str) -> float:
 
 def _reject_constant(name: str) -> NoReturn:
     raise ValueError(f"this is not JSON: it has the value {name}")
-
-
-def _decode(content: bytes) -> str:
-    """Decode UTF-16 that has a byte order mark, or UTF-8, or else Windows-1252."""
-    _, bom_length = detect_encoding(content)
-    try:
-        return decode_text(content) if bom_length else content.decode()
-    except UnicodeDecodeError:
-        return content.decode("cp1252", errors="replace")
 
 
 def _find_repeated_keys(text: str) -> Iterator[str]:

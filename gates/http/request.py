@@ -344,7 +344,7 @@ class HttpRequest:
         try:
             return body.decode("utf-8")
         except UnicodeDecodeError as error:
-            if detect_encoding(body)[0] != "utf-8":
+            if not detect_encoding(body).startswith("utf-8"):
                 return decode_text(body)
             raise MalformedRequest(f"the body is not UTF-8: byte {error.start} is wrong") from error
 

@@ -42,8 +42,7 @@ def detect_record_format(path: Path) -> str:
 def _detect_format(name: str, head: bytes) -> str:
     if head.startswith(PARQUET_MAGIC) and b"\0" in head:
         return "parquet"
-    encoding, bom_length = detect_encoding(head)
-    text = head[bom_length:].decode(encoding, "replace").strip()
+    text = head.decode(detect_encoding(head), "replace").strip()
     if _JSON_LINES_NAME_REGEX.search(name) and re.search(r"(?m)^\s*[{\[].*[}\]]\s*$", text):
         # The first line of a log can be cut off, and the name can be wrong.
         return "json" if "\n" in text and _is_json(text) else "jsonl"

@@ -13,7 +13,7 @@ from itertools import islice
 from pathlib import Path
 from typing import Any, Final
 
-from triplewire.broker.runtime.text_files import detect_encoding, explain_syntax_error
+from triplewire.broker.runtime.text_files import explain_syntax_error
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plain.json_values import parse_json
 from triplewire.clients.historic.plain.record_fields import (
@@ -29,6 +29,7 @@ from triplewire.clients.historic.plain.rows import MAX_JSON_DOCUMENT_CHARS, Sour
 from triplewire.clients.historic.plan import MESSAGE_FIELD, MappingSource
 from triplewire.clients.historic.references import JsonPathSteps
 from triplewire.clients.historic.sources.csv_layout import ExpectedColumns
+from triplewire.clients.historic.sources.csv_text import decode_sample
 from triplewire.clients.historic.sources.unpacked import open_source_file, open_unpacked_files
 
 from .record_search import RecordList, find_records
@@ -219,16 +220,10 @@ def _read_text(file: Path, format_: str) -> tuple[str, str]:
         raise SourceError(
             f"{file}: the document is over {MAX_JSON_DOCUMENT_CHARS >> 20} MiB: draft from a smaller file of its kind"
         )
-    encoding, bom_length = detect_encoding(data)
-    if encoding != "utf-8":
-        if format_ == "jsonl":
-            raise SourceError(f"{file}: JSON Lines can't be read from UTF-16: save the file as UTF-8")
-        return data[bom_length:].decode(encoding, "replace"), encoding.upper().replace("-LE", "LE").replace("-BE", "BE")
-    text = data[bom_length:].decode(encoding, "replace")
-    # A few damaged lines do not make a UTF-8 file windows-1252.
-    if "\ufffd" in text and text.replace("\ufffd", "").isascii() and "\ufffd".encode() not in data:
-        return data.decode("windows-1252", "replace"), "windows-1252"
-    return text, "UTF-8"
+    text, encoding = decode_sample(data)
+    if format_ == "jsonl" and encoding.startswith(("UTF-16", "UTF-32")):
+        raise SourceError(f"{file}: JSON Lines can't be read from {encoding[:6]}: save the file as UTF-8")
+    return text, encoding
 
 
 def _choose_records(documents: list[Any], format_: str, file: Path) -> RecordList:

@@ -19,8 +19,8 @@ from triplewire.clients.historic.sources.csv_layout import (
     make_unique_column_names,
     parse_filled_records,
 )
-from triplewire.clients.historic.sources.csv_text import read_csv_lines
-from triplewire.clients.historic.sources.unpacked import open_unpacked_files
+from triplewire.clients.historic.sources.csv_text import decode_sample, read_csv_lines
+from triplewire.clients.historic.sources.unpacked import open_source_file, open_unpacked_files
 
 from .corrections import DraftCorrections
 from .record_sample import open_record_sample
@@ -57,12 +57,9 @@ def read_table_below_header(files: tuple[Path, ...], named_columns: Sequence[str
     Raises:
         SourceError: The file cannot be read.
     """
-    encoding = "utf-8"
-    try:
-        lines = list(islice(read_csv_lines(files[0], encoding, "strict"), _MAX_SAMPLE_LINES))
-    except SourceError:
-        encoding = "windows-1252"
-        lines = list(islice(read_csv_lines(files[0], encoding), _MAX_SAMPLE_LINES))
+    with open_source_file(files[0]) as (content, _):
+        _, encoding = decode_sample(content.read(4 << 20))
+    lines = list(islice(read_csv_lines(files[0], encoding), _MAX_SAMPLE_LINES))
     layouts = {delimiter: _find_width(lines[:MAX_PREAMBLE_LINES], delimiter) for delimiter in CANDIDATE_DELIMITERS}
     delimiter = max(layouts, key=layouts.__getitem__)
     records = parse_filled_records(lines, delimiter, skipinitialspace=True)

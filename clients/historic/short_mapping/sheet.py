@@ -13,7 +13,6 @@ from itertools import chain, filterfalse, islice, pairwise
 from pathlib import Path
 from typing import Final
 
-from triplewire.broker.runtime.text_files import detect_encoding
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.csv_layout import (
     CANDIDATE_DELIMITERS,
@@ -27,7 +26,7 @@ from triplewire.clients.historic.sources.csv_layout import (
     make_unique_column_names,
     parse_filled_records,
 )
-from triplewire.clients.historic.sources.csv_text import read_csv_lines
+from triplewire.clients.historic.sources.csv_text import decode_sample, read_csv_lines
 from triplewire.clients.historic.sources.header_lines import TIME_NAME_REGEX, Header
 from triplewire.clients.historic.sources.spreadsheets import UNCALCULATED_FORMULA
 from triplewire.clients.historic.sources.stacked_tables import find_labeled_sensor_name
@@ -224,16 +223,11 @@ def read_csv_sample(path: Path, named_columns: Sequence[str] = (), *, max_lines:
     with open_source_file(path) as (content, _):
         data = content.read(_MAX_SAMPLE_BYTES)
     is_complete = len(data) < _MAX_SAMPLE_BYTES
-    encoding, bom_length = detect_encoding(data)
-    data = data[bom_length:]
-    end = len(data) if is_complete else data.rfind("\n".encode(encoding))
-    try:
-        text = data[: end if end > 0 else len(data)].decode(encoding)
-    except UnicodeDecodeError:
-        if b"\0" in data:
-            raise SourceError(f"{path}: {NOT_TEXT_PROBLEM}") from None
-        encoding = "windows-1252"
-        text = data.decode(encoding, "replace")
+    text, encoding = decode_sample(data)
+    if "\0" in text and "\N{REPLACEMENT CHARACTER}" in text:
+        raise SourceError(f"{path}: {NOT_TEXT_PROBLEM}")
+    if not is_complete:
+        text = text.rpartition("\n")[0] or text
     lines = text.splitlines(keepends=True)[:max_lines]
     text = "".join(lines)
     if re.match(r'\s*(?:\[\s*)?\{\s*"', text):

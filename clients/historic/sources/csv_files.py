@@ -36,6 +36,7 @@ from .csv_layout import (
     detect_checked_layout,
     join_preamble_cells,
 )
+from .csv_text import format_encoding_name
 from .files import (
     estimate_file_sizes,
     list_files,
@@ -101,19 +102,13 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
     groups: dict[_FileDialect, _FilesWithSameDialect] = defaultdict(_FilesWithSameDialect)
     offset_check = OffsetCheck(expected, source.origins)
     for uri, file_head in read_file_heads(spark, sizes):
-        detected_encoding, bom_length = detect_encoding(file_head)
-        if detected_encoding != "utf-8" and charset == UTF_8:
+        detected_encoding = detect_encoding(file_head)
+        is_wide = not detected_encoding.startswith("utf-8")
+        if is_wide and charset == UTF_8:
             source = replace(source, multiline=True)
         if source.multiline and source.delimiter == WHITESPACE_DELIMITER:
             raise SourceError(f"{source.name}: aligned columns can't be read with multiline, or from UTF-16")
-        # Use Java's names for UTF-16. The name without a byte order requires a byte order mark.
-        encoding = (
-            charset
-            if detected_encoding == "utf-8"
-            else "UTF-16"
-            if bom_length
-            else detected_encoding.replace("-16-", "-16").upper()
-        )
+        encoding = format_encoding_name(detected_encoding) if is_wide else charset
         layout = _detect_file_layout(source, uri, file_head, encoding, expected)
         offset_check.add_file(Path(display_path(uri)), layout)
         required_cells = expected.count_required_cells(layout.columns, layout.delimiter)

@@ -15,6 +15,7 @@ the originals.
 
 from __future__ import annotations
 
+import codecs
 import io
 import os
 import shutil
@@ -165,9 +166,13 @@ def decode_content(content: io.BufferedReader, encoding: str, errors: str) -> io
     Raises:
         LookupError: The encoding is unknown.
     """
-    detected_encoding, bom_length = detect_encoding(content.peek(_MAGIC_BYTES))
-    content.read(bom_length)
-    return io.TextIOWrapper(content, encoding if detected_encoding == "utf-8" else detected_encoding, errors, "")
+    head = content.peek(_MAGIC_BYTES)
+    detected_encoding = detect_encoding(head)
+    if detected_encoding == "utf-8-sig":
+        content.read(len(codecs.BOM_UTF8))
+    return io.TextIOWrapper(
+        content, encoding if detected_encoding.startswith("utf-8") else detected_encoding, errors, ""
+    )
 
 
 @contextmanager

@@ -8,14 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import binascii
 import hmac
 import re
 import ssl
 import time
 from collections.abc import Collection, Sequence
 from http import HTTPStatus
-from pathlib import Path
 from urllib.parse import quote
 
 import httpx
@@ -23,6 +21,7 @@ import httpx
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.outbound.retry_after import parse_retry_after
+from triplewire.broker.runtime.text_files import read_secret
 from triplewire.broker.values.redaction import describe_unreadable_secret
 from triplewire.gates.connectors.events import OutputEvent
 from triplewire.gates.connectors.outputs.body import compile_body_templates
@@ -191,11 +190,11 @@ def read_signing_key(path: str, file: str) -> bytes:
         ConfigError: The file is unreadable, or the key is malformed or too short.
     """
     try:
-        encoded_key = Path(file).read_text(encoding="utf-8").strip().removeprefix(_SIGNING_KEY_PREFIX)
+        encoded_key = read_secret(file).strip().removeprefix(_SIGNING_KEY_PREFIX)
         key = base64.b64decode(encoded_key, validate=True)
     except (OSError, UnicodeDecodeError) as error:
         raise ConfigError(describe_unreadable_secret(path, file, error)) from None
-    except binascii.Error as error:
+    except ValueError as error:
         raise ConfigError(f"{path} = {file!r}: {error}") from error
     if len(key) < _MIN_SIGNING_KEY_BYTES:
         raise ConfigError(

@@ -6,7 +6,7 @@ import pytest
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.rdf_files.documents import RdfDocument, to_ntriples
-from triplewire.broker.runtime.text_files import decode_text
+from triplewire.broker.runtime.text_files import decode_text, read_secret
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
@@ -23,3 +23,14 @@ def test_unsupported_encoding_raises_error_with_line_number():
 def test_rdf_document_may_start_with_bom(encoding):
     turtle = RdfDocument("\ufeff<a:s> <a:p> <a:o> .".encode(encoding), RdfFormat.TURTLE)
     assert to_ntriples([turtle], "http://x/", 10) == "<a:s> <a:p> <a:o> .\n"
+
+
+def test_windows_1252_is_detected_only_where_the_format_allows_it():
+    assert decode_text("K\u00fcche;20 \u00b0C".encode("cp1252"), may_be_windows_1252=True) == "K\u00fcche;20 \u00b0C"
+    assert decode_text("K\u00fcche;20 \u00b0C".encode(), may_be_windows_1252=True) == "K\u00fcche;20 \u00b0C"
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_secret_loses_its_byte_order_mark_and_carriage_returns(tmp_path, encoding):
+    (tmp_path / "secret").write_bytes("p\u00e4ssword \r\n".encode(encoding))
+    assert read_secret(tmp_path / "secret") == "p\u00e4ssword \n"

@@ -147,3 +147,8 @@ async def test_expired_client_certificate_is_an_ordinary_failure_until_it_is_ren
         authority.key.write_text("")
         await send()
         await webhook.close()
+
+
+def test_signing_key_may_start_with_a_byte_order_mark(tmp_path):
+    (tmp_path / "key").write_text(f"whsec_{'A' * 32}\n", encoding="utf-8-sig")
+    assert read_signing_key("outputs.a.secret", str(tmp_path / "key")) == bytes(24)
