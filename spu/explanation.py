@@ -34,6 +34,7 @@ def describe_time_dependence(timing: QueryTimeDependence | None, poll_interval_s
         for name, offset_ns in sorted(timing.time_thresholds)
         if timing.timestamp_sources
     ]
+    events += ["NOW() is a computed time"] if timing.has_computed_times else []
     events += [f"a new {part} begins" for part in sorted({period.unit for period in timing.calendar_periods})]
     text = f"; changes with time when {' or '.join(events)}" if events else ""
     return text if timing.has_predictable_change_times else f"{text}; evaluated every {poll_interval_s:g} s"
@@ -94,7 +95,8 @@ def explain_query(
         else map(_format_triple_pattern, analysis.triple_patterns)
     )
     touched_by = tuple(dict.fromkeys(patterns))
-    time_suffix = describe_time_dependence(analysis.time_dependence, poll_interval_s)
+    timing = analysis.time_dependence
+    time_suffix = describe_time_dependence(timing and timing.without_dataflow(), poll_interval_s)
     if not has_exact_deltas:
         return QueryExplanation(f"full: {NO_EXACT_DELTAS_REASON}{time_suffix}", touched_by)
     warnings = _list_mistake_warnings(analysis)
@@ -104,7 +106,7 @@ def explain_query(
         return QueryExplanation(f"full: {reason}{time_suffix}", touched_by, warnings=warnings)
     parameters = ", ".join(map(str, dict.fromkeys(planned.instance.parameter_values)))
     sharing = f"; shared by queries that differ only in {parameters}" if parameters else ""
-    followed = f"{describe_plan(planned.plan)}{time_suffix}{sharing}"
+    followed = f"{describe_plan(planned.plan)}{describe_time_dependence(timing, poll_interval_s)}{sharing}"
     return QueryExplanation(
         followed, touched_by, tuple(format_rules(planned)), (*warnings, *find_cost_warnings(planned))
     )

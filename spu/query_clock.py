@@ -2,7 +2,7 @@
 
 A *deadline* is a time at which the comparison of a stored timestamp with NOW() can change its result. The timestamp is
 *due* once that time has come. If a query uses NOW() only in such comparisons, time changes its results only through the
-due timestamps, so the clock passes just those to the SPU.
+due timestamps, so the clock passes just those to the SPU. The SPU itself knows the deadlines of computed times.
 
 Every evaluation of an SPU uses the group's own time as NOW(). That time advances with each request that involves the
 group, but never past a deadline that the core has not processed yet.
@@ -18,7 +18,6 @@ the hold is not old, so the hold ends at its first deadline.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
-from datetime import UTC, datetime, timedelta
 from itertools import islice
 from typing import NamedTuple
 
@@ -29,16 +28,15 @@ from triplewire.broker.model import DatasetView, QuadDelta, Query, Term
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.analysis.clock import CalendarPeriod
 from triplewire.spu.analysis.occurrence import Anchor, GraphTraversalStep, QuadRoute
 from triplewire.spu.analysis.timing import QueryTimeDependence, TimestampSource, find_timestamp_sources
 
+from .calendar_periods import next_calendar_period_start_ns
 from .deadlines import NS_PER_SECOND, TimestampDeadlineQueue, now_comparison_deadlines
 from .timestamp_changes import TimestampChangeCache, find_timestamp_quads
 
 _MAX_LISTED_TIMESTAMPS = 100_000
 _MAX_TIMESTAMPS_READ_BY_LOOKUP = 100  # with more, the timestamps are read by a query and not by a lookup
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 class _SubjectLink(NamedTuple):
@@ -68,6 +66,8 @@ class QueryClock:
         poll_interval_s: float,
         schedule: Callable[[int], None],
         change_cache: TimestampChangeCache,
+        *,
+        get_computed_deadline: Callable[[], int | None] | None = None,
     ) -> None:
         """Create a clock.
 
@@ -77,6 +77,7 @@ class QueryClock:
             poll_interval_s: The interval between evaluations if changes cannot be predicted.
             schedule: A function that is called with each new deadline that is earlier than the scheduled one.
             change_cache: The cache that the clocks of all groups share.
+            get_computed_deadline: A function that returns the next deadline of the computed times, if there are any.
         """
         self.now_ns = 0
         self.time_dependence = timing
@@ -87,6 +88,8 @@ class QueryClock:
         self.scheduled_deadline_ns: int | None = None  # any thread may read it
         self._deadline_queue = TimestampDeadlineQueue(timing.offsets_from_timestamp_ns)
         self._full_evaluation_at_ns: int | None = None
+        self._get_computed_deadline = get_computed_deadline
+        self._was_set_back = False
         self._pause_count = 0
         self._held_time: HeldTime | None = None
         self._hold_ends_at_ns: int | None = None
@@ -101,11 +104,17 @@ class QueryClock:
         if self._held_time is not None:
             return self._hold_ends_at_ns
         queued_ns = self._deadline_queue.earliest_deadline_ns
-        if queued_ns is None:
+        other_ns = self.other_deadline_ns
+        if queued_ns is None or other_ns is None:
+            return queued_ns or other_ns
+        return min(queued_ns, other_ns)
+
+    @property
+    def other_deadline_ns(self) -> int | None:
+        """The next time when the results can change although no stored timestamp is due."""
+        if self._get_computed_deadline is None or (computed_ns := self._get_computed_deadline()) is None:
             return self._full_evaluation_at_ns
-        if self._full_evaluation_at_ns is None:
-            return queued_ns
-        return min(queued_ns, self._full_evaluation_at_ns)
+        return min(computed_ns, self._full_evaluation_at_ns or computed_ns)
 
     def advance_unless_deadline_passed(self, now_ns: int) -> None:
         """Advance the query's NOW() to `now_ns`, unless the clock is paused or held, or would skip a change."""
@@ -145,6 +154,7 @@ class QueryClock:
         """Drop all deadlines and schedule a full evaluation, because the system clock was set back."""
         self._deadline_queue = TimestampDeadlineQueue(self.time_dependence.offsets_from_timestamp_ns)
         self._full_evaluation_at_ns = now_ns
+        self._was_set_back = True
         self._held_time = self._hold_ends_at_ns = None
         self.has_loaded_dataset_timestamps = False
         self.schedule_next_deadline(force=True)
@@ -287,13 +297,15 @@ class QueryClock:
     def pop_due_timestamps(self, now_ns: int, dataset: DatasetView) -> Collection[Term] | None:
         """Return the stored timestamps whose comparison with NOW() may have flipped by `now_ns`.
 
-        Return None if any comparison can have flipped, or if the results depend on time in another way.
+        Return None if any comparison can have flipped, because the system clock was set back.
         """
         timestamps = self._deadline_queue.pop_due(now_ns)
         for timestamp in timestamps:
             self._deadline_queue.add(timestamp, now_ns)
         if self._full_evaluation_at_ns is not None and self._full_evaluation_at_ns <= now_ns:
             self._full_evaluation_at_ns = None
+        if self._was_set_back:
+            self._was_set_back = False
             return None
         return [term for term in timestamps if any(True for _ in self._find_quads_with_timestamp(term, dataset))]
 
@@ -320,24 +332,6 @@ class QueryClock:
 def _find_timestamp_variables(analysis: QueryAnalysis) -> frozenset[str]:
     timing = analysis.time_dependence
     return frozenset() if timing is None else timing.timestamp_variables
-
-
-def next_calendar_period_start_ns(now_ns: int, period: CalendarPeriod) -> int:
-    """Return the time in nanoseconds at which the next minute, hour, day, month or year begins."""
-    current = _EPOCH + timedelta(seconds=(now_ns + period.offset_from_now_ns) // NS_PER_SECOND)
-    match period.unit:
-        case "minute":
-            start = current.replace(second=0) + timedelta(minutes=1)
-        case "hour":
-            start = current.replace(minute=0, second=0) + timedelta(hours=1)
-        case "day":
-            start = current.replace(hour=0, minute=0, second=0) + timedelta(days=1)
-        case "month":
-            start = current.replace(day=1, hour=0, minute=0, second=0) + timedelta(days=32)
-            start = start.replace(day=1)
-        case _:
-            start = current.replace(year=current.year + 1, month=1, day=1, hour=0, minute=0, second=0)
-    return int((start - _EPOCH).total_seconds()) * NS_PER_SECOND - period.offset_from_now_ns
 
 
 def build_next_due_timestamp_queries(timing: QueryTimeDependence, now_ns: int) -> Iterator[tuple[int, str]]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from triplewire.broker.model import Row
 from triplewire.broker.store.embedded import EmbeddedStore
-from triplewire.spu.query_clock import next_calendar_period_start_ns
+from triplewire.spu.calendar_periods import next_calendar_period_start_ns
 
 from .trigger import Trigger
 

@@ -168,7 +168,8 @@ class RuleWatch:
     def _judges_only_age(self, name: str, time_predicates: set[object], values: Collection[Quad]) -> bool:
         rule = self._rules[name]
         timing = rule.row_check.analysis.time_dependence
-        if timing is None or time_predicates.isdisjoint(source.predicate for source in timing.timestamp_sources):
+        sources = () if timing is None else (*timing.timestamp_sources, *timing.operand_sources)
+        if time_predicates.isdisjoint(source.predicate for source in sources):
             return False
         return rule.query.is_condition_on_age_alone() or not any(map(self._reaches[name].includes, values))
 

@@ -280,8 +280,12 @@ class TriggerRunner:
     def _record_written_times(self, delta: QuadDelta, chain: TriggerChain, now_ns: int) -> None:
         """Let a chain continue through the times that it has written, if the clock or retention reacts at once."""
         self._on_run(delta, chain)
+        end_ns = now_ns + _MAX_IMMINENT_DELAY_NS
         for trigger in self.triggers.values():
-            if trigger.update.has_deadline_between(delta.inserted, now_ns, now_ns + _MAX_IMMINENT_DELAY_NS):
+            if trigger.update.has_deadline_between(delta.inserted, now_ns, end_ns) or (
+                trigger.update.has_computed_times
+                and now_ns <= (self._core.find_new_computed_deadline_ns(trigger.spuid) or 0) <= end_ns
+            ):
                 trigger.imminent_chain = chain, self._core.clock() + _MAX_TICK_DELAY_NS
 
     def _confirm_solutions(self, trigger: Trigger, rows: list[Row], cause: Cause) -> list[Row]:

@@ -202,6 +202,11 @@ class TriggerUpdate:
                         values.add(term)
         return values
 
+    @property
+    def has_computed_times(self) -> bool:
+        """Whether the WHERE clause compares NOW() with times that it computes."""
+        return self._time_dependence is not None and self._time_dependence.has_computed_times
+
     def has_deadline_between(self, quads: Iterable[Quad], start_ns: int, end_ns: int) -> bool:
         """Check whether the time in one of the quads can change the solutions in a period, through NOW()."""
         timing = self._time_dependence

@@ -54,9 +54,7 @@ class ClockHold:
         held_time = self.held_time
         if held_time is None or group.query_clock is None or not query.has_own_clock:
             return
-        timing = group.query_clock.time_dependence
-        reads_only_calendar = timing.has_predictable_change_times and not timing.timestamp_sources
-        if not reads_only_calendar and query not in self._exempt_queries:
+        if not group.query_clock.time_dependence.depends_only_on_calendar and query not in self._exempt_queries:
             group.query_clock.hold(held_time)
 
     def add_group(self, group: QueryGroup, query: Query) -> None:

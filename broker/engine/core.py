@@ -497,6 +497,11 @@ class Core:
         clock = None if group is None else group.query_clock
         return clock is not None and (clock.is_held or self._is_due(clock))
 
+    def find_new_computed_deadline_ns(self, spuid: str) -> int | None:
+        """Return the earliest computed deadline that the latest write to affect a subscription has brought."""
+        group = self._subscriptions.find_query_group(spuid)
+        return None if group is None else group.spu.first_new_deadline_ns
+
     def advance_overdue_clock(self, spuid: str) -> CoreRequestOutcome | None:
         """Do the work of the next tick for one subscription. Return None if its clock is not due."""
         group = self._subscriptions.find_query_group(spuid)
@@ -524,10 +529,12 @@ class Core:
 
     def _advance_query_group_to_now(self, group: QueryGroup, clock: QueryClock) -> _AddressedMessages:
         """Advance NOW() to the current time for a subscribed query, and return the notifications that this causes."""
+        other_deadline_ns = clock.other_deadline_ns
+        is_otherwise_due = other_deadline_ns is not None and other_deadline_ns <= self._request_time_ns
         due_timestamps = clock.pop_due_timestamps(self._request_time_ns, self._store)
         previous_ns = clock.now_ns
         clock.set_time(self._request_time_ns)
-        if due_timestamps is not None and not due_timestamps:  # the due timestamps have been replaced in the meantime
+        if due_timestamps == [] and not is_otherwise_due:  # the due timestamps have been replaced in the meantime
             return []
         compute_changes = partial(group.after_time_passed, due_timestamps, previous_ns, self._store)
         messages, errors = self._notify_query_group(group, compute_changes)

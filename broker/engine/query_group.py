@@ -61,7 +61,10 @@ class QueryGroup:
             dataset.now_ns = self.query_clock.now_ns
             if instance not in self.subscriptions_by_instance or not self.query_clock.has_loaded_dataset_timestamps:
                 self.query_clock.load_deadlines_from_dataset(query, dataset)
-        return self.spu.initial_results(query, instance, dataset)
+        results = self.spu.initial_results(query, instance, dataset)
+        if self.query_clock is not None:
+            self.query_clock.schedule_next_deadline()  # the query may have brought computed deadlines
+        return results
 
     def after_write(self, delta: QuadDelta | None, dataset: DatasetView) -> ResultChangesWithSubscriptions:
         """Return each change of query results that a write caused, with the subscriptions to notify of it.

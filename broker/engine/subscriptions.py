@@ -41,7 +41,6 @@ from triplewire.broker.sparql.now import format_date_time
 from triplewire.broker.sparql.tree import Select
 from triplewire.spu.analysis.analysis import QueryAnalysis, ResultOrder
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
-from triplewire.spu.analysis.timing import QueryTimeDependence
 from triplewire.spu.dataflow.aligned_queries import align_choices
 from triplewire.spu.dataflow.network import DataflowLimits, Network
 from triplewire.spu.dataflow.own_graphs import share_plan
@@ -261,14 +260,12 @@ class SubscriptionRegistry:
         if timing is not None:
             assert self._analyze_query is not None
             assert group.query_analysis is not None
-            # Without deltas, the stored timestamps cannot be tracked.
             if not self._has_exact_deltas:
-                timing = QueryTimeDependence(
-                    calendar_periods=timing.calendar_periods,
-                    has_predictable_change_times=timing.has_predictable_change_times and not timing.timestamp_sources,
-                )
+                timing = timing.without_deltas()
             elif isinstance(group.spu, DataflowSpu):
                 timing = timing.with_any_subject()
+            else:
+                timing = timing.without_dataflow()
             # A reference cycle would keep an ended group and its timestamps until the next full garbage collection.
             schedule = partial(self._schedule_group_deadline, weakref.ref(group))
             group.query_clock = QueryClock(
@@ -277,6 +274,7 @@ class SubscriptionRegistry:
                 self.query_deadline_schedule.reevaluation_interval_s,
                 schedule,
                 self._timestamp_changes,
+                get_computed_deadline=group.spu.get_computed_deadline_ns if timing.has_computed_times else None,
             )
             self.clock_hold.prepare_group(group, query)
             # A sub-SELECT's operator also has rows that are not linked to the query's constants.

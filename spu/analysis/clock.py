@@ -2,19 +2,23 @@
 
     ?seen < NOW() - "PT5M"^^xsd:duration      five minutes after each ?seen
     NOW() - ?seen > "PT5M"^^xsd:duration      the same
+    ?seen + ?timeout < NOW()                  at times that the query computes
     HOURS(NOW()) >= 22                        when an hour begins
     (NOW() AS ?now)                           all the time
 
-Both sides of a comparison are read as sums of NOW(), at most one variable, and constant durations. Such a
-comparison flips when NOW() reaches the variable's value plus some offset. A variable that BIND sets to such a sum
-represents the sum. Any other use of NOW() is unpredictable, and the query is evaluated periodically.
+Both sides of a comparison are read as sums. If they have only NOW(), one variable and constant durations, the
+comparison flips when NOW() reaches the variable's value plus some offset. With any other summands, its time is
+*computed*, and only the dataflow can tell when it flips. A variable that BIND sets to a sum with NOW() represents the
+sum. Any other use of NOW() is unpredictable, and the query is evaluated periodically.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
+from datetime import UTC, timedelta, timezone, tzinfo
 from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.sparql.parser import ParsedSparql
@@ -35,6 +39,7 @@ from triplewire.broker.sparql.tree import (
 )
 from triplewire.broker.values.durations import parse_xsd_duration_ns
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
 
 # Functions whose result is one of the values that they are given.
 _VALUE_PRESERVING_FUNCTIONS = frozenset({"MAX", "MIN", "SAMPLE", f"<{XSD}dateTime>"})
@@ -45,6 +50,7 @@ _CALENDAR_UNIT_BY_FUNCTION = {
     "MINUTES": "minute",
     "HOURS": "hour",
     "DAY": "day",
+    "<urn:triplewire:weekday>": "day",
     f"<{XSD}date>": "day",
     "MONTH": "month",
     "YEAR": "year",
@@ -62,22 +68,29 @@ class TimeThreshold(NamedTuple):
 
 
 class CalendarPeriod(NamedTuple):
-    """A calendar unit (minute, hour, day, month or year) that a query reads from NOW() plus `offset_from_now_ns`."""
+    """A calendar unit (minute, hour, day, month or year) that a query reads from NOW() plus `offset_from_now_ns`.
+
+    The unit is that of the calendar in `zone`, whose offset from UTC is taken at NOW() plus `zone_offset_from_now_ns`.
+    """
 
     unit: str
     offset_from_now_ns: int
+    zone: tzinfo = UTC
+    zone_offset_from_now_ns: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class NowFunctionUsage:
     """A summary of how a query uses NOW(), and of whether the times at which its results change can be predicted.
 
-    They can if all uses are in `time_thresholds` and `calendar_periods`.
+    They can if all uses are in `time_thresholds` and `calendar_periods`, or are comparisons with computed times.
+    `computed_time_variables` has the variables of such comparisons, and is None if there is no such comparison.
     """
 
     time_thresholds: frozenset[TimeThreshold] = frozenset()
     calendar_periods: frozenset[CalendarPeriod] = frozenset()
     has_predictable_change_times: bool = True
+    computed_time_variables: frozenset[str] | None = None
 
 
 class NowComparison(NamedTuple):
@@ -88,31 +101,51 @@ class NowComparison(NamedTuple):
 
 
 class LinearTimeExpression(NamedTuple):
-    """The value `now_coefficient` * NOW() + `variable_coefficient` * `variable` + `offset_ns` nanoseconds."""
+    """The value `now_coefficient` * NOW() + `variable_coefficient` * `variable` + `offset_ns` nanoseconds.
+
+    Attributes:
+        is_computed: Whether the value has further summands.
+        other_parts: The parts of the expression that are no sums, and that may use NOW() in their own way.
+        zone: The zone to which NOW() is adjusted, or None if that is no constant.
+        zone_offset_ns: The part of `offset_ns` that is added before the adjustment.
+    """
 
     now_coefficient: int = 0
     variable_coefficient: int = 0
     variable: str = ""
     offset_ns: int = 0
+    is_computed: bool = False
+    other_parts: tuple[Expression, ...] = ()
+    zone: tzinfo | None = UTC
+    zone_offset_ns: int = 0
 
-    def add_or_subtract(self, other: LinearTimeExpression, sign: int) -> LinearTimeExpression | None:
-        """Add `other` if `sign` is 1, or subtract it if `sign` is -1. Return None if both have a variable."""
-        if self.variable and other.variable:
-            return None
+    def add_or_subtract(self, other: LinearTimeExpression, sign: int) -> LinearTimeExpression:
+        """Add `other` if `sign` is 1, or subtract it if `sign` is -1."""
+        with_now = self if self.now_coefficient else other
         return LinearTimeExpression(
             self.now_coefficient + sign * other.now_coefficient,
             self.variable_coefficient + sign * other.variable_coefficient,
             self.variable or other.variable,
             self.offset_ns + sign * other.offset_ns,
+            self.is_computed or other.is_computed or bool(self.variable and other.variable),
+            self.other_parts + other.other_parts,
+            with_now.zone,
+            with_now.zone_offset_ns,
         )
 
     @property
     def crosses_zero_once(self) -> bool:
-        """Whether the sum is zero at exactly one time for each value of the variable."""
-        return abs(self.now_coefficient) == 1 and self.variable_coefficient == -self.now_coefficient
+        """Whether the sum is zero at exactly one time, which depends only on the value of the variable."""
+        is_linear = abs(self.now_coefficient) == 1 and self.variable_coefficient == -self.now_coefficient
+        return is_linear and not self.is_computed and self.zone is not None
+
+    @property
+    def is_shifted_now(self) -> bool:
+        """Whether the sum is NOW() plus a constant duration."""
+        return self.now_coefficient == 1 and not self.variable and not self.is_computed
 
 
-_Aliases: TypeAlias = Mapping[str, LinearTimeExpression | None]  # the variables that BIND derives from NOW()
+_Aliases: TypeAlias = Mapping[str, LinearTimeExpression]  # the variables that BIND derives from NOW()
 
 
 def find_now_usage(parsed: ParsedSparql[Select]) -> NowFunctionUsage | None:
@@ -120,6 +153,21 @@ def find_now_usage(parsed: ParsedSparql[Select]) -> NowFunctionUsage | None:
     if not any(isinstance(node, FunctionCall) and node.name == "NOW" for node in walk(parsed.syntax_tree)):
         return None
     return _NowUsageFinder(parsed).find_usage()
+
+
+def find_time_threshold(condition: Expression, aliases: _Aliases) -> TimeThreshold | None:
+    """Return the threshold of a comparison of one variable with NOW(), or None for any other expression."""
+    difference = _subtract_comparison_sides(condition, aliases)
+    if difference is None or not difference.crosses_zero_once:
+        return None
+    return TimeThreshold(difference.variable, -difference.now_coefficient * difference.offset_ns)
+
+
+def find_calendar_time(expression: Expression, aliases: _Aliases) -> LinearTimeExpression | None:
+    """Return the time of which an expression such as `HOURS(NOW())` reads a part, or None for any other expression."""
+    _, time = _match_date_part_function(expression)
+    value = None if time is None else to_linear_time_expression(time, aliases)
+    return value if value is not None and value.is_shifted_now else None
 
 
 def find_now_comparison(condition: Expression, aliases: _Aliases) -> NowComparison | None:
@@ -144,6 +192,7 @@ class _NowUsageFinder:
         self._variables_derived_from_now: dict[str, LinearTimeExpression] = {}
         self._time_thresholds: set[TimeThreshold] = set()
         self._calendar_periods: set[CalendarPeriod] = set()
+        self._computed_comparisons: list[Expression] = []
 
     def find_usage(self) -> NowFunctionUsage:
         nodes = list(walk(self._parsed_query.syntax_tree))
@@ -151,17 +200,25 @@ class _NowUsageFinder:
         for node in nodes:
             if isinstance(node, Select):
                 expressions += node.expressions_outside_where
-            elif isinstance(node, Filter) or (isinstance(node, Bind) and not self._record_bind_of_now(node)):
+            elif isinstance(node, Filter) or (isinstance(node, Bind) and not self._record_bind(node, expressions)):
                 expressions.append(node.expression)
         uses_are_known = [self._record_expression_change_times(expression) for expression in expressions]
         is_predictable = all(uses_are_known) and not self._is_alias_used_outside_expressions(nodes)
-        return NowFunctionUsage(frozenset(self._time_thresholds), frozenset(self._calendar_periods), is_predictable)
+        variables = frozenset(name for comparison in self._computed_comparisons for name in comparison.variables)
+        return NowFunctionUsage(
+            frozenset(self._time_thresholds),
+            frozenset(self._calendar_periods),
+            is_predictable,
+            variables if self._computed_comparisons else None,
+        )
 
-    def _record_bind_of_now(self, bind: Bind) -> bool:
+    def _record_bind(self, bind: Bind, expressions: list[Expression]) -> bool:
+        """Record a BIND of a sum with NOW(), and append its other parts to `expressions`. Return False for others."""
         value = to_linear_time_expression(bind.expression, self._variables_derived_from_now)
-        if value is None or not value.now_coefficient or bind.variable in self._variables_derived_from_now:
+        if not value.now_coefficient or bind.variable in self._variables_derived_from_now:
             return False
-        self._variables_derived_from_now[bind.variable] = value
+        self._variables_derived_from_now[bind.variable] = value._replace(other_parts=())
+        expressions += value.other_parts
         return True
 
     def _is_alias_used_outside_expressions(self, nodes: list[TreeNode]) -> bool:
@@ -179,25 +236,33 @@ class _NowUsageFinder:
 
     def _record_expression_change_times(self, expression: Expression) -> bool:
         """Record the times at which NOW() changes an expression's value. Return False if they are unpredictable."""
-        if (difference := _subtract_comparison_sides(expression, self._variables_derived_from_now)) is not None:
-            if difference.crosses_zero_once:
-                self._time_thresholds.add(
-                    TimeThreshold(difference.variable, -difference.now_coefficient * difference.offset_ns)
-                )
-            return difference.crosses_zero_once or not difference.now_coefficient
-        part, time = _match_date_part_function(expression)
-        value = None if time is None else to_linear_time_expression(time, self._variables_derived_from_now)
-        if value is not None and value.now_coefficient == 1 and not value.variable:
-            if part is not None:
-                self._calendar_periods.add(CalendarPeriod(part, value.offset_ns))
+        aliases = self._variables_derived_from_now
+        if (threshold := find_time_threshold(expression, aliases)) is not None:
+            self._time_thresholds.add(threshold)
             return True
-        match expression:
-            case FunctionCall("NOW"):
-                return False
-            case Variable(name):
-                return name not in self._variables_derived_from_now
-        children_are_known = [self._record_expression_change_times(child) for child in expression.children]
-        return all(children_are_known)
+        parts = expression.children
+        difference = _subtract_comparison_sides(expression, aliases)
+        if difference is not None and abs(difference.now_coefficient) == 1:
+            self._computed_comparisons.append(expression)
+            parts = difference.other_parts
+        elif difference is not None and not difference.now_coefficient and not difference.is_computed:
+            parts = difference.other_parts
+        elif (time := find_calendar_time(expression, aliases)) is not None:
+            self._record_calendar_period(_match_date_part_function(expression)[0], time)
+            parts = time.other_parts
+        elif isinstance(expression, Variable):
+            return expression.name not in aliases
+        elif isinstance(expression, FunctionCall) and expression.name == "NOW":
+            return False
+        parts_are_known = [self._record_expression_change_times(part) for part in parts]
+        return all(parts_are_known)
+
+    def _record_calendar_period(self, unit: str | None, time: LinearTimeExpression) -> None:
+        if time.zone is None:  # the offset of any zone is a number of minutes
+            self._calendar_periods.add(CalendarPeriod("minute", time.offset_ns))
+            self._calendar_periods.add(CalendarPeriod("minute", time.zone_offset_ns))
+        elif unit is not None or time.zone.utcoffset(None) is None:  # a period also ends when the zone's offset changes
+            self._calendar_periods.add(CalendarPeriod(unit or "day", time.offset_ns, time.zone, time.zone_offset_ns))
 
 
 def _match_date_part_function(expression: Expression) -> tuple[str | None, Expression | None]:
@@ -220,19 +285,16 @@ def _match_date_part_function(expression: Expression) -> tuple[str | None, Expre
 
 
 def _subtract_comparison_sides(expression: Expression, aliases: _Aliases) -> LinearTimeExpression | None:
-    """Return a comparison's left side minus its right side, if both are sums of NOW(), a variable and durations."""
+    """Return a comparison's left side minus its right side, or None for any other expression."""
     match expression:
         case BinaryOperationChain([operator], [left, right]) if operator in COMPARISONS:
-            left_sum, right_sum = (
-                to_linear_time_expression(left, aliases),
-                to_linear_time_expression(right, aliases),
-            )
-            return None if left_sum is None or right_sum is None else left_sum.add_or_subtract(right_sum, -1)
+            left_sum = to_linear_time_expression(left, aliases)
+            return left_sum.add_or_subtract(to_linear_time_expression(right, aliases), -1)
     return None
 
 
-def to_linear_time_expression(expression: Expression, aliases: _Aliases) -> LinearTimeExpression | None:
-    """Read an expression as a sum of NOW(), at most one variable, and durations. Return None if it is no such sum."""
+def to_linear_time_expression(expression: Expression, aliases: _Aliases) -> LinearTimeExpression:
+    """Read an expression as a sum of NOW(), a variable, durations and other parts."""
     match expression:
         case Variable(name):
             return aliases.get(name, LinearTimeExpression(variable_coefficient=1, variable=name))
@@ -240,19 +302,37 @@ def to_linear_time_expression(expression: Expression, aliases: _Aliases) -> Line
             return LinearTimeExpression(now_coefficient=1)
         case FunctionCall(name, [argument]) if name in _VALUE_PRESERVING_FUNCTIONS:
             return to_linear_time_expression(argument, aliases)
-        case Term(constant) if (
-            constant.kind is TermKind.STRING and constant.language_or_datatype_suffix in _DURATION_DATATYPE_SUFFIXES
-        ):
-            length = parse_xsd_duration_ns(
-                constant.text.removesuffix(constant.language_or_datatype_suffix).strip("\"'")
-            )
-            return None if length is None else LinearTimeExpression(offset_ns=length)
+        case FunctionCall("ADJUST", [argument, zone_argument]):
+            time = to_linear_time_expression(argument, aliases)
+            if time.is_shifted_now:
+                zone = None if time.zone is None else _read_zone(zone_argument)
+                other_parts = time.other_parts if zone is not None else (*time.other_parts, zone_argument)
+                return time._replace(zone=zone, zone_offset_ns=time.offset_ns, other_parts=other_parts)
+        case Term() if (length_ns := _read_fixed_duration(expression)) is not None:
+            return LinearTimeExpression(offset_ns=length_ns)
         case BinaryOperationChain(operators, [first, *rest]) if operators[0] in {"+", "-"}:
             total = to_linear_time_expression(first, aliases)
             for operator, operand in zip(operators, rest, strict=True):
-                term = to_linear_time_expression(operand, aliases)
-                total = (
-                    None if total is None or term is None else total.add_or_subtract(term, 1 if operator == "+" else -1)
-                )
+                total = total.add_or_subtract(to_linear_time_expression(operand, aliases), 1 if operator == "+" else -1)
             return total
+    return LinearTimeExpression(is_computed=True, other_parts=(expression,))
+
+
+def _read_fixed_duration(term: Term) -> int | None:
+    suffix = term.constant.language_or_datatype_suffix
+    if suffix not in _DURATION_DATATYPE_SUFFIXES:
+        return None
+    return parse_xsd_duration_ns(term.constant.text.removesuffix(suffix).strip("\"'"))
+
+
+def _read_zone(argument: Expression) -> tzinfo | None:
+    """Return the zone that the second argument of ADJUST names, or None unless it is a valid constant."""
+    if not isinstance(argument, Term) or argument.constant.kind is not TermKind.STRING:
+        return None
+    if (offset_ns := _read_fixed_duration(argument)) is not None:
+        minutes, rest_ns = divmod(offset_ns, 60 * 10**9)
+        is_valid = not rest_ns and abs(minutes) <= MAX_XSD_OFFSET // timedelta(minutes=1)
+        return timezone(timedelta(minutes=minutes)) if is_valid else None
+    with suppress(ValueError):
+        return parse_zone(argument.constant.text.strip("\"'"), MAX_XSD_OFFSET)
     return None

@@ -42,6 +42,7 @@ class VariableProvenance:
             str, set[str]
         ] = {}  # the variables from which each variable gets its values
         self._variables_of_unknown_origin: set[str] = set()
+        self._operands_by_variable: dict[str, set[str]] = {}
         for node in tree.walk(select, services=False):
             self._visit(node)
 
@@ -56,6 +57,15 @@ class VariableProvenance:
             origins.add(variable)
             pending |= self._source_variables_by_variable.get(variable, set()) - origins
         return frozenset(origins)
+
+    def trace_operands(self, names: Iterable[str]) -> set[str]:
+        """Return some variables, and all from which their values are computed."""
+        operands: set[str] = set()
+        pending = set(names)
+        while pending:
+            operands.add(variable := pending.pop())
+            pending |= self._operands_by_variable.get(variable, set()) - operands
+        return operands
 
     def _visit(self, node: tree.TreeNode) -> None:
         match node:
@@ -72,6 +82,7 @@ class VariableProvenance:
                         self._record_assignment(item.variable, item.expression)
 
     def _record_assignment(self, variable: str, expression: Expression) -> None:
+        self._operands_by_variable.setdefault(variable, set()).update(expression.variables)
         match expression:
             case tree.Variable(source) | FunctionCall("MAX" | "MIN" | "SAMPLE", [tree.Variable(source)]):
                 self._source_variables_by_variable.setdefault(variable, set()).add(source)
@@ -111,7 +122,8 @@ class QueryTimeDependence:
     """The times at which a query's results can change without a write.
 
     These are the timestamps in `timestamp_sources` plus each of `offsets_from_timestamp_ns`, and the start of each of
-    `calendar_periods`. If the dependence is not predictable, the results can change at any time.
+    `calendar_periods`. With `has_computed_times`, the dataflow knows further times. If the dependence is not
+    predictable, the results can change at any time.
     """
 
     # The variables that bind those timestamps in triple patterns.
@@ -122,11 +134,33 @@ class QueryTimeDependence:
     has_predictable_change_times: bool = True
     # The comparisons, with the variables that the query compares.
     time_thresholds: frozenset[TimeThreshold] = frozenset()
+    has_computed_times: bool = False
+    # The quads from whose objects those times are computed.
+    operand_sources: tuple[TimestampSource, ...] = ()
 
     @property
     def depends_only_on_timestamps(self) -> bool:
-        """Whether time changes the results only when NOW() passes a stored timestamp plus a fixed offset."""
+        """Whether time changes the results only when NOW() passes a stored or a computed time."""
         return self.has_predictable_change_times and not self.calendar_periods
+
+    @property
+    def depends_only_on_calendar(self) -> bool:
+        """Whether the times at which the results can change do not depend on the dataset."""
+        return self.has_predictable_change_times and not self.timestamp_sources and not self.has_computed_times
+
+    def without_dataflow(self) -> QueryTimeDependence:
+        """Return the dependence of the query if it is fully evaluated, so that its computed times are unknown."""
+        return (
+            replace(self, has_computed_times=False, has_predictable_change_times=False)
+            if self.has_computed_times
+            else self
+        )
+
+    def without_deltas(self) -> QueryTimeDependence:
+        """Return the dependence of the query if the store does not report its changes, so that no times are known."""
+        return QueryTimeDependence(
+            calendar_periods=self.calendar_periods, has_predictable_change_times=self.depends_only_on_calendar
+        )
 
     def with_any_subject(self) -> QueryTimeDependence:
         """Return the dependence of all queries that differ from this one only in the subjects of their timestamps."""
@@ -137,7 +171,7 @@ class QueryTimeDependence:
 def find_time_dependence(
     usage: NowFunctionUsage,
     shape_analysis: QueryShapeAnalysis | None,
-    occurrences: Iterable[AnalyzedTriplePattern],
+    occurrences: Collection[AnalyzedTriplePattern],
 ) -> QueryTimeDependence:
     """Work out when a query's results can change through NOW() alone, and which stored timestamps decide that.
 
@@ -145,24 +179,26 @@ def find_time_dependence(
     """
     provenance = None if shape_analysis is None else VariableProvenance(shape_analysis.syntax_tree)
     names: set[str] = set()
-    is_predictable = usage.has_predictable_change_times
+    stored_thresholds = set()
+    operands = set(usage.computed_time_variables or ())
     for threshold in usage.time_thresholds:
         origins = None if provenance is None else provenance.trace_origins(threshold.timestamp_variable)
-        is_predictable = is_predictable and origins is not None
-        names |= origins or frozenset()
+        if origins is None:
+            operands.add(threshold.timestamp_variable)
+        else:
+            stored_thresholds.add(threshold)
+            names |= origins
     sources = find_timestamp_sources(names, occurrences)
-    offsets_ns = (
-        frozenset(threshold.offset_from_timestamp_ns for threshold in usage.time_thresholds)
-        if sources
-        else frozenset[int]()
-    )
+    offsets_ns = frozenset(threshold.offset_from_timestamp_ns for threshold in stored_thresholds if sources)
     return QueryTimeDependence(
         frozenset(names),
         sources,
         offsets_ns,
         usage.calendar_periods,
-        is_predictable,
-        usage.time_thresholds,
+        usage.has_predictable_change_times,
+        frozenset(stored_thresholds),
+        has_computed_times=bool(operands) or usage.computed_time_variables is not None,
+        operand_sources=find_timestamp_sources(provenance.trace_operands(operands) if provenance else (), occurrences),
     )
 
 

@@ -34,6 +34,9 @@ for the sum of several writes.
 instance (`operators`). An *operator* takes the changed rows of one rule, and is a table for later rules.
 `program` runs the rules and operators in order, so subscribers never see an intermediate state.
 
+**Time.** When a comparison with NOW() flips, a term starts at the times that are due. The query's clock tracks the
+stored times (`spu/query_clock.py`), and an operator those that the query computes (`planner/deadlines.py`).
+
 **Initial results** and the first state of the operators come from the plan's rules, if those find them in a few steps.
 Otherwise they come from Oxigraph (`loading`), in the background if that may take long.
 The docstring of `unit` describes the life cycle of an instance.

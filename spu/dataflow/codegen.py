@@ -30,7 +30,7 @@ from triplewire.spu.units.unit import StateUnavailable
 
 from .detours import Detour, find_detour
 from .expression_code import ExpressionWriter, create_store_function
-from .functions import BOOLEANS, create_time_test
+from .functions import BOOLEANS
 from .join_order import MEMBERS_OF_CLASS, JoinOrder
 from .parameters import ParameterTable, Threshold
 from .paths import PathTable
@@ -56,14 +56,17 @@ from .rules import (
     QuadSource,
     Slot,
     Source,
+    TimedCompute,
     TimeTest,
     Union,
     ValuesSource,
+    list_expression_slots,
     list_inner_bodies,
     walk_expression,
 )
 from .run import Run, WeightedRows
 from .tables import QuadTable, list_candidates
+from .timed_functions import TimedFunction, create_time_test, create_timed_function
 from .windows import WindowIndex
 
 # Adds the rows of a join's head to `out`, for the solutions that extend the given weighted rows.
@@ -140,6 +143,7 @@ class Compiler:
         self._object_names: dict[int, str] = {}
         self._body_functions: dict[tuple[int, tuple[Slot, ...]], BodyFunction] = {}
         self._time_tests: dict[TimeTest, Callable[[Run, int, Term | None], Term | None]] = {}
+        self._timed_functions: dict[Call, TimedFunction] = {}
         self._uncompiled_detours: list[Detour] = []
         self._rooted_tables: dict[PathRoot, RootedPathTable] = {}
         common_values = {plan.parameters[position]: term for position, term in parameters.common_values.items()}
@@ -232,6 +236,12 @@ class Compiler:
                 item.comparison, lambda run, timestamp, now: function(run, timestamp, now, *durations)
             )
         return self._time_tests[item]
+
+    def get_timed_function(self, item: TimedCompute) -> TimedFunction:
+        """Return the function that computes an expression with NOW(), from a state and the values of its slots."""
+        if item.expression not in self._timed_functions:
+            self._timed_functions[item.expression] = create_timed_function(item.expression)
+        return self._timed_functions[item.expression]
 
     def close(self) -> None:
         """Free the compiled functions, which would otherwise wait for the garbage collector."""
@@ -375,11 +385,19 @@ class _FunctionWriter:
             case Compute(target, expression):
                 self._write_cost(expression)
                 self._write_value(target, self._expressions.write_value(expression))
-            case TimeTest(target, timestamp):
-                test = self._name_object(self._compiler.get_time_test(item))
-                self._write_value(target, f"{test}(run, {step.state}, {self.names[timestamp]})")
+            case TimeTest() | TimedCompute():
+                self._write_timed_item(step, item)
             case Union() | Exists() | Distinct():
                 self._write_nested_item(step, item)
+
+    def _write_timed_item(self, step: Step, item: TimeTest | TimedCompute) -> None:
+        if isinstance(item, TimeTest):
+            function, slots = self._name_object(self._compiler.get_time_test(item)), [item.timestamp]
+        else:
+            function = self._name_object(self._compiler.get_timed_function(item))
+            slots = list_expression_slots(item.expression)
+        arguments = ", ".join(["run", str(step.state), *(self.names[slot] for slot in slots)])
+        self._write_value(item.target, f"{function}({arguments})")
 
     def _write_cost(self, expression: Expression) -> None:
         if steps := sum(1 for _ in walk_expression(expression)) // _EXPRESSION_PARTS_PER_STEP:

@@ -37,6 +37,7 @@ from .rules import (
     Chain,
     Choice,
     Compute,
+    DeadlineStage,
     Distinct,
     DistinctStage,
     Equal,
@@ -149,7 +150,9 @@ def find_cost_warnings(planned: PlannedQuery) -> list[CostWarning]:
     """Return the warnings for a query: for each rule, at most one about its joins and one about its paths."""
     plan, formatter = planned.plan, RuleFormatter(planned)
     warnings = []
-    for rule in plan.rules:
+    # The rule of a `DeadlineStage` only repeats a part of another rule.
+    rules = [stage.rule for stage in plan.stages if not isinstance(stage, DeadlineStage)]
+    for rule in [*rules, plan.output]:
         shape = _RuleShape(planned, rule)
         scans = _ScanFinder(planned, rule, shape.aggregate_slots).find_scans(rule.body)
         join_causes = [*scans, *shape.find_group_aggregates(), *shape.find_group_comparisons()]

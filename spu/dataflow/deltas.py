@@ -9,7 +9,9 @@ item of the rule's body. It joins them with the earlier items in the new state, 
   of that body give the candidate values, and each candidate is tested in the old and the new state. If the body needs
   values from the rest of the rule, as for `NOT EXISTS { … FILTER(?later > ?time) }`, those terms also join as many of
   the rule's other items as it takes to get the values.
-- A comparison with NOW() starts at the timestamps that are *due*, which are those whose result may have changed.
+- A comparison with NOW() starts at the timestamps that are *due*, which are those whose result may have changed. If
+  its time is computed, it starts at the due rows of an operator (`planner/deadlines.py`).
+- A function of the calendar starts at its old and its new value.
 
 A *change key* names something that has changed: it is a table object, the number of an operator, or `DUE_TIMESTAMPS`.
 Only the terms for the keys in `Run.changed_keys` run. A term is compiled ahead (`compile_queue`), or else when it is
@@ -35,6 +37,7 @@ from .parameters import ParameterRow
 from .rules import (
     INSTANCE,
     Body,
+    Deadlines,
     Distinct,
     Exists,
     Lookup,
@@ -44,8 +47,10 @@ from .rules import (
     QuadSource,
     Rule,
     Slot,
+    TimedCompute,
     TimeTest,
     Union,
+    list_expression_slots,
 )
 from .run import DUE_TIMESTAMPS, NEW, OLD, STEPS_PER_CHECK, Run, WeightedRows
 
@@ -156,7 +161,7 @@ class _TermSum:
 
     def _list_terms(self, body: Body, context: Sequence[Step]) -> Iterator[_DeltaTerm]:
         for position, item in enumerate(body):
-            if not isinstance(item, Lookup | Union | Exists | Distinct | TimeTest):
+            if not isinstance(item, Lookup | Union | Exists | Distinct | TimeTest | TimedCompute):
                 continue
             before, after = body[:position], body[position + 1 :]
             steps = [*(Step(other, NEW) for other in before), *(Step(other, OLD) for other in after), *context]
@@ -167,7 +172,9 @@ class _TermSum:
                 term.steps = steps
                 yield term
 
-    def _create_term(self, item: Lookup | Exists | Distinct | TimeTest, steps: Sequence[Step]) -> _DeltaTerm | None:
+    def _create_term(
+        self, item: Lookup | Exists | Distinct | TimeTest | TimedCompute, steps: Sequence[Step]
+    ) -> _DeltaTerm | None:
         compiler = self._compiler
         match item:
             case Lookup(QuadSource() | PathSource() as source, slots):
@@ -179,6 +186,10 @@ class _TermSum:
                 return _DeltaTerm((INSTANCE, *slots), lambda run: run.changes[number], [number])
             case TimeTest(target, timestamp):
                 return _DeltaTerm((timestamp, target), partial(_find_time_changes, compiler, item), [DUE_TIMESTAMPS])
+            case TimedCompute(target, _, None):
+                return _DeltaTerm((target,), partial(_find_calendar_changes, compiler, item), [DUE_TIMESTAMPS])
+            case TimedCompute(target, _, Deadlines(number, slots)):
+                return _DeltaTerm((INSTANCE, *slots, target), partial(_find_due_changes, compiler, item), [number])
             case Exists() | Distinct():
                 inputs = tuple(slot for slot in item.slots if slot not in compiler.constants)
                 needs_instance = any(slot < 0 for slot in inputs)
@@ -233,6 +244,27 @@ def _find_time_changes(compiler: Compiler, item: TimeTest, run: Run) -> Weighted
         old, new = test(run, OLD, timestamp), test(run, NEW, timestamp)
         if old != new:
             changes += [((timestamp, old), -1), ((timestamp, new), 1)]
+    return changes
+
+
+def _find_calendar_changes(compiler: Compiler, item: TimedCompute, run: Run) -> WeightedRows:
+    """Return the old and the new value of a function of the calendar, unless they are the same."""
+    compute = compiler.get_timed_function(item)
+    constants = [compiler.constants[slot] for slot in list_expression_slots(item.expression)]
+    old, new = compute(run, OLD, *constants), compute(run, NEW, *constants)
+    return [] if old == new else [((old,), -1), ((new,), 1)]
+
+
+def _find_due_changes(compiler: Compiler, item: TimedCompute, run: Run) -> WeightedRows:
+    """Return the due rows for which a comparison of a computed time has flipped, each with its old and new result."""
+    assert item.deadlines is not None
+    compute, changes = compiler.get_timed_function(item), []
+    columns = [1 + item.deadlines.slots.index(slot) for slot in list_expression_slots(item.expression)]
+    for row, _ in run.changes[item.deadlines.stage_number]:
+        operands = [row[column] for column in columns]
+        old, new = compute(run, OLD, *operands), compute(run, NEW, *operands)
+        if old != new:
+            changes += [((*row, old), -1), ((*row, new), 1)]
     return changes
 
 

@@ -17,6 +17,7 @@ from .rules import (
     Chain,
     Compute,
     ConstructStage,
+    DeadlineStage,
     Distinct,
     DistinctStage,
     Equal,
@@ -38,6 +39,7 @@ from .rules import (
     SliceStage,
     Slot,
     Stage,
+    TimedCompute,
     TimeTest,
     Union,
     ValuesSource,
@@ -50,7 +52,7 @@ from .rules import (
 
 def choose_label(plan: Plan) -> EvaluationStrategy:
     """Return the label of a plan, which depends on its last operator."""
-    match plan.stages:
+    match [stage for stage in plan.stages if not isinstance(stage, DeadlineStage)]:
         case [*_, RankingStage() | SliceStage()]:
             return EvaluationStrategy.SLICED
         case [*_, ConstructStage()]:
@@ -87,6 +89,8 @@ def _summarize(stage: Stage) -> str:
             return f"{subject} are kept{' for each group' if key_count else ''}"
         case AskStage():
             return "counts are kept"
+        case DeadlineStage():
+            return "the coming times are kept"
         case DistinctStage():
             return "the solutions of each row are counted"
         case SliceStage():
@@ -146,7 +150,7 @@ class RuleFormatter:
                 return self._format_lookup(item)
             case Equal(left, right):
                 return f"{self._names[left]} is {self._names[right]}"
-            case Compute(target, expression) | TimeTest(target, _, expression):
+            case Compute(target, expression) | TimedCompute(target, expression) | TimeTest(target, _, expression):
                 return f"{self._names[target]} is {self._format_expression(expression)}"
             case Filter(expression):
                 return f"if {self._format_expression(expression)}"

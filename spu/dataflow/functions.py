@@ -21,13 +21,10 @@ from typing import Any, NamedTuple, TypeAlias
 from pyoxigraph import BlankNode, Literal, NamedNode, Variable
 
 from triplewire.broker.model import DatasetView, Query, Row, Term
-from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.tree import COMPARISONS
 from triplewire.broker.sparql.workarounds.products import convert_to_double
-from triplewire.spu.analysis.clock import NowComparison
-from triplewire.spu.analysis.occurrence import parse_canonical_term
 from triplewire.spu.comparison_keys import Kind, to_comparison_key
-from triplewire.spu.deadlines import parse_exact_timestamp
+from triplewire.spu.computed_times import add_duration
 from triplewire.spu.numbers import (
     DECIMAL,
     DECIMAL_SCALE,
@@ -291,6 +288,8 @@ def get_arithmetic(symbol: str) -> Callable[[Run, Term | None, Term | None], Ter
             result = _calculate_exactly(symbol, first, second)
         elif kinds <= {Kind.EXACT_NUMBER, Kind.DOUBLE}:
             result = _calculate_with_doubles(symbol, _to_double(left, first), _to_double(right, second))
+        elif first.kind == Kind.ZONED_TIMESTAMP and symbol in "+-":
+            result = add_duration(left, right, 1 if symbol == "+" else -1)
         return result or calculate_in_store(run, left, right)
 
     return calculate
@@ -347,28 +346,3 @@ def get_accessor(name: str) -> Callable[[Run, Term | None], Term | None]:
         return read_in_store(run, term)
 
     return read
-
-
-# --- time -------------------------------------------------------------------------------------------------------------
-
-
-def create_time_test(
-    comparison: NowComparison | None, compare_in_store: Callable[[Run, Term | None, Term], Term | None]
-) -> Callable[[Run, int, Term | None], Term | None]:
-    """Return a function that compares a timestamp with NOW() in the old or the new state.
-
-    `compare_in_store` takes the timestamp and the value of NOW().
-    """
-
-    def test(run: Run, state: int, timestamp: Term | None) -> Term | None:
-        now_ns = run.times_ns[state]
-        if comparison is not None and (timestamp_ns := parse_exact_timestamp(timestamp)) is not None:
-            return BOOLEANS[COMPARISONS[comparison.operator](timestamp_ns, now_ns - comparison.offset_before_now_ns)]
-        return compare_in_store(run, timestamp, _create_now_literal(now_ns))
-
-    return test
-
-
-@lru_cache(maxsize=16)
-def _create_now_literal(now_ns: int) -> Term:
-    return parse_canonical_term(format_now_literal(now_ns), None)

@@ -5,7 +5,7 @@ Rule number `n` feeds operator number `n`. The last rule, also called rule -1, g
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
 from typing import TypeAlias
@@ -21,6 +21,7 @@ from .isolation import compute_changes_separately
 from .join_order import JoinOrder
 from .operators.aggregate import AggregateOperator
 from .operators.ask import AskOperator
+from .operators.deadlines import DeadlineOperator
 from .operators.distinct import ConstructOperator, DistinctOperator
 from .operators.groups import AggregatePlan
 from .operators.operator import Operator, QueryState, RowBag, RowWeights
@@ -34,6 +35,7 @@ from .rules import (
     INSTANCE,
     AggregateStage,
     AskStage,
+    DeadlineStage,
     DistinctStage,
     Lookup,
     OperatorSource,
@@ -43,7 +45,7 @@ from .rules import (
     Source,
     Stage,
 )
-from .run import Allowance, Run
+from .run import DUE_TIMESTAMPS, Allowance, Run
 from .tables import QuadTable
 from .windows import WindowIndex
 
@@ -183,6 +185,8 @@ class Program:
                         outcome.changes[instance] = list(change.items())
                 except BrokerError as error:
                     outcome.errors[instance] = error.with_traceback(None)
+            if DUE_TIMESTAMPS in run.changes and isinstance(self._plan.stages[number], DeadlineStage):
+                self._pop_due_rows(number, dict.fromkeys([*run.due_instances, *inputs]), run, allowance, outcome)
             if outcome.changes:
                 run.changes[number] = [
                     ((instance, *row), weight) for instance, rows in outcome.changes.items() for row, weight in rows
@@ -195,6 +199,22 @@ class Program:
         for operator in changed_operators:
             operator.commit()
         return outcome
+
+    def _pop_due_rows(
+        self, number: int, instances: Iterable[ParameterRow], run: Run, allowance: Allowance, outcome: Outcome
+    ) -> None:
+        """Put the due rows of a `DeadlineOperator` into the outcome, as if they were that operator's changes."""
+        for instance in instances:
+            assert instance.state is not None, "the plan has operators"
+            operator = instance.state.operators[number]
+            assert isinstance(operator, DeadlineOperator)
+            outcome.changed_states[instance] = None
+            run.budget.restart(*allowance)
+            try:
+                if rows := operator.pop_due_rows(_Inputs(self, number, instance, run)):
+                    outcome.changes[instance] = [(row, 1) for row in rows]
+            except BrokerError as error:
+                outcome.errors[instance] = error.with_traceback(None)
 
     def _run_rule(
         self,
@@ -263,6 +283,13 @@ class _Inputs:
     def needs_large_reserves(self) -> bool:
         return self.run.needs_large_reserves
 
+    @property
+    def times_ns(self) -> tuple[int, int]:
+        return self.run.times_ns
+
+    def report_deadline(self, deadline_ns: int) -> None:
+        self.run.first_new_deadline_ns = min(deadline_ns, self.run.first_new_deadline_ns or deadline_ns)
+
     def spend(self, steps: int = 1) -> None:
         self.run.budget.spend(steps)
 
@@ -301,6 +328,8 @@ def _create_operator(stage: Stage, query: Query, instance: ParameterRow) -> Oper
             )
         case AskStage(rule):
             return AskOperator(reads_operators=rule.reads(OperatorSource))
+        case DeadlineStage(_, comparisons):
+            return DeadlineOperator(comparisons)
         case DistinctStage():
             return DistinctOperator()
         case RankingStage(rule, window):

@@ -34,8 +34,10 @@ from typing import TypeAlias
 from pyoxigraph import NamedNode
 
 from triplewire.broker.model import Term
+from triplewire.broker.sparql.tree import COMPARISONS
 from triplewire.spu.analysis.clock import NowComparison
 from triplewire.spu.analysis.occurrence import GraphSet
+from triplewire.spu.computed_times import Summand
 
 from .operators.ranked_window import WindowSpec
 
@@ -55,6 +57,8 @@ class Call:
 
 
 Expression: TypeAlias = Slot | Call
+
+NOW = Call("NOW", ())
 
 
 # --- tables -----------------------------------------------------------------------------------------------------------
@@ -251,6 +255,32 @@ class TimeTest:
 
 
 @dataclass(frozen=True, slots=True)
+class Deadlines:
+    """The number of a `DeadlineStage`, and the slots for the columns of its due rows."""
+
+    stage_number: int
+    slots: tuple[Slot, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class TimedCompute:
+    """An item like `Compute` whose expression calls NOW() once, so that it can change without a write.
+
+    The expression is either a comparison of sums, which can change for the due rows of `deadlines`, or a function of
+    the calendar, such as `HOURS(NOW())`, which has no variables.
+    """
+
+    target: Slot
+    expression: Call
+    deadlines: Deadlines | None = None
+
+    @property
+    def is_comparison(self) -> bool:
+        """Whether the expression compares a computed time with NOW()."""
+        return self.expression.name in COMPARISONS
+
+
+@dataclass(frozen=True, slots=True)
 class Union:
     """An item that has the solutions of all its branches. Only `slots` are shared with the rest of the rule."""
 
@@ -278,7 +308,9 @@ class Distinct:
     slots: tuple[Slot, ...]
 
 
-Item: TypeAlias = Lookup | ParameterLookup | Equal | Compute | Filter | TimeTest | Union | Exists | Distinct
+Item: TypeAlias = (
+    Lookup | ParameterLookup | Equal | Compute | Filter | TimeTest | TimedCompute | Union | Exists | Distinct
+)
 Body: TypeAlias = tuple[Item, ...]
 
 
@@ -304,7 +336,7 @@ def list_slots(item: Item) -> Iterable[Slot]:
             return item.slots
         case Equal(left, right):
             return (left, right)
-        case Compute(target, expression):
+        case Compute(target, expression) | TimedCompute(target, expression):
             return (target, *list_expression_slots(expression))
         case Filter(expression):
             return list_expression_slots(expression)
@@ -388,7 +420,8 @@ class AggregateStage(_Stage):
     @property
     def selects_from_past(self) -> bool:
         """Whether a window or a sub-SELECT can make a group a small part of the events that the store would read."""
-        return self.rule.reads(OperatorSource) or any(isinstance(item, TimeTest) for item in walk_items(self.rule.body))
+        has_time = any(isinstance(item, TimeTest | TimedCompute) for item in walk_items(self.rule.body))
+        return has_time or self.rule.reads(OperatorSource)
 
     @property
     def has_computed_key(self) -> bool:
@@ -461,7 +494,16 @@ class ConstructStage(_Stage):
     template_tokens: tuple[str, ...]
 
 
-Stage: TypeAlias = AggregateStage | AskStage | DistinctStage | SliceStage | RankingStage | ConstructStage
+@dataclass(frozen=True, slots=True)
+class DeadlineStage(_Stage):
+    """A stage that finds the rows of its rule for which one of `comparisons` can flip when time has passed."""
+
+    comparisons: tuple[tuple[Summand, ...], ...]
+
+
+Stage: TypeAlias = (
+    AggregateStage | AskStage | DistinctStage | SliceStage | RankingStage | ConstructStage | DeadlineStage
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -132,12 +132,15 @@ class Run:
         budget: The steps and the time that remain.
         times_ns: The old and the new value of NOW().
         changes: The changed rows of each operator by its number, and the due timestamps under `DUE_TIMESTAMPS`. An
-            operator's rows start with their `ParameterRow`. Tables hold their own changes.
+            operator's rows start with their `ParameterRow`. A `DeadlineOperator` has its due rows here. Tables hold
+            their own changes.
         values: The values that the store has computed for expressions during this run, by function and arguments.
         missing_values: The arguments for which each function has postponed its query, and has returned None.
         changed_keys: Everything that has changed so far: table objects, and the keys of `changes`.
         instance: The only `ParameterRow` whose changes are being computed, or None for all.
         evaluated_rows: The rows that `CompiledRule.evaluate` has found so far, so that a load can limit their number.
+        due_instances: The instances whose `DeadlineOperator` may have due rows.
+        first_new_deadline_ns: The earliest deadline of the rows that such an operator has gained in this run.
         needs_large_reserves: Whether a new operator should store as many successors or values as it may.
     """
 
@@ -150,6 +153,8 @@ class Run:
     changed_keys: tuple[Hashable, ...] = ()
     instance: Any = None
     evaluated_rows: Collection[Any] = ()
+    due_instances: Collection[Any] = ()
+    first_new_deadline_ns: int | None = None
     needs_large_reserves: bool = False
 
     @classmethod

@@ -58,6 +58,7 @@ from triplewire.broker.model import Bindings, BindingsDelta, DatasetView, QuadDe
 from triplewire.broker.model.deltas import ChangedQuads
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.spu.analysis.analysis import QueryAnalyzer, ResultOrder
+from triplewire.spu.deadline_heap import DeadlineHeap
 from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.mistakes import InconsistentState, report_mistake
 from triplewire.spu.pattern_index import AnchoredPattern
@@ -69,6 +70,7 @@ from .blind_spots import BlindSpots
 from .description import choose_label, describe_plan
 from .loading import StateLoader
 from .network import Network
+from .operators.deadlines import DeadlineOperator
 from .operators.operator import QueryState, RowBag
 from .operators.ranking import RankingOperator
 from .operators.sorting import sort_by_columns
@@ -77,7 +79,7 @@ from .path_loading import LoadedReachability, PathLoader
 from .paths import PathTable
 from .plan_windows import LoadedWindows, PlanWindows
 from .program import Outcome, Program, has_operator_as_output, is_selective
-from .rules import PathSource, Plan, RankingStage, Source
+from .rules import DeadlineStage, PathSource, Plan, RankingStage, Source
 from .run import DUE_TIMESTAMPS, Allowance, Run
 from .tables import QuadTable
 
@@ -141,6 +143,8 @@ class DataflowSpu(Spu):
         self._blind_spots: BlindSpots | None = None
         self._path_loader = PathLoader(plan, network)
         self._windows = PlanWindows(plan, network, analyze)
+        self._has_deadline_stages = any(isinstance(stage, DeadlineStage) for stage in plan.stages)
+        self._deadlines = DeadlineHeap[ParameterRow]()
         self._compiled_instance_count = 0
         self._missed_writes: dict[QueryTemplateInstance, _MissedWrites] = {}
         self._errors: dict[QueryTemplateInstance, BrokerError] = {}
@@ -173,6 +177,7 @@ class DataflowSpu(Spu):
             row.instances = tuple(other for other in row.instances if other != instance)
             if not row.instances:
                 self._parameters.remove(row)
+                self._deadlines.set_deadline(row, None)
                 self._network.state_row_count -= 0 if row.state is None else row.state.counted_size
         self._stop_if_unused()
 
@@ -386,6 +391,7 @@ class DataflowSpu(Spu):
                 self._windows.install(row.values, state.windows)
             self._prepare_program(instance)
             self._parameters.add(row)
+            self._update_deadline(row)
         if self._missed_writes.pop(instance, None) is not None:
             row.instances += (instance,)
         self._install_paths(instance, state)
@@ -480,13 +486,16 @@ class DataflowSpu(Spu):
         for missed in self._missed_writes.values():
             missed.add(*self._select_relevant(delta))
         network, now_ns = self._network, dataset.now_ns
+        self.first_new_deadline_ns = None
         if self._blind_spots is not None and self._blind_spots.hide_write(network.changed_tables, now_ns):
             return {}
         run = Run(dataset, network.budget, (now_ns, now_ns), {}, {}, {}, network.changed_tables)
         quad_count = len(delta.inserted) + len(delta.deleted)
         if quad_count > _MAX_UNCOUNTED_QUADS and not any(isinstance(source, PathSource) for source in self._tables):
             quad_count = sum(len(table.read_changes()) for table in self._tables.values())
-        return self._propagate(run, quad_count)
+        changes = self._propagate(run, quad_count)
+        self.first_new_deadline_ns = run.first_new_deadline_ns
+        return changes
 
     def _select_relevant(self, delta: QuadDelta) -> ChangedQuads:
         """Return the changed quads whose predicates the plan reads."""
@@ -502,7 +511,7 @@ class DataflowSpu(Spu):
     def after_time_passed(
         self, due_timestamps: Iterable[Term], previous_ns: int, dataset: DatasetView
     ) -> Mapping[QueryTemplateInstance, BindingsDelta]:
-        """Return the result change of each query for which a due timestamp compares differently with NOW()."""
+        """Return the result change of each query for which a time now compares differently with NOW()."""
         for missed in self._missed_writes.values():
             missed.is_complete = False  # the clock is paused during a load, unless the system's clock was set back
         self._network.connect(dataset)
@@ -510,7 +519,21 @@ class DataflowSpu(Spu):
         run.times_ns = previous_ns, dataset.now_ns
         run.changed_keys = (DUE_TIMESTAMPS,)
         timestamps = run.changes[DUE_TIMESTAMPS] = [((term,), 1) for term in set(due_timestamps)]
-        return self._propagate(run, len(timestamps))
+        if dataset.now_ns < previous_ns and self._has_deadline_stages:
+            run.due_instances = list(self._parameters.rows.values())
+        else:
+            run.due_instances = self._deadlines.pop_due(dataset.now_ns)
+        return self._propagate(run, len(timestamps) + len(run.due_instances))
+
+    def get_computed_deadline_ns(self) -> int | None:
+        """Return the next time at which a comparison of a computed time with NOW() can flip, if there is one."""
+        return self._deadlines.earliest_deadline_ns
+
+    def _update_deadline(self, row: ParameterRow) -> None:
+        if self._has_deadline_stages:
+            assert row.state is not None, "the plan has operators"
+            deadlines = (each.next_deadline_ns for each in row.state.operators if isinstance(each, DeadlineOperator))
+            self._deadlines.set_deadline(row, min(filter(None, deadlines), default=None))
 
     def _run_program(self, run: Run, allowance: Allowance, only: ParameterRow | None = None) -> Outcome:
         assert self._program is not None, "the SPU has instances"
@@ -533,6 +556,7 @@ class DataflowSpu(Spu):
         """Enforce the limits on state, record the instances that must be abandoned, and return the changes."""
         for row in outcome.changed_states:
             assert row.state is not None
+            self._update_deadline(row)
             try:
                 self._account_for_state(row.state)
             except StateUnavailable as error:

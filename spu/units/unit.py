@@ -75,11 +75,17 @@ class Spu(ABC):
             still running.
         watched_patterns: Patterns for the quads that can affect the current instances. If this is None, the caller
             takes the patterns from the query's analysis.
+        first_new_deadline_ns: The earliest of the computed deadlines that the latest write to the SPU has brought.
     """
 
     evaluation_strategy = EvaluationStrategy.FULL
     can_load_results_in_background = False
     watched_patterns: tuple[AnchoredPattern, ...] | None = None
+    first_new_deadline_ns: int | None = None
+
+    def get_computed_deadline_ns(self) -> int | None:
+        """Return the next time at which a comparison of a computed time with NOW() can flip, if the SPU knows one."""
+        return None
 
     @property
     def is_collecting_writes(self) -> bool:

@@ -82,7 +82,7 @@ class QueryExplainer:
     ) -> int | None:
         """Return the next time, in nanoseconds, when results may change without an update, or None if unknown."""
         timing = analyze(query).time_dependence
-        if timing is None:
+        if timing is None or timing.has_computed_times:  # only a subscription computes those times
             return None
         now = time.time_ns()
         clock_dependence = QueryClock(

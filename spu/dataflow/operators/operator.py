@@ -116,6 +116,13 @@ class OperatorInputs(Protocol):
     def needs_large_reserves(self) -> bool:
         """Whether an operator should load all successors or values that it may, because its query has been too slow."""
 
+    @property
+    def times_ns(self) -> tuple[int, int]:
+        """The old and the new value of NOW()."""
+
+    def report_deadline(self, deadline_ns: int) -> None:
+        """Note that the run has brought a row with this deadline."""
+
     def spend(self, steps: int = 1) -> None:
         """Count work toward the query's budget. A step is about the work for one row."""
 

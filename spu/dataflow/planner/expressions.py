@@ -7,11 +7,20 @@ from abc import ABC, abstractmethod
 from triplewire.broker.model import Query
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.workarounds.jena import XSD_STRING, find_concatenated_operands
+from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.analysis.clock import LinearTimeExpression, find_now_comparison, to_linear_time_expression
+from triplewire.spu.analysis.clock import (
+    LinearTimeExpression,
+    find_calendar_time,
+    find_now_comparison,
+    find_time_threshold,
+    to_linear_time_expression,
+)
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
+from triplewire.spu.computed_times import parse_fixed_duration
 from triplewire.spu.dataflow.rules import (
     IN_LIST,
+    NOW,
     Call,
     Compute,
     Equal,
@@ -20,6 +29,7 @@ from triplewire.spu.dataflow.rules import (
     Item,
     Lookup,
     Slot,
+    TimedCompute,
     TimeTest,
     ValuesSource,
     list_expression_slots,
@@ -30,7 +40,6 @@ from triplewire.spu.watch_list import WatchList, equals_only_itself
 from .lists import ListConstant, find_membership
 from .triples import Binding, Context, Fragment, TriplePlanner
 
-_NOW = Call("NOW", ())
 _MAX_EXPRESSION_DEPTH = 32  # Python limits the nesting of brackets
 _MAX_PARTS_WITH_NOW = 64  # chained BINDs could double an expression each time
 
@@ -42,7 +51,7 @@ class ExpressionPlanner(TriplePlanner, ABC):
         aggregate_slots: The slots that hold the values of the aggregates which have been planned.
         time_aliases: For each variable such as ?limit in `BIND(NOW() - "PT5M"^^xsd:duration AS ?limit)`, its slot and
             its expression. The slot never gets a value. The planner substitutes the expression wherever the variable is
-            used, so that NOW() occurs only in `TimeTest` items.
+            used, so that NOW() occurs only in `TimeTest` and `TimedCompute` items.
         slots_without_value: The slots of those variables, also after an OPTIONAL or a UNION. No rule may use them.
     """
 
@@ -51,8 +60,9 @@ class ExpressionPlanner(TriplePlanner, ABC):
         self.aggregate_slots: dict[tree.Expression, Slot] = {}
         self.time_aliases: dict[Slot, Expression] = {}
         self.slots_without_value: set[Slot] = set()
-        self._alias_sums: dict[Slot, LinearTimeExpression | None] = {}
-        self._uses_now = analysis.time_dependence is not None
+        self._alias_sums: dict[Slot, LinearTimeExpression] = {}
+        self._timing = analysis.time_dependence
+        self._calendar_constants: set[tree.Constant] = set()
 
     @abstractmethod
     def plan_group(self, group: tree.GroupGraphPattern, context: Context) -> Fragment:
@@ -89,7 +99,7 @@ class ExpressionPlanner(TriplePlanner, ABC):
         if name in fragment.scope:
             raise UnsupportedQuery(f"?{name} is assigned where it may already have a value")
         value = self._convert(expression, fragment, context)
-        if _NOW in walk_expression(value):
+        if NOW in walk_expression(value):
             if sum(1 for _ in walk_expression(value)) > _MAX_PARTS_WITH_NOW:
                 raise UnsupportedQuery("NOW()")
             fragment.scope[name] = Binding(slot := self.create_slot(name), False)
@@ -136,16 +146,44 @@ class ExpressionPlanner(TriplePlanner, ABC):
             datatype = self.add_constant(XSD_STRING)
             strings = [self._convert(operand, fragment, context, depth + 2) for operand in operands]
             return Call("CONCAT", tuple(Call("STRDT", (string, datatype)) for string in strings))
+        return self._convert_call(expression, fragment, context, depth)
+
+    def _convert_call(
+        self, expression: tree.Expression, fragment: Fragment, context: Context, depth: int
+    ) -> Expression:
         is_arithmetic = isinstance(expression, tree.BinaryOperationChain) and expression.operators[0] in "+-*/"
         depth += len(expression.children) - 1 if is_arithmetic else 1
+        reads_calendar = self._fix_calendar_constants(expression, fragment)
         call = _build_call(expression, [self._convert(part, fragment, context, depth) for part in expression.children])
-        if call.name in tree.COMPARISONS and _NOW in walk_expression(call):
+        if reads_calendar:
+            # As the first item, the value can also restrict the rule of a `DeadlineStage`.
+            fragment.items.insert(0, item := TimedCompute(self.create_slot(), call))
+            return item.target
+        if call.name in tree.COMPARISONS and NOW in walk_expression(call):
             return self._plan_time_test(call, expression, fragment)
         return call
 
+    def _fix_calendar_constants(self, expression: tree.Expression, fragment: Fragment) -> bool:
+        """Keep the zone or the unit of a part of NOW() from being a parameter. Return whether it is such a part."""
+        if self._timing is None or not isinstance(expression, tree.FunctionCall):
+            return False
+        aliases = self._find_alias_sums(fragment)
+        time = find_calendar_time(expression, aliases)
+        if time is not None and time.zone is None:
+            raise UnsupportedQuery("NOW() in a time zone that is no constant")
+        if time is not None or (
+            expression.name == "ADJUST" and to_linear_time_expression(expression, aliases).is_shifted_now
+        ):
+            self._calendar_constants.update(
+                part.constant for part in expression.arguments if isinstance(part, tree.Term)
+            )
+        return time is not None
+
     def _is_fixed(self, constant: tree.Constant) -> bool:
-        """Check whether a constant cannot be a parameter. Queries that share a clock must have the same durations."""
-        return self._uses_now and bool(constant.language_or_datatype_suffix)
+        """Check whether a constant cannot be a parameter. Queries that share a clock must have the same deadlines."""
+        if self._timing is None:
+            return False
+        return bool(constant.language_or_datatype_suffix) or constant in self._calendar_constants
 
     def _try_convert_to_list_test(
         self, expression: tree.Expression, fragment: Fragment, context: Context, depth: int
@@ -169,15 +207,53 @@ class ExpressionPlanner(TriplePlanner, ABC):
         return exists.target
 
     def _plan_time_test(self, call: Call, expression: tree.Expression, fragment: Fragment) -> Slot:
+        assert self._timing is not None, "the query calls NOW()"
+        aliases = self._find_alias_sums(fragment)
+        is_stored = find_time_threshold(expression, aliases) in self._timing.time_thresholds
+        if not is_stored:
+            if not self._timing.has_computed_times:  # the analysis has taken two variables of the same name for one
+                raise UnsupportedQuery("NOW()")
+            return self._plan_computed_time_test(call, expression, fragment)
         timestamps = [slot for slot in list_expression_slots(call) if slot not in self.constants]
         if len(timestamps) != 1:
             raise UnsupportedQuery("NOW()")
-        comparison = find_now_comparison(expression, self._find_alias_sums(fragment))
+        comparison = find_now_comparison(expression, aliases)
         fragment.items.append(test := TimeTest(self.create_slot(), timestamps[0], call, comparison))
         return test.target
 
-    def _find_alias_sums(self, fragment: Fragment) -> dict[str, LinearTimeExpression | None]:
-        """Return the sum for which each of a fragment's `time_aliases` stands, or None for one that is no sum."""
+    def _plan_computed_time_test(self, call: Call, expression: tree.Expression, fragment: Fragment) -> Slot:
+        aliases = self._find_alias_sums(fragment)
+        has_fixed_zones = all(to_linear_time_expression(side, aliases).zone is not None for side in expression.children)
+        if not has_fixed_zones or list(walk_expression(call)).count(NOW) != 1:
+            raise UnsupportedQuery("NOW()")
+        sides = tuple(self._reduce_to_sum(side, fragment, keeps_instant=True) for side in call.arguments)
+        fragment.items.append(test := TimedCompute(self.create_slot(), Call(call.name, sides)))
+        return test.target
+
+    def _reduce_to_sum(self, value: Expression, fragment: Fragment, *, keeps_instant: bool) -> Expression:
+        """Return a sum of NOW() and slots that compares like an expression, and add the items for those slots.
+
+        `keeps_instant` says that only the instant of the value matters. Its zone does if months may be added to it.
+        """
+        if NOW not in walk_expression(value):
+            return self._bind_to_slot(value, fragment).slot
+        match value:
+            case Call("NOW"):
+                return value
+            case Call("ADJUST", [time, _]) if keeps_instant:
+                return self._reduce_to_sum(time, fragment, keeps_instant=True)
+            case Call(name, [time]) if name == f"<{XSD}dateTime>" and time == NOW:
+                return time
+            case Call("+" | "-" as name, [_, _] as operands):
+                constants = (self.constants.get(operand) for operand in operands if isinstance(operand, int))
+                keeps_instant &= any(parse_fixed_duration(constant) is not None for constant in constants)
+                return Call(
+                    name, tuple(self._reduce_to_sum(each, fragment, keeps_instant=keeps_instant) for each in operands)
+                )
+        raise UnsupportedQuery("NOW()")
+
+    def _find_alias_sums(self, fragment: Fragment) -> dict[str, LinearTimeExpression]:
+        """Return the sum for which each of a fragment's `time_aliases` stands."""
         return {name: self._alias_sums[slot] for name, (slot, _) in fragment.scope.items() if slot in self._alias_sums}
 
 
@@ -193,6 +269,6 @@ def _build_call(expression: tree.Expression, operands: list[Expression]) -> Call
 
 
 def _refuse_now(expression: Expression) -> Expression:
-    if _NOW in walk_expression(expression):
+    if NOW in walk_expression(expression):
         raise UnsupportedQuery("NOW()")
     return expression

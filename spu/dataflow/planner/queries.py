@@ -43,6 +43,7 @@ from triplewire.spu.dataflow.rules import (
 )
 from triplewire.spu.instances import QueryTemplateInstance
 
+from .deadlines import plan_deadlines
 from .groups import GroupPlanner
 from .lists import ListConstant
 from .triples import Binding, Context, Fragment, check_size
@@ -93,7 +94,7 @@ def plan_query(analysis: QueryAnalysis, spelling: Query | None = None) -> Planne
     if analysis.syntax_extensions:
         raise UnsupportedQuery("a triple term")
     timing = analysis.time_dependence
-    if timing is not None and not timing.depends_only_on_timestamps:
+    if timing is not None and not timing.has_predictable_change_times:
         raise UnsupportedQuery("NOW()")
     try:
         return _QueryPlanner(analysis, spelling or analysis.query).plan()
@@ -169,11 +170,16 @@ class _QueryPlanner(GroupPlanner):
         return _Solutions(self.plan_group(select.where, context), context, source, first)
 
     def _create_rule(self, fragment: Fragment, head: Sequence[Slot]) -> Rule:
+        """Return the rule for a fragment, and append the stages that its comparisons with NOW() need to the plan."""
         check_size(fragment.items)
         slots = {*head, *(slot for item in walk_items(fragment.items) for slot in list_slots(item))}
         if not slots.isdisjoint(self.slots_without_value):
             raise UnsupportedQuery("NOW()")
-        return Rule(mark_windows(tuple(fragment.items)), tuple(head))
+        body, stages = plan_deadlines(tuple(fragment.items), len(self._stages))
+        self._stages += stages
+        # The store is never asked for the rows of these stages.
+        self._sources += [SelectSource(self._query, self.parsed, self.parsed.syntax_tree, None)] * len(stages)
+        return Rule(mark_windows(body), tuple(head))
 
     def _add_stage(self, stage: Stage, solutions: _Solutions, slots: Sequence[Slot], row_count: int) -> None:
         """Append a stage to the plan, and replace the items of `solutions` with a lookup of its rows into `slots`."""
