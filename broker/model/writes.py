@@ -89,6 +89,24 @@ class DeclaredReading(NamedTuple):
     content: object
 
 
+class FeedGraph(NamedTuple):
+    """The graph that a feed's `before` empties, and into which its elements only insert, without reading it.
+
+    Attributes:
+        name: The graph's IRI.
+        must_exist: Whether `before` fails if the graph is missing.
+        read_graphs: The graphs that the elements can read, named as in `Rights`.
+        read_predicates: The predicates that they can read there, or None for all.
+        shared_subjects: The IRIs that are subjects for all elements.
+    """
+
+    name: str
+    must_exist: bool
+    read_graphs: frozenset[str]
+    read_predicates: frozenset[str] | None
+    shared_subjects: frozenset[str]
+
+
 class Elements(NamedTuple):
     """The parts of an input's update, for each of which the embedded store reports an outcome.
 
@@ -107,6 +125,7 @@ class Elements(NamedTuple):
         content_digest: For a message without a key of its sender, the digest by which its repetition is recognized.
         declared: In the short form, what each element replaces. A follower does not forward this.
         may_be_applied: Whether an earlier delivery may have applied some of the elements.
+        feed_graph: The graph of a feed of present state, also if a faulty document comes without `before`.
     """
 
     updates: Sequence[Update]
@@ -123,6 +142,7 @@ class Elements(NamedTuple):
     content_digest: str = ""
     declared: Sequence[DeclaredReading] = ()
     may_be_applied: bool = False
+    feed_graph: FeedGraph | None = None
 
     @property
     def is_batch(self) -> bool:

@@ -26,4 +26,6 @@ let them see the same states however the readings are packed into messages, and 
 An input keeps the order of its source, and merges Kafka's partitions by their timestamps. After a start or a shared
 outage, the backlogs of different inputs are merged too (`gates/connectors/inputs/backlog_merge.py`). Nothing orders two
 devices that each upload their own past.
+
+The elements of a feed of present state are not readings. `feed_graphs.py` plans only those that have changed.
 """

@@ -10,12 +10,15 @@ import json
 from dataclasses import replace
 from typing import Any
 
+from pyoxigraph import NamedNode
+
 from triplewire.broker.errors import EndpointError, MalformedRequest
 from triplewire.broker.model import (
     BatchCuts,
     Claim,
     ElementOutcome,
     Elements,
+    FeedGraph,
     LateReading,
     Splitting,
     Update,
@@ -49,8 +52,9 @@ def encode_request(update: Update) -> bytes:
         "splitting": elements.splitting,
         "repeats_past": elements.repeats_past,
         "content_digest": elements.content_digest,
+        "feed_graph": elements.feed_graph,
     }
-    return json.dumps(document | encode_rights(update.rights)).encode()
+    return json.dumps(document | encode_rights(update.rights), default=list).encode()
 
 
 def decode_response(body: bytes) -> UpdateResult:
@@ -88,6 +92,14 @@ def _decode_update(fields: Any) -> Update:
     return Update(str(sparql), tuple(map(str, using)), tuple(map(str, using_named)), must_change=bool(must_change))
 
 
+def _decode_feed_graph(fields: Any) -> FeedGraph | None:
+    if fields is None:
+        return None
+    name, must_exist, graphs, predicates, subjects = fields
+    predicates = None if predicates is None else frozenset(predicates)
+    return FeedGraph(NamedNode(name).value, bool(must_exist), frozenset(graphs), predicates, frozenset(subjects))
+
+
 def _decode_request(body: bytes) -> Update:
     try:
         document = json.loads(body)
@@ -103,6 +115,7 @@ def _decode_request(body: bytes) -> Update:
             repeats_past=bool(document.get("repeats_past")),
             claim=Claim(),
             content_digest=str(document.get("content_digest", "")),
+            feed_graph=_decode_feed_graph(document.get("feed_graph")),
         )
         if elements.message_sizes and sum(elements.message_sizes) != len(elements.updates):
             raise MalformedRequest("each element must belong to a message")

@@ -43,6 +43,7 @@ from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, ValidatedQuery
 from triplewire.broker.readings.declared import DeclaredReadings
 from triplewire.broker.readings.elements import ElementPlan
+from triplewire.broker.readings.feed_graphs import FeedGraphPlanner
 from triplewire.broker.readings.input_order import InputOrder
 from triplewire.broker.readings.planned import PlannedReadings
 from triplewire.broker.readings.portion_keys import Progress
@@ -102,6 +103,8 @@ class EmbeddedStore:
         self.input_order = InputOrder()
         self._standby = None if reader_pool is None or dataset.is_on_disk else ReaderStandby(dataset, reader_pool)
         self.figure_supply = FigureSupply(dataset, reader_pool)
+        self._feed_graph_planner = FeedGraphPlanner()
+        dataset.add_change_listener(self._feed_graph_planner.record_write)
         self.set_sparql_config(sparql_config)
 
     def set_sparql_config(self, config: SparqlConfig) -> None:
@@ -115,12 +118,14 @@ class EmbeddedStore:
             reader_pool=self.reader_pool,
             evaluator=self.query_evaluator,
         )
+        self._feed_graph_planner.forget()
         self._planning = UpdatePlanning(
             self.dataset,
             config,
             self._limits,
             figure_supply=self.figure_supply,
             evaluator=self.query_evaluator,
+            feed_graph_planner=self._feed_graph_planner,
         )
 
     @property

@@ -8,8 +8,11 @@ import pyoxigraph
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.errors import CannotRunInline
 from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.readings.elements import ElementPlan, plan_elements
+from triplewire.broker.readings.feed_graphs import FeedGraphPlanner
+from triplewire.broker.rights import ALL_RIGHTS
 from triplewire.broker.update.blank_nodes import keep_unchanged_blank_nodes
 from triplewire.broker.update.effects import Effect
 from triplewire.broker.update.pieces import plan_in_pieces
@@ -33,7 +36,10 @@ class UpdatePlanning:
         *,
         figure_supply: FigureSupply,
         evaluator: TimeLimitedQueryEvaluator | None,
+        feed_graph_planner: FeedGraphPlanner,
     ) -> None:
+        self._evaluator = evaluator
+        self._feed_graph_planner = feed_graph_planner
         self._dataset = dataset
         self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
         planners = build_update_planners(sparql_config, limits, evaluator, partial(FigureReader, figure_supply))
@@ -65,8 +71,15 @@ class UpdatePlanning:
 
     def plan_elements(self, store: pyoxigraph.Store, update: Update) -> ElementPlan:
         """Return the change that the update of an input asks for, with the outcome of each element."""
-        has_before = update.elements is not None and update.elements.before is not None
-        plan = self._plan_replacement if has_before else self.plan_with_effects
+        elements = update.elements
+        assert elements is not None
+        if elements.feed_graph is not None and not elements.is_trial and update.rights == ALL_RIGHTS:
+            if self._evaluator is not None and self._evaluator.is_on_event_loop:
+                raise CannotRunInline  # the planner may read the whole graph
+            result = self._feed_graph_planner.plan(store, elements, partial(self.plan_with_effects, store))
+            if result is not None:
+                return result
+        plan = self.plan_with_effects if elements.before is None else self._plan_replacement
         return plan_elements(update, partial(plan, store), store)
 
     def _plan_replacement(self, store: pyoxigraph.Store, update: Update) -> tuple[QuadDelta, list[Effect]]:

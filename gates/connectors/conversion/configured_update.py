@@ -20,15 +20,17 @@ from triplewire.broker.update.validation import validate_update
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES, XSD
 from triplewire.broker.values.xsd import XSD_DATATYPE_NAMES
 from triplewire.jsap.check_entries import make_sample_binding_values
+from triplewire.jsap.entries import Entry
 from triplewire.jsap.forced_bindings import format_did_you_mean_hint, format_similar_or_all_names_hint
 from triplewire.jsap.profile import Profile
-from triplewire.jsap.terms import expand_iri
+from triplewire.jsap.terms import UNDEF, expand_iri
 from triplewire.jsap.variable_scan import VariableRole, scan_variables
 
 from .iri_templates import is_iri_template, parse_iri_template
+from .type_names import strip_optional_marks
 
 _INLINE_UPDATE_ID = "the update"
-_PLACEHOLDER_IRI_PREFIX = "urn:triplewire:variable:"
+PLACEHOLDER_IRI_PREFIX = "urn:triplewire:variable:"
 
 
 class ConfiguredUpdate(NamedTuple):
@@ -55,6 +57,21 @@ class ConfiguredUpdate(NamedTuple):
             return self.profile.update(self.id, values)
         except ProfileError:
             return None
+
+    def build_with_placeholders(self, unbound_names: Collection[str] = ()) -> Update:
+        """Return the update with an IRI for each value, which shows where the variable stood. Raises `ProfileError`."""
+        entry = self.profile.updates[self.id]
+        return self.profile.update(self.id, _make_placeholders(entry) | dict.fromkeys(unbound_names, UNDEF))
+
+
+def _make_placeholders(entry: Entry) -> dict[str, object]:
+    # An IRI is valid wherever a literal is, except after LIMIT.
+    placeholders: dict[str, object] = {name: NamedNode(PLACEHOLDER_IRI_PREFIX + name) for name in entry.forced_bindings}
+    for use in scan_variables(entry.sparql).variable_uses:
+        binding = entry.forced_bindings.get(use.name)
+        if use.role is VariableRole.LIMIT_OR_OFFSET and binding is not None and binding.type != "uri":
+            placeholders[use.name] = Literal("1")
+    return placeholders
 
 
 def load_configured_update(
@@ -151,7 +168,7 @@ def _build_profile(
         if prefix is not None and iri is not None and has_scheme(iri):
             namespaces[prefix] = iri[1:-1]
     forced_bindings: dict[str, dict[str, str]] = {name: {} for name in config.bindings}
-    for name, type_name in config.types.items():
+    for name, type_name in strip_optional_marks(config.types).items():
         try:
             forced_bindings[name] = _declare_forced_binding(type_name, namespaces)
         except ValueError as error:
@@ -191,13 +208,7 @@ def _check_update(path: str, profile: Profile, config: Config, variables_setting
     entry = profile.updates[_INLINE_UPDATE_ID]
     base_iri, prefixes = config.sparql.base_iri, config.sparql.prefixes
     literals = {name: Literal("1") for name, binding in entry.forced_bindings.items() if binding.type != "uri"}
-    # An IRI is valid wherever a literal is, except after LIMIT, and it shows where the variable stood.
-    placeholders: dict[str, object] = {
-        name: NamedNode(_PLACEHOLDER_IRI_PREFIX + name) for name in entry.forced_bindings
-    }
-    for use in scan_variables(entry.sparql).variable_uses:
-        if use.role is VariableRole.LIMIT_OR_OFFSET and use.name in literals:
-            placeholders[use.name] = literals[use.name]
+    placeholders = _make_placeholders(entry)
     example = profile.update(_INLINE_UPDATE_ID, placeholders)
     scan = scan_variables(example.sparql)
     keywords = {keyword for keyword in ("DATA", "WHERE") if any(token.is_keyword(keyword) for token in scan.tokens)}
@@ -216,7 +227,7 @@ def _check_update(path: str, profile: Profile, config: Config, variables_setting
                 continue
         iri_terms = {term for template in templates for s, p, _, graph in template.quads for term in (s, p, graph)}
         for name in literals:
-            if NamedNode(_PLACEHOLDER_IRI_PREFIX + name) in iri_terms:
+            if NamedNode(PLACEHOLDER_IRI_PREFIX + name) in iri_terms:
                 raise InvalidSetting(
                     f"{path}.update", f'?{name} stands where only an IRI can; add {name} = "iri" to {path}.types'
                 )

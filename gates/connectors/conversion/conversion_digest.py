@@ -13,6 +13,7 @@ from triplewire.broker.config.described_settings import ALWAYS_DESCRIBED_FIELDS,
 from triplewire.jsap.profile import Profile
 
 from .iri_templates import parse_iri_templates
+from .type_names import list_optional_names
 
 
 def digest_conversion(config: InputConfig, profile: Profile, update_id: str, sparql: SparqlConfig) -> str:
@@ -33,6 +34,8 @@ def digest_conversion(config: InputConfig, profile: Profile, update_id: str, spa
     # Nothing is added for an input without templates, so that its stored digest stays valid.
     if iri_templates := parse_iri_templates(config.types, profile.namespaces):
         paths.append(iri_templates)
+    if optional_names := list_optional_names(config.types):
+        paths.append(optional_names)
     return _digest([update, paths])
 
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.model import DeclaredReading, ElementOutcome, Update, UpdateResult
+from triplewire.broker.model import DeclaredReading, ElementOutcome, FeedGraph, Update, UpdateResult
 from triplewire.gates.connectors.message import InputMessage
 
 from .paths import MessagePathContext
@@ -52,7 +52,10 @@ class Element:
         """Return an ID from the element's name and content. Unlike a position, it survives a new filter in `each`."""
         name = self.context.element_key_or_index
         try:
-            text = json.dumps([name, self.context.current_json_element], default=str)
+            content = [name, self.context.current_json_element]
+            # Two parents can have equal elements, which the values from those parents tell apart.
+            content += [path.extract_or_none(self.context) for path in self.context.parent_paths]
+            text = json.dumps(content, default=str)
         except RecursionError:
             text = json.dumps(name)
         return hashlib.blake2b(text.encode(), digest_size=8).hexdigest()
@@ -69,6 +72,7 @@ class ConvertedMessage:
         is_snapshot_changed: Whether the update with `before` has changed the dataset, which it can without any element.
         result: The result of the update, once it is applied. Of the messages of a batch, only the first has it.
         contexts: All that `each` has selected, including what has given no element.
+        feed_graph: The graph that `before` empties, if the store can plan each element separately.
         gap_count: The number of markers such as `n/a`, which give no element but count as skipped.
     """
 
@@ -81,6 +85,7 @@ class ConvertedMessage:
     result: UpdateResult | None = None
     contexts: Sequence[MessagePathContext] = ()
     gap_count: int = 0
+    feed_graph: FeedGraph | None = None
 
     @property
     def pending(self) -> list[Element]:

@@ -11,6 +11,8 @@ from triplewire.broker.values.ids import format_id
 from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.jsap.terms import expand_iri
 
+from .type_names import strip_optional_marks
+
 _PLACEHOLDER = "{}"
 
 
@@ -55,4 +57,5 @@ def parse_iri_template(text: str, namespaces: Mapping[str, str]) -> IriTemplate:
 
 def parse_iri_templates(types: Mapping[str, str], namespaces: Mapping[str, str]) -> dict[str, IriTemplate]:
     """Return the template of each variable that has one in the setting `types`."""
+    types = strip_optional_marks(types)
     return {name: parse_iri_template(text, namespaces) for name, text in types.items() if is_iri_template(text)}

@@ -23,6 +23,7 @@ from .exact_jsonpath import ExactJsonPathEnvironment
 _JSONPATH_ENVIRONMENT = ExactJsonPathEnvironment(strict=True)  # RFC 9535
 _TOPIC_LEVEL_PATH_PATTERN = re.compile(r"\$topic\.([1-9][0-9]{0,2})(\.\.)?")
 _NAME_LEVEL_PATH_PATTERN = re.compile(r"\$name\.([1-9][0-9]{0,2})")
+_PARENT_PATH_PATTERN = re.compile(r"\$parent(\.\$parent)*(?=[./[])")
 _ARRAY_INDEX_PATTERN = re.compile(r"0|[1-9][0-9]{0,8}")
 # Wildcards, subscripts, quotes and escapes of other path languages. A unit, as in `temp[C]`, is part of a name.
 _INVALID_DOTTED_PATH_PATTERN = re.compile(r"""(^|\.)(\*?(\.|$)|["'])|\[(-?[0-9]*\]|[*?"'])|\\\.""")
@@ -32,12 +33,13 @@ class MissingListError(ValueError):
     """A message has nothing at the path of the setting `each`."""
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class MessagePathContext:
     """A received message and its current JSON element, from which the values of an update's variables are read.
 
     Without the setting `each`, the element is the whole JSON document. If `each` has wildcards or filters,
-    `element_location` has the names and indexes that lead from the document to the element.
+    `element_location` has the names and indexes that lead from the document to the element. `parent_paths` are the
+    input's paths that start with `$parent`.
     """
 
     message: InputMessage
@@ -45,6 +47,17 @@ class MessagePathContext:
     current_json_element: Any
     element_key_or_index: str | int | None = None
     element_location: tuple[str | int, ...] = ()
+    parent_paths: Sequence[MessageValuePath] = ()
+
+    def list_parents(self) -> list[dict[str, Any]]:
+        """Return the objects around the element, the outermost first. `each` must have a wildcard or a filter."""
+        parents = []
+        value = self.json_document
+        for step in self.element_location:
+            if isinstance(value, dict):
+                parents.append(value)
+            value = value[step]
+        return parents
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +69,14 @@ class MessageValuePath:
 
     extract_value: Callable[[MessagePathContext], Any]
     needs_parsed_json_body: bool = False
+    starts_at_parent: bool = False
+
+    def extract_or_none(self, context: MessagePathContext) -> Any:
+        """Return the value, or None if the message has none or is invalid for the path."""
+        try:
+            return self.extract_value(context)
+        except ValueError:
+            return None
 
 
 _MESSAGE_METADATA_GETTERS: dict[str, Callable[[MessagePathContext], Any]] = {
@@ -89,12 +110,10 @@ def compile_variable_value_path(path: str, config: InputConfig, *, has_elements:
         return _compile_topic_level_getter(int(level[1]), address, includes_rest=bool(level[2]))
     if level := _NAME_LEVEL_PATH_PATTERN.fullmatch(path):
         return _compile_name_level_getter(int(level[1]), config.each)
+    if parents := _PARENT_PATH_PATTERN.match(path):
+        return _compile_parent_getter(parents[0].count("$"), path[parents.end() :], config)
     if path.startswith(("$message.", "$message/", "$message[")):
-        subpath = path.removeprefix("$message")
-        is_jsonpath = subpath.startswith("[") or (
-            subpath.startswith(".") and _INVALID_DOTTED_PATH_PATTERN.search(subpath[1:])
-        )
-        find_in_document = _compile_json_value_getter(f"${subpath}" if is_jsonpath else subpath.removeprefix("."))
+        find_in_document = _compile_subpath(path.removeprefix("$message"))
         return MessageValuePath(lambda context: find_in_document(context.json_document), needs_parsed_json_body=True)
     find_in_element = _compile_json_value_getter(path)
     return MessageValuePath(lambda context: find_in_element(context.current_json_element), needs_parsed_json_body=True)
@@ -137,6 +156,30 @@ def compile_json_elements_path(
     return elements
 
 
+def _compile_subpath(subpath: str) -> Callable[[Any], Any]:
+    """Compile what follows `$message` or `$parent`."""
+    is_jsonpath = subpath.startswith("[") or (
+        subpath.startswith(".") and _INVALID_DOTTED_PATH_PATTERN.search(subpath[1:])
+    )
+    return _compile_json_value_getter(f"${subpath}" if is_jsonpath else subpath.removeprefix("."))
+
+
+def _compile_parent_getter(level: int, subpath: str, config: InputConfig) -> MessageValuePath:
+    """Compile a path that starts at an object around the element. The nearest one has the level 1."""
+    each = config.each
+    if config.format == "senml" or not _is_jsonpath(each) or (query := _parse_jsonpath(each)).singular_query():
+        raise ValueError("$parent needs the setting `each` with a wildcard, as in $.orders[*].lines[*]; use $message")
+    if level > len(query.segments) and ".." not in each:
+        raise ValueError(f"the elements of each = {each!r} do not have {level} parents")
+    find_in_parent = _compile_subpath(subpath)
+
+    def find(context: MessagePathContext) -> Any:
+        parents = context.list_parents()
+        return find_in_parent(parents[-level]) if level <= len(parents) else None
+
+    return MessageValuePath(find, needs_parsed_json_body=True, starts_at_parent=True)
+
+
 def _compile_name_level_getter(level: int, each: str) -> MessageValuePath:
     if not _is_jsonpath(each) or (query := _parse_jsonpath(each)).singular_query():
         raise ValueError(f"$name.{level} needs the setting `each` with a wildcard, as in $.*[*]")
@@ -167,7 +210,7 @@ def _compile_json_value_getter(path: str) -> Callable[[Any], Any]:
     if path.startswith("$"):
         raise ValueError(
             f"expected one of {', '.join(_MESSAGE_METADATA_GETTERS)}, $topic.1, $topic.2.., $name.1, "
-            "$message.NAME, or a JSONPath such as $.NAME"
+            "$parent.NAME, $message.NAME, or a JSONPath such as $.NAME"
         )
     names = path.split(".")
     if path.startswith("/"):
@@ -177,7 +220,15 @@ def _compile_json_value_getter(path: str) -> Callable[[Any], Any]:
             "a dotted path has only names and indexes, as in rx.0.rssi; a JSONPath starts with $., "
             "and the setting `each` selects all elements of an array or object"
         )
-    return lambda value: _follow_dotted_json_path(value, names)
+
+    def find(root: Any) -> Any:
+        value = root
+        for name in names:
+            if type(value) is not dict or (value := value.get(name)) is None:
+                return _follow_dotted_json_path(root, names)
+        return value
+
+    return find
 
 
 def _compile_json_pointer(path: str, dotted_names: list[str]) -> Callable[[Any], Any]:

@@ -8,7 +8,7 @@ because leaders, remote stores and the general planner read that, with the split
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from decimal import Decimal
 from functools import lru_cache
 
@@ -19,7 +19,7 @@ from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.update.split import Parameter, SplitOperation, SplitUpdateText, TermCache, split_update
 from triplewire.jsap.profile import Profile
-from triplewire.jsap.terms import format_term
+from triplewire.jsap.terms import UNDEF, format_term
 from triplewire.jsap.variable_scan import VariableRole, scan_variables
 
 from .plain_values import choose_plain_converter
@@ -31,15 +31,15 @@ _MAX_CACHED_VALUE_CHARS = 200
 
 
 class PreparedTemplate:
-    """An update of a profile, split at its forced bindings.
+    """An update of a profile, split at its forced bindings. Those in `unbound_names` remain variables.
 
     Raises:
         ValueError: The update names a dataset, a variable stands where no plain term can, or the text can't be split.
     """
 
-    def __init__(self, profile: Profile, update_id: str) -> None:
+    def __init__(self, profile: Profile, update_id: str, unbound_names: Collection[str] = ()) -> None:
         entry = profile.updates[update_id]
-        self._bindings = entry.forced_bindings
+        self._bindings = {name: binding for name, binding in entry.forced_bindings.items() if name not in unbound_names}
         self._namespaces = profile.namespaces
         self._plain_converters = {
             name: choose_plain_converter(binding, profile.namespaces) for name, binding in self._bindings.items()
@@ -51,8 +51,9 @@ class PreparedTemplate:
         )
         uses = [use for use in scan_variables(entry.sparql).variable_uses if use.name in self._bindings]
         markers = [NamedNode(f"{placeholders.CONSTANT_IRI_PREFIX}{index}") for index in range(len(self._bindings))]
+        values = {**dict(zip(self._bindings, markers, strict=True)), **dict.fromkeys(unbound_names, UNDEF)}
         try:
-            example = profile.update(update_id, dict(zip(self._bindings, markers, strict=True)))
+            example = profile.update(update_id, values)
         except ProfileError as error:
             raise ValueError(str(error)) from error
         if example.using_graphs or example.using_named_graphs:

@@ -25,14 +25,25 @@ class RepetitionBudget:
 
     def spend(self, values: Iterable[object]) -> None:
         """Count the values of one reading. Raise `RequestTooLarge` if the budget is used up."""
-        for text in set(map(str, values)):
-            if len(text) > _MAX_SHORT_CHARS:
-                self._remaining -= len(text)
+        self.spend_chars(count_long_chars(values))
+
+    def spend_chars(self, count: int) -> None:
+        """Do what `spend` does, given the result of `count_long_chars`."""
+        self._remaining -= count
         if self._remaining < 0:
             raise RequestTooLarge(
                 f"the message's readings repeat long values, by more than the {self._limit} bytes that "
                 "`repeated_bytes` allows"
             )
+
+
+def count_long_chars(values: Iterable[object]) -> int:
+    """Return the length of the long values of one reading."""
+    count = 0
+    for text in set(map(str, values)):
+        if len(text) > _MAX_SHORT_CHARS:
+            count += len(text)
+    return count
 
 
 def check_id_length(value: object, max_chars: int) -> None:

@@ -69,7 +69,7 @@ class ShortForm:
         ConfigError: A setting of the section `path` can never apply to a message.
     """
 
-    before = None
+    before = feed_graph = None
     has_variable_graph = False
 
     def __init__(self, path: str, config: InputConfig, broker_config: Config) -> None:
@@ -93,14 +93,15 @@ class ShortForm:
         }
         paths = [*self._sensor.paths, self._time_path, *self._quantities.paths]
         self.needs_parsed_json_body = any(each.needs_parsed_json_body for each in paths)
+        self.parent_paths = [each.compiled for each in paths if each.compiled.starts_at_parent]
         self._reads_element_name = any(each.text.startswith("$name") for each in paths)
         self.digest = digest_short_form(config, self._base)
         self.iri_templates = [self._sensor.text]
 
     @property
     def warning(self) -> str:
-        """A warning about missing times and zones, misleading IDs, and entries of `values` that no message has had."""
-        warnings = [self._timeless.warning, self._timestamp_parser.warning, self._sensor.warning]
+        """A warning about missing times, misleading IDs, and entries of `values` that no message has had."""
+        warnings = [self._timeless.warning, self._sensor.warning]
         entries = [entry for name, entry in self._entries_by_name.items() if name in self._unseen_names]
         if entries and self._has_seen_message:
             warnings.append(f"{self._section}.values: no message so far has had {', '.join(entries)}")

@@ -35,6 +35,7 @@ class SettingPath:
         except ValueError as error:
             raise InvalidSetting(setting, f"{text!r}: {error}") from error
         self.text = text
+        self.compiled = path
         self._trims_ids = config.trim_ids
         self._max_id_chars = config.id_chars
         self.extract_value = path.extract_value

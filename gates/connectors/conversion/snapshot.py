@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
+from typing import Any
 
 from triplewire.broker.config import Config
 from triplewire.broker.errors import InvalidSetting, ProfileError, RequestError, SparqlSyntaxError
@@ -12,6 +14,8 @@ from triplewire.broker.sparql.prologue import end_of_declarations
 from triplewire.jsap.profile import Profile
 
 from .configured_update import check_update_syntax
+
+_ERROR_PATTERN = re.compile("error|exception|^fault|^fail|^message$|^detail$", re.IGNORECASE)
 
 
 def load_before_update(setting: str, text: str, namespaces: Mapping[str, str], config: Config) -> Update:
@@ -29,3 +33,23 @@ def load_before_update(setting: str, text: str, namespaces: Mapping[str, str], c
     except (ProfileError, RequestError) as error:
         raise InvalidSetting(setting, error.description) from error
     return update
+
+
+def is_empty_state(document: Any) -> bool:
+    """Return whether a document that lacks its list can be a feed's way to say that the list is empty.
+
+    The JSON form of Protocol Buffers omits an empty list. A list under another name instead shows a wrong `each`, and
+    some servers report an error with the status 200.
+    """
+    if not isinstance(document, dict):
+        return False
+    for name, value in document.items():
+        if not value:
+            continue
+        if isinstance(value, list) or _ERROR_PATTERN.search(name):
+            return False
+        if isinstance(value, str) and _ERROR_PATTERN.search(value):
+            return False
+        if isinstance(value, dict) and not is_empty_state(value):
+            return False
+    return True

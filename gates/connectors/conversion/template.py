@@ -25,6 +25,7 @@ from .long_form import LongForm
 from .paths import MessagePathContext, MissingListError, compile_json_elements_path
 from .repetition import RepetitionBudget
 from .short_form import ShortForm
+from .snapshot import is_empty_state
 
 _MIN_EXCERPT_BODY_BYTES = 4096
 
@@ -105,20 +106,30 @@ class MessageToUpdateConverter:
                 contexts = self._list_elements(message, pages)
             except ValueError as error:
                 is_list_missing = isinstance(error, MissingListError) and len(pages) == 1 and not json_error
-                if is_list_missing and self._may_lack_list(whole):
+                if not (is_list_missing and self._may_lack_list(whole)):
+                    raise MalformedRequest(f"{error}{json_error}") from error
+                if not config.before:
                     return _skip_message(message, str(error))
-                raise MalformedRequest(f"{error}{json_error}") from error
+                contexts = []
             may_skip = True
-        # A snapshot would delete the thing whose element it skips.
+        if config.before:  # which deletes the thing whose element is skipped, so that must be intended
+            may_skip = config.filters and self._find_json_elements is not None
         elements, gap_count = self._form.convert(
-            contexts, json_error, RepetitionBudget(message, config), may_skip=may_skip and not config.before
+            contexts, json_error, RepetitionBudget(message, config), may_skip=may_skip
         )
         if element_ids is not None:
             elements = [element for element in elements if element.compute_id() in element_ids]
             return ConvertedMessage(message, elements, contexts=contexts)
         is_atomic = config.receive and not config.accept_refused and not config.is_short_form
         return ConvertedMessage(
-            message, elements, self._form.before, is_atomic, config.filters, contexts=contexts, gap_count=gap_count
+            message,
+            elements,
+            self._form.before,
+            is_atomic,
+            config.filters,
+            contexts=contexts,
+            gap_count=gap_count,
+            feed_graph=self._form.feed_graph,
         )
 
     def shorten(self, converted: ConvertedMessage, kept: Collection[Element]) -> InputMessage:
@@ -145,9 +156,11 @@ class MessageToUpdateConverter:
         return self._form.is_single_report(whole)
 
     def _may_lack_list(self, whole: MessagePathContext) -> bool:
-        """Return whether `filters` skips a message without its list. Values in another list show a wrong `each`."""
-        if not self._config.filters or self._config.before:
+        """Return whether `filters` accepts a message without its list. Values in another list show a wrong `each`."""
+        if not self._config.filters:
             return False
+        if self._config.before:
+            return is_empty_state(whole.json_document)
         return not (isinstance(self._form, ShortForm) and self._form.has_listed_values(whole))
 
     def _is_deletion_marker(self, message: InputMessage) -> bool:
@@ -167,6 +180,7 @@ class MessageToUpdateConverter:
     def _list_elements(self, message: InputMessage, pages: Sequence[Any]) -> list[MessagePathContext]:
         assert self._find_json_elements is not None
         limit = self._config.elements
+        parent_paths = self._form.parent_paths
         contexts: list[MessagePathContext] = []
         for page in pages:
             elements = list(islice(self._find_json_elements(page), limit + 1))
@@ -176,7 +190,10 @@ class MessageToUpdateConverter:
                 records = (record for _, record in elements)
                 resolved = senml.resolve_senml_records(records, message.timestamp, self._config.id_chars)
                 elements = [((name,), record) for name, record in resolved]
-            contexts += [MessagePathContext(message, page, element, place[-1], place) for place, element in elements]
+            contexts += [
+                MessagePathContext(message, page, element, place[-1], place, parent_paths)
+                for place, element in elements
+            ]
         return contexts
 
 

@@ -38,12 +38,7 @@ class RepeatedLocalTime(str):
 
 
 class MessageTimestampParser:
-    """A converter from the timestamps in messages, such as Unix times or formatted dates, to xsd:dateTime values.
-
-    Attributes:
-        warning: A warning that tells the user to set `zone`. It is an empty string until the parser reads a time
-            without an offset while `zone` is not set.
-    """
+    """A converter from the timestamps in messages, such as Unix times or formatted dates, to xsd:dateTime values."""
 
     def __init__(self, config_section_name: str, config: InputConfig) -> None:
         """Read the accepted time formats and the default time zone.
@@ -56,7 +51,6 @@ class MessageTimestampParser:
         self._config_section_name = config_section_name
         self._unix_time_units = [name for name in config.times if name in _UNITS_PER_SECOND]
         self._patterns = _compile_patterns(f"{config_section_name}.times", config.times)
-        self.warning = ""
         try:
             self._default_time_zone = parse_zone(config.zone) if config.zone else None
         except ValueError as error:
@@ -68,7 +62,8 @@ class MessageTimestampParser:
         Unchanged values are validated later, against the variable's datatype.
 
         Raises:
-            ValueError: If the value fits none of the configured formats, or is a local time that does not exist.
+            ValueError: If the value fits none of the configured formats, or is a local time that does not exist, or
+                whose zone is unknown.
         """
         if isinstance(value, str):
             return self._convert_text(value.strip(), received_at)
@@ -129,14 +124,10 @@ class MessageTimestampParser:
         """Return the earliest and the latest moment that a local time can mean."""
         zone = self._default_time_zone
         if zone is None:
-            if not self.warning:
-                self.warning = (
-                    f"times such as {local.isoformat()} have no zone, so they cannot be compared reliably with NOW(), "
-                    f'and histories read them as UTC: set {self._config_section_name}.zone, for example to "UTC" or '
-                    '"Europe/Berlin"'
-                )
-                log.warning("%s", self.warning)
-            return local, local
+            raise ValueError(
+                f"{local.isoformat()} has no offset from UTC; set {self._config_section_name}.zone to the zone of the "
+                'sender\'s clock, such as "Europe/Berlin" or "UTC"'
+            )
         try:
             first, second = (local.replace(tzinfo=zone, fold=fold).astimezone(UTC) for fold in (0, 1))
         except OverflowError as error:

@@ -35,6 +35,7 @@ class ValueReader:
 
     Attributes:
         needs_parsed_json_body: Whether a path leads into the JSON of a message.
+        parent_paths: The paths that start with `$parent`.
         time_names: The variables whose values are times.
 
     Raises:
@@ -51,6 +52,7 @@ class ValueReader:
         self._iri_templates = parse_iri_templates(config.types, namespaces)
         self._max_id_chars = config.id_chars
         self.needs_parsed_json_body = any(compiled.needs_parsed_json_body for compiled in self._paths.values())
+        self.parent_paths = [compiled for compiled in self._paths.values() if compiled.starts_at_parent]
         self.time_names = {
             name
             for name in variables
@@ -64,10 +66,9 @@ class ValueReader:
                 f"and {config.id or f'{path}.types'} has none"
             )
 
-    @property
-    def warning(self) -> str:
-        """A warning about values that were accepted but may be misinterpreted, or an empty string."""
-        return self._timestamp_parser.warning
+    def describe(self, context: MessagePathContext) -> str:
+        """Return a text that two elements share only if they spell all values alike. Raises `ValueError`."""
+        return repr([path.extract_value(context) for path in self._paths.values()])
 
     def read(self, context: MessagePathContext) -> dict[str, object]:
         """Return the value of each variable, or None for a variable that has no value in the message.
@@ -96,6 +97,8 @@ class ValueReader:
                 return Decimal(value)  # like a JSON number, it may have an exponent or too many digits
         elif datatype in _JSON_DATATYPES and isinstance(value, dict | list) and not _is_json_term(value):
             return json.dumps(value, default=float, separators=(",", ":"), ensure_ascii=False, allow_nan=False)
+        if isinstance(value, dict) and _is_json_time(value, datatype):
+            return {**value, "value": self._timestamp_parser.convert_timestamp(value["value"], message.timestamp)}
         if datatype in _DATETIME_DATATYPES:
             return self._timestamp_parser.convert_timestamp(value, message.timestamp)
         return value
@@ -108,6 +111,11 @@ def _is_json_term(value: object) -> bool:
         and isinstance(value.get("value"), str)
         and value.keys() <= {"type", "value", "datatype"}
     )
+
+
+def _is_json_time(value: dict[str, object], variable_datatype: str | None) -> bool:
+    datatype = value.get("datatype", variable_datatype)
+    return _is_json_term(value) and isinstance(datatype, str) and datatype in _DATETIME_DATATYPES
 
 
 def _compile_path(path: str, config: InputConfig, name: str) -> MessageValuePath:

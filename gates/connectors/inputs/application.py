@@ -59,7 +59,8 @@ async def apply_elements(
         if not pending and before is None:
             return True
         try:
-            result = await submit(_build_request(pending, before, sizes, must_match=must_match))
+            request = _build_request(pending, before, sizes, must_match=must_match)
+            result = await submit(request._replace(feed_graph=first.feed_graph) if first.feed_graph else request)
         except RequestError as error:
             if (
                 len(messages) > 1

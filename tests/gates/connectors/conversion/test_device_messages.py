@@ -196,7 +196,6 @@ def test_invalid_each_zone_or_times_setting_raises_config_error(template, settin
         ('"2026-10-25T02:30:00"', {"zone": "Europe/Berlin"}, "2026-10-25T01:30:00Z"),
         ('"2026-07-01T12:00:00+0100"', {"zone": "Asia/Tokyo"}, "2026-07-01T12:00:00+01:00"),
         ('"01.07.2026 12:00"', {"times": ("dd.MM.yyyy HH:mm",), "zone": "UTC"}, "2026-07-01T12:00:00Z"),
-        ('"2026-07-01T12:00:00"', {}, "2026-07-01T12:00:00"),
     ],
 )
 async def test_epoch_and_formatted_timestamps_are_stored_as_iso_date_times(template, stored, value, settings, expected):
@@ -206,6 +205,7 @@ async def test_epoch_and_formatted_timestamps_are_stored_as_iso_date_times(templ
 @pytest.mark.parametrize(
     ("settings", "body", "reason"),
     [
+        ({"declared": TIME}, '{"v": "2026-07-01T12:00:00"}', "inputs.a.zone"),
         ({"declared": TIME}, '{"v": 1798300000}', "epoch_s"),
         ({"declared": TIME, "times": ("epoch_s",)}, '{"v": 1798300000000}', "epoch_ms"),
         ({"declared": TIME, "times": ("epoch_s",)}, '{"v": -1}', "1980"),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from support.feeds import encode_readings, read_health, serve
 
@@ -78,3 +80,83 @@ async def test_new_before_applies_to_the_unchanged_document(poll, feed, alerts):
     async with poll(**SNAPSHOT):
         await serve(feed, feed.document)
     assert await alerts() == [2]
+
+
+TRIPS = {
+    "each": "$.entity[*].tripUpdate.stopTimeUpdate[*]",
+    "before": "CLEAR SILENT GRAPH <urn:live>",
+    "update": """INSERT { GRAPH <urn:live> { ?call <urn:delay> ?delay ; <urn:status> ?status } }
+        WHERE { BIND(IRI(CONCAT("urn:", ?entity, "/", ?trip, "/", STR(?n))) AS ?call) }""",
+    "bindings": {"entity": "$parent.$parent.id", "trip": "$parent.trip.tripId", "delay": "departure.delay"},
+    "types": {"n": "xsd:integer", "delay": "xsd:integer?", "status": "xsd:string?"},
+}
+
+
+def encode_trips(**calls_by_trip):
+    entities = [
+        {"id": trip.upper(), "tripUpdate": {"trip": {"tripId": trip}, "stopTimeUpdate": calls}}
+        for trip, calls in calls_by_trip.items()
+    ]
+    return json.dumps({"header": {"timestamp": "1"}, "entity": entities}).encode()
+
+
+def delay(n, seconds):
+    return {"n": n, "departure": {"delay": seconds}}
+
+
+@pytest.fixture
+def predictions(engine):
+    async def read():
+        rows = await engine.whole("SELECT ?call ?value { GRAPH <urn:live> { ?call ?p ?value } }")
+        return sorted(f"{call.value.removeprefix('urn:')} {value.value}" for call, value in rows)
+
+    return read
+
+
+async def test_inner_elements_read_their_parents_and_may_lack_optional_values(poll, feed, predictions):
+    async with poll(**TRIPS) as connectors:
+        await serve(feed, encode_trips(a=[delay(1, 60), {"n": 2, "status": "SKIPPED"}], b=[delay(1, 60)]))
+        assert await predictions() == ["A/a/1 60", "A/a/2 SKIPPED", "B/b/1 60"]
+        await serve(feed, encode_trips(a=[{"n": 1}, delay(2, 90)], c=[delay(1, 0)]))
+        assert await predictions() == ["A/a/2 90", "C/c/1 0"]
+        assert (read_health(connectors)["set_aside"], read_health(connectors)["trouble"]) == (0, "")
+    feed.document = encode_trips(c=[delay(1, 5)])
+    async with poll(**TRIPS):
+        await serve(feed, feed.document)
+    assert await predictions() == ["C/c/1 5"]
+
+
+@pytest.mark.parametrize("filters", [True, False])
+async def test_element_without_a_required_value_keeps_ended_trips_unless_it_is_filtered(
+    poll, feed, predictions, filters
+):
+    async with poll(**TRIPS, filters=filters) as connectors:
+        await serve(feed, encode_trips(a=[delay(1, 60)], b=[delay(1, 60)], c=[delay(1, 60)]))
+        await serve(feed, encode_trips(b=[{}], c=[delay(1, 90)]))
+        assert await predictions() == (["C/c/1 90"] if filters else ["A/a/1 60", "B/b/1 60", "C/c/1 90"])
+        assert bool(read_health(connectors)["trouble"]) != filters
+
+
+@pytest.mark.parametrize("each", [TRIPS["each"], "$.entity[?@.tripUpdate].tripUpdate.stopTimeUpdate[*]"])
+async def test_with_filters_an_omitted_list_is_empty_but_a_faulty_document_is_not(poll, feed, predictions, each):
+    faulty_documents = [
+        *(b"", b"null", b"[]", b'{"entity": 5}', b'{"entities": [{}]}', b'{"data": {"entity": [{}]}}'),
+        *(b'{"error": "busy"}', b'{"status": "FAILED"}', b'{"message": "Too many requests"}'),
+        encode_trips(b=[delay(1, "soon")]),
+    ]
+    async with poll(**TRIPS | {"each": each}, filters=True) as connectors:
+        await serve(feed, encode_trips(a=[delay(1, 60)]))
+        for document in faulty_documents:
+            await serve(feed, document)
+            assert await predictions() == ["A/a/1 60"], document
+            assert read_health(connectors)["trouble"]
+        await serve(feed, b'{"header": {"timestamp": "2"}, "errors": []}')
+        assert await predictions() == []
+
+
+async def test_without_filters_an_omitted_list_removes_nothing(poll, feed, predictions):
+    async with poll(**TRIPS) as connectors:
+        await serve(feed, encode_trips(a=[delay(1, 60)]))
+        await serve(feed, b'{"header": {}}')
+        assert await predictions() == ["A/a/1 60"]
+        assert read_health(connectors)["trouble"]
