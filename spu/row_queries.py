@@ -12,6 +12,7 @@ from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS, FunctionCall
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
+from triplewire.broker.sparql.workarounds.extensions import WEEKDAY
 
 _EMPTY_STORE = Store()
 _ROWS_PER_QUERY = 1000
@@ -24,7 +25,7 @@ _CONTEXT_DEPENDENT_FUNCTIONS = VOLATILE_FUNCTIONS | {"NOW", "IRI", "URI"}
 
 def is_cheap_function(name: str) -> bool:
     """Check whether a function or an operator depends only on its arguments, and is certain to be cheap."""
-    is_extension = FunctionCall(name, ()).is_extension_function
+    is_extension = name != WEEKDAY and FunctionCall(name, ()).is_extension_function
     return not is_extension and name not in _UNBOUNDED_FUNCTIONS | _CONTEXT_DEPENDENT_FUNCTIONS
 
 

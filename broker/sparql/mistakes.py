@@ -9,12 +9,15 @@ from collections.abc import Iterable, Sequence
 from enum import StrEnum, auto
 from typing import NamedTuple
 
+from triplewire.broker.values.zones import ZONE_DESCRIPTION
+
 from . import placeholders
 from .misplaced_aggregates import find_misplaced_aggregates
 from .outer_variables import find_outer_variable_warnings
 from .pattern_mistakes import PatternCall, describe_invalid_calls, list_pattern_calls
-from .tree import GroupGraphPattern, Select
+from .tree import Constant, GroupGraphPattern, Select, walk
 from .unbound_columns import find_unbound_column_warnings
+from .workarounds.extensions import find_zone_constant, read_zone_constant
 
 # Percent-encoding can triple this, and a proxy may allow only 4 KiB for all headers of a response.
 _MAX_WARNING_BYTES = 1000
@@ -26,6 +29,7 @@ class MistakeKind(StrEnum):
     MISPLACED_AGGREGATE = auto()  # an error in a client's request
     OUTER_VARIABLE = auto()
     UNBOUND_COLUMN = auto()
+    UNKNOWN_ZONE = auto()
     INVALID_PATTERN = auto()  # likewise an error
 
 
@@ -42,7 +46,9 @@ class Findings:
     def __init__(self, roots: Iterable[Select | GroupGraphPattern]) -> None:
         messages: list[tuple[MistakeKind, str]] = []
         self._pattern_calls: list[PatternCall] = []
+        self._zones: list[Constant] = []
         for root in roots:
+            self._zones += filter(None, map(find_zone_constant, walk(root, services=False)))
             messages += [(MistakeKind.MISPLACED_AGGREGATE, text) for _, text in find_misplaced_aggregates(root)]
             messages += [(MistakeKind.OUTER_VARIABLE, text) for text in find_outer_variable_warnings(root)]
             messages += [(MistakeKind.UNBOUND_COLUMN, text) for text in find_unbound_column_warnings(root)]
@@ -52,7 +58,7 @@ class Findings:
     @property
     def is_empty(self) -> bool:
         """Whether the texts have no mistake, whatever their constants are."""
-        return not (self._templates or self._pattern_calls)
+        return not (self._templates or self._pattern_calls or self._zones)
 
     def list_mistakes(self, constants: Sequence[str] = ()) -> list[Mistake]:
         """List the mistakes. If the trees are those of a shape, `constants` are the constants of one of its texts."""
@@ -60,6 +66,10 @@ class Findings:
         for kind, parts in self._templates:
             message = placeholders.fill_in_constants(parts, constants)
             mistakes.append(Mistake(kind, " ".join(message.split())))  # a quoted string can have several lines
+        for text in dict.fromkeys(zone.fill_in(constants) for zone in self._zones):
+            if read_zone_constant(text) is None:
+                message = f"ADJUST has no value, because {' '.join(text.split()):.100} is not {ZONE_DESCRIPTION}."
+                mistakes.append(Mistake(MistakeKind.UNKNOWN_ZONE, message))
         invalid_calls = describe_invalid_calls(self._pattern_calls, constants)
         return mistakes + [Mistake(MistakeKind.INVALID_PATTERN, text) for text in invalid_calls]
 

@@ -2,7 +2,7 @@
 
 Every query and every WHERE clause passes through here once on its way to Oxigraph. The result is the normal spelling
 (see `parser`), with the `workarounds` applied, and with the joins in a cheap order (`joins`). Each rewrite
-preserves the meaning that the standard gives the text, except for the extensions in `workarounds.jena`.
+preserves the meaning that the standard gives the text, except for the extensions that `workarounds` lists.
 
 The result may call Python functions, so evaluate it with `workarounds.evaluation`, and never send it to an endpoint.
 """
@@ -38,6 +38,8 @@ from .workarounds.columns import (
 )
 from .workarounds.copies import OperandCopier
 from .workarounds.datasets import BasicGraphPatternRewriter
+from .workarounds.durations import rewrite_duration_aggregate
+from .workarounds.extensions import NORMALIZE_UNICODE, WEEKDAY, rewrite_extension_call
 from .workarounds.functions import (
     rewrite_count,
     rewrite_count_of_solutions,
@@ -190,7 +192,7 @@ def translate_pattern_for_oxigraph(
 
 
 def _may_name_rewritten_function(constant: str) -> bool:
-    return constant in FUNCTIONS_BY_JENA_IRI or may_name_cast(constant)
+    return constant in FUNCTIONS_BY_JENA_IRI or constant in {WEEKDAY, NORMALIZE_UNICODE} or may_name_cast(constant)
 
 
 def _read_figures(
@@ -300,7 +302,9 @@ def _rewrite(
             columns.replace_alias_with_expression(node)
             sums.rewrite_if_time_sum(node)
             extensions.rewrite(node)
+            rewrite_extension_call(node, copier)
             rewrite_product(node, copier)
+            rewrite_duration_aggregate(node, copier)
             rewrite_cast(node, copier)
             rewrite_regex(node, copier)
             blank_nodes.rewrite_call(node)

@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, timedelta, timezone, tzinfo
 from typing import NamedTuple, TypeAlias
@@ -32,14 +31,14 @@ from triplewire.broker.sparql.tree import (
     FunctionCall,
     Select,
     Term,
-    TermKind,
     TreeNode,
     Variable,
     walk,
 )
+from triplewire.broker.sparql.workarounds.extensions import WEEKDAY, find_zone_constant, read_zone_constant
 from triplewire.broker.values.durations import parse_xsd_duration_ns
 from triplewire.broker.values.namespaces import XSD
-from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
+from triplewire.broker.values.zones import MAX_XSD_OFFSET
 
 # Functions whose result is one of the values that they are given.
 _VALUE_PRESERVING_FUNCTIONS = frozenset({"MAX", "MIN", "SAMPLE", f"<{XSD}dateTime>"})
@@ -50,7 +49,7 @@ _CALENDAR_UNIT_BY_FUNCTION = {
     "MINUTES": "minute",
     "HOURS": "hour",
     "DAY": "day",
-    "<urn:triplewire:weekday>": "day",
+    WEEKDAY: "day",
     f"<{XSD}date>": "day",
     "MONTH": "month",
     "YEAR": "year",
@@ -305,7 +304,7 @@ def to_linear_time_expression(expression: Expression, aliases: _Aliases) -> Line
         case FunctionCall("ADJUST", [argument, zone_argument]):
             time = to_linear_time_expression(argument, aliases)
             if time.is_shifted_now:
-                zone = None if time.zone is None else _read_zone(zone_argument)
+                zone = None if time.zone is None else _read_zone(expression)
                 other_parts = time.other_parts if zone is not None else (*time.other_parts, zone_argument)
                 return time._replace(zone=zone, zone_offset_ns=time.offset_ns, other_parts=other_parts)
         case Term() if (length_ns := _read_fixed_duration(expression)) is not None:
@@ -325,14 +324,13 @@ def _read_fixed_duration(term: Term) -> int | None:
     return parse_xsd_duration_ns(term.constant.text.removesuffix(suffix).strip("\"'"))
 
 
-def _read_zone(argument: Expression) -> tzinfo | None:
-    """Return the zone that the second argument of ADJUST names, or None unless it is a valid constant."""
-    if not isinstance(argument, Term) or argument.constant.kind is not TermKind.STRING:
+def _read_zone(adjustment: FunctionCall) -> tzinfo | None:
+    """Return the zone of a call of ADJUST, or None unless it is a valid constant."""
+    if (name := find_zone_constant(adjustment)) is not None:
+        return read_zone_constant(name.text)
+    argument = adjustment.arguments[1]
+    if not isinstance(argument, Term) or (offset_ns := _read_fixed_duration(argument)) is None:
         return None
-    if (offset_ns := _read_fixed_duration(argument)) is not None:
-        minutes, rest_ns = divmod(offset_ns, 60 * 10**9)
-        is_valid = not rest_ns and abs(minutes) <= MAX_XSD_OFFSET // timedelta(minutes=1)
-        return timezone(timedelta(minutes=minutes)) if is_valid else None
-    with suppress(ValueError):
-        return parse_zone(argument.constant.text.strip("\"'"), MAX_XSD_OFFSET)
-    return None
+    minutes, rest_ns = divmod(offset_ns, 60 * 10**9)
+    is_valid = not rest_ns and abs(minutes) <= MAX_XSD_OFFSET // timedelta(minutes=1)
+    return timezone(timedelta(minutes=minutes)) if is_valid else None

@@ -12,6 +12,8 @@ from triplewire.broker.sparql.internal_graphs import skip_needless_filters
 from triplewire.broker.sparql.sort_keys import SORT_KEY_FUNCTION, compute_key_part
 
 from .choices import CHOICE_FUNCTIONS
+from .durations import DURATION_AGGREGATES
+from .extensions import EXTENSION_FUNCTIONS
 from .functions import COUNT_DISTINCT_AGGREGATE, SOLUTION_KEY_FUNCTION, DistinctCounter, compute_solution_key
 from .jena import JENA_FUNCTIONS
 from .products import PRODUCT_FUNCTION, compute_product
@@ -30,6 +32,7 @@ from .time_arithmetic import TIME_SUM_FUNCTION, compute_time_sum
 
 WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     **CHOICE_FUNCTIONS,
+    **EXTENSION_FUNCTIONS,
     **JENA_FUNCTIONS,
     PRODUCT_FUNCTION: compute_product,
     REGEX_FUNCTION: compute_regex,
@@ -40,6 +43,7 @@ WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     TIME_SUM_FUNCTION: compute_time_sum,
     TRANSLATION_FUNCTION: translate_rare_pattern,
 }
+_AGGREGATES = {**DURATION_AGGREGATES, COUNT_DISTINCT_AGGREGATE: DistinctCounter}
 # An option that maps translated keys queries to the results that they may have (see `QueryTables.keys`).
 EXPECTED_KEYS_OPTION = "expected_keys"
 # An option whose `MarkedText` takes the place of the query's text.
@@ -57,8 +61,7 @@ def add_workaround_functions(text: str, options: Mapping[str, Any] | None = None
     if _COMMON_IRI_PREFIX in text:
         registers = create_register_functions() if STORE_FUNCTION.value in text else {}
         options["custom_functions"] = WORKAROUND_FUNCTIONS | registers | options.get("custom_functions", {})
-        if COUNT_DISTINCT_AGGREGATE.value in text:
-            options["custom_aggregate_functions"] = {COUNT_DISTINCT_AGGREGATE: DistinctCounter}
+        options["custom_aggregate_functions"] = _AGGREGATES
     return options
 
 

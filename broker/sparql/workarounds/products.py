@@ -8,7 +8,7 @@ truncated result instead. So a Python function computes what Oxigraph cannot:
 
 The function is only called for the rows that need it. Where the operands cannot be copied (see `copies`), it stands
 alone. It therefore handles all numeric types, and gives Oxigraph's own result wherever Oxigraph has one. That is why a
-quotient is truncated, while a product is rounded.
+quotient is truncated, while a product is rounded. It also multiplies and divides durations (see `durations`).
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ import math
 import struct
 from decimal import MAX_EMAX, MIN_EMIN, ROUND_DOWN, ROUND_HALF_EVEN, Context, Decimal
 from enum import IntEnum
+from fractions import Fraction
 from typing import NamedTuple, TypeGuard
 
 from pyoxigraph import Literal, NamedNode
@@ -24,8 +25,10 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, TreeNode
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import is_well_formed
+from triplewire.broker.values.xsd_durations import XsdDuration, format_duration, read_duration
 
 from .copies import OperandCopier
+from .durations import divide_durations, scale_duration
 
 PRODUCT_FUNCTION = NamedNode("urn:x-triplewire:product")
 
@@ -77,14 +80,19 @@ def rewrite_product(expression: Expression, copier: OperandCopier) -> None:
 def compute_product(operators: Literal, *operands: object) -> Literal | None:
     """Multiply and divide the operands from left to right. `operators` has a `*` or a `/` for each step.
 
-    Return None, which is an error in SPARQL, for an operand that is no number, a division by zero, or an overflow.
+    Return None, which is an error in SPARQL, for operands of the wrong types, a division by zero, or an overflow.
     """
     try:
-        result, *numbers = map(_parse_number, operands)
-        for operator, number in zip(operators.value, numbers, strict=True):
-            result = _apply_operator(result, operator, number)
+        result, *values = (read_duration(operand) or _parse_number(operand) for operand in operands)
+        for operator, value in zip(operators.value, values, strict=True):
+            if isinstance(result, _Number) and isinstance(value, _Number):
+                result = _apply_operator(result, operator, value)
+            else:
+                result = _apply_duration_operator(result, operator, value)
     except (ValueError, ArithmeticError):
         return None
+    if isinstance(result, XsdDuration):
+        return format_duration(result)
     if isinstance(result.value, Decimal):
         text = f"{result.value:f}"
     else:
@@ -119,6 +127,28 @@ def _apply_operator(left: _Number, operator: str, right: _Number) -> _Number:
     if not minimum <= value <= maximum:
         raise OverflowError
     return _Number(type_, value or Decimal(0))  # decimals have no negative zero
+
+
+def _apply_duration_operator(
+    left: _Number | XsdDuration, operator: str, right: _Number | XsdDuration
+) -> _Number | XsdDuration:
+    if isinstance(left, _Number) and operator == "*":
+        left, right = right, left
+    if isinstance(left, _Number) or (isinstance(right, XsdDuration) and operator == "*"):
+        raise ArithmeticError("the operator is not defined for these types")
+    if isinstance(right, XsdDuration):
+        ratio = divide_durations(left, right).as_integer_ratio()
+        dividend, divisor = (_Number(_NumericType.DECIMAL, Decimal(part)) for part in ratio)
+        return _apply_operator(dividend, "/", divisor)
+    # A double counts as its shortest text, so that a tenth of a second is not 0.100000000000000006 seconds.
+    is_vanishing = operator == "/" and isinstance(right.value, float) and math.isinf(right.value)
+    number = right.value if isinstance(right.value, Decimal) else repr(right.value)
+    factor = Fraction(0) if is_vanishing else Fraction(number) ** (1 if operator == "*" else -1)
+    # Each step is rounded, so that brackets around the first steps change nothing.
+    result = read_duration(format_duration(scale_duration(left, factor)))
+    if result is None:
+        raise OverflowError
+    return result
 
 
 def convert_to_double(value: Decimal | float) -> float:

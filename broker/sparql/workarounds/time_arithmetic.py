@@ -11,26 +11,20 @@ That would grow quadratically in a long sum. So a Python function tries the late
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, TypeGuard, cast
 
 from pyoxigraph import Literal, NamedNode, Store
 
-from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, Term, TreeNode
-from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, TreeNode
 
 from .copies import OperandCopier
 from .products import is_product
+from .time_types import DURATIONS, TIMES, may_be_duration, may_be_time
 
 TIME_SUM_FUNCTION = NamedNode("urn:x-triplewire:time-sum")
 
 _MAX_INLINE_POSITIONS = 3
-# The datatypes, casts and functions that give a time, or a duration.
-_TIMES = frozenset({"NOW", "ADJUST", *(f"<{XSD}{name}>" for name in ("dateTime", "dateTimeStamp", "date", "time"))})
-_DURATIONS = frozenset(
-    {"TIMEZONE", *(f"<{XSD}{name}>" for name in ("duration", "dayTimeDuration", "yearMonthDuration"))}
-)
-_FUNCTIONS_OF_ANY_TYPE = frozenset({"IF", "COALESCE", "MIN", "MAX", "SAMPLE", "SUM", "AVG", "STRDT", "OBJECT"})
 
 
 class DateTimeSumRewriter:
@@ -43,7 +37,8 @@ class DateTimeSumRewriter:
             if _is_sum(node):
                 self._skipped.add(node.operands[0])  # `(a + b) + c` is rewritten as a whole
             elif is_product(node):
-                self._skipped.update(node.operands)  # a time would be an error there anyway
+                # A time would be an error there anyway, and only a subtraction turns a time into a duration.
+                self._skipped.update(operand for operand in node.operands if "-" not in _flatten_sum(operand)[0])
 
     def rewrite_if_time_sum(self, expression: Expression) -> None:
         """Rewrite an expression if it may add a time to a duration. Its operands must be rewritten already."""
@@ -69,30 +64,17 @@ def _flatten_sum(sum_: Expression) -> tuple[str, list[Expression]]:
     return operators, [sum_, *operands]
 
 
-def _may_have_type(expression: Expression, names: Collection[str]) -> bool:
-    """Check whether an expression may have a value of `_TIMES` or of `_DURATIONS`."""
-    match expression:
-        case Term(constant):
-            name = constant.language_or_datatype_suffix.removeprefix("^^")
-        case FunctionCall(name):
-            if name in _FUNCTIONS_OF_ANY_TYPE or expression.is_extension_function:
-                return True
-        case _:
-            return not is_product(expression)
-    return name in names or "\\" in name
-
-
 def _find_positions_of_late_time(operators: str, operands: Sequence[Expression]) -> list[int]:
     """Return the positions of the operands that may be a time which is added to a duration."""
-    if not all(_may_have_type(operand, _TIMES | _DURATIONS) for operand in operands):
+    if not all(may_be_time(operand) or may_be_duration(operand) for operand in operands):
         return []
     positions = []
-    may_be_duration = _may_have_type(operands[0], _DURATIONS)  # of the sum so far
+    may_follow_duration = may_be_duration(operands[0])
     for position, operator in enumerate(operators, 1):
-        may_be_time = _may_have_type(operands[position], _TIMES)
-        if may_be_time and may_be_duration and operator == "+":
+        is_possible_time = may_be_time(operands[position])
+        if is_possible_time and may_follow_duration and operator == "+":
             positions.append(position)
-        may_be_duration |= may_be_time and operator == "-"
+        may_follow_duration |= is_possible_time and operator == "-"
     return positions
 
 
@@ -115,7 +97,7 @@ def compute_time_sum(operators: Literal, *operands: object) -> Literal | None:
 
     Return None, which is an error in SPARQL, if an operand has another type or a step has no value.
     """
-    if not all(isinstance(term, Literal) and str(term.datatype) in _TIMES | _DURATIONS for term in operands):
+    if not all(isinstance(term, Literal) and str(term.datatype) in TIMES | DURATIONS for term in operands):
         return None
     result: Any = operands[0]
     for operator, operand in zip(operators.value, operands[1:], strict=True):

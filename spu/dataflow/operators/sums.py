@@ -18,6 +18,8 @@ from functools import lru_cache
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
+from triplewire.broker.sparql.workarounds.durations import DurationSum
+from triplewire.broker.values.xsd_durations import read_duration
 from triplewire.spu.numbers import (
     DECIMAL,
     DECIMAL_SCALE,
@@ -44,7 +46,7 @@ _ZERO = Fraction()
 
 @dataclass(slots=True)
 class RunningSum:
-    """The sum of a changing bag of numbers. Its methods raise StoreEvaluationRequired if they cannot be exact."""
+    """The sum of a changing bag of numbers or durations. Its methods raise StoreEvaluationRequired if inexact."""
 
     scaled_exact_sum: int = 0  # of the integers and decimals
     decimal_count: int = 0
@@ -53,6 +55,7 @@ class RunningSum:
     floating_sum: Fraction = _ZERO
     floating_magnitude: Fraction = _ZERO  # the sum of the absolute values
     loaded_magnitude: Fraction = _ZERO
+    durations: DurationSum | None = None
 
     @staticmethod
     def exact_expressions(name: str) -> list[str]:
@@ -83,8 +86,15 @@ class RunningSum:
         return total
 
     def add(self, term: Term, count: int) -> None:
-        """Add `count` copies of a number, or remove them if `count` is negative."""
-        datatype, value = _parse_summand(term)
+        """Add `count` copies of a number or a duration, or remove them if `count` is negative."""
+        try:
+            datatype, value = _parse_summand(term)
+        except StoreEvaluationRequired:
+            if (duration := read_duration(term)) is None:
+                raise
+            self.durations = self.durations or DurationSum()
+            self.durations.add(duration, count)
+            return
         if isinstance(value, Fraction):
             self.floating_sum += count * value
             self.floating_magnitude += count * abs(value)
@@ -94,8 +104,10 @@ class RunningSum:
             self.scaled_exact_sum += count * value
             self.decimal_count += count * (datatype == DECIMAL)
 
-    def compute(self, function: str, count: int) -> Term:
-        """Return the SUM or the AVG of the bag, which has `count` numbers."""
+    def compute(self, function: str, count: int) -> Term | None:
+        """Return the SUM or the AVG of the bag, which has `count` values. Numbers together with durations have none."""
+        if self.durations is not None and self.durations.count:
+            return self.durations.compute(function) if self.durations.count == count else None
         if abs(self.scaled_exact_sum) > _MAX_SAFE_SCALED_DECIMAL:
             raise StoreEvaluationRequired
         if self.double_count or self.float_count:

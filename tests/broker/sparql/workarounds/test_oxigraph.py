@@ -55,7 +55,17 @@ FAULTS = [
     ("time_arithmetic", "SELECT ('P1D'^^xsd:duration + ?day AS ?next) { :a :at ?day }", ["2020-01-02"]),
 ]
 TESTED_SEPARATELY = {"long_lists"}
-HELPER_MODULES = {"choices", "jena", "copies", "evaluation", "patterns", "registers"}
+HELPER_MODULES = {
+    "durations",
+    "extensions",
+    "time_types",
+    "choices",
+    "jena",
+    "copies",
+    "evaluation",
+    "patterns",
+    "registers",
+}
 
 
 @pytest.fixture
