@@ -49,6 +49,11 @@ class ValueConflicts:
             files = tuple(map(source.origins.restore_names, files))
         return replace(self, files=files)
 
+    @property
+    def is_within_one_file(self) -> bool:
+        """Whether a row replaces another row of its own file, which is no correction. The example prefers such rows."""
+        return len(set(self.files)) == 1
+
     def describe(self, unused_columns: Sequence[str] = ()) -> str:
         """Return the warning for the user. `unused_columns` are suggested if the rows were not compared."""
         count = "1 observation gets" if self.observations == 1 else f"{self.observations:,} observations get"
@@ -68,9 +73,8 @@ class ValueConflicts:
         verdict = "The mapping is probably wrong."
         if len(set(self.files)) > 1:
             verdict = f"That is right if {self.files[1]} corrects {self.files[0]}. If not, the mapping is wrong:"
-        return (
-            f"{count} different values from different rows. {outcome}. {verdict} {advice} An example is {self.example}"
-        )
+        example = f"{self.example} in {self.files[0]}" if self.is_within_one_file else self.example
+        return f"{count} different values from different rows. {outcome}. {verdict} {advice} An example is {example}"
 
 
 def select_conflicting_groups(groups: Iterable[ConflictGroup]) -> list[ConflictGroup]:

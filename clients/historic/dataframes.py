@@ -38,6 +38,7 @@ from triplewire.clients.historic.sources.shared_files import prepare_sources
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
 
+from .doubts import OpenDoubts
 from .errors import HistoryError, JavaNotFound, SourceError
 from .mappings import read_mapping
 from .part_files import MANIFEST_FILE, NQuadsPartFiles, PartFileManifestEntry
@@ -110,6 +111,7 @@ def map_to_quads(
     *,
     base: str = "http://localhost/",
     shared_folder: str | None = None,
+    force: bool = False,
 ) -> MappedQuads:
     """Apply a mapping, and return the quads and the rejected rows as DataFrames.
 
@@ -121,11 +123,13 @@ def map_to_quads(
         base: The base for relative IRIs in RML.
         shared_folder: A folder that all machines of a cluster reach, such as `s3a://lake/tmp`. Sources that must be
             unpacked, such as XLSX, are copied into a temporary subfolder.
+        force: Whether to map the sources despite doubts.
 
     Raises:
         MappingError: The mapping cannot be read or is invalid.
         SourceError: A source is missing or does not match the mapping.
-        HistoryError: Spark is older than 4.0, or the session has a setting with which times would be misread.
+        HistoryError: Spark is older than 4.0, the session has a setting with which times would be misread, the
+            mapping has a line that is marked as a doubt, or the header of a file contradicts the mapping.
     """
     check_spark_version(spark.version)
     for key, value in _UNSUPPORTED_SETTINGS.items():
@@ -136,6 +140,8 @@ def map_to_quads(
     with ExitStack() as unpacked_files:
         prepared = unpacked_files.enter_context(prepare_sources(spark, plan, shared_folder, dataframes.keys()))
         compiled = CompiledMapping(spark, prepared, dataframes)
+        if not force and (plan.doubts or compiled.doubts):
+            raise OpenDoubts([*plan.doubts, *compiled.doubts])
         return MappedQuads(compiled, unpacked_files.pop_all())
 
 

@@ -29,6 +29,7 @@ from triplewire.clients.historic.sources.table import FILE_URI_COLUMN, ROW_INDEX
 
 from .conflicts import ValueConflicts
 from .dataframes import map_to_quads
+from .doubts import find_result_doubts
 from .lexical import SOSA
 from .plan import MappingPlan, override_source_paths
 from .point_mapping import PointMapping
@@ -59,7 +60,7 @@ def run_mapping(
     quarantine_path = settings.locate_quarantine(out)
     check_quarantine(spark, quarantine_path)
     omissions = OmissionCounter(plan)
-    with map_to_quads(spark, plan, shared_folder=out) as mapped:
+    with map_to_quads(spark, plan, shared_folder=out, force=True) as mapped:
         compiled = mapped.compiled
         merger: RecordMerger = QUAD_MERGER
         if isinstance(mapping, PointMapping):
@@ -76,6 +77,7 @@ def run_mapping(
         rejected_count, reasons = quarantine.count_rejections()
         row_count = output.report.rows + rejected_count - quarantine.rows_counted_in_statistics
         report = replace(output.report, rows=row_count, rejected=rejected_count, reasons=reasons, notes=compiled.notes)
+        report = replace(report, doubts=compiled.doubts)
         if rejected_count:
             quarantine.write(quarantine_path)
             report = replace(
@@ -83,10 +85,13 @@ def run_mapping(
             )
     output.remove_output_kind(REJECTED_ROWS_OUTPUT_KIND)  # The quarantine has them now.
     settings.rejected_row_limit.check(report)
-    PartsManifest.for_mapping(output.parts, plan, merger.part_format).write(output.folder)
     sources = [table.mapping_source for table in compiled.tables.values()]
     conflicts = report.conflicts and add_separating_columns(report.conflicts.name_files(sources), plan)
-    return replace(omissions.add_to_report(report), conflicts=conflicts)
+    doubts = (*report.doubts, *find_result_doubts(plan, report.first, conflicts))
+    report = replace(omissions.add_to_report(report), conflicts=conflicts, doubts=doubts)
+    settings.review_report(report)
+    PartsManifest.for_mapping(output.parts, plan, merger.part_format).write(output.folder)
+    return report
 
 
 def _map_sample_of_rows(compiled: CompiledMapping) -> PartitioningSample | None:
@@ -110,6 +115,8 @@ class MappingPreview:
     total_readings: int | None = None
     """The readings of all rows, if they were counted."""
     conflicts: ValueConflicts | None = None
+    doubts: tuple[str, ...] = ()
+    """The doubts about the starts of the files."""
 
     def describe_rejections(self) -> list[str]:
         """Return an explanation of each rejected row."""
@@ -137,7 +144,7 @@ def preview_mapping(
     """
     quads: list[str] = []
     rejected: dict[tuple[object, ...], dict[str, Any]] = {}
-    with map_to_quads(spark, override_source_paths(mapping, paths)) as mapped:
+    with map_to_quads(spark, override_source_paths(mapping, paths), force=True) as mapped:
         compiled = mapped.compiled
         for table in compiled.tables.values():
             record_frame = compiled.build_records_without_joins(table.filter_rows().limit(PREVIEW_ROWS))
@@ -148,7 +155,7 @@ def preview_mapping(
                 elif lines and (subject in lines_by_subject or len(lines_by_subject) < subjects):
                     lines_by_subject.setdefault(subject, []).extend(lines.split("\n"))
             quads += [line for subject_lines in lines_by_subject.values() for line in dict.fromkeys(subject_lines)]
-        preview = MappingPreview(tuple(quads), tuple(rejected.values()), compiled.notes)
+        preview = MappingPreview(tuple(quads), tuple(rejected.values()), compiled.notes, doubts=compiled.doubts)
         if count_readings and sum(table.estimated_bytes for table in compiled.tables.values()) <= _MAX_COUNTED_BYTES:
             return _add_reading_counts(preview, compiled, mapping)
     return preview
@@ -167,9 +174,11 @@ def _add_reading_counts(preview: MappingPreview, compiled: CompiledMapping, mapp
         F.count_distinct("value").alias("values"), F.concat_ws("\n", SUBJECT_COLUMN, *files).alias("conflict")
     )
     conflicting = F.when(F.col("values") > 1, F.col("conflict"))
-    ((readings, count, example),) = counts.agg(total, F.count(conflicting), F.min(conflicting)).collect()
+    first_file, last_file = (F.get(F.split("conflict", "\n"), F.lit(index)) for index in (1, 2))
+    example = F.coalesce(F.min(F.when(first_file == last_file, conflicting)), F.min(conflicting))
+    ((readings, count, subject),) = counts.agg(total, F.count(conflicting), example).collect()
     sources = [table.mapping_source for table in compiled.tables.values()]
-    conflicts = ValueConflicts.from_subject(count, *example.split("\n")).name_files(sources) if count else None
+    conflicts = ValueConflicts.from_subject(count, *subject.split("\n")).name_files(sources) if count else None
     return replace(preview, total_readings=readings or 0, conflicts=conflicts)
 
 

@@ -219,6 +219,9 @@ class TimeFormat:
 
     `zone_field` replaces `zone` by a column. Its values are IANA names, offsets, or keys of `zone_names`. A two-digit
     year is in the hundred years that start with `first_year`, which is between 1901 and 2000.
+
+    With `needs_offset`, a text without an offset rejects the row, because the mapping states no zone. `zone` is then
+    UTC all the same, since it is a part of the mapping's stored hash.
     """
 
     formats: tuple[str, ...] = ()
@@ -226,6 +229,7 @@ class TimeFormat:
     zone_field: SourceFieldReference | None = None
     zone_names: tuple[tuple[str, str], ...] = ()
     first_year: int = 2000
+    needs_offset: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,6 +260,8 @@ def describe_expected_format(value_format: ValueFormat | None) -> str:
         return "is not a single value"
     formats = " or ".join(value_format.formats) or "ISO 8601, such as 2024-03-31T06:30:00"
     suffix = f", or does not exist in {value_format.zone}" if value_format.zone else ""
+    if value_format.needs_offset:
+        suffix = ', or has no offset from UTC: state the zone of the clock, as in zone = "Europe/Berlin"'
     if value_format.zone_field is not None:
         suffix = f", or the column {value_format.zone_field.name} has no known zone in which it exists"
     return f"is not a time of the form {formats}{suffix}"
@@ -394,6 +400,7 @@ class MappingPlan:
     rules: tuple[QuadMappingRule, ...]
     base_iri: str = "http://localhost/"
     reading_prefixes: tuple[str, ...] = ()
+    doubts: tuple[str, ...] = ()  # The lines that a draft has marked as open questions (`doubts.py`).
 
 
 def list_optional_fields(mapping: MappingPlan, source_name: str) -> list[SourceFieldReference]:

@@ -55,7 +55,7 @@ class HistoryDestination:
     name: str
     broker: LoadDestination
     points: PointMapping
-    mixes_units: bool = False
+    doubts: tuple[str, ...] = ()
 
     @classmethod
     def prepare(
@@ -63,7 +63,7 @@ class HistoryDestination:
     ) -> HistoryDestination:
         """Ask the broker for the history's key, and check the command's options and the mapping against it.
 
-        Warn if the history would get a quantity in two units.
+        The result has a doubt for each quantity that the history would get in two units.
 
         Raises:
             click.UsageError: An option or the mapping's language does not apply to a history.
@@ -80,11 +80,8 @@ class HistoryDestination:
             history = find_history(client, name)
         points = plan_points(mapping, history)
         mapped_units = find_mapped_units(points.plan)
-        warnings = list(describe_mixed_units(mapped_units, history.units))
-        for warning in warnings:
-            print_warning(warning)
         print_notes(list(describe_unchecked_units(mapped_units, history.units)))
-        return cls(name, broker, points, mixes_units=bool(warnings))
+        return cls(name, broker, points, tuple(describe_mixed_units(mapped_units, history.units)))
 
     @property
     def display_name(self) -> str:

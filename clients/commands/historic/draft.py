@@ -31,7 +31,7 @@ from triplewire.clients.historic.sources.local_files import list_local_files
 
 from .draft_questions import Draft, ZoneParam, draft_with_choices
 from .options import DEFAULT_MAX_REJECTED, SparkOptions, spark_options
-from .preview import print_mapping_preview, print_notes, warn_of_guessed_zone
+from .preview import print_mapping_preview, print_notes
 from .terminal import print_warning
 
 # A draft that is only printed gets a shorter check than a dry run.
@@ -223,7 +223,6 @@ def _split_sensor_template(values: tuple[str, ...]) -> tuple[tuple[str, ...], st
 
 def _print_draft(drafted: Draft, file: Path) -> None:
     print(drafted.text, end="", flush=True)
-    warn_of_guessed_zone(drafted.text)
     if failure := _describe_failure(drafted) or _check_first_rows(drafted, file):
         print_warning(f"the draft failed: {failure}")
         print_notes(_list_likely_causes(drafted))

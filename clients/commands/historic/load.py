@@ -7,6 +7,7 @@ import os
 import shutil
 import sys
 from collections.abc import Mapping
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -35,11 +36,11 @@ from triplewire.clients.historic.plan import MappingPlan, override_source_paths
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.register import find_register_iri
 from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
-from triplewire.clients.historic.sources.offset_check import WRONG_ZONE_TAG
 from triplewire.clients.prefixes import escape_control_characters
 
 from .backfill import HistoryDestination
 from .dataset_load import load_into_dataset, print_expected_corrections
+from .doubts import announce_doubts, print_doubts, require_consent
 from .draft import draft
 from .import_subcommands import generate, parts
 from .options import (
@@ -55,13 +56,9 @@ from .options import (
 from .preview import (
     map_without_spark,
     print_mapping_preview,
-    print_notes,
-    warn_of_guessed_zone,
-    warn_of_wrong_zone,
 )
 from .progress import show_spinner
 from .register import RegisterDestination, needs_parts
-from .terminal import is_interactive
 from .turns import lock_parts
 from .undo import undo
 
@@ -86,6 +83,7 @@ class _MappingJob:
     report_file: Path | None
     rejected_row_limit: RejectedRowLimit
     points: PointMapping | None
+    force: bool
 
     @property
     def source_paths(self) -> list[str]:
@@ -192,8 +190,8 @@ class _ImportCommand(SectionedCommand, click.Group):
     "--force",
     is_flag=True,
     help=(
-        "Import a register even if that removes most of its things, or overwrites those of another register. "
-        "Do not ask if a file contradicts the mapping's zone, or if a history would get a quantity in two units."
+        "Import as the mapping says, despite any doubt. Import a register even if that removes most of its things, "
+        "or overwrites those of another register."
     ),
 )
 @click.option(
@@ -236,6 +234,9 @@ def load(  # noqa: PLR0917 - one for each option
     An observation that the broker has with another value gets the file's value. A register, which is a file of
     things without times, replaces its previous version in the broker.
 
+    If a file contradicts the mapping, or the mapping has a line that is marked as a doubt, nothing is loaded. On a
+    terminal, the command asks instead.
+
     After an interruption, the same command resumes where it stopped.
     """
     spark = replace(spark, is_disabled=no_spark)
@@ -250,12 +251,12 @@ def load(  # noqa: PLR0917 - one for each option
     if dry_run:
         _run_dry(mapping_file, mapping, paths, spark, (backfill or destination) if should_load else None)
         return
-    if backfill is not None and backfill.mixes_units and not force:
-        _confirm_import()
+    require_consent([*mapping.doubts, *(backfill.doubts if backfill else ())], force=force)
     if register is not None and not needs_parts():
         result = map_without_spark(located, spark, "this import")
         if result is not None:
             result.notes += describe_unchecked_guesses(mapping_file)
+            require_consent(result.doubts, force=force)
             register.load_rows(result, _parse_rejection_limit(max_rejected))
             return
     target = register or backfill or destination
@@ -276,10 +277,10 @@ def load(  # noqa: PLR0917 - one for each option
         report_file=report,
         rejected_row_limit=_parse_rejection_limit(max_rejected),
         points=None if backfill is None else backfill.points,
+        force=force,
     )
     with lock_parts(job.output_folder):
-        notes = _run_mapping_unless_cached(job, pace, spark)
-        _check_zone(mapping_file, notes, may_ask=should_load and not force)
+        _run_mapping_unless_cached(job, pace, spark)
         if should_load:
             _load_parts(job, target, pace, spark)
         if temporary_folder is not None:
@@ -312,6 +313,7 @@ def _run_dry(
 ) -> None:
     if isinstance(target, HistoryDestination):
         preview = print_mapping_preview(mapping_file, mapping, paths, spark, as_points=True, keeps_all_quads=True)
+        announce_doubts(target.doubts)
         target.check_preview(preview)
         return
     preview = print_mapping_preview(mapping_file, mapping, paths, spark, keeps_all_quads=target is not None)
@@ -319,37 +321,17 @@ def _run_dry(
         print_expected_corrections(preview, mapping, target)
 
 
-def _check_zone(mapping_file: Path, notes: tuple[str, ...], *, may_ask: bool) -> None:
-    """Warn of a guessed or contradicted zone. Raise `click.ClickException` if the user then declines to go on."""
-    warn_of_guessed_zone(mapping_file.read_text("utf-8", "replace"))
-    if warn_of_wrong_zone(notes) and may_ask:
-        _confirm_import()
-
-
-def _confirm_import() -> None:
-    """On a terminal, ask whether to go on after a warning. Raise `click.ClickException` if the user declines."""
-    if is_interactive() and not click.confirm("Import anyway?", err=True):
-        raise click.ClickException("nothing was loaded")
-
-
-def _run_mapping_unless_cached(job: _MappingJob, pace: LoadPacingOptions, spark: SparkOptions) -> tuple[str, ...]:
-    """Convert the source files to N-Quads, unless the output folder already has the result for the same inputs.
-
-    Return the notes of the conversion. For reused parts, these are only the notes about a wrong zone.
-    """
+def _run_mapping_unless_cached(job: _MappingJob, pace: LoadPacingOptions, spark: SparkOptions) -> None:
+    """Convert the source files to N-Quads, unless the output folder already has the result for the same inputs."""
     inputs = InputFingerprintFile(job.output_folder, os.environ)
     inputs_fingerprint = _fingerprint_job(job, spark)
     if not pace.restart_from_beginning and inputs.matches_fingerprint(
         inputs_fingerprint, _read_manifest_hash(job.output_folder, spark)
     ):
         print(f"mapped before: resuming with the parts in {job.output_folder} (--restart maps again)", file=sys.stderr)
-        notes = inputs.read_notes()
-        print_notes(notes)
-        return notes
-    notes = _run_mapping_job(job, spark, restart=pace.restart_from_beginning).notes
-    zone_notes = [note for note in notes if note.startswith(WRONG_ZONE_TAG)]
-    inputs.save(inputs_fingerprint, _read_manifest_hash(job.output_folder, spark), zone_notes)
-    return notes
+        return
+    _run_mapping_job(job, spark, restart=pace.restart_from_beginning)
+    inputs.save(inputs_fingerprint, _read_manifest_hash(job.output_folder, spark))
 
 
 def _fingerprint_job(job: _MappingJob, spark: SparkOptions) -> str:
@@ -382,28 +364,36 @@ def _read_manifest_hash(out: str, spark: SparkOptions) -> str:
         return ""
 
 
-def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) -> MappingReport:
+def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) -> None:
     if job.temporary_folder is not None:
         # Remove the leftovers of an interrupted run or an unfinished load.
         shutil.rmtree(job.temporary_folder, ignore_errors=True)
+    guesses = describe_unchecked_guesses(job.mapping_file)
+    spinner = ExitStack()
+
+    def review_report(report: MappingReport) -> None:
+        spinner.close()
+        _write_report(report, guesses, job.report_file)
+        require_consent(report.doubts, force=job.force)
+
     settings = MappingRunSettings(
         job.rejected_rows_folder,
         job.rejected_row_limit,
         PartFileSettings(overwrite=restart or job.temporary_folder is not None),
+        review_report,
     )
-    guesses = describe_unchecked_guesses(job.mapping_file)
     try:
-        report = (_map_on_spark if spark.is_available else _map_in_this_process)(job, spark, settings)
+        with spinner:
+            (_map_on_spark if spark.is_available else _map_in_this_process)(job, spark, settings, spinner)
     except TooManyRejectedRows as error:
         _write_report(error.report, guesses, job.report_file)
+        print_doubts(error.report.doubts)
         raise
-    _write_report(report, guesses, job.report_file)
     if is_local_path(job.output_folder):
         click.get_current_context().close()  # Stops Spark, whose memory the load may need.
-    return report
 
 
-def _map_on_spark(job: _MappingJob, spark: SparkOptions, settings: MappingRunSettings) -> MappingReport:
+def _map_on_spark(job: _MappingJob, spark: SparkOptions, settings: MappingRunSettings, spinner: ExitStack) -> None:
     session = job.start_session(spark)
     # Imported here, so that other commands and early errors do not need Spark.
     from triplewire.clients.historic.mapping_run import run_mapping
@@ -414,17 +404,17 @@ def _map_on_spark(job: _MappingJob, spark: SparkOptions, settings: MappingRunSet
         raise click.UsageError(
             f"executors of {master} may be elsewhere: give --out a path that all of them reach, such as hdfs://..."
         )
-    with show_spinner("mapping"):
-        return run_mapping(session, job.points or job.mapping, job.source_path_overrides, job.output_folder, settings)
+    spinner.enter_context(show_spinner("mapping"))
+    run_mapping(session, job.points or job.mapping, job.source_path_overrides, job.output_folder, settings)
 
 
-def _map_in_this_process(job: _MappingJob, spark: SparkOptions, settings: MappingRunSettings) -> MappingReport:
+def _map_in_this_process(
+    job: _MappingJob, spark: SparkOptions, settings: MappingRunSettings, spinner: ExitStack
+) -> None:
     print(f"mapping without Spark (up to {MAX_VALUES:,} values)", file=sys.stderr)
+    spinner.enter_context(show_spinner("mapping"))
     try:
-        with show_spinner("mapping"):
-            return run_mapping_without_spark(
-                job.points or job.mapping, job.source_path_overrides, job.output_folder, settings
-            )
+        run_mapping_without_spark(job.points or job.mapping, job.source_path_overrides, job.output_folder, settings)
     except SparkRequired as error:
         raise spark.explain_need(error, "this import") from error
 

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from triplewire.clients.historic.doubts import find_result_doubts
 from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.plain.evaluation import Quad, format_quad
 from triplewire.clients.historic.plain.preview import (
@@ -24,10 +25,10 @@ from triplewire.clients.historic.reading_table import (
     describe_reading_count,
 )
 from triplewire.clients.historic.register import Register, find_register_iri
-from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses, has_guessed_zone
-from triplewire.clients.historic.sources.offset_check import WRONG_ZONE_TAG
+from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
 from triplewire.clients.prefixes import escape_control_characters
 
+from .doubts import announce_doubts
 from .options import SparkOptions
 from .progress import show_spinner
 from .terminal import print_warning
@@ -56,6 +57,7 @@ def print_mapping_preview(
     preview = _create_preview(mapping, spark, sys.maxsize if keeps_all_quads else MAX_KEPT_QUADS)
     if find_register_iri(mapping) is not None:
         _print_register_preview(mapping_file, Register.from_quads(mapping, preview.quads), preview)
+        announce_doubts([*mapping.doubts, *preview.doubts])
         return preview
     if not preview.readings or not sys.stdout.isatty():
         _print_first_quads(preview.quads)
@@ -65,10 +67,9 @@ def print_mapping_preview(
         lines.append(describe_reading_count(preview))
     _print_lines(lines)
     print_rejections(preview, describe_unchecked_guesses(mapping_file))
-    if preview.conflicts is not None:
+    if preview.conflicts is not None and not preview.conflicts.is_within_one_file:
         print_warning(preview.conflicts.describe())
-    warn_of_guessed_zone(mapping_file.read_text("utf-8", "replace"))
-    warn_of_wrong_zone(preview.notes)
+    announce_doubts([*mapping.doubts, *preview.doubts])
     return preview
 
 
@@ -110,26 +111,6 @@ def _print_lines(lines: Sequence[str]) -> None:
         print(escape_control_characters(line), file=sys.stderr)
 
 
-def warn_of_guessed_zone(mapping_text: str) -> None:
-    """Print a warning if the zone of a mapping is still the guess of its draft."""
-    if has_guessed_zone(mapping_text):
-        print_warning(
-            "the zone UTC is only a guess, because the file states none. Set `zone` in the mapping and remove its "
-            "mark `# guess:`, or draft again with --zone"
-        )
-
-
-def warn_of_wrong_zone(notes: Sequence[str]) -> bool:
-    """Print a warning if any notes say that a file contradicts the mapping's zone. Return whether they do."""
-    is_wrong = any(note.startswith(WRONG_ZONE_TAG) for note in notes)
-    if is_wrong:
-        print_warning(
-            "a file states an offset that contradicts the mapping's zone (see the note above). Correct `zone`, or "
-            "draft a mapping for that file"
-        )
-    return is_wrong
-
-
 def map_without_spark(
     mapping: MappingPlan, spark: SparkOptions, purpose: str, max_quads: int = MAX_KEPT_QUADS
 ) -> ImportPreview | None:
@@ -158,9 +139,12 @@ def _create_preview(mapping: MappingPlan, spark: SparkOptions, max_quads: int) -
     with show_spinner("mapping"):
         first_rows = preview_mapping(session, mapping, {}, subjects=4 * MAX_TABLE_READINGS, count_readings=True)
     quads = list(map(split_quad, first_rows.quads))
+    readings = extract_readings(quads)
+    first_time = min((reading.time for reading in readings if reading.time), default=None)
     return ImportPreview(
         checked_rows=PREVIEW_ROWS,
-        readings=extract_readings(quads)[:MAX_TABLE_READINGS],
+        readings=readings[:MAX_TABLE_READINGS],
+        doubts=[*first_rows.doubts, *find_result_doubts(mapping, first_time, first_rows.conflicts)],
         quads=quads,
         rejections=first_rows.describe_rejections(),
         notes=list(first_rows.warnings),

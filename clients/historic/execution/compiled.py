@@ -72,6 +72,11 @@ class CompiledMapping:
             notes += map(table.mapping_source.origins.restore_names, table.report_notes)
         return tuple(notes)
 
+    @property
+    def doubts(self) -> tuple[str, ...]:
+        """The contradictions between the starts of the files and the mapping."""
+        return tuple(doubt for table in self.tables.values() for doubt in table.doubts)
+
     def switch_to_points(self, mapping: PointMapping) -> None:
         """Make the records hold the point of each observation, and no quads. The same rows are rejected."""
         for name, rows in self._rows.items():

@@ -264,6 +264,8 @@ class StringColumnBuilder:
         row_zone = None
         if isinstance(value_format, TimeFormat) and value_format.zone_field is not None:
             row_zone = self.intermediate_columns.store(0, ("zone", value_format), self.read_zone(value_format))
+        elif isinstance(value_format, TimeFormat) and value_format.needs_offset:
+            row_zone = F.lit(None).cast("string")  # As with an unknown zone, only a time with an offset is valid.
         value = self.intermediate_columns.store(step_offset, ("cell", cell_key), value)
 
         def store_column(step: int, name: str, column: Column) -> Column:

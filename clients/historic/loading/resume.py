@@ -206,10 +206,6 @@ class InputFingerprintFile:
         document = self._read()
         return (document.get("inputs"), document.get("manifest")) == (fingerprint, manifest)
 
-    def read_notes(self) -> tuple[str, ...]:
-        """Return the notes that were saved with the hashes."""
-        return tuple(self._read().get("notes", ()))
-
     def _read(self) -> dict[str, Any]:
         try:
             with self._path.open("rb") as file:
@@ -218,9 +214,9 @@ class InputFingerprintFile:
             return {}
         return document if isinstance(document, dict) else {}
 
-    def save(self, fingerprint: str, manifest: str, notes: Sequence[str] = ()) -> None:
-        """Record the hashes of a mapping run's inputs and of its manifest, with the notes that a reuse must repeat."""
-        document = {"inputs": fingerprint, "manifest": manifest, "notes": notes}
+    def save(self, fingerprint: str, manifest: str) -> None:
+        """Record the hashes of a mapping run's inputs and of its manifest."""
+        document = {"inputs": fingerprint, "manifest": manifest}
         self._path.write_text(json.dumps(document), encoding="utf-8")
 
     def remove(self) -> None:

@@ -12,6 +12,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
+from collections.abc import Callable
 from dataclasses import asdict, dataclass, field, replace
 from typing import Final, Protocol
 from uuid import uuid4
@@ -21,7 +22,7 @@ from triplewire.clients.historic.part_files import MANIFEST_FILE, NQUADS_FORMAT,
 from triplewire.clients.historic.plan import MappingPlan, MappingSource
 from triplewire.clients.historic.plan_text import serialize_plan
 
-from .report import RejectedRowLimit
+from .report import MappingReport, RejectedRowLimit
 
 SUPPORTED_COMPRESSIONS: Final = ("gzip", "none")
 DEFAULT_PART_FILE_BYTES: Final = 64 << 20
@@ -116,11 +117,13 @@ class MappingRunSettings:
         rejected_rows_folder: Folder for rejected rows. The default is `OUT/quarantine`.
         rejected_row_limit: Limit on rejected rows, above which the run fails.
         part_file_settings: Settings for writing the parts.
+        review_report: Called before the manifest is written. If it raises an error, the parts cannot be loaded.
     """
 
     rejected_rows_folder: str | None = None
     rejected_row_limit: RejectedRowLimit = field(default_factory=RejectedRowLimit)
     part_file_settings: PartFileSettings = field(default_factory=PartFileSettings)
+    review_report: Callable[[MappingReport], None] = lambda _: None
 
     def locate_quarantine(self, out: str) -> str:
         """Return the folder for the rejected rows of a run that writes its parts to `out`."""

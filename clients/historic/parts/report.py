@@ -94,6 +94,7 @@ class MappingReport:
         unused_columns: The columns that the mapping does not read.
         conflicts: The observations to which different rows give different values, if there are any.
         points: Number of points, if the run made those in place of quads.
+        doubts: The contradictions in the files, or between them and the mapping, which stop an import.
     """
 
     rows: int = 0
@@ -119,6 +120,7 @@ class MappingReport:
     unused_columns: tuple[str, ...] = ()
     conflicts: ValueConflicts | None = None
     points: int | None = None
+    doubts: tuple[str, ...] = ()
 
     def with_parts(self, parts: Sequence[PartFileManifestEntry], part_format: str) -> MappingReport:
         """Return a copy with the size of the output."""
@@ -162,7 +164,7 @@ class MappingReport:
                 lines.append(f"  and {self.sensor_count - _MAX_LISTED_SENSORS:,} more")
         lines += self._format_checks()
         lines += [f"note           {note}" for note in self.notes]
-        if self.conflicts is not None:
+        if self.conflicts is not None and not self.conflicts.is_within_one_file:  # Otherwise they are a doubt.
             lines += ["", f"WARNING: {self.conflicts.describe(self.unused_columns)}", ""]
         return "\n".join(lines)
 
@@ -237,6 +239,7 @@ class RejectedRowLimit:
                     quarantine=report.quarantine,
                     notes=report.notes,
                     examples=report.examples,
+                    doubts=report.doubts,
                 ),
             )
 

@@ -162,12 +162,14 @@ def _aggregate_by_all_groupings(records: DataFrame) -> DataFrame:
 
 def _aggregate_by_each_grouping(groups: DataFrame) -> DataFrame:
     summed_names = (*_SIZE_COLUMNS, SOURCE_ROW_COUNT_COLUMN, "observations", "with_sensor", "future")
+    first_file, last_file = (F.get(F.split(CONFLICT_COLUMN, "\n"), F.lit(index)) for index in (1, 2))
+    conflict_in_one_file = F.min(F.when(first_file == last_file, F.col(CONFLICT_COLUMN)))
     return groups.groupingSets([*([name] for name in _GROUPING_COLUMNS), []], *_GROUPING_COLUMNS).agg(
         F.grouping_id().alias("grouping"),
         *(F.sum(name).alias(name) for name in summed_names),
         F.bit_or("periods").alias("periods"),
         F.count(CONFLICT_COLUMN).alias("conflicts"),
-        F.min(CONFLICT_COLUMN).alias(CONFLICT_COLUMN),
+        F.coalesce(conflict_in_one_file, F.min(CONFLICT_COLUMN)).alias(CONFLICT_COLUMN),
         F.min(MINIMUM_COLUMN).alias(MINIMUM_COLUMN),
         F.max(MAXIMUM_COLUMN).alias(MAXIMUM_COLUMN),
         _format_utc_time(F.min("first")).alias("first"),

@@ -227,7 +227,7 @@ def _summarize(
 ) -> MappingReport:
     conflicts = None
     if files_by_conflict:
-        example = min(files_by_conflict)
+        example = min(files_by_conflict, key=lambda subject: (len(set(files_by_conflict[subject])) != 1, subject))
         conflicts = ValueConflicts.from_subject(len(files_by_conflict), example, *files_by_conflict[example])
     by_sensor = defaultdict(list)
     by_property = defaultdict(list)

@@ -14,6 +14,7 @@ from urllib.parse import unquote
 
 from triplewire.broker.values.ids import PADDING
 from triplewire.clients.historic.conflicts import ValueConflicts, find_separating_columns, select_conflicting_groups
+from triplewire.clients.historic.doubts import find_result_doubts
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.execution.pattern_warnings import describe_doubtful_patterns
 from triplewire.clients.historic.lexical import SOSA, SOSA_SIMPLE_RESULT
@@ -63,6 +64,7 @@ class ImportPreview:
         readings: The distinct readings of the checked rows that no later row replaces, in the order of the files.
         quads: The distinct quads of those rows, or only the first of them.
         rejections: An explanation of each rejected row.
+        doubts: The contradictions in the files, or between them and the mapping, which stop an import.
         is_complete: Whether all rows were checked.
         total_readings: The readings of all rows, which is an estimate if `is_estimate`, or None if that is unknown.
     """
@@ -76,6 +78,7 @@ class ImportPreview:
     is_complete: bool = True
     total_readings: int | None = 0
     is_estimate: bool = False
+    doubts: list[str] = field(default_factory=list)
 
 
 def extract_readings(quads: Iterable[Quad]) -> list[Reading]:
@@ -124,8 +127,10 @@ def preview_files(
     preview.quads = list(dict.fromkeys(preview.quads))
     preview.notes += describe_doubtful_patterns(mapping)
     preview.notes += _describe_padded_ids(preview.readings)
-    if is_in_1970(min((reading.time for reading in preview.readings if reading.time), default=None)):
+    first_time = min((reading.time for reading in preview.readings if reading.time), default=None)
+    if is_in_1970(first_time):
         preview.notes.append(f"there are times in 1970: {ADVICE_FOR_1970}")
+    preview.doubts += find_result_doubts(mapping, first_time, preview.conflicts)
     return preview
 
 
@@ -160,6 +165,7 @@ def _add_source(
         rows = list(islice(all_rows, max(1, max_values // len(mapper.rules_by_inputs))))
         is_complete = next(all_rows, None) is None
     preview.notes += reader.check_columns()
+    preview.doubts += reader.file_doubts.describe()
     rows = select_rows(rows, mapper, source)
     merger = QuadMerger(mapping)
     quads: list[Quad] = []
@@ -229,7 +235,7 @@ def _find_conflicts(
         key=lambda name: ("".join(columns[name]).isdigit(), len(set(columns[name]))),
     )
     separating, _ = find_separating_columns(list(groups.values()), {name: columns[name] for name in candidates})
-    (example, *_), group = next(iter(groups.items()))
+    (example, *_), group = min(groups.items(), key=lambda item: rows[item[1][0][0]].file != rows[item[1][-1][0]].file)
     files = tuple(source.origins.find_short_name(rows[index].file) for index, _ in (group[0], group[-1]))
     return ValueConflicts(len(groups), example, tuple(separating), files if mapping.reading_prefixes else ())
 

@@ -24,8 +24,8 @@ from triplewire.clients.historic.sources.csv_layout import (
     detect_checked_layout,
     join_preamble_cells,
 )
+from triplewire.clients.historic.sources.file_doubts import FileDoubts
 from triplewire.clients.historic.sources.local_files import list_local_files
-from triplewire.clients.historic.sources.offset_check import OffsetCheck
 from triplewire.clients.historic.sources.parquet_files import ParquetSchema
 from triplewire.clients.historic.sources.partitions import Partitions
 from triplewire.clients.historic.sources.saved_pages import describe_missing_pages, has_next_page
@@ -84,7 +84,7 @@ class SourceReader:
             self._columns_by_file[file] = (*names, *(name for name in expected.names if _is_path_into(name, names)))
         self._files_without_rows: list[Path] = []
         self._files_with_next_page: set[Path] = set()
-        self._offset_check = OffsetCheck(expected, source.origins)
+        self.file_doubts = FileDoubts(source, expected)
         self._read_bytes = 0.0
 
     @property
@@ -105,8 +105,7 @@ class SourceReader:
     def check_columns(self) -> list[str]:
         """Return a note for each file read so far that lacks a mapped column, or has nothing at the iterator.
 
-        Further notes name unread files and sheets, and say if the files are pages of a longer list, or state an offset
-        that contradicts the mapping.
+        Further notes name unread files and sheets, and say if the files are pages of a longer list.
 
         Raises:
             SourceError: All files lack a mapped column.
@@ -130,7 +129,6 @@ class SourceReader:
         return [
             *self._source.notes,
             *map(self._source.origins.restore_names, notes),
-            *self._offset_check.describe_contradictions(),
         ]
 
     def read_rows(self, only_file: Path | None = None) -> Generator[SourceRow]:
@@ -186,7 +184,7 @@ class SourceReader:
         source = self._source
         head = list(islice(text, MAX_PREAMBLE_LINES))
         layout = detect_checked_layout(_replace_undecodable("".join(head)), source, self._expected, str(file))
-        self._offset_check.add_file(file, layout)
+        self.file_doubts.add_file(file, layout)
         columns = self._columns_by_file[file] = layout.columns
         is_multiline = source.multiline or text.encoding.startswith("utf-16")
         source = replace(source, delimiter=layout.delimiter)

@@ -14,6 +14,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final
 
+from triplewire.clients.historic.doubts import find_result_doubts
 from triplewire.clients.historic.errors import SourceError, SparkRequired
 from triplewire.clients.historic.execution.pattern_warnings import describe_doubtful_patterns
 from triplewire.clients.historic.input_size import count_values_per_row
@@ -92,9 +93,12 @@ def run_mapping_without_spark(
     suffix = ".gz" if settings.part_file_settings.compression == "gzip" else ""
     part = folder.write_part(f"{subfolder}/kind={PARTS_OUTPUT_KIND}/part-00000.txt{suffix}", merger.format_lines())
     parts = (part,) if part.lines else ()
-    PartsManifest.for_mapping(parts, plan, merger.part_format).write(folder)
     conflicts = report.conflicts and add_separating_columns(report.conflicts.name_files(unpacked.sources), plan)
-    return replace(report.with_parts(parts, merger.part_format), conflicts=conflicts)
+    doubts = (*report.doubts, *find_result_doubts(plan, report.first, conflicts))
+    report = replace(report.with_parts(parts, merger.part_format), conflicts=conflicts, doubts=doubts)
+    settings.review_report(report)
+    PartsManifest.for_mapping(parts, plan, merger.part_format).write(folder)
+    return report
 
 
 class _Run:
@@ -111,6 +115,7 @@ class _Run:
         self._unread_list_count = 0
         self._missing_cells = Counter[str]()
         self._unused_columns: list[str] = []
+        self._doubts: list[str] = []
         self._notes = describe_doubtful_patterns(self._plan)
 
     def add_source(self, source: MappingSource) -> None:
@@ -152,6 +157,7 @@ class _Run:
                 if self._text_size > _MAX_TEXT_MB * 1_000_000:
                     raise SparkRequired(f"the files have more than {_MAX_TEXT_MB} MB of text")
         self._notes += reader.check_columns()
+        self._doubts += reader.file_doubts.describe()
         if expected.names:
             self._unused_columns += [name for name in reader.column_names if name not in expected.names]
         selected_rows = select_rows(rows, mapper, source)
@@ -187,6 +193,7 @@ class _Run:
             filtered=self._filtered_count,
             missing_cells=dict(+self._missing_cells),
             unused_columns=tuple(self._unused_columns),
+            doubts=tuple(self._doubts),
         )
 
 

@@ -40,6 +40,8 @@ def parse_time(value: object, time_format: TimeFormat, *, is_second_hour: bool =
 @lru_cache(maxsize=1024)  # All observations of a row have the same time.
 def _convert_to_utc_text(text: str, time_format: TimeFormat, is_second_hour: bool) -> str:
     time = read_clock(text, time_format)
+    if time is not None and time.tzinfo is None and time_format.needs_offset:
+        raise RowRejected(RowRejectionReason.IMPOSSIBLE_TIME)
     try:
         if time is not None and time.tzinfo is None and time_format.zone:
             time = _place_in_zone(time.replace(fold=is_second_hour), find_zone(time_format.zone))

@@ -216,7 +216,7 @@ def _parse_literal(table: ConfigTable, resolver: ResourceIriResolver, datatype: 
     if datatype in TIME_DATATYPES:
         if "zone" in table and (datatype == "date" or isinstance(table.get("zone"), dict)):
             table.add_validation_problem("zone", "must be the name of a zone, and applies only to a dateTime")
-        return replace(term, value_format=parse_time_format(table))
+        return replace(term, value_format=parse_time_format(table, is_date=datatype == "date"))
     return replace(term, value_format=parse_value_format(table, datatype)[1])
 
 

@@ -35,7 +35,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from triplewire.broker.runtime.text_files import parse_toml
+from triplewire.broker.runtime.text_files import decode_text, parse_toml
+from triplewire.clients.historic.doubts import find_marked_doubts
 from triplewire.clients.historic.errors import MappingError, MappingProblemCollector, format_did_you_mean
 from triplewire.clients.historic.lexical import IRI_PATTERN
 from triplewire.clients.historic.plain.file_formats import detect_record_format
@@ -78,7 +79,14 @@ def read_toml_mapping(path: Path) -> MappingPlan:
     Raises:
         MappingError: The file cannot be read or is invalid. The error lists all problems, each with its key.
     """
-    return parse_toml_mapping(_load_toml(path), path)
+    try:
+        content = path.read_bytes()
+        values = parse_toml(content)
+    except OSError as error:
+        raise MappingError(f"{path}: can't be read: {error.strerror}") from error
+    except ValueError as error:
+        raise MappingError(f"{path}: invalid TOML: {error}") from error
+    return replace(parse_toml_mapping(values, path), doubts=find_marked_doubts(decode_text(content), path.name))
 
 
 def parse_toml_mapping(values: dict[str, Any], path: Path) -> MappingPlan:
@@ -127,15 +135,6 @@ def _parse_register_iri(document: ConfigTable, resolver: ResourceIriResolver) ->
     return document.parse_or_record_problem(
         "register", partial(resolver.resolve_iri, document.get_string("register")), ""
     )
-
-
-def _load_toml(path: Path) -> dict[str, Any]:
-    try:
-        return parse_toml(path.read_bytes())
-    except OSError as error:
-        raise MappingError(f"{path}: can't be read: {error.strerror}") from error
-    except ValueError as error:
-        raise MappingError(f"{path}: invalid TOML: {error}") from error
 
 
 def _parse_prefixes(table: ConfigTable) -> dict[str, str]:

@@ -369,8 +369,11 @@ def _parse_required_iri_setting(table: ConfigTable, name: str, resolver: Resourc
     )
 
 
-def parse_time_format(table: ConfigTable) -> TimeFormat:
-    """Parse the keys `formats` (a list or one string), `first_year` and `zone`, for times without an offset."""
+def parse_time_format(table: ConfigTable, *, is_date: bool = False) -> TimeFormat:
+    """Parse the keys `formats` (a list or one string), `first_year` and `zone`, for times without an offset.
+
+    Without `zone`, each time must have an offset, unless only its date is kept.
+    """
     formats = table.get_strings("formats")
     zone = "UTC" if isinstance(table.get("zone"), dict) else table.get_string("zone", "UTC")
     if formats == (_ISO_FORMAT,):
@@ -390,7 +393,7 @@ def parse_time_format(table: ConfigTable) -> TimeFormat:
     if not isinstance(first_year, int) or not 1901 <= first_year <= 2000:
         table.add_validation_problem("first_year", f"must be a year from 1901 to 2000, not {first_year!r}")
         first_year = 2000
-    return TimeFormat(formats, zone, first_year=first_year)
+    return TimeFormat(formats, zone, first_year=first_year, needs_offset="zone" not in table and not is_date)
 
 
 def _check_zone(table: ConfigTable, key: str, zone: str) -> None:

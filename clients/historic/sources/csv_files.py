@@ -37,6 +37,7 @@ from .csv_layout import (
     join_preamble_cells,
 )
 from .csv_text import format_encoding_name
+from .file_doubts import FileDoubts
 from .files import (
     estimate_file_sizes,
     list_files,
@@ -45,7 +46,6 @@ from .files import (
     sample_lines,
     to_spark_reader_paths,
 )
-from .offset_check import OffsetCheck
 from .positions import select_with_positions
 from .table import (
     FILE_SPLIT_OFFSET_COLUMN,
@@ -100,7 +100,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
     if not sizes:
         raise SourceError(f"{display_path(source.path)}: all files are empty")
     groups: dict[_FileDialect, _FilesWithSameDialect] = defaultdict(_FilesWithSameDialect)
-    offset_check = OffsetCheck(expected, source.origins)
+    file_doubts = FileDoubts(source, expected)
     for uri, file_head in read_file_heads(spark, sizes):
         detected_encoding = detect_encoding(file_head)
         is_wide = not detected_encoding.startswith("utf-8")
@@ -110,7 +110,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
             raise SourceError(f"{source.name}: aligned columns can't be read with multiline, or from UTF-16")
         encoding = format_encoding_name(detected_encoding) if is_wide else charset
         layout = _detect_file_layout(source, uri, file_head, encoding, expected)
-        offset_check.add_file(Path(display_path(uri)), layout)
+        file_doubts.add_file(Path(display_path(uri)), layout)
         required_cells = expected.count_required_cells(layout.columns, layout.delimiter)
         group = groups[_FileDialect(layout.columns, layout.delimiter, encoding, required_cells)]
         group.uris.append(uri)
@@ -123,7 +123,8 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
     frame = _read_file_groups_as_dataframe(spark, source, groups, names, None)
     assert frame is not None
     size = sum(sizes.values())
-    notes = (*_describe_missing_columns(groups, names, expected), *offset_check.describe_contradictions())
+    notes = _describe_missing_columns(groups, names, expected)
+    doubts = tuple(file_doubts.describe())
     if source.multiline:
         lines = frame.select(
             FILE_URI_COLUMN,
@@ -131,7 +132,9 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
             ROW_INDEX_COLUMN,
             _count_lines_spanned_by_row(names).alias(LINES_PER_ROW_COLUMN),
         )
-        return SourceTable(source, _drop_non_data_lines(frame), lines, estimated_bytes=size, report_notes=notes)
+        return SourceTable(
+            source, _drop_non_data_lines(frame), lines, estimated_bytes=size, report_notes=notes, doubts=doubts
+        )
 
     def sample_rows(fraction: float) -> DataFrame | None:
         group = _read_file_groups_as_dataframe(spark, source, groups, names, fraction)
@@ -144,6 +147,7 @@ def read_csv_table(spark: SparkSession, source: MappingSource, expected: Expecte
         estimated_bytes=size,
         read_sample=sample_rows,
         report_notes=notes,
+        doubts=doubts,
     )
 
 

@@ -16,7 +16,7 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from io import StringIO
 from itertools import chain, islice, repeat
 from typing import TYPE_CHECKING, Any, Final
@@ -38,8 +38,8 @@ from triplewire.clients.historic.plan import (
 )
 from triplewire.clients.historic.units import is_unit_line
 
-from .header_lines import HEADER_WARNINGS, MAX_LINES_BELOW_NAMES, Header, find_full_names, normalize_name
-from .unit_check import describe_contradicting_units, find_column_units
+from .header_lines import MAX_LINES_BELOW_NAMES, Header, find_full_names, normalize_name
+from .unit_check import find_column_units
 
 if TYPE_CHECKING:
     from _csv import Reader
@@ -114,6 +114,12 @@ class CsvLayout:
     header: Header
     labels: tuple[str, ...]
     """The labels of the first columns, on which the positions of the mapped columns depend."""
+    first_row_index: int = 0
+    """The number of records above `first_rows`."""
+    stray_rows: tuple[tuple[str, ...], ...] = ()
+    """The lines between the header and the first time, from the first that has a reading. Those are rejected rows."""
+    renamed_columns: tuple[int, ...] = ()
+    """The indexes of the columns whose names in the mapping differ from the header in a status or in numbers."""
 
 
 def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = ExpectedColumns()) -> CsvLayout:
@@ -130,13 +136,15 @@ def detect_layout(text: str, source: MappingSource, expected: ExpectedColumns = 
         header = Header([labels], 0)
         return CsvLayout(source.columns, source.delimiter, skipped, cells, rows, header, header.labels)
     delimiters = dict.fromkeys((source.delimiter, *CANDIDATE_DELIMITERS))
-    layouts = (each for delimiter in delimiters for each in _list_layouts(lines, delimiter, source.quote, expected))
+    layouts = (each for delimiter in delimiters for each in _list_layouts(lines, delimiter, source, expected))
     return max(layouts, key=lambda each: len(expected.names & {*each.columns}))
 
 
-def _list_layouts(lines: Sequence[str], delimiter: str, quote: str, expected: ExpectedColumns) -> Iterator[CsvLayout]:
+def _list_layouts(
+    lines: Sequence[str], delimiter: str, source: MappingSource, expected: ExpectedColumns
+) -> Iterator[CsvLayout]:
     """Yield the layout whose header is the line with the most expected names, and then those with full names."""
-    records = _parse_records(lines, delimiter, quote) or {0: ()}
+    records = _parse_records(lines, delimiter, source.quote) or {0: ()}
     table, names = tuple(records.values()), expected.names
 
     def build_layout(main: int, end: int, name_by_index: Mapping[int, str]) -> CsvLayout:
@@ -146,13 +154,24 @@ def _list_layouts(lines: Sequence[str], delimiter: str, quote: str, expected: Ex
         rows = table[end:]
         if 2 * sum(drop_final_separator(row, len(cells)) != row for row in rows) > len(rows):
             cells += ("",)
+        elif has_surplus_separator(cells, rows):
+            cells = cells[:-1]
         columns = make_unique_column_names(cells, names)
         header = Header(table[:end], main)
         pairs = zip(columns[: _count_decisive_labels(cells, columns, names)], header.labels, strict=False)
         # A time has only its name, because its offset can change.
         labels = tuple(name if name in expected.time_column_names else label for name, label in pairs)
-        preamble = tuple(dict.fromkeys(line.rstrip("\n") for line in lines[: list(records)[end - 1]] if line.strip()))
-        return CsvLayout(columns, delimiter, preamble, table[:end], rows, header, labels)
+        rejected = [main + offset for offset in _find_rows_without_time(header, columns, rows, source, expected)]
+        rejected_lines = {list(records)[index] for index in rejected}
+        numbered_lines = enumerate(lines[: list(records)[end - 1]], start=1)
+        preamble = (
+            line.rstrip("\n") for number, line in numbered_lines if line.strip() and number not in rejected_lines
+        )
+        preamble_cells = tuple(record for index, record in enumerate(table[:end]) if index not in rejected)
+        stray_rows = table[min(rejected, default=end) : end]
+        return CsvLayout(
+            columns, delimiter, tuple(dict.fromkeys(preamble)), preamble_cells, rows, header, labels, end, stray_rows
+        )
 
     ranks = [(count_header_matches(cells, names), any(map(str.strip, cells))) for cells in table]
     main = ranks.index(max(ranks))
@@ -165,7 +184,7 @@ def _list_layouts(lines: Sequence[str], delimiter: str, quote: str, expected: Ex
         if len(full_names) < len(missing) and not may_select_by_position(missing):
             ordered = [name for name in expected.ordered_names if name not in expected.key_names - missing]
             outdated = layout.header.find_outdated_names(ordered, layout.columns[: len(table[main])])
-            yield build_layout(main, len(layout.preamble_cells), outdated)
+            yield replace(build_layout(main, layout.first_row_index, outdated), renamed_columns=tuple(outdated))
 
 
 def may_select_by_position(names: Iterable[str]) -> bool:
@@ -216,30 +235,35 @@ def detect_checked_layout(text: str, source: MappingSource, expected: ExpectedCo
             "and this file has another header. Draft a mapping for it. If the columns still mean the same, write "
             f"expected_header = {json.dumps(layout.labels, ensure_ascii=False):.1000} under [source]"
         )
-    for doubt in _describe_doubts(layout, source, expected):
-        HEADER_WARNINGS.report(doubt)
     return layout
 
 
-def _describe_doubts(layout: CsvLayout, source: MappingSource, expected: ExpectedColumns) -> Iterator[str]:
-    """Yield a warning for each part of an accepted header by which readings may be lost or misread."""
-    header = layout.header
-    columns = layout.columns[: len(header.columns)]
+def _find_rows_without_time(
+    header: Header,
+    columns: Sequence[str],
+    rows: Sequence[Sequence[str]],
+    source: MappingSource,
+    expected: ExpectedColumns,
+) -> Iterator[int]:
+    """Yield the distance below the names of each line with a mapped number, as in a row with a damaged time."""
     lines = list(zip(*header.columns, strict=True))[header.main + 1 :]
-    yield from describe_contradicting_units([*layout.preamble_cells, *lines], columns, expected.units)
     # No row comes before the first line of units, or has the numbers that the mapping expects in the header.
-    start = next((at for at, line in enumerate(lines, start=1) if _has_units_of_rows(line, layout.first_rows)), 0)
-    for line in lines[start:]:
-        for name, cell, label in zip(columns, line, chain(source.expected_header, repeat("")), strict=False):
-            if name in expected.names and _NUMERIC_CELL_REGEX.fullmatch(cell) and cell not in f"{name} {label}".split():
-                yield f"a line above the first time has numbers, but is skipped as a header. It starts with {line[0]!r}"
-    names = [cells[header.main] for cells in header.columns]
-    needed = header.select_needed_lines(range(len(names)), header.main)
-    keys = [[cells[at] for at in needed] for cells in header.columns]
-    for name, key, label, earlier in zip(names, keys, layout.labels, source.expected_header, strict=False):
-        # Only the position tells such columns apart, and other numbers can mean other heights or devices.
-        if keys.count(key) > 1 and earlier != name and re.findall(r"\d+", label) != re.findall(r"\d+", earlier):
-            yield f"the column {label!r} is read as {earlier!r}"
+    start = next((at for at, line in enumerate(lines, start=1) if _has_units_of_rows(line, rows)), 0)
+    for offset, line in enumerate(lines[start:], start=start + 1):
+        if any(
+            name in expected.names
+            and _NUMERIC_CELL_REGEX.fullmatch(cell)
+            and cell not in f"{name} {label}".split()
+            and not (label and _is_same_but_for_numbers(label, own_label))
+            for name, cell, own_label, label in zip(
+                columns, line, header.labels, chain(source.expected_header, repeat("")), strict=False
+            )
+        ):
+            yield offset
+
+
+def _is_same_but_for_numbers(label: str, other_label: str) -> bool:
+    return re.sub(r"[0-9][0-9.,]*", "0", label) == re.sub(r"[0-9][0-9.,]*", "0", other_label)
 
 
 def _has_units_of_rows(line: Sequence[str], rows: Sequence[Sequence[str]]) -> bool:
@@ -257,11 +281,19 @@ def _has_many_control_characters(text: str) -> bool:
 
 
 def parse_filled_records(lines: Sequence[str], delimiter: str, **options: Any) -> list[tuple[str, ...]]:
-    """Return the cells of each line that is not blank, without a final separator that only the rows have."""
+    """Return the cells of each line that is not blank, without a final separator that only the rows or the header have."""
     records = [cells for cells in _parse_records(lines, delimiter, **options).values() if any(map(str.strip, cells))]
     width = max(map(len, records[len(records) // 2 :]), default=0)
+    later_rows = records[len(records) // 2 :]
+    records = [record[:-1] if has_surplus_separator(record, later_rows[-3:]) else record for record in records]
     shortened = [drop_final_separator(record, width - 1) for record in records]
     return shortened if width - 1 in map(len, records) and width not in map(len, shortened) else records
+
+
+def has_surplus_separator(header: Sequence[str], rows: Sequence[Sequence[str]]) -> bool:
+    """Return whether a line ends with a separator, and most rows have one cell less."""
+    ends_with_separator = len(header) > 2 and not header[-1].strip()
+    return ends_with_separator and 2 * sum(len(row) == len(header) - 1 for row in rows) > len(rows)
 
 
 def drop_final_separator(row: Sequence[str], column_count: int) -> tuple[str, ...]:

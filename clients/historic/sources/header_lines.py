@@ -16,7 +16,6 @@ from itertools import combinations, starmap, zip_longest
 from typing import Final
 
 from triplewire.clients.historic.units import measure_unit_fraction
-from triplewire.clients.protocol.broker_warnings import WarningLog
 
 TIME_NAME_REGEX: Final = re.compile(r"\W*(?:time|date|zeit|datum)(?! ?(?:zone|step|range))", re.IGNORECASE)
 MAX_LINES_BELOW_NAMES: Final = 6
@@ -24,7 +23,6 @@ _MAX_NAME_LINES: Final = 4
 # Matches `51 kWh`, `Total 51.5`, `14/05` and `May 2026`, but no name such as `Inverter 2`, `PM2.5` or `1/min`.
 _NUMBER_OR_DATE_REGEX: Final = re.compile(r"^\W*\d+(?![\w/])|(?<![\w.])\d+[-.,:/]\d|\b(?:19|20)\d\d\b")
 _PUNCTUATION_REGEX: Final = re.compile(r"[\s()\[\]\ufeff]+")
-HEADER_WARNINGS: Final = WarningLog()
 
 
 class Header:
@@ -76,8 +74,6 @@ class Header:
             has_rival = len(fitting[at]) > 1 and not (is_in_order and re.search(r"\d", name))
             if name not in fitting[at] or has_rival or (name.endswith(")") and not self.unit_lines):
                 return {}
-        for at, name in result.items():
-            HEADER_WARNINGS.report(f"the column {self.labels[at]!r} is read as {name!r}")
         return result
 
     def _build_regex(self, index: int, needed: Collection[int], *, is_name: bool) -> re.Pattern[str]:

@@ -25,8 +25,6 @@ from .csv_layout import CsvLayout, ExpectedColumns, create_csv_reader
 from .unpacked import build_file_name_cell, decode_content, open_source_file
 from .utc_offsets import find_offset_in_label, find_offsets_above_table
 
-WRONG_ZONE_TAG: Final = "wrong zone: "
-"""The start of a note about a contradiction, by which the commands make it a warning."""
 _BLOCK_CHARS: Final = 1 << 20
 _TAIL_CHARS: Final = 16 << 10
 _TIME_WITH_OFFSET_REGEX: Final = re.compile(r":[0-9.,]+ ?(?:[AP]M ?)?(?:Z|UTC|GMT|[+-][0-9])", re.IGNORECASE)
@@ -38,7 +36,7 @@ class OffsetCheck:
     def __init__(self, expected: ExpectedColumns, origins: FileOrigins) -> None:
         self._origins = origins
         self._expected = expected
-        self._files_by_contradiction: dict[tuple[str, str], dict[str, None]] = {}
+        self._files_by_contradiction: dict[tuple[str, str], dict[str, datetime | None]] = {}
 
     def add_file(self, file: Path, layout: CsvLayout) -> None:
         """Compare the offsets in the preamble of a file with the zone that the mapping gives its times."""
@@ -61,18 +59,26 @@ class OffsetCheck:
                     later_days = _list_days_between(first_times, last_times)
                 if not _has_offset(zone, offset, first_times + later_days):
                     files = self._files_by_contradiction.setdefault((offset, zone), {})
-                    files[self._origins.find_short_name(file)] = None
+                    wall_times = first_times + later_days
+                    example = next((each for each in wall_times if not _has_offset(zone, offset, [each])), None)
+                    files[self._origins.find_short_name(file)] = example
 
     def describe_contradictions(self) -> list[str]:
-        """Return a note for each pair of a stated offset and a zone, with the first of its files."""
-        notes = []
+        """Return a doubt for each pair of a stated offset and a zone, with the first of its files."""
+        doubts = []
         for (offset, zone), files in sorted(self._files_by_contradiction.items()):
             subject = f"{min(files)} states" if len(files) == 1 else f"{min(files)} and {len(files) - 1} more state"
-            notes.append(
-                f"{WRONG_ZONE_TAG}{subject} the offset {offset}, but the mapping's `zone` is {zone}, which would "
-                "shift the times"
+            readings = ""
+            if (time := files[min(files)]) is not None:
+                stated, mapped = (time.replace(tzinfo=parse_zone(name)).astimezone(UTC) for name in (offset, zone))
+                readings = (
+                    f": {time:%Y-%m-%d %H:%M} is {stated:%H:%M} UTC by the file, and {mapped:%H:%M} by the mapping"
+                )
+            doubts.append(
+                f"{subject} the offset {offset}, but the mapping's `zone` is {zone}{readings}. If the file is right, "
+                f'write zone = "{offset}"'
             )
-        return notes
+        return doubts
 
 
 def _find_stated_offsets(layout: CsvLayout, time_indexes: list[int]) -> tuple[str, dict[str, str]]:
@@ -95,7 +101,7 @@ def _find_applied_zone(time_format: TimeFormat, cells: dict[str, str]) -> str:
     if time_format.formats and all(format_.startswith("epoch_") for format_ in time_format.formats):
         return ""
     if time_format.zone_field is None:
-        return time_format.zone
+        return "" if time_format.needs_offset else time_format.zone
     return dict(time_format.zone_names).get(cells.get(time_format.zone_field.name, ""), "")
 
 
@@ -133,20 +139,23 @@ def _read_wall_times(
     wall_times = []
     for cells in rows:
         row = dict(zip(layout.columns, map(str.strip, cells), strict=False))
-        if row.get(column, "") == place and (wall_time := _read_wall_time(row, time, time_format)):
+        if (
+            row.get(column, "") == place
+            and (wall_time := read_row_time(row, time, time_format))
+            and not wall_time.tzinfo
+        ):
             wall_times.append(wall_time)
     return wall_times
 
 
-def _read_wall_time(row: Mapping[str, str], time: SourceFieldReference, time_format: TimeFormat) -> datetime | None:
-    """Return the time of a row, or None if it is invalid, has its own offset, or only Spark can parse it."""
+def read_row_time(row: Mapping[str, str], time: SourceFieldReference, time_format: TimeFormat) -> datetime | None:
+    """Return the time of a row, or None if it is invalid or only Spark can parse it."""
     parts = time.concatenated_parts or (time,)
     text = "".join(part if isinstance(part, str) else row.get(part.name, "") for part in parts)
     try:
-        clock = read_clock(text, time_format)
+        return read_clock(text, time_format)
     except SparkRequired:
         return None
-    return clock if clock is not None and clock.tzinfo is None else None
 
 
 def _has_offset(zone: str, offset: str, wall_times: list[datetime]) -> bool:

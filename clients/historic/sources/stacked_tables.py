@@ -29,6 +29,7 @@ from typing import IO, Any, Final
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import TITLE_FIELD, MappingSource
+from triplewire.clients.historic.units import is_unit_line
 
 from .csv_layout import (
     MAX_PREAMBLE_LINES,
@@ -193,7 +194,8 @@ class StackedTables:
                 has_rows = False
             elif table.columns and self._is_row(line.cells, table.columns):
                 for other in pending:
-                    kind = _LineKind.ROW if has_rows or not other.cells else _LineKind.UNITS
+                    is_row = has_rows or not other.cells or self._has_reading(other.cells, table.columns)
+                    kind = _LineKind.ROW if is_row else _LineKind.UNITS
                     if _is_blank(other):
                         kind = _LineKind.HEADING
                     elif not self._has_repeated_header and _is_title_without_header(other.cells):
@@ -228,6 +230,11 @@ class StackedTables:
             and sum(map(bool, cells)) > 1
             and any(map(_NUMBER_REGEX.fullmatch, cells))
         )
+
+    def _has_reading(self, cells: Sequence[str], columns: Sequence[str]) -> bool:
+        """Return whether a line has a number in a mapped column, as a row with a damaged time does."""
+        mapped_cells = (cell for name, cell in zip(columns, cells, strict=False) if name in self._names)
+        return any(map(_NUMBER_REGEX.fullmatch, mapped_cells)) and not is_unit_line(cells)
 
     def _read_lines(self) -> Iterator[_Line]:
         source = self._source

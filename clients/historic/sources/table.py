@@ -64,6 +64,7 @@ class SourceTable:
         estimated_bytes: Approximate uncompressed size of the source.
         read_sample: Function that reads a fraction of the rows cheaply, or returns None if it cannot.
         report_notes: Remarks for the report.
+        doubts: The contradictions between the starts of the files and the mapping.
         is_in_repeated_dst_hour: Whether a row's time is in the second occurrence of a repeated hour (see
             `execution/repeated_hours.py`).
         has_row_order: Whether the rows come from files, and so have the same order in every read.
@@ -77,6 +78,7 @@ class SourceTable:
     report_notes: tuple[str, ...] = ()
     is_in_repeated_dst_hour: Column | None = None
     has_row_order: bool = True
+    doubts: tuple[str, ...] = ()
     _resolved_fields: dict[SourceFieldReference, tuple[Column, T.DataType]] = field(default_factory=dict)
 
     def build_row_filter(self) -> Column:

@@ -21,18 +21,19 @@ _COMPATIBLE_SYMBOLS: Final = ({"%", "%RH"}, {"mbar", "hPa"}, {"°", "°C"}, {"°
 
 
 def describe_contradicting_units(
-    lines: Iterable[Sequence[str]], columns: Sequence[str], units: Iterable[tuple[str, str]]
+    lines: Iterable[Sequence[str]], columns: Sequence[str], units: Iterable[tuple[str, str]], first_row: Sequence[str]
 ) -> Iterator[str]:
-    """Yield a warning for each column to which the header's `lines` give another known unit than `units` does."""
+    """Yield a doubt for each column to which the header's `lines` give another known unit than `units` does."""
     unit_lines = [line for line in lines if line and len(line) >= len(columns) and _states_units(line)]
     cells_by_name = dict(zip(columns, zip(*unit_lines, strict=False), strict=False))
     for name, unit in sorted(units):
         symbols = {normalize_unit_symbol(cell.strip()) for cell in cells_by_name.get(name, ()) if cell != name}
         stated = {UNIT_IRI_BY_SYMBOL[symbol] for symbol in symbols if symbol in UNIT_IRI_BY_SYMBOL}
         if stated and not any(_is_compatible(each, unit) for each in stated):
+            value = dict(zip(columns, first_row, strict=False)).get(name, "").strip() or "1"
             yield (
-                f"a header gives the column {name!r} in {format_units(stated)}, but the mapping's `unit` is "
-                f"{format_units([unit])}, and the numbers are not converted"
+                f"the column {name!r} has {value:.30} {format_units(stated)} by the file's header, and {value:.30} "
+                f"{format_units([unit])} by the mapping. Correct `unit`, or write the `factor` that converts to it"
             )
 
 

@@ -93,7 +93,7 @@ def test_any_value_in_short_mapping_gives_plan_or_mapping_error(monkeypatch, pat
     set_at_path(document, path, value)
     if more and path[:-1]:
         set_at_path(document, (*path[:-1], more) if isinstance(path[-1], str) else path, value)
-    monkeypatch.setattr("triplewire.clients.historic.short_mapping.mapping_file._load_toml", lambda _: document)
+    monkeypatch.setattr("triplewire.clients.historic.short_mapping.mapping_file.parse_toml", lambda _: document)
     result = read_plan_or_error(EXAMPLE)
     assert isinstance(result, MappingPlan) or str(EXAMPLE) in result
 

@@ -105,7 +105,7 @@ def test_descriptions_neither_replace_a_reading_nor_each_other(engine, tmp_path)
 def write_versions(folder, mapping_name, mapping):
     (folder / "in").mkdir()
     for name, value in (("2 validated.csv", 11.5), ("1 provisional.csv", 115)):
-        (folder / "in" / name).write_text(f"at,t\n2024-01-01,1\n2024-01-02,{value}\n")
+        (folder / "in" / name).write_text(f"at,t\n2024-01-01T00:00Z,1\n2024-01-02T00:00Z,{value}\n")
     (folder / mapping_name).write_text(mapping)
     return read_mapping(folder / mapping_name)
 

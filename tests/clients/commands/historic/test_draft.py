@@ -198,18 +198,6 @@ def test_invalid_option_writes_no_mapping(options, code):
     assert not Path("m.toml").exists()
 
 
-@pytest.mark.parametrize(("options", "count"), [([], 1), (["--zone", "UTC"], 0)])
-def test_each_command_warns_while_the_zone_is_a_guess(options, count, capsys):
-    for arguments in (
-        ["draft", "lab.csv", *options],
-        ["draft", "lab.csv", "--out", "m.toml", *options],
-        ["--mapping", "m.toml", "--dry-run"],
-        ["--mapping", "m.toml", "--no-spark", "--out", "parts"],
-    ):
-        assert cli.run(["import", *arguments]) == 0
-        assert capsys.readouterr().err.count("WARNING") == count
-
-
 @pytest.mark.parametrize("out", [[], ["--out", "m.toml"]])
 def test_draft_that_rejects_too_many_rows_says_so(out, capsys):
     Path("lab.csv").write_text("time,t\n" + "".join(f"2024-02-{day}T00:00Z,1.5\n" for day in range(20, 32)))

@@ -44,7 +44,9 @@ def build_config(**history_and_unit_by_input):
     ],
 )
 def test_backfill_is_compared_with_the_inputs(tmp_path, live_unit, tables, warning_count, note_count):
-    (tmp_path / "a.csv").write_text("time,kind,value,unit\n2026-01-01,energy,1,Wh\n2026-01-01,power,1,W\n")
+    (tmp_path / "a.csv").write_text(
+        "time,kind,value,unit\n2026-01-01T00:00Z,energy,1,Wh\n2026-01-01T00:00Z,power,1,W\n"
+    )
     (tmp_path / "a.toml").write_text(
         f'base = "http://example.org/"\nsource.path = "a.csv"\ntime.column = "time"\n{tables}'
     )

@@ -67,6 +67,7 @@ def test_json_report_has_every_field():
     assert document == FULL_REPORT.to_dict() | {
         "sensors": list(document["sensors"]),
         "notes": [],
+        "doubts": [],
         "unused_columns": [],
         "jumps": [],
         "properties": [],

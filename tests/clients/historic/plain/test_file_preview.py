@@ -33,7 +33,7 @@ MESSY_SETTINGS = {
 }
 
 
-def write_mapping(folder, name="data.csv", sensor='"s"', source="", time=""):
+def write_mapping(folder, name="data.csv", sensor='"s"', source="", time='zone = "UTC"'):
     return form(
         folder,
         f'base = "http://e/"\nsensor = {sensor}\n[source]\npath = "{name}"\n{source}\n[time]\ncolumn = "t"\n{time}\n'
@@ -105,6 +105,7 @@ def test_json_decimal_keeps_its_digits_and_file_without_rows_gets_a_note(tmp_pat
     mapping = form(
         tmp_path,
         'base = "http://e/"\nsensor = "s"\n[source]\npath = "in"\niterator = "$.r[*]"\n[time]\ncolumn = "$[0]"\n'
+        'zone = "UTC"\n'
         '[[observation]]\nproperty = "p"\nvalue = "$[1]"\ndatatype = "decimal"\n',
     )
     preview = preview_files(mapping)

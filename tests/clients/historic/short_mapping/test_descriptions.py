@@ -15,6 +15,7 @@ sensor = { column = "s" }
 path = "a.csv"
 [time]
 column = "t"
+zone = "UTC"
 [[observation]]
 property = "temperature"
 value = "v"

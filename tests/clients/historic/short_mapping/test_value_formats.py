@@ -22,16 +22,16 @@ def parse_table(parse, **values):
 @pytest.mark.parametrize(
     ("values", "expected"),
     [
-        ({}, TimeFormat((), "UTC")),
-        ({"formats": "iso"}, TimeFormat((), "UTC")),
+        ({}, TimeFormat(needs_offset=True)),
+        ({"formats": "iso", "zone": "UTC"}, TimeFormat((), "UTC")),
         (
             {"formats": "dd.MM.yyyy HH:mm", "zone": "Europe/Berlin"},
             TimeFormat(("dd.MM.yyyy HH:mm",), "Europe/Berlin"),
         ),
-        ({"formats": ["epoch_s", "yyyy-MM-dd'T'HH"]}, TimeFormat(("epoch_s", "yyyy-MM-dd'T'HH"), "UTC")),
+        ({"formats": ["epoch_s", "yyyy-MM-dd'T'HH"]}, TimeFormat(("epoch_s", "yyyy-MM-dd'T'HH"), needs_offset=True)),
     ],
 )
-def test_time_format_defaults_to_iso_8601_in_utc(values, expected):
+def test_time_format_defaults_to_iso_8601_with_an_offset(values, expected):
     assert parse_table(parse_time_format, **values) == expected
 
 

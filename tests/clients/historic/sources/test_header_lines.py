@@ -116,7 +116,7 @@ def test_columns_that_have_not_moved_are_accepted(tmp_path, first, second, setti
     (tmp_path / "m.toml").write_text(f"""
         base = "http://e/"
         sensor = "s"
-        time = {{ column = "time" }}
+        time = {{ column = "time", zone = "UTC" }}
         observation = [{{ property = "t", value = "t (2)" }}]
         [source]
         path = "in"
@@ -144,7 +144,7 @@ def test_earlier_mapping_keeps_its_iris_and_is_checked_against_its_own_file(tmp_
             base = "http://e/"
             sensor = "s"
             source = {{ path = "may.csv" }}
-            time = {{ column = "time" }}
+            time = {{ column = "time", zone = "UTC" }}
             observation = [{{ property = "Battery%20%282%29", value = "{column}" }}]""")
         out = str(tmp_path_factory.mktemp("out"))
         arguments = read_mapping(tmp_path / "m.toml"), {"may.csv": str(tmp_path / name)}, out

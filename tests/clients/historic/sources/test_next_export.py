@@ -17,16 +17,9 @@ from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.run import run_mapping_without_spark
 from triplewire.clients.historic.plan import override_source_paths
 from triplewire.clients.historic.short_mapping.drafting import draft_mapping
-from triplewire.clients.historic.sources.header_lines import HEADER_WARNINGS
 
 UNITS = {"Level": "m", "Flow": "m3/s", "Power": "kW"}
 MONTHS = {5: "May", 6: "June"}
-
-
-@pytest.fixture(autouse=True)
-def forget_warnings():
-    """A process logs each warning once, so an earlier test could hide one."""
-    HEADER_WARNINGS._log_once.cache_clear()
 
 
 @dataclass
@@ -70,10 +63,14 @@ class Report:
         return path
 
 
+def preview_export(mapping_file, path):
+    mapping = read_mapping(mapping_file)
+    return preview_files(override_source_paths(mapping, {mapping.sources[0].name: str(path)}))
+
+
 def read_properties(mapping_file, path):
     """Return the property and the unit of each value."""
-    mapping = read_mapping(mapping_file)
-    preview = preview_files(override_source_paths(mapping, {mapping.sources[0].name: str(path)}))
+    preview = preview_export(mapping_file, path)
     return {(value, unquote(name), unit) for _, name, _, value, unit in list_readings(preview)}
 
 
@@ -203,14 +200,14 @@ def test_outdated_name_does_not_take_a_column_that_the_mapping_reads_by_its_own_
         read_properties(mapping, write_export(tmp_path / "june.csv", "time,Power,Flow|Status,new,new"))
 
 
-def test_mapping_that_took_a_status_for_the_names_reads_the_next_export_with_a_warning(tmp_path, caplog):
+def test_mapping_that_took_a_status_for_the_names_reads_the_next_export_with_a_doubt(tmp_path):
     mapping = write_mapping(tmp_path, ["Checked Level (m)", "Checked Flow (m3/s)"], time="Status")
     may = write_export(tmp_path / "may.csv", "Status,Checked,Checked|time,Level,Flow|,m,m3/s")
     june = write_export(tmp_path / "june.csv", "Status,Raw,Raw|time,Level,Flow|,m,m3/s")
     assert read_properties(mapping, may) == {(1.5, "p0", ""), (2.5, "p1", "")}
-    assert not caplog.records
+    assert not preview_export(mapping, may).doubts
     assert read_properties(mapping, june) == {(1.5, "p0", ""), (2.5, "p1", "")}
-    assert any("Raw Level m" in text and "Checked Level (m)" in text for text in caplog.messages)
+    assert any("Raw Level m" in text and "Checked Level (m)" in text for text in preview_export(mapping, june).doubts)
     with pytest.raises(SourceError):
         read_properties(mapping, write_export(june, "Status,Raw,Raw|time,Depth,Flow|,m,m3/s"))
 
@@ -231,9 +228,15 @@ def test_status_that_tells_columns_apart_by_chance_is_no_part_of_a_name(tmp_path
 
 @pytest.mark.parametrize(
     ("lines", "rejected_count"),
-    [("Unit,kWh,kWh|Total,51.5,52.5", 0), ("Total,51.5,52.5", 0), (",51.5,52.5", 1), ("n/a,1,2", 1)],
+    [
+        ("Total,51.5,52.5|Unit,kWh,kWh", 0),
+        ("Unit,kWh,kWh|Total,51.5,52.5", 1),
+        ("Total,51.5,52.5", 1),
+        (",51.5,52.5", 1),
+        ("n/a,1,2", 1),
+    ],
 )
-def test_totals_directly_above_the_rows_are_no_row_if_they_have_a_caption(tmp_path, lines, rejected_count):
+def test_totals_directly_above_the_rows_are_a_rejected_row(tmp_path, lines, rejected_count):
     write_export(tmp_path / "may.csv", f"time,A,B|{lines}")
     preview = preview_files(read_mapping(write_mapping(tmp_path, ["A", "B"])))
     assert (len(preview.readings), len(preview.rejections)) == (4, rejected_count)
@@ -245,10 +248,10 @@ def test_totals_directly_above_the_rows_are_no_row_if_they_have_a_caption(tmp_pa
      ("time,T,T|--,1,2", ["T (1)", "T (2)"], "--"), ("time,A,B|ERR,1,1|ERR,1,-", ["A", "B"], "ERR"),
      ("time,A,B|,°C,%|NOTSET,20.5,41|time,A,B|,°C,%", ["A", "B"], "NOTSET")],
 )  # fmt: skip
-def test_first_row_that_is_taken_for_a_header_is_reported(tmp_path, caplog, header, values, caption):
+def test_first_row_with_a_damaged_time_is_rejected(tmp_path, header, values, caption):
     mapping = write_mapping(tmp_path, values, expected_header=header.partition("|")[0].split(","))
     assert len(read_properties(mapping, write_export(tmp_path / "may.csv", header))) == 2
-    assert any(repr(caption) in message for message in caplog.messages)
+    assert any(repr(caption) in message for message in preview_export(mapping, tmp_path / "may.csv").rejections)
 
 
 @pytest.mark.parametrize(
@@ -257,24 +260,22 @@ def test_first_row_that_is_taken_for_a_header_is_reported(tmp_path, caplog, head
      ("time,Sun,Wind|Status,ok,ok|Unit,{},kW", "W", "kW"), ("time,T,T|,{},degC|,Avg,Max", "degC", "degF"),
      ("time,Level,Current|Unit,{},A", "cm", "m"), ("time,Level,Tide|UTC,{},m", "cm", "m")],
 )  # fmt: skip
-def test_changed_unit_in_a_line_of_units_is_reported_unless_the_mapping_converts(tmp_path, caplog, header, old, new):
+def test_changed_unit_in_a_line_of_units_is_reported_unless_the_mapping_converts(tmp_path, header, old, new):
     mapping = tmp_path / "m.toml"
     draft = draft_mapping(write_export(tmp_path / "may.csv", header.format(old))).text
     june = write_export(tmp_path / "june.csv", header.format(new))
     mapping.write_text(draft.replace("\nunit =", "\nfactor = 0.5\nunit =", 1))
-    read_properties(mapping, june)
+    assert not preview_export(mapping, june).doubts
     mapping.write_text(draft)
-    read_properties(mapping, tmp_path / "may.csv")
-    assert not caplog.records
-    read_properties(mapping, june)
-    assert len(caplog.records) == 1
+    assert not preview_export(mapping, tmp_path / "may.csv").doubts
+    assert len(preview_export(mapping, june).doubts) == 1
 
 
-def test_changed_unit_is_reported_if_the_line_of_units_lacks_its_last_cell(tmp_path, caplog):
+def test_changed_unit_is_reported_if_the_line_of_units_lacks_its_last_cell(tmp_path):
     mapping = tmp_path / "m.toml"
     mapping.write_text(draft_mapping(write_export(tmp_path / "may.csv", "time,Level,Count|,cm,")).text)
-    read_properties(mapping, write_export(tmp_path / "june.csv", "time,Level,Count|,m"))
-    assert ["'Level' in m," in message for message in caplog.messages] == [True]
+    (doubt,) = preview_export(mapping, write_export(tmp_path / "june.csv", "time,Level,Count|,m")).doubts
+    assert "1.5 m " in doubt and "1.5 cm " in doubt
 
 
 @pytest.mark.parametrize(
@@ -285,22 +286,22 @@ def test_changed_unit_is_reported_if_the_line_of_units_lacks_its_last_cell(tmp_p
      ("time,Temp,RH|,°C,%", "%", "http://example.org/percent"), ("time,Temp,Salinity|UTC,degC,1", "1", "1"),
      ("time,Temp,RH|Serial,4711,4712|Unit,°C,%", "%", "%"), ("time,T,T|Unit,°C,°C|Depth,10,30", "°C", "°C")],
 )  # fmt: skip
-def test_correct_header_is_not_reported(tmp_path, caplog, header, drafted_unit, mapped_unit):
+def test_correct_header_is_not_reported(tmp_path, header, drafted_unit, mapped_unit):
     mapping, may = tmp_path / "m.toml", write_export(tmp_path / "may.csv", header)
     draft = draft_mapping(may).text
     assert f'unit = "{drafted_unit}"' in draft
     mapping.write_text(draft.replace(f'unit = "{drafted_unit}"', f'unit = "{mapped_unit}"'), "utf-8")
     assert len(read_properties(mapping, may)) == 2
-    assert caplog.messages == []
+    preview = preview_export(mapping, may)
+    assert (preview.doubts, preview.rejections) == ([], [])
 
 
-def test_other_numbers_above_columns_that_nothing_else_tells_apart_are_reported(tmp_path, caplog):
+def test_other_numbers_above_columns_that_nothing_else_tells_apart_are_reported(tmp_path):
     mapping = tmp_path / "m.toml"
     mapping.write_text(draft_mapping(write_export(tmp_path / "may.csv", ",Room 1.01,Room 1.02|time,T,T")).text)
-    read_properties(mapping, write_export(tmp_path / "june.csv", ",Room 1.01,Room 1.02|time,T,T|Status,new,new"))
-    assert not caplog.records
-    read_properties(mapping, write_export(tmp_path / "june.csv", ",Room 1.01,Room 2.07|time,T,T"))
-    (message,) = caplog.messages
+    june = write_export(tmp_path / "june.csv", ",Room 1.01,Room 1.02|time,T,T|Status,new,new")
+    assert not preview_export(mapping, june).doubts
+    (message,) = preview_export(mapping, write_export(june, ",Room 1.01,Room 2.07|time,T,T")).doubts
     assert "Room 2.07" in message and "Room 1.02" in message
 
 

@@ -6,7 +6,6 @@ import pytest
 
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.plain.run import run_mapping_without_spark
-from triplewire.clients.historic.sources.offset_check import WRONG_ZONE_TAG
 
 MAPPING = """
 base = "http://example.org/"
@@ -36,10 +35,6 @@ def write_mapping(folder, time, texts_by_name):
     return read_mapping(folder / "m.toml")
 
 
-def select_contradictions(report):
-    return [note for note in report.notes if note.startswith(WRONG_ZONE_TAG)]
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("time", "text", "contradicts"),
@@ -48,7 +43,7 @@ def select_contradictions(report):
         ('zone = "UTC"', state(0), False),
         ('zone = "+01:00"', state(3600), False),
         ('zone = "+01:00"', state(0), True),
-        ('formats = ["iso"]', state(3600), True),
+        ('formats = ["iso"], zone = "UTC"', state(3600), True),
         ('zone = "Europe/Rome"', state(3600), False),
         ('zone = "Europe/Rome"', state(7200), True),
         ('zone = "Europe/Rome"', state(3600, "time,t\n2024-07-10T02:00,1\n"), True),
@@ -76,14 +71,14 @@ def select_contradictions(report):
 )
 def test_stated_offset_is_compared_with_the_zone(tmp_path, time, text, contradicts):
     report = run_mapping_without_spark(write_mapping(tmp_path, time, {"a": text}), {}, str(tmp_path / "out"))
-    assert len(select_contradictions(report)) == contradicts
+    assert len(report.doubts) == contradicts
 
 
 @pytest.mark.slow
 def test_last_rows_of_a_file_in_utf16_are_checked(tmp_path):
     mapping = write_mapping(tmp_path, 'zone = "Europe/Rome"', {})
     (tmp_path / "data" / "a.csv").write_text(state(3600, list_hours("2024-01-01", 200)), encoding="utf-16")
-    assert select_contradictions(run_mapping_without_spark(mapping, {}, str(tmp_path / "out")))
+    assert run_mapping_without_spark(mapping, {}, str(tmp_path / "out")).doubts
 
 
 @pytest.mark.parametrize("engine", ["plain", pytest.param("spark", marks=pytest.mark.slow)])
@@ -97,5 +92,5 @@ def test_each_of_several_files_is_checked(tmp_path, request, engine):
     else:
         report = run_mapping_without_spark(*arguments)
 
-    first, second = select_contradictions(report)
+    first, second = report.doubts
     assert ("b.csv" in first, "+01:00" in first, "d.csv" in second, "-02:00" in second) == (True,) * 4

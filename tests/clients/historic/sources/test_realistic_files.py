@@ -22,6 +22,8 @@ def short_mapping_text(time, *values, sensor='"s"', source=""):
         for number, value in enumerate(values)
     )
     time_section = time if "=" in time else f'column = "{time}"\n'
+    if "zone" not in time_section:
+        time_section += 'zone = "UTC"\n'
     return (
         f'base = "http://e/"\nsensor = {sensor}\n[source]\npath = "data.csv"\n{source}[time]\n'
         f"{time_section}{observations}"

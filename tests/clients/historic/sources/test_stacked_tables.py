@@ -28,6 +28,7 @@ def preview_mapping(folder, content, source='path = "data.csv"'):
     (folder / "data.csv").write_bytes(content)
     text = (
         f'base = "http://e/"\nsensor = {{ column = "$title" }}\n[source]\n{source}\n[time]\ncolumn = "time"\n'
+        'zone = "UTC"\n'
         '[[observation]]\nproperty = "p"\nvalue = "v"\n'
     )
     return preview_files(form(folder, text))
