@@ -155,6 +155,12 @@ class PublishCall(NamedTuple):
     publisher: str
 
 
+class InitialResultsCall(NamedTuple):
+    """A worker's request for the present results of a stream's query. The result is a `StreamEntry`."""
+
+    stream_name: str
+
+
 class AuthorizeCall(NamedTuple):
     """A worker's request to validate a token. The result is an `Access` with the token's permissions."""
 
@@ -183,7 +189,7 @@ class WorkerCallRequest(NamedTuple):
     call: WorkerCall
 
 
-WorkerCall: TypeAlias = PublishCall | AuthorizeCall | ChargeRequestCall | AcquireQuotaCall
+WorkerCall: TypeAlias = PublishCall | InitialResultsCall | AuthorizeCall | ChargeRequestCall | AcquireQuotaCall
 
 
 class WorkerCallResponse(NamedTuple):

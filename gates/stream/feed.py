@@ -23,7 +23,7 @@ from triplewire.broker.rights import GraphSet
 from triplewire.broker.wire.items import Item
 from triplewire.gates.stream.replay.buffer import ReplayBuffer
 
-from .entry import StreamEntryBatch
+from .entry import StreamEntry, StreamEntryBatch
 
 _log = logging.getLogger("triplewire.gates.stream")
 T = TypeVar("T")
@@ -99,6 +99,13 @@ class Feed(Protocol):
                 is closed.
         """
 
+    async def read_initial_results(self) -> StreamEntry:
+        """Return an event with the present results of the stream's query, and the number of the last event in them.
+
+        Raises:
+            BrokerError: The stream has no query, or the query has no results yet.
+        """
+
 
 class FeedWrapper:
     """Base class for views of an event stream, which delegates every member of `Feed` to the wrapped stream."""
@@ -157,6 +164,10 @@ class FeedWrapper:
     async def publish(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
         """Publish events to the wrapped feed."""
         return await self._wrapped_feed.publish(events, publisher)
+
+    async def read_initial_results(self) -> StreamEntry:
+        """Return the event with the present results of the wrapped feed's query."""
+        return await self._wrapped_feed.read_initial_results()
 
 
 class ReadOnlyDerivedFeed(FeedWrapper):

@@ -304,6 +304,8 @@ class StreamHub:
                 # The store counts as a permanent consumer.
                 managed.relay_replicated_feed.adjust_consumer_count(1)
         managed.event_source = create_source(target)
+        if isinstance(managed.event_source, SparqlSubscriptionSource):
+            stream.initial_results_reader = managed.event_source.read_initial_results
         if managed.event_source is not None:
             managed.event_source_task = self._supervisor.start(
                 f"the source of the stream {name}", managed.event_source.run

@@ -20,6 +20,7 @@ from triplewire.broker.wire.positions import POSITION_PREFIX
 from triplewire.gates.bearer import parse_bearer_token
 from triplewire.gates.http.parameters import CACHE_BUSTER_PARAMETER, UrlParameters
 from triplewire.gates.http.request import ClientDisconnected
+from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.formats import LDJSON_FORMAT, SSE_FORMAT, ZTREAMY_WIRE_FORMAT, StreamFormat
 
 READ_METHODS = ("GET", "HEAD", "OPTIONS")
@@ -36,6 +37,7 @@ ALLOWED_METHODS_BY_ENDPOINT = {
 _ACCESS_TOKEN_PARAMETER = "access_token"  # noqa: S105 - a parameter name
 _NON_FILTER_QUERY_PARAMETERS = (
     *("last-seen", "overlap", "away", "past-events-limit", "non-blocking", "gap-event", "positions", "newest-seen"),
+    "initial-results",
     _ACCESS_TOKEN_PARAMETER,
     *("region", "avoid"),  # for a tracker, which a consumer addresses like any other server
 )
@@ -66,6 +68,7 @@ class ReplayParameters(NamedTuple):
     replay_before_last_seen_s: float | None = None
     last_seen_max_age_s: float | None = None
     newest_seen: str = ""  # the position after the last event, if `last-seen` is an earlier one
+    initial_results: StreamEntry | None = None  # an event that takes the place of all events up to its number
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +128,8 @@ class StreamRequest:
         for name, value in self.filter_parameters():
             if not value:
                 raise MalformedRequest(f"the filter {name} is empty; leave it out to receive all events")
+            if self.wants_initial_results:
+                raise MalformedRequest(f"initial-results needs all later events, so it excludes the filter {name}")
 
     def filter_parameters(self) -> tuple[tuple[str, str], ...]:
         """Return the query parameters that may be event filters: all that have no other purpose, such as replay."""
@@ -165,6 +170,11 @@ class StreamRequest:
     def is_non_blocking_poll(self) -> bool:
         """Whether a long poll must return immediately, even without events."""
         return self._has_flag("non-blocking")
+
+    @property
+    def wants_initial_results(self) -> bool:
+        """Whether the client asks to begin with the present results of the stream's query, unless it can resume."""
+        return self._has_flag("initial-results")
 
     @property
     def wants_gap_event(self) -> bool:

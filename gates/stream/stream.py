@@ -12,14 +12,14 @@ import asyncio
 import logging
 import math
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, fields, replace
 from datetime import UTC, datetime
 from pathlib import Path
 from uuid import uuid4
 
 from triplewire.broker.config import Config, StreamConfig
-from triplewire.broker.errors import Forbidden, Overloaded, ShuttingDown
+from triplewire.broker.errors import Forbidden, MalformedRequest, Overloaded, ShuttingDown
 from triplewire.broker.rights import NO_GRAPHS
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.wire.items import (
@@ -91,6 +91,7 @@ class Stream(FeedListenersMixin):
         self.closed = False
         # Heartbeats are suspended while the stream's other relays are unreachable.
         self.are_other_relays_reachable: Callable[[], bool] = lambda: True
+        self.initial_results_reader: Callable[[], Awaitable[StreamEntry]] | None = None  # the hub sets it for a query
         self._loop = loop
         self._evicted_events = EvictedEvents(loop.time())
         # A replicated stream can send a repeated event to the other relays only if the history has it.
@@ -143,6 +144,12 @@ class Stream(FeedListenersMixin):
             if self.history.exceeds_size_limits:
                 raise BacklogFull(f"{len(self.history)} events of {self.name} wait to be stored or copied")
         return self.accept_events(events, publisher)
+
+    async def read_initial_results(self) -> StreamEntry:
+        """Return an event with the present results of the stream's query. See `Feed`."""
+        if self.initial_results_reader is None:
+            raise MalformedRequest(f"initial-results needs a stream of the kind subscription, which {self.name} is not")
+        return await self.initial_results_reader()
 
     def accept_events(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
         """Add all of the events to the stream or none, and return the counts of accepted and dropped events.

@@ -23,7 +23,7 @@ from websockets.frames import CloseCode
 
 from triplewire.broker.config import StreamGateConfig
 from triplewire.broker.wire.items import encode_event
-from triplewire.gates.stream.entry import StreamEntryBatch
+from triplewire.gates.stream.entry import StreamEntry, StreamEntryBatch
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.filters.views import FilteredFeed
 from triplewire.gates.stream.formats import StreamFormat, add_position_events
@@ -112,6 +112,8 @@ class StreamFanout:
         if output is None:
             output = WireFormatBroadcaster(self, key)
             self._broadcasters += (output,)
+        if replay.initial_results is not None:
+            return output.add_consumer(transport, replay.initial_results.event_number, head, replay.initial_results)
         position = batch.first_event_number - 1 if len(batch) else max(self.last_sent_event_number, seen_number or 0)
         if self._filtered_feed is not None and (start := self._filtered_feed.start_replay(replay)) is not None:
             position = min(position, start)
@@ -209,11 +211,13 @@ class WireFormatBroadcaster:
     def __len__(self) -> int:
         return self._consumer_count
 
-    def add_consumer(self, transport: asyncio.Transport, position: int, head: bytes = b"") -> HttpConsumer:
+    def add_consumer(
+        self, transport: asyncio.Transport, position: int, head: bytes = b"", first_entry: StreamEntry | None = None
+    ) -> HttpConsumer:
         """Add a consumer, and send it the HTTP response head and the events whose number is greater than `position`.
 
         `head` is required for WebSocket, whose handshake differs for each client. Otherwise it defaults to
-        the shared head.
+        the shared head. `first_entry` is an event for this consumer alone, which precedes the others.
         """
         key = self.response_encoding
         head = head or build_streaming_response_head(
@@ -231,6 +235,8 @@ class WireFormatBroadcaster:
             self._fanout.counts.active_formats += 1
         self._consumer_count += 1
         self._catching_up_consumers[consumer] = None
+        if first_entry is not None:  # only now, so that the consumer learns if the transport pauses
+            transport.write(self._encode_for_replay(StreamEntryBatch(self._fanout.feed.name, (first_entry,))))
         self.send_missed_events(consumer)
         return consumer
 
@@ -427,13 +433,11 @@ class WireFormatBroadcaster:
         if not count:
             return EncodedReplayChunk(b"", position)
         batch = StreamEntryBatch(missed.stream_name, missed.entries[:count])
+        return EncodedReplayChunk(self._encode_for_replay(batch), batch.last_event_number, is_complete)
+
+    def _encode_for_replay(self, batch: StreamEntryBatch) -> bytes:
+        """Encode events for consumers that are not live yet, and so share no compressor."""
         body = self._encode_events(batch)
-        return EncodedReplayChunk(
-            self._apply_transfer_encoding(
-                compress_self_contained_blocks(body, self._compression_level)
-                if self.response_encoding.uses_deflate
-                else body
-            ),
-            batch.last_event_number,
-            is_complete,
-        )
+        if self.response_encoding.uses_deflate:
+            body = compress_self_contained_blocks(body, self._compression_level)
+        return self._apply_transfer_encoding(body)

@@ -41,6 +41,10 @@ def decide_resumption(feed: Feed, replay: ReplayParameters) -> Resumption:
     if last_seen is None:
         return Resumption(replay, has_gap=False)
     position = parse_position(last_seen)
+    if position is not None and feed.config.kind == "subscription" and parse_position(position.event_id):
+        # The consumer's last event had its own initial results. The ID of such an event is itself a position.
+        last_seen = position.event_id
+        position = parse_position(last_seen)
     if position is not None:
         if not position.epoch:
             return _resume_from_other_server(feed, replay, position)

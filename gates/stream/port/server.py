@@ -32,6 +32,7 @@ from triplewire.gates.http.request import ClientDisconnected
 from triplewire.gates.origins import OriginPolicy
 from triplewire.gates.quotas import Quotas
 from triplewire.gates.stream.accounts import LocalQuotaAccounts, QuotaAccounts, StreamQuotaReservation
+from triplewire.gates.stream.entry import StreamEntryBatch
 from triplewire.gates.stream.feed import Feed
 from triplewire.gates.stream.filters.filters import FILTER_PARAMETER_NAMES
 from triplewire.gates.stream.filters.views import FilteredFeed
@@ -383,6 +384,11 @@ class StreamServer:
         if stream.config.overlay and not stream.is_cut_off_from_relays:
             await wait_for_relayed_event(stream, requested)
         feed = self._feed_for_reading(request, access)
+        if request.wants_initial_results and _needs_initial_results(feed, requested):
+            results = await feed.read_initial_results()
+            if self._feed_for_reading(request, access) is not feed:
+                raise Overloaded(f"the stream {feed.name:.100} has just been replaced")
+            return feed, ReplayParameters(None, None, initial_results=results)
         if isinstance(feed, FilteredFeed):
             replay, _ = decide_resumption(feed, add_time_away(requested, stream.history.clock() - received_at))
             if is_poll or replay.max_past_events is not None:
@@ -406,7 +412,8 @@ class StreamServer:
         unbatched = target.endpoint == "priority"
         notices = build_history_notices(feed, has_gap=has_gap)
         position = ""
-        if has_gap or replay.last_seen_event_id is None:
+        # A consumer that loses its connection before the initial results must not resume after them.
+        if replay.initial_results is None and (has_gap or replay.last_seen_event_id is None):
             position = find_start_position(feed, replay, unbatched=unbatched)
         notices += build_position_notices(position)
         preamble = add_exposed_headers(build_response_head(mode, feed, replay), notices)
@@ -430,6 +437,8 @@ class StreamServer:
             away_s=replay.last_seen_max_age_s,
             max_events=_MAX_EVENTS_PER_POLL if replay.max_past_events is None else None,
         )
+        if replay.initial_results is not None:
+            batch = StreamEntryBatch(feed.name, (replay.initial_results,))
         notices = build_history_notices(feed, has_gap=has_gap)
         seen_number = 0 if replay.last_seen_event_id is None else feed.history.last_event_number
         # Ztreamy's clients would repeat the same ID at once, but a client that has sent a position takes the next one.
@@ -492,3 +501,8 @@ class StreamServer:
         self._consumers.expire_long_polls(now - self.config.poll_s)
         if any(feed.is_cut_off_from_relays for feed in self._feeds.values()):
             self._consumers.end_responses_of_cut_off_streams()
+
+
+def _needs_initial_results(feed: Feed, requested: ReplayParameters) -> bool:
+    """Check whether a consumer is new, or may have missed events."""
+    return requested.last_seen_event_id is None or decide_resumption(feed, requested).has_gap

@@ -12,26 +12,37 @@ ID, `#` and the sequence number, plus `-removed` for removed triples.
 
 Changes are never coalesced, as they are for a slow subscriber. If the subscription ends, as when more than
 `limits.send_queue_coalesced_bytes` wait for the stream, it is created again, and a gap marker precedes its first event.
+
+The source keeps the rows to which its events so far add up. A new consumer can ask for them as a `first` event of its
+own, which is in no history. Its ID is the position after the last event that it includes, so a consumer can resume
+there.
 """
 
 from __future__ import annotations
 
+import asyncio
 import math
 import re
 import sys
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import replace
+from typing import NamedTuple
 
 import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat, Triple
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.model import Notification, Query, Row
+from triplewire.broker.errors import Overloaded
+from triplewire.broker.model import BindingsDelta, Notification, Query, Row
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.wire.gap_markers import MissedPeriodMarkers
 from triplewire.broker.wire.items import Item
+from triplewire.broker.wire.subscribe import encode_broker_message_bytes
+from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.feed import Feed
+from triplewire.gates.stream.stream import format_timestamp
 from triplewire.gates.subscribers.internal_subscription import InternalSubscription
 
 from .publishing import publish_with_retry
@@ -42,6 +53,15 @@ FIRST_EVENT_TYPE = "first"
 REMOVAL_EVENT_TYPE = "removed"
 _GRAPH_CHANGE_EVENT_TYPES = frozenset({FIRST_EVENT_TYPE, "added", REMOVAL_EVENT_TYPE})
 _EVENT_ID_END = re.compile(r"#[0-9]+(-removed)?\Z")
+_MAX_WAIT_FOR_RESULTS_S = 5.0
+
+
+class _PublishedResults(NamedTuple):
+    """The results after an event, as a notification that adds all rows."""
+
+    notification: Notification
+    event_number: int
+    position: str
 
 
 class SparqlSubscriptionSource(InternalSubscription):
@@ -55,6 +75,9 @@ class SparqlSubscriptionSource(InternalSubscription):
         self._last_change_at: float | None = None  # Unix time; None before the first subscription
         form = query_form(query.sparql)
         self._is_graph_query = form is not None and form.returns_triples
+        self._results: _PublishedResults | None = None
+        self._has_results = asyncio.Event()
+        self._encoded_results: asyncio.Future[StreamEntry] | None = None  # shared by consumers until the next change
 
     @property
     def is_stopped(self) -> bool:
@@ -70,6 +93,61 @@ class SparqlSubscriptionSource(InternalSubscription):
             events.insert(0, self._markers.create(self._last_change_at, now))
         self._last_change_at = now
         await publish_with_retry(self._target_feed, events, f"the subscription of {self.name}")
+        self._record_results([notification for notification, _ in notifications])
+
+    def _record_results(self, notifications: list[Notification]) -> None:
+        """Apply notifications that have been published to the stored results."""
+        rows = Counter[Row]() if self._results is None else self._results.notification.delta.added
+        for notification in notifications:
+            if not notification.sequence:
+                rows.clear()
+            notification.delta.apply_in_place(rows)
+        last = notifications[-1]
+        history = self._target_feed.history
+        # Nobody else publishes to this stream, so its history ends with these notifications.
+        self._results = _PublishedResults(
+            replace(last, delta=BindingsDelta(last.delta.vars, rows, Counter())),
+            history.last_event_number,
+            history.new_heartbeat_id(),
+        )
+        self._encoded_results = None
+        self._has_results.set()
+
+    async def read_initial_results(self) -> StreamEntry:
+        """Return an event with the present results, and the number of the last event that they include.
+
+        Raises:
+            Overloaded: The query has no results yet.
+        """
+        try:
+            await asyncio.wait_for(self._has_results.wait(), _MAX_WAIT_FOR_RESULTS_S)
+        except TimeoutError:
+            raise Overloaded(f"the query of the stream {self.name} has no results yet") from None
+        assert self._results is not None
+        if self._encoded_results is None:
+            notification = self._results.notification
+            # The thread needs a copy, because the rows go on changing.
+            delta = BindingsDelta(notification.delta.vars, notification.delta.added.copy(), Counter())
+            results = self._results._replace(notification=replace(notification, delta=delta))
+            self._encoded_results = asyncio.ensure_future(asyncio.to_thread(self._encode_results, results))
+        return await asyncio.shield(self._encoded_results)
+
+    def _encode_results(self, results: _PublishedResults) -> StreamEntry:
+        if self._is_graph_query:
+            syntax, body = _TURTLE_MEDIA_TYPE, _serialize_turtle(results.notification.delta.added)
+        else:
+            syntax, body = RESULTS_MEDIA_TYPE, encode_broker_message_bytes(results.notification)
+        source_id, now = self._target_feed.source_id, self._target_feed.history.clock()
+        event = Item(
+            results.position,
+            source_id,
+            syntax,
+            body,
+            event_type=FIRST_EVENT_TYPE,
+            aggregator_ids=(source_id,),
+            timestamp=format_timestamp(now),
+        )
+        return StreamEntry(results.event_number, event, now)
 
     def _build_events(self, notification: Notification, text: bytes) -> list[Item]:
         event_id = f"{notification.spuid}#{notification.sequence}"

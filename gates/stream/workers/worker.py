@@ -34,6 +34,7 @@ from triplewire.gates.stream.channel import (
     BatchSent,
     CutOffStreamsMessage,
     EventsAdded,
+    InitialResultsCall,
     MainProcessCalls,
     PublishCall,
     RefuseNewClientsMessage,
@@ -100,6 +101,12 @@ class WorkerFeed(FeedListenersMixin):
         receipt = await self._calls.call(PublishCall(self.name, tuple(events), publisher))
         assert isinstance(receipt, PublishEventsResult)
         return receipt
+
+    async def read_initial_results(self) -> StreamEntry:
+        """Ask the main process for an event with the present results of the stream's query."""
+        entry = await self._calls.call(InitialResultsCall(self.name))
+        assert isinstance(entry, StreamEntry)
+        return entry
 
     def add_entries(self, entries: tuple[StreamEntry, ...]) -> None:
         """Add events that the main process has accepted to the history and the next batch, ignoring known ones."""

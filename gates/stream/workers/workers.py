@@ -31,6 +31,7 @@ from triplewire.gates.stream.channel import (
     ChargeRequestCall,
     CutOffStreamsMessage,
     EventsAdded,
+    InitialResultsCall,
     PublishCall,
     RefuseNewClientsMessage,
     StartWorker,
@@ -196,7 +197,7 @@ class StreamWorkerPool:
         self._quotas.count_received_bytes(*report)
 
     async def execute_worker_call(self, call: WorkerCall) -> Any:
-        """Validate a token, count a request against a quota, or publish events for a worker, and return the result.
+        """Do what a worker cannot do itself, such as validating a token or publishing events, and return the result.
 
         Raises:
             BrokerError: The call was refused.
@@ -205,10 +206,12 @@ class StreamWorkerPool:
             return await self._authority.verify_token(call.token)
         if isinstance(call, ChargeRequestCall):
             return self._quotas.count_request(*call)
-        assert isinstance(call, PublishCall)
+        assert isinstance(call, PublishCall | InitialResultsCall)
         feed = self._feeds.get(call.stream_name)
         if feed is None:
             raise NotFound(f"there is no stream {call.stream_name:.100}")
+        if isinstance(call, InitialResultsCall):
+            return await feed.read_initial_results()
         return await feed.publish(call.events, call.publisher)
 
     def on_worker_lost(self, worker: WorkerProcess) -> None:
