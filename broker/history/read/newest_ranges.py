@@ -5,17 +5,21 @@ Such a range does not depend on the clock, so its aggregates are the same howeve
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import tzinfo
+from itertools import pairwise
 
 from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, to_datetime, to_microseconds
 from triplewire.broker.values.relative_times import parse_relative_time
 
 from .exact_sums import round_use
-from .number_reader import NumberReader
+from .number_reader import NumberReader, Reading
 from .summaries import compute_rate
 
 NEWEST = "newest"
+_READINGS_ON_EACH_SIDE = 3  # of the start: the nearest, one to replace that if it is an outlier, and one to judge by
+_OUTLIER_FACTOR = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,17 +59,40 @@ def measure_rate(numbers: NumberReader, series_id: int, start_us: int, end_us: i
     The change is measured from the reading that is nearest to the start, on either side. So a reading that comes a
     second early or late hardly changes the rate. The two readings must be at least half of the range apart, because the
     noise between two close readings would look like a fast change.
+
+    If that reading is before the start, it is moved to the start along the line to the next reading. A long calm time
+    then does not dilute a change within the range, and a change across a gap counts only with its share of the gap.
     """
     readings = numbers.list_last(series_id, end_us + 1, 1)
     if not readings or readings[0][0] <= start_us:
         return None
     last_us, last = readings[0]
     latest_us = last_us - max(1, (end_us - start_us) // 2)
-    candidates = [
-        *numbers.list_last(series_id, min(start_us, latest_us) + 1, 1),
-        *numbers.list_first(series_id, start_us + 1, latest_us + 1, 1),
-    ]
+    origin_us = min(start_us, latest_us)
+    readings = _drop_outliers(
+        [
+            *numbers.list_last(series_id, origin_us + 1, _READINGS_ON_EACH_SIDE),
+            *numbers.list_first(series_id, origin_us + 1, last_us + 1, _READINGS_ON_EACH_SIDE),
+        ]
+    )
+    candidates = [reading for reading in readings if reading[0] <= latest_us]
     if not candidates:
         return None
-    first_us, first = min(candidates, key=lambda reading: abs(reading[0] - start_us))
+    first_us, first = nearest = min(reversed(candidates), key=lambda reading: abs(reading[0] - start_us))
+    if first_us < origin_us:
+        next_us, next_value = readings[readings.index(nearest) + 1]
+        first += (next_value - first) * (origin_us - first_us) / (next_us - first_us)
+        first_us = origin_us
     return compute_rate(round_use(last - first, max(abs(first), abs(last))), last_us - first_us)
+
+
+def _drop_outliers(readings: Sequence[Reading]) -> list[Reading]:
+    """Remove each reading whose two neighbors are much closer to each other than either is to the reading."""
+    if len(readings) <= 1:
+        return list(readings)
+    kept = [readings[0]]
+    for reading, (_, following) in pairwise(readings[1:]):
+        previous, value = kept[-1][1], reading[1]
+        if min(abs(value - previous), abs(value - following)) <= _OUTLIER_FACTOR * abs(following - previous):
+            kept.append(reading)
+    return [*kept, readings[-1]]

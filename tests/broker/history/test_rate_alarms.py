@@ -44,12 +44,24 @@ class Gauge:
     def receive(self, time_s, level):
         self.levels[time_s] = level
         newest_s = max(self.levels)
-        earlier = sorted(other_s for other_s in self.levels if newest_s - other_s >= HOUR_S / 2)
+        start_s = newest_s - HOUR_S
+        before = sorted(other_s for other_s in self.levels if other_s <= start_s)
+        times = [*before[-3:], *sorted(self.levels.keys() - before)[:3]]
+        for other_s in times[1:-1]:
+            position = times.index(other_s)
+            previous, middle, following = (self.levels[each] for each in times[position - 1 : position + 2])
+            if min(abs(middle - previous), abs(middle - following)) > 2 * abs(following - previous):
+                times.remove(other_s)
+        earlier = [other_s for other_s in times if newest_s - other_s >= HOUR_S / 2]
         self.rate = None
         if not earlier or newest_s < -24 * HOUR_S:
             return
-        first_s = min(earlier, key=lambda other_s: abs(newest_s - other_s - HOUR_S))
-        self.rate = (self.levels[newest_s] - self.levels[first_s]) * HOUR_S / (newest_s - first_s)
+        first_s = min(earlier, key=lambda other_s: (abs(other_s - start_s), -other_s))
+        first = self.levels[first_s]
+        if first_s < start_s:
+            next_s = times[times.index(first_s) + 1]
+            first += (self.levels[next_s] - first) * Fraction(start_s - first_s, next_s - first_s)
+        self.rate = (self.levels[newest_s] - first) * HOUR_S / (newest_s - max(first_s, start_s))
         if self.raised == self.cleared:
             self.raised += self.rate >= 30
         else:
@@ -90,6 +102,8 @@ def test_rule_of_the_manual_raises_and_clears_the_alarms_of_a_plain_model(start,
         "stopped": rise,
         "retired": [(time_s - 48 * HOUR_S, level) for time_s, level in rise],
         "gap": [(-72 * HOUR_S, Fraction(200)), (0, Fraction(240))],
+        "dropout": [(900 * step, Fraction(0 if step == -5 else 200)) for step in range(-8, 1)],
+        "changes": [(-10 * HOUR_S, Fraction(100)), *((300 * step, Fraction(145 + 15 * step)) for step in (-2, -1, 0))],
         "new": [(-60, Fraction(200)), (0, Fraction(205))],
     }
     for river in range(4):
@@ -121,5 +135,6 @@ def test_rule_of_the_manual_raises_and_clears_the_alarms_of_a_plain_model(start,
             broker.kill()
             broker = start(*arguments)
         wait_until(equals_model)
-    assert [gauges[name].raised for name in ("stopped", "retired", "gap", "new")] == [1, 0, 0, 0]
+    assert [gauges[name].raised for name in ("stopped", "changes")] == [1, 1]
+    assert not any(gauges[name].raised for name in ("retired", "gap", "dropout", "new"))
     assert sum(gauge.cleared for gauge in gauges.values()) >= 4
