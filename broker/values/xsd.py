@@ -65,6 +65,11 @@ FLOAT_DATATYPES = frozenset((f"{XSD}double", f"{XSD}float"))
 TIME_DATATYPES = frozenset(XSD + name for name in _REGEX_BY_TIME_TYPE_NAME)  # including the durations
 
 
+def get_lexical_pattern(datatype: str) -> str:
+    """Return the ASCII regular expression of a checked datatype. It ignores ranges, and the lengths of months."""
+    return _PATTERN_BY_DATATYPE[datatype].pattern
+
+
 def is_well_formed(text: str, datatype: str) -> bool:
     """Check whether a text is a value of a datatype. Any text passes unless the IRI is in `CHECKED_DATATYPES`."""
     pattern = _PATTERN_BY_DATATYPE.get(datatype)

@@ -34,8 +34,9 @@ from triplewire.clients.historic.plan import (
     TimeFormat,
     list_field_references,
 )
+from triplewire.clients.historic.typed_literals import MAX_QUOTED_CHARS, LiteralCheck, find_literal_check
 
-from .cells import RowRejectionCondition, any_true
+from .cells import LexicalFormColumns, RowRejectionCondition, any_true
 from .records import parse_epoch_micros, parse_numeric_result
 from .terms import (
     escape_constant_literal,
@@ -196,6 +197,8 @@ class RdfTermColumnBuilder:
 
     def _build_literal(self, term: TermMap) -> RdfTermColumn:
         value = self.text_builder.build(term.expression, PercentEncoding.NONE, term)
+        if (check := find_literal_check(term)) is not None:
+            value = self._reject_invalid_text(value, check)
         needs_no_escaping = isinstance(term.expression, SourceFieldReference) and isinstance(value.datatype, str)
         quoted = F.concat(F.lit('"'), value.text if needs_no_escaping else escape_literal(value.text), F.lit('"'))
         is_present = value.text.isNotNull()
@@ -228,6 +231,17 @@ class RdfTermColumnBuilder:
             )
         suffix = F.coalesce(F.concat(F.lit("^^<"), datatype, F.lit(">")), F.lit(""))
         return RdfTermColumn(F.concat(quoted, suffix), value.rejection_conditions)
+
+    def _reject_invalid_text(self, value: LexicalFormColumns, check: LiteralCheck) -> LexicalFormColumns:
+        is_invalid = F.coalesce(~value.text.rlike(rf"\A{check.pattern}\z"), F.lit(False))
+        quoted = F.substring(value.text, 1, MAX_QUOTED_CHARS)
+        explanation = F.concat(F.lit(f"{check.label}: '"), quoted, F.lit(f"' {check.complaint}"))
+        self.text_builder.built_column_cache["why", id(is_invalid)] = explanation
+        return replace(
+            value,
+            text=F.when(~is_invalid, value.text),
+            rejection_conditions=(*value.rejection_conditions, (check.reason, is_invalid)),
+        )
 
     def _with_bound_reference(self, reference: SourceFieldReference, value: Column) -> RdfTermColumnBuilder:
         return RdfTermColumnBuilder(self.text_builder.with_bound_reference(reference, value), self.base_iri)

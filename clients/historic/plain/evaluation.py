@@ -45,6 +45,7 @@ from triplewire.clients.historic.plan import (
     describe_expected_format,
     list_field_references,
 )
+from triplewire.clients.historic.typed_literals import MAX_QUOTED_CHARS, find_literal_check
 
 from .terms import (
     RowRejected,
@@ -191,7 +192,12 @@ class RowEvaluator:
             return terms
         terms = []
         rejection_count = len(self.rejections)
+        check = find_literal_check(term_map)
         for text, datatype in self._build_typed_texts(term_map):
+            if check is not None and not re.fullmatch(check.pattern, text, re.ASCII):
+                quoted = text[:MAX_QUOTED_CHARS]
+                self.rejections.append((check.reason, f"{check.label}: '{quoted}' {check.complaint}"))
+                continue
             try:
                 terms += self._format_terms(term_map, text, datatype)
             except RowRejected as rejection:
