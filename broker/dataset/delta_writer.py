@@ -199,6 +199,9 @@ def _is_expressible_in_sparql(quad: Quad) -> bool:
 
 
 def _serialize_quads(quads: Iterable[Quad]) -> str:
+    if isinstance(quads, QuadLines):  # its lines are already valid in SPARQL
+        blocks = ((graph, b" .\n".join(quads.get_lines(graph)).decode()) for graph in quads.count_by_graph())
+        return " ".join([_format_quad_pattern(text, graph, str(graph)) for graph, text in blocks])
     return " ".join([_format_quad_pattern(str(quad.triple), quad.graph_name, str(quad.graph_name)) for quad in quads])
 
 

@@ -141,6 +141,8 @@ class Scheduler:
             DeadlineExceeded: The request was dropped after waiting for `scheduler.timeout_s`.
             BrokerError: The core rejected the request, or the broker is shutting down.
         """
+        if isinstance(request, GraphStoreWrite) and request.prepared_quads:
+            request = await asyncio.to_thread(self._store.prepare_graph_write, request)
         if not self.write_admission.is_open and isinstance(request, Update | GraphStoreWrite | HistoryEditRequest):
             await self.write_admission.admit(
                 is_internal=not isinstance(request, HistoryEditRequest) and request.is_internal

@@ -205,6 +205,12 @@ class GraphPrecondition(NamedTuple):
         return GraphPrecondition(self.graph, required, rename(self.excluded_digests))
 
 
+class EarlyPlan:
+    """The `delta` of a write that has yet to run. It becomes None if another write has made it stale."""
+
+    delta: QuadDelta | None = None
+
+
 @dataclass(frozen=True, slots=True)
 class GraphStoreWrite:
     """A write request of the Graph Store HTTP Protocol. A `graph` of None is the default graph.
@@ -214,7 +220,8 @@ class GraphStoreWrite:
     write stores events that a stream has accepted, so a broker that is stopping still applies it.
 
     `prepared_quads` is a second copy of a large document, in the form that the embedded store would hold, and with new
-    blank nodes. If it is given, the embedded store does not parse `triples` (`broker/update/document_lines.py`).
+    blank nodes. If it is given, the embedded store does not parse `triples` (`broker/update/document_lines.py`). The
+    scheduler can then add an `early_plan` (`broker/store/early_plans.py`).
     """
 
     operation: GraphStoreOperation
@@ -230,6 +237,7 @@ class GraphStoreWrite:
     is_internal: bool = False
     author: str = field(default="", compare=False)
     prepared_quads: LargeQuadSet | None = field(default=None, compare=False, repr=False)
+    early_plan: EarlyPlan | None = field(default=None, compare=False, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -260,6 +260,10 @@ class EndpointStore:
         else:
             self._run_write(prediction.possible_changes, before_write, send, self._narrow_changes(prediction, update))
 
+    def prepare_graph_write(self, write: GraphStoreWrite) -> GraphStoreWrite:
+        """Return the write unchanged, because the endpoint does all the work."""
+        return write
+
     def write_graph(self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write) -> bool:
         """Send a Graph Store write to the endpoint as an update, and return whether it created its graph.
 

@@ -59,6 +59,7 @@ from triplewire.broker.update.staged import PendingQuadChanges
 from triplewire.broker.update.validation import parse_absolute_iri
 
 from .derivers import Derivers
+from .early_plans import EarlyPlanner
 from .evaluator import PointInTimeDatasetView, TimeLimitedQueryEvaluator
 from .figure_supply import FigureSupply
 from .idempotency import IdempotencyTracker
@@ -103,6 +104,7 @@ class EmbeddedStore:
         self.input_order = InputOrder()
         self._standby = None if reader_pool is None or dataset.is_on_disk else ReaderStandby(dataset, reader_pool)
         self.figure_supply = FigureSupply(dataset, reader_pool)
+        self._early_planner = EarlyPlanner(dataset)
         self._feed_graph_planner = FeedGraphPlanner()
         dataset.add_change_listener(self._feed_graph_planner.record_write)
         self.set_sparql_config(sparql_config)
@@ -312,6 +314,10 @@ class EmbeddedStore:
         self.dataset.ensure_writable()
         self._write_delta(delta, before_write, is_refusable=False)
 
+    def prepare_graph_write(self, write: GraphStoreWrite) -> GraphStoreWrite:
+        """Implement `Store.prepare_graph_write`."""
+        return self._early_planner.attach_plan(write)
+
     def write_graph(self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write) -> bool:
         """Apply a Graph Store write and return whether it created its graph.
 
@@ -328,9 +334,11 @@ class EmbeddedStore:
             and write.rights.may_read(write.graph)
             and not self._contains_named_graph(write.graph)
         )
-        delta = compute_graph_write_delta(
-            self.derivers.view_asserted_quads(), write, self.sparql_config.base_iri, self._pause
-        )
+        delta = None if write.early_plan is None else write.early_plan.delta
+        if delta is None:
+            delta = compute_graph_write_delta(
+                self.derivers.view_asserted_quads(), write, self.sparql_config.base_iri, self._pause
+            )
         delta = self.derivers.add_consequences(delta, write.rights)
         self._write_delta(delta, before_write, write, write.graph if creates_graph else None)
         return creates_graph

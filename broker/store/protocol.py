@@ -136,6 +136,9 @@ class Store(Protocol):
     def apply_update(self, update: Update, before_write: BeforeWriteCallback = ignore_before_write) -> QuadDelta | None:
         """Apply an update atomically. Return its delta, or None if the store does not know the exact delta."""
 
+    def prepare_graph_write(self, write: GraphStoreWrite) -> GraphStoreWrite:
+        """Do the work for a write with `prepared_quads` that need not hold up the core. Not for the core thread."""
+
     def write_graph(self, write: GraphStoreWrite, before_write: BeforeWriteCallback = ignore_before_write) -> bool:
         """Apply a Graph Store write atomically, and return whether it created its graph."""
 

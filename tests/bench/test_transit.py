@@ -7,10 +7,13 @@ from __future__ import annotations
 
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from statistics import median
 
+import httpx
 import pytest
 from bench.measured_broker import TIMEOUT_S, MeasuredBroker, list_executables
 from support.benchmarks import BenchmarkTable
@@ -131,6 +134,50 @@ def test_poll(tmp_path, shape):
                     table.add(name, BOARDS, *measure_with_boards(broker, polls, pattern))
                 assert not json.loads(broker.get("/health"))["inputs"]["of"]["trips"]["set_aside"]
     table.print()
+
+
+def build_version(number):
+    """Return 250,000 triples, of which 7 % depend on the number of the version."""
+    return "".join(
+        f'<urn:t:call/{index // 5}> <urn:t:p{index % 5}> "{index}-{0 if index % 100 >= 7 else number}" .\n'
+        for index in range(250_000)
+    ).encode()
+
+
+def test_replacement(tmp_path):
+    """`import --replace` sends a PUT. Without it, the way to a new version was a spare graph and MOVE."""
+    table = BenchmarkTable("A new version of 250,000 triples", "broker", "way", "longest wait of updates, s", "CPU s")
+    for name, executable in list_executables().items():
+        with start_broker(name, executable, tmp_path / name) as broker, httpx.Client(timeout=TIMEOUT_S) as client:
+
+            def put(graph, document, url=f"{broker.url}/rdf-graph-store"):
+                headers = {"content-type": "application/n-triples"}
+                client.put(url, params={"graph": graph}, content=document, headers=headers).raise_for_status()
+
+            def update(text, url=f"{broker.url}/update"):
+                client.post(url, data={"update": text}).raise_for_status()
+
+            put("urn:t:live", build_version(0))
+            put("urn:t:spare", build_version(2))
+            table.add(name, "COPY", *measure_waits(broker, partial(update, "COPY t:spare TO t:live")))
+            table.add(name, "PUT", *measure_waits(broker, partial(put, "urn:t:live", build_version(1))))
+            table.add(name, "MOVE", *measure_waits(broker, partial(update, "MOVE t:spare TO t:live")))
+    table.print()
+
+
+def measure_waits(broker, write):
+    """Return the longest time that a small update takes during a write, and the CPU time of all this."""
+    start_ms = broker.read_cpu_ms_when_idle()
+    longest_s = 0.0
+    with ThreadPoolExecutor(1) as pool:
+        writing = pool.submit(write)
+        while not writing.done():
+            started_at = time.monotonic()
+            broker.update(f"INSERT DATA {{ t:probe t:at {started_at} }}")
+            longest_s = max(longest_s, time.monotonic() - started_at)
+            time.sleep(0.05)
+        writing.result()
+    return longest_s, (broker.read_cpu_ms_when_idle() - start_ms) / 1000
 
 
 def measure_polls(broker, polls):
