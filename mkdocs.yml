@@ -97,6 +97,7 @@ nav:
       - use/rooms.md
       - building.md
   - Features:
+      - use/live-board.md
       - use/sepa.md
       - use/streams.md
       - use/spark.md

@@ -172,6 +172,10 @@ class SparqlClient(Closing):
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol. Raises like `query`."""
         self._driver.run_flow(self._flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
 
+    def replace_graph(self, turtle: bytes, graph: str) -> None:
+        """Replace a named graph with a Turtle document, atomically. Raises like `query`."""
+        self._driver.run_flow(self._flows.replace_graph(self._endpoint_urls.graph_store, graph, turtle))
+
     def add_to_dataset(self, trig: bytes) -> None:
         """Add the graphs of a TriG document in one update, with the Graph Store Protocol. Raises like `query`."""
         self._driver.run_flow(self._flows.add_to_dataset(self._endpoint_urls.graph_store, trig))
@@ -341,6 +345,10 @@ class AsyncSparqlClient(AsyncClosing):
     async def add_to_graph(self, triples: bytes, graph: str | None = None) -> None:
         """Add N-Triples to a graph, or to the default graph, with the Graph Store Protocol."""
         await self._driver.run_flow(self._flows.add_to_graph(self._endpoint_urls.graph_store, graph, triples))
+
+    async def replace_graph(self, turtle: bytes, graph: str) -> None:
+        """Replace a named graph with a Turtle document, atomically."""
+        await self._driver.run_flow(self._flows.replace_graph(self._endpoint_urls.graph_store, graph, turtle))
 
     async def add_to_dataset(self, trig: bytes) -> None:
         """Add the graphs of a TriG document in one update, with the Graph Store Protocol."""

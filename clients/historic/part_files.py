@@ -65,7 +65,9 @@ class NQuadsPartFiles:
         self.manifest_hash = hashlib.sha256(data).hexdigest()
         self.manifest_entries, part_format = _parse_manifest(data, f"{directory}/{MANIFEST_FILE}")
         self.has_points = part_format == POINTS_FORMAT
-        self.mapping_hash = str(json.loads(data).get("mapping_without_paths", ""))  # Up to 1.0.0, parts had none.
+        manifest = json.loads(data)
+        self.mapping_hash = str(manifest.get("mapping_without_paths", ""))  # Up to 1.0.0, parts had none.
+        self.source_paths = manifest.get("sources", [])
 
     @property
     def total_lines(self) -> int:

@@ -33,7 +33,7 @@ from triplewire.clients.historic.units import SYMBOL_BY_UNIT_IRI
 from .errors import HistoryError
 from .reading_table import build_reading_table, describe_reading_count
 from .register import Register
-from .upload_updates import build_insertion, split_into_batches
+from .upload_updates import build_insertion, build_replacement_queries, split_into_batches
 
 MAX_IMPORTED_READINGS: Final = 50_000
 _MAX_CHECKED_VALUES: Final = 2 * MAX_IMPORTED_READINGS  # Some cells are empty.
@@ -75,20 +75,25 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
         return response | {"problem": draft.failure}
     try:
         mapping = parse_toml_mapping(values, path)
-        preview = preview_files(mapping, max_values=_MAX_CHECKED_VALUES, max_quads=sys.maxsize if with_updates else 0)
+        preview = preview_files(mapping, max_values=_MAX_CHECKED_VALUES, max_quads=sys.maxsize)
     except HistoryError as error:
         return response | {"problem": str(error).removeprefix(f"{path}: ")}
     is_too_large = not preview.is_complete or len(preview.readings) > MAX_IMPORTED_READINGS
     response |= _describe_result(preview, mapping.base_iri) | {"is_too_large": is_too_large}
     response["warning"] = draft.failure or response["warning"]
-    if with_updates and not is_too_large:
+    if is_too_large:
+        return response
+    queries = build_replacement_queries(preview.quads)
+    if sum(map(len, queries)) > _MAX_UPDATES_CHARS:
+        return response | {"is_too_large": True}
+    if with_updates:
         batches = list(split_into_batches(preview.quads))
         updates = list(map(build_insertion, batches))
         removals = list(map(build_removal, batches))
-        if sum(map(len, updates + removals)) > _MAX_UPDATES_CHARS:
+        if sum(map(len, updates + removals + queries)) > _MAX_UPDATES_CHARS:
             return response | {"is_too_large": True}
         response |= {"updates": updates, "removals": removals}
-    return response
+    return response | {"replacement_queries": queries}
 
 
 def _preview_register(draft: RegisterDraft, path: Path, *, with_updates: bool) -> dict[str, Any]:

@@ -7,9 +7,12 @@ from typing import Final
 
 from triplewire.clients.historic.plain.evaluation import Quad
 
-from .lexical import RDF_TYPE, SOSA_RESULT
+from .lexical import RDF_TYPE, SOSA_RESULT, SOSA_SIMPLE_RESULT
+from .units import QUDT
 
 _SUBJECTS_PER_UPDATE: Final = 1000  # Other clients' updates can run between the batches.
+_READINGS_PER_QUERY: Final = 1000
+_UNIT: Final = f"<{QUDT}unit>"
 
 
 def split_into_batches(quads: Sequence[Quad]) -> Iterator[list[Quad]]:
@@ -32,6 +35,26 @@ def split_into_batches(quads: Sequence[Quad]) -> Iterator[list[Quad]]:
             subjects.clear()
     if batch:
         yield batch
+
+
+def build_replacement_queries(quads: Sequence[Quad]) -> list[str]:
+    """Return queries whose values of ?count add up to the stored readings to which `quads` give another result."""
+    value_by_observation = {subject: value for subject, predicate, value in quads if predicate == SOSA_SIMPLE_RESULT}
+    result_by_observation = {subject: value for subject, predicate, value in quads if predicate == SOSA_RESULT}
+    unit_by_result = {subject: value for subject, predicate, value in quads if predicate == _UNIT}
+    rows = [
+        f"({observation} {value} {unit_by_result.get(result_by_observation.get(observation, ''), 'UNDEF')})"
+        for observation, value in value_by_observation.items()
+    ]
+    has_other_unit = (
+        f"EXISTS {{ ?o {SOSA_RESULT}/{_UNIT} ?oldUnit }} && NOT EXISTS {{ ?o {SOSA_RESULT}/{_UNIT} ?unit }}"
+    )
+    return [
+        f"SELECT (COUNT(DISTINCT ?o) AS ?count) {{ "
+        f"VALUES (?o ?new ?unit) {{ {' '.join(rows[start : start + _READINGS_PER_QUERY])} }} "
+        f"?o {SOSA_SIMPLE_RESULT} ?old FILTER (!sameTerm(?old, ?new) || (BOUND(?unit) && {has_other_unit})) }}"
+        for start in range(0, len(rows), _READINGS_PER_QUERY)
+    ]
 
 
 def build_insertion(quads: Sequence[Quad]) -> str:

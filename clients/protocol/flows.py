@@ -26,7 +26,7 @@ from triplewire.broker.errors import BrokerMisbehaved, BrokerRefused, Connection
 from triplewire.broker.model import Bindings, QuadCounts, Query, Update
 from triplewire.broker.outbound.retry_after import parse_retry_after
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.wire.media import JSON_RESULTS_FORMAT, N_TRIPLES, TRIG, bare_media_type
+from triplewire.broker.wire.media import JSON_RESULTS_FORMAT, N_TRIPLES, TRIG, TURTLE, bare_media_type
 from triplewire.broker.wire.named_updates import encode_operation
 from triplewire.broker.wire.results import parse_results
 from triplewire.broker.wire.subscribe import decode_failure, failure_to_exception
@@ -249,6 +249,11 @@ class SparqlRequestFlows(HttpRequestFlows):
         """Add N-Triples to a graph, or to the default graph if `graph` is None (Graph Store Protocol, 5.5)."""
         params = (("default", ""),) if graph is None else (("graph", graph),)
         call = HttpRequestAction("POST", url, params, {"content-type": N_TRIPLES.media_type}, triples)
+        yield from self.write(call)
+
+    def replace_graph(self, url: str, graph: str, turtle: bytes) -> HttpFlow[None]:
+        """Replace a named graph with a Turtle document (Graph Store Protocol, 5.3)."""
+        call = HttpRequestAction("PUT", url, (("graph", graph),), {"content-type": TURTLE.media_type}, turtle)
         yield from self.write(call)
 
     def add_to_dataset(self, url: str, trig: bytes) -> HttpFlow[None]:

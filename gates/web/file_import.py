@@ -25,6 +25,7 @@ The response has these members:
 - `rejected`, `rejections`: The number of rows with invalid values, and the first explanations.
 - `warning`: A sentence if different rows give one observation different values or the draft merges sensors, or null.
 - `is_too_large`: Whether the file has over 50,000 readings, or over 100,000 cells for values. It then gets no updates.
+- `replacement_queries`: Queries whose values of `count` add up to the stored readings that would get another value.
 - `updates`: The requests to send to /update, in order. They only add triples.
 - `removals`: For each update of readings, an operation that deletes other results of its observations. A client that
   may delete sends it in the same request, before the update.

@@ -72,10 +72,11 @@ def test_import_creates_observations_and_skips_invalid_rows(page, encoding):
     expect(result_cells(page).filter(has_text="27.5")).to_have_count(2)
 
 
-def test_corrected_file_replaces_the_value(page, broker):
-    for value, effect in (("115.5", "5 new triples"), ("11.5", "replace 1 triple")):
+def test_file_with_other_values_announces_what_it_replaces(page, broker):
+    for value, remark, effect in (("115.5", "", "5 new triples"), ("11.5", " and replace 1", "replace 1 triple")):
         form = open_file(page, "park.csv", f"time,depth\n2026-05-01T08:00:00Z,{value}\n")
-        click_button(form, "Import 1 reading")
+        expect(form.get_by_text("gives 1 stored reading another value")).to_have_count(int(bool(remark)))
+        click_button(form, f"Import 1 reading{remark}")
         expect(form.locator("output").filter(has_text=effect)).to_be_visible()
         page.reload()
     query = "SELECT ?v { ?o <http://www.w3.org/ns/sosa/hasSimpleResult> ?v FILTER CONTAINS(STR(?o), 'park') }"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -27,9 +27,10 @@ from triplewire.clients.historic.loading.history_units import (
     describe_unchecked_units,
     find_mapped_units,
 )
-from triplewire.clients.historic.loading.import_log import ImportOrigin
+from triplewire.clients.historic.loading.import_log import ImportOrigin, ImportRecord
 from triplewire.clients.historic.loading.import_points import compare_points
 from triplewire.clients.historic.loading.loading import open_part_files
+from triplewire.clients.historic.loading.overwriting import Overwrites, find_overwritten_points
 from triplewire.clients.historic.loading.resume import START_POSITION, LoadProgressFile, locate_progress_file
 from triplewire.clients.historic.part_files import NQuadsPartFiles
 from triplewire.clients.historic.plain.preview import ImportPreview
@@ -38,6 +39,7 @@ from triplewire.clients.historic.point_mapping import TIME_PREDICATE, VALUE_PRED
 from triplewire.clients.protocol.history_edits import HistoryEdit
 from triplewire.clients.sparql import SparqlClient
 
+from .doubts import print_doubts, require_consent_to_overwrite
 from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
 from .preview import print_notes
 from .progress import progress_bar
@@ -89,11 +91,14 @@ class HistoryDestination:
         return f"{self.broker.url.rstrip('/')}/history/{self.name}"
 
     def load_part_files(
-        self, directory: str, pace: LoadPacingOptions, spark: SparkOptions, origin: ImportOrigin
+        self, directory: str, pace: LoadPacingOptions, spark: SparkOptions, origin: ImportOrigin, *, force: bool
     ) -> None:
         """Send the points in `directory`, with a progress bar and a final summary on standard error.
 
+        Unless `force` is set, ask before overwriting points that did not come from the same files.
+
         Raises:
+            click.ClickException: The user has not consented to that. Nothing was loaded.
             ClientError, OSError: The backfill failed. The message says what to do.
         """
         files = open_part_files(directory, spark.start_session)
@@ -105,7 +110,11 @@ class HistoryDestination:
             progress_file = locate_progress_file(files.directory, files.manifest_hash, self.display_name, os.environ)
             self._warn_of_other_keys(client, files.read_lines, "run `triplewire import undo`, and correct the mapping")
             editor = client.edit_history(self.name)
-            recorder.start_backfill(files, self.name, editor, client.dataset_facts().id)
+            dataset_id = client.dataset_facts().id
+            if not force:
+                own_imports = recorder.list_own_imports(files.source_paths, self.name, dataset_id)
+                require_consent_to_overwrite(self._find_overwritten(client, files.read_lines(), own_imports).doubts)
+            recorder.start_backfill(files, self.name, editor, dataset_id)
             find_span = partial(self._find_next_span, client, files, progress_file)
             if pace.restart_from_beginning or not recorder.check_resumption(editor, find_span):
                 progress_file.save(START_POSITION)
@@ -124,6 +133,14 @@ class HistoryDestination:
                 summary = self._summarize(uploader, time.monotonic() - started_at, recorder.undo_command)
                 print(*summary, sep="\n", file=sys.stderr)
 
+    def _find_overwritten(
+        self, client: SparqlClient, lines: Iterable[bytes], own_imports: Iterable[ImportRecord]
+    ) -> Overwrites:
+        try:
+            return find_overwritten_points(lines, client, find_history(client, self.name), own_imports)
+        except BrokerRefused as error:
+            return Overwrites(0, [f"the import may overwrite stored readings, which cannot be read: {error}"])
+
     def _find_next_span(
         self, client: SparqlClient, files: NQuadsPartFiles, progress_file: LoadProgressFile, edit: HistoryEdit
     ) -> Span | None:
@@ -141,7 +158,7 @@ class HistoryDestination:
             return None
         return Span(min(chunk).decode(), max(chunk).decode(), [edit.edit])
 
-    def check_preview(self, preview: ImportPreview) -> None:
+    def check_preview(self, preview: ImportPreview, read_origin: Callable[[], ImportOrigin]) -> None:
         """Warn if a dry run continues none of the history's series, and print how many points it would replace."""
         objects = {(quad[0], quad[1]): quad[2] for quad in preview.quads}
         predicates = (*self.points.key_predicates, TIME_PREDICATE)
@@ -152,12 +169,18 @@ class HistoryDestination:
                 if all(cells):
                     line_by_point[tuple(cells)] = "\t".join([*cells, value]).encode()
         lines = sorted(line_by_point.values())
-        with self.broker.create_client() as client, suppress(BrokerRefused):
+
+        def list_own_imports() -> Iterator[ImportRecord]:  # a generator, so that the files are hashed only if needed
+            recorder = self.broker.create_recorder(read_origin())
+            yield from recorder.list_own_imports((), self.name, client.dataset_facts().id)
+
+        with self.broker.create_client() as client:
             self._warn_of_other_keys(client, lambda: iter(lines), "correct the mapping")
-            stored_points = compare_points(lines, client, find_history(client, self.name))
-            if count := sum(not stored.is_equal for stored in stored_points):
-                scope = "" if preview.is_complete else ", among the first readings alone"
-                print(f"the import would replace the value of {format_count(count, 'point')}{scope}", file=sys.stderr)
+            count, doubts = self._find_overwritten(client, (line + b"\n" for line in lines), list_own_imports())
+        if count:
+            scope = "" if preview.is_complete else ", among the first readings alone"
+            print(f"the import would replace the value of {format_count(count, 'point')}{scope}", file=sys.stderr)
+        print_doubts(doubts)
 
     def _warn_of_other_keys(self, client: SparqlClient, read_lines: Callable[[], Iterator[bytes]], remedy: str) -> None:
         with suppress(BrokerRefused):  # A limit on reads must not stop an import.

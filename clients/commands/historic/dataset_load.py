@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from triplewire.broker.dataset.dataset_id import ensure_dataset_id
-from triplewire.broker.errors import ClientError, ConnectionLost
+from triplewire.broker.errors import BrokerError, ClientError, ConnectionLost
 from triplewire.broker.runtime.memory import measure_available_bytes
 from triplewire.clients.commands.common import format_count, warn_of_expired_times
 from triplewire.clients.commands.status import fetch_health
@@ -20,6 +20,7 @@ from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.loading import load_into_broker, load_into_data_directory, open_part_files
 from triplewire.clients.historic.loading.online import RETENTION_RAN_WARNING, OnlineLoadSettings
 from triplewire.clients.historic.loading.other_series import describe_other_series
+from triplewire.clients.historic.loading.overwriting import find_overwritten_results
 from triplewire.clients.historic.loading.stored_readings import (
     BrokerLookup,
     ImportedQuads,
@@ -34,6 +35,7 @@ from triplewire.clients.historic.plain.evaluation import format_quad
 from triplewire.clients.historic.plain.preview import ImportPreview
 from triplewire.clients.historic.plan import MappingPlan
 
+from .doubts import print_doubts, require_consent_to_overwrite
 from .options import LoadDestination, LoadPacingOptions, SparkOptions
 from .progress import progress_bar
 from .recording import ImportRecorder
@@ -53,12 +55,16 @@ def load_into_dataset(
     pace: LoadPacingOptions,
     spark: SparkOptions,
     origin: ImportOrigin | None = None,
+    *,
+    force: bool = False,
 ) -> None:
     """Load the parts in `directory`, with a progress bar and a final summary on standard error.
 
-    With an `origin`, the load is an import: it corrects the results of observations, and can be undone.
+    With an `origin`, the load is an import: it corrects the results of observations, and can be undone. Unless
+    `force` is set, it asks before it overwrites results that did not come from the same files.
 
     Raises:
+        click.ClickException: The user has not consented to that. Nothing was loaded.
         ClientError, BrokerError, JournalDamaged, OSError: The load failed. The message says what to do.
     """
     files = open_part_files(directory, spark.start_session)
@@ -67,7 +73,7 @@ def load_into_dataset(
     if origin is not None and not origin.mapping_hash:
         origin = replace(origin, mapping_hash=files.mapping_hash)
     with lock_target(None), destination.create_recorder(origin or ImportOrigin()) as recorder:
-        load = _DatasetLoad(files, destination, None if origin is None else recorder)
+        load = _DatasetLoad(files, destination, None if origin is None else recorder, force=force)
         if destination.data is None:
             load.load_into_running_broker(pace)
         else:
@@ -77,7 +83,10 @@ def load_into_dataset(
 class _DatasetLoad:
     """One run of a load. Without a `recorder`, it only adds quads."""
 
-    def __init__(self, files: NQuadsPartFiles, destination: LoadDestination, recorder: ImportRecorder | None) -> None:
+    def __init__(
+        self, files: NQuadsPartFiles, destination: LoadDestination, recorder: ImportRecorder | None, *, force: bool
+    ) -> None:
+        self._force = force
         self._files = files
         self._destination = destination
         self._recorder = recorder
@@ -165,6 +174,9 @@ class _DatasetLoad:
         else:
             self._overlap = overlap
             self._has_compared = True
+            if overlap.corrections and not self._force:
+                own_imports = self._recorder.list_own_imports(self._files.source_paths, None, dataset_id)
+                require_consent_to_overwrite(find_overwritten_results(overlap.corrections, own_imports).doubts)
         self._recorder.start_load(self._files, graph, lookup, dataset_id, overlap)
 
     def _has_first_readings(self, line_count: int) -> bool:
@@ -204,26 +216,44 @@ def _compare_and_warn(quads: ImportedQuads, lookup: QuadLookup, earlier: Iterabl
     return overlap
 
 
-def print_expected_corrections(preview: ImportPreview, mapping: MappingPlan, destination: LoadDestination) -> None:
-    """Print how many stored results an import of the previewed quads would replace, or why that is unknown."""
-    if destination.data is not None:
-        if destination.data.exists():
-            _print_status("note: the broker is stopped, so the results that the import would replace are not counted")
+def print_expected_corrections(
+    preview: ImportPreview, mapping: MappingPlan, destination: LoadDestination, read_origin: Callable[[], ImportOrigin]
+) -> None:
+    """Print how many stored results an import of the previewed quads would replace, or why that is unknown.
+
+    `read_origin` hashes the files, and so is called only if there are such results.
+    """
+    if destination.data is not None and not next(destination.data.glob("*"), None):
         return
     lines = sorted(f"{format_quad(quad)}\n".encode() for quad in preview.quads)
     quads = ImportedQuads(lambda: [b"".join(lines)], destination.graph)
     try:
-        with destination.create_client(retries=0) as client:
-            lookup = BrokerLookup(client, 0)
+        with _open_lookup(destination) as (lookup, dataset_id):
             recorder = destination.create_recorder(ImportOrigin(mapping_hash=hash_mapping_without_paths(mapping)))
-            earlier = recorder.read_earlier_imports(destination.graph, lookup.facts.id)
-            count = len(_compare_and_warn(quads, lookup, earlier).corrections)
-    except ClientError as error:
+            earlier = recorder.read_earlier_imports(destination.graph, dataset_id)
+            corrections = _compare_and_warn(quads, lookup, earlier).corrections
+    except (ClientError, BrokerError) as error:
         _print_status(f"note: the results that the import would replace are not counted: {error}")
         return
-    if count:
+    if corrections:
         scope = "" if preview.is_complete else ", among the first readings alone"
-        _print_status(f"the import would replace the result of {format_count(count, 'observation')}{scope}")
+        _print_status(f"the import would replace the result of {format_count(len(corrections), 'observation')}{scope}")
+        own_imports = destination.create_recorder(read_origin()).list_own_imports((), None, dataset_id)
+        print_doubts(find_overwritten_results(corrections, own_imports).doubts)
+
+
+@contextmanager
+def _open_lookup(destination: LoadDestination) -> Iterator[tuple[QuadLookup, str]]:
+    """Yield a reader of the dataset of a running or a stopped broker, and the dataset's ID."""
+    if destination.data is None:
+        with destination.create_client(retries=0) as client:
+            lookup = BrokerLookup(client, 0)
+            yield lookup, lookup.facts.id
+        return
+    from triplewire.broker.dataset.offline import OfflineRdfLoader
+
+    with OfflineRdfLoader(destination.data) as loader:
+        yield StoreLookup(loader.store), ensure_dataset_id(destination.data)
 
 
 def _format_rate(lines: int, seconds: float) -> str:

@@ -40,5 +40,16 @@ def require_consent(doubts: Sequence[str], *, force: bool) -> None:
         )
 
 
+def require_consent_to_overwrite(doubts: Sequence[str]) -> None:
+    """Return only if an import overwrites no readings of others, or if the user on a terminal accepts that.
+
+    Raises:
+        click.ClickException: The user has not consented.
+    """
+    print_doubts(doubts)
+    if doubts and not (is_interactive() and click.confirm("Overwrite the stored readings?", err=True)):
+        raise click.ClickException("nothing was loaded. To overwrite the stored readings, add --force")
+
+
 def _name_doubts(doubts: Sequence[str]) -> str:
     return "the doubt above is" if len(doubts) == 1 else f"the {len(doubts)} doubts above are"

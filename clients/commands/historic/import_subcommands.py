@@ -23,6 +23,7 @@ from .options import (
     spark_options,
 )
 from .progress import progress_bar
+from .replacement import GraphReplacement, replace_option
 
 _ROWS_PER_PROGRESS_UPDATE = 1000
 
@@ -32,16 +33,33 @@ _ROWS_PER_PROGRESS_UPDATE = 1000
     short_help="Load the parts of `triplewire import --out`",
     epilog=format_examples("triplewire import parts parts"),
 )
+@click.option(
+    "--force",
+    is_flag=True,
+    help="Overwrite readings from other files. Replace a graph even if that removes most of it.",
+)
+@replace_option
 @load_destination_options
 @load_pacing_options
 @spark_options
 @click.argument("directory")
-def parts(directory: str, destination: LoadDestination, pace: LoadPacingOptions, spark: SparkOptions) -> None:
+def parts(
+    directory: str,
+    destination: LoadDestination,
+    pace: LoadPacingOptions,
+    spark: SparkOptions,
+    *,
+    force: bool,
+    replaces_graph: bool,
+) -> None:
     """Load the parts in DIRECTORY, which `triplewire import --out` wrote, here or on a cluster.
 
     After an interruption, the same command resumes where it stopped.
     """
-    load_into_dataset(directory, destination, pace, spark, ImportOrigin())
+    if replaces_graph:
+        GraphReplacement.prepare(destination, force=force).load_part_files(directory, pace, spark)
+    else:
+        load_into_dataset(directory, destination, pace, spark, ImportOrigin(), force=force)
 
 
 @click.command(

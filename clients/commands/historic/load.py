@@ -9,6 +9,7 @@ import sys
 from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
@@ -32,7 +33,7 @@ from triplewire.clients.historic.part_files import PartFilesError, is_local_path
 from triplewire.clients.historic.parts.output import MappingRunSettings, PartFileSettings
 from triplewire.clients.historic.parts.report import MappingReport, RejectedRowLimit, TooManyRejectedRows
 from triplewire.clients.historic.plain.run import MAX_VALUES, run_mapping_without_spark
-from triplewire.clients.historic.plan import MappingPlan, override_source_paths
+from triplewire.clients.historic.plan import ConstantTerm, MappingPlan, TermMap, TermType, override_source_paths
 from triplewire.clients.historic.point_mapping import PointMapping
 from triplewire.clients.historic.register import find_register_iri
 from triplewire.clients.historic.short_mapping.drafting import describe_unchecked_guesses
@@ -59,6 +60,7 @@ from .preview import (
 )
 from .progress import show_spinner
 from .register import RegisterDestination, needs_parts
+from .replacement import GraphReplacement, replace_option
 from .turns import lock_parts
 from .undo import undo
 
@@ -71,7 +73,7 @@ class _MappingJob:
     """Inputs and outputs of one conversion of source files to N-Quads.
 
     `temporary_folder` is None if the user chose the output folder with --out. With `points`, the job makes those in
-    place of quads.
+    place of quads. The parts name `graph` for the triples that the mapping gives none.
     """
 
     mapping_file: Path
@@ -84,6 +86,17 @@ class _MappingJob:
     rejected_row_limit: RejectedRowLimit
     points: PointMapping | None
     force: bool
+    graph: str | None
+
+    @property
+    def plan(self) -> MappingPlan | PointMapping:
+        """What an engine runs."""
+        if self.graph is None:
+            return self.points or self.mapping
+        graph = TermMap(ConstantTerm(self.graph), TermType.IRI)
+        return replace(
+            self.mapping, rules=tuple(replace(rule, graph=rule.graph or graph) for rule in self.mapping.rules)
+        )
 
     @property
     def source_paths(self) -> list[str]:
@@ -190,10 +203,11 @@ class _ImportCommand(SectionedCommand, click.Group):
     "--force",
     is_flag=True,
     help=(
-        "Import as the mapping says, despite any doubt. Import a register even if that removes most of its things, "
-        "or overwrites those of another register."
+        "Import as the mapping says, despite any doubt. Overwrite readings from other files, and things of another "
+        "register. Replace a register or a graph even if that removes most of it."
     ),
 )
+@replace_option
 @click.option(
     "--dry-run",
     is_flag=True,
@@ -218,6 +232,7 @@ def load(  # noqa: PLR0917 - one for each option
     sources: tuple[str, ...],
     *,
     force: bool,
+    replaces_graph: bool,
     dry_run: bool,
     no_spark: bool,
 ) -> None:
@@ -231,8 +246,8 @@ def load(  # noqa: PLR0917 - one for each option
     rejected and listed. A load into a running broker gives other updates priority. With --data, the broker can
     also be stopped. --out writes parts, which `import parts` loads.
 
-    An observation that the broker has with another value gets the file's value. A register, which is a file of
-    things without times, replaces its previous version in the broker.
+    A corrected file replaces the values of its own earlier import. To overwrite any other readings, the command needs
+    your consent. A register, which is a file of things without times, replaces its previous version in the broker.
 
     If a file contradicts the mapping, or the mapping has a line that is marked as a doubt, nothing is loaded. On a
     terminal, the command asks instead.
@@ -244,12 +259,14 @@ def load(  # noqa: PLR0917 - one for each option
         raise spark.explain_need(SparkRequired("--master or --spark-conf is given"), "this import")
     mapping = _read_mapping_or_exit(mapping_file, base)
     paths = _parse_source_arguments(mapping, sources, spark)
-    register = RegisterDestination.prepare(destination, mapping, force=force) if find_register_iri(mapping) else None
+    replacement = GraphReplacement.prepare(destination, force=force) if replaces_graph else None
+    is_register = find_register_iri(mapping) and not replaces_graph
+    register = RegisterDestination.prepare(destination, mapping, force=force) if is_register else None
     located = override_source_paths(mapping, paths)
     backfill = None if history is None else HistoryDestination.prepare(history, destination, mapping_file, located)
     should_load = out is None or backfill is not None or is_option_given("url") or is_option_given("data")
     if dry_run:
-        _run_dry(mapping_file, mapping, paths, spark, (backfill or destination) if should_load else None)
+        _run_dry(mapping_file, mapping, paths, spark, (replacement or backfill or destination) if should_load else None)
         return
     require_consent([*mapping.doubts, *(backfill.doubts if backfill else ())], force=force)
     if register is not None and not needs_parts():
@@ -259,7 +276,7 @@ def load(  # noqa: PLR0917 - one for each option
             require_consent(result.doubts, force=force)
             register.load_rows(result, _parse_rejection_limit(max_rejected))
             return
-    target = register or backfill or destination
+    target = replacement or register or backfill or destination
     if spark.is_local:
         out, quarantine = (path and _absolute_if_local(path) for path in (out, quarantine))
     temporary_folder = None
@@ -278,6 +295,7 @@ def load(  # noqa: PLR0917 - one for each option
         rejected_row_limit=_parse_rejection_limit(max_rejected),
         points=None if backfill is None else backfill.points,
         force=force,
+        graph=destination.graph if temporary_folder is None else None,
     )
     with lock_parts(job.output_folder):
         _run_mapping_unless_cached(job, pace, spark)
@@ -290,18 +308,21 @@ def load(  # noqa: PLR0917 - one for each option
 
 def _load_parts(
     job: _MappingJob,
-    target: RegisterDestination | HistoryDestination | LoadDestination,
+    target: GraphReplacement | RegisterDestination | HistoryDestination | LoadDestination,
     pace: LoadPacingOptions,
     spark: SparkOptions,
 ) -> None:
     if isinstance(target, RegisterDestination):
         target.load_part_files(job.output_folder, spark)
         return
+    if isinstance(target, GraphReplacement):
+        target.load_part_files(job.output_folder, pace, spark)
+        return
     origin = ImportOrigin.read(job.mapping_file, override_source_paths(job.mapping, job.source_path_overrides))
     if isinstance(target, HistoryDestination):
-        target.load_part_files(job.output_folder, pace, spark, origin)
+        target.load_part_files(job.output_folder, pace, spark, origin, force=job.force)
     else:
-        load_into_dataset(job.output_folder, target, pace, spark, origin)
+        load_into_dataset(job.output_folder, target, pace, spark, origin, force=job.force)
 
 
 def _run_dry(
@@ -309,16 +330,21 @@ def _run_dry(
     mapping: MappingPlan,
     paths: Mapping[str, str],
     spark: SparkOptions,
-    target: HistoryDestination | LoadDestination | None,
+    target: GraphReplacement | HistoryDestination | LoadDestination | None,
 ) -> None:
+    read_origin = partial(ImportOrigin.read, mapping_file, override_source_paths(mapping, paths))
+    if isinstance(target, GraphReplacement):
+        print_mapping_preview(mapping_file, mapping, paths, spark)
+        target.print_expected_effect()
+        return
     if isinstance(target, HistoryDestination):
         preview = print_mapping_preview(mapping_file, mapping, paths, spark, as_points=True, keeps_all_quads=True)
         announce_doubts(target.doubts)
-        target.check_preview(preview)
+        target.check_preview(preview, read_origin)
         return
     preview = print_mapping_preview(mapping_file, mapping, paths, spark, keeps_all_quads=target is not None)
     if target is not None and preview.readings:
-        print_expected_corrections(preview, mapping, target)
+        print_expected_corrections(preview, mapping, target, read_origin)
 
 
 def _run_mapping_unless_cached(job: _MappingJob, pace: LoadPacingOptions, spark: SparkOptions) -> None:
@@ -352,6 +378,7 @@ def _fingerprint_job(job: _MappingJob, spark: SparkOptions) -> str:
         job.mapping.base_iri,
         str(job.rejected_row_limit),
         *remote_versions,
+        *filter(None, [job.graph]),
         *(() if job.points is None else job.points.key_variables),
     )
 
@@ -405,7 +432,7 @@ def _map_on_spark(job: _MappingJob, spark: SparkOptions, settings: MappingRunSet
             f"executors of {master} may be elsewhere: give --out a path that all of them reach, such as hdfs://..."
         )
     spinner.enter_context(show_spinner("mapping"))
-    run_mapping(session, job.points or job.mapping, job.source_path_overrides, job.output_folder, settings)
+    run_mapping(session, job.plan, job.source_path_overrides, job.output_folder, settings)
 
 
 def _map_in_this_process(
@@ -414,7 +441,7 @@ def _map_in_this_process(
     print(f"mapping without Spark (up to {MAX_VALUES:,} values)", file=sys.stderr)
     spinner.enter_context(show_spinner("mapping"))
     try:
-        run_mapping_without_spark(job.points or job.mapping, job.source_path_overrides, job.output_folder, settings)
+        run_mapping_without_spark(job.plan, job.source_path_overrides, job.output_folder, settings)
     except SparkRequired as error:
         raise spark.explain_need(error, "this import") from error
 

@@ -6,7 +6,7 @@ import os
 import shlex
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from itertools import islice
@@ -20,7 +20,7 @@ from triplewire.clients.historic.loading.dataset_undo import has_unreplaced_read
 from triplewire.clients.historic.loading.import_log import ImportLog, ImportOrigin, ImportRecord
 from triplewire.clients.historic.loading.import_points import has_unreplaced_points
 from triplewire.clients.historic.loading.stored_readings import ImportedQuads, QuadLookup, has_observations
-from triplewire.clients.historic.part_files import NQuadsPartFiles
+from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
 from triplewire.clients.history_editor import HistoryEditor
 from triplewire.clients.protocol.history_edits import HistoryEdit
 
@@ -67,6 +67,23 @@ class ImportRecorder:
                 )
                 if is_similar and record.has_reached(dataset_id, self._destination):
                     yield record.open_quads()
+
+    def list_own_imports(
+        self, source_paths: Sequence[str], history: str | None, dataset_id: str
+    ) -> Iterator[ImportRecord]:
+        """Yield the logged imports of the same files into a history or else into the dataset, the newest first."""
+        with suppress(OSError, RuntimeError, PartFilesError):  # Without the log, no value counts as the file's own.
+            for record in reversed(ImportLog(os.environ).list_records()):
+                is_same_target = record.history == history and record.has_reached(dataset_id, self._destination)
+                if is_same_target and record.is_of_same_files(self._origin, source_paths):
+                    yield record
+
+    def forget_imports(self, graph: str, dataset_id: str) -> None:
+        """Delete the records of the imports into a graph that was replaced, whose undo would damage the new version."""
+        with suppress(OSError, RuntimeError):
+            for record in ImportLog(os.environ).list_records():
+                if record.graph == graph and record.has_reached(dataset_id, self._destination):
+                    record.remove()
 
     def start_load(
         self, parts: NQuadsPartFiles, graph: str | None, lookup: QuadLookup, dataset_id: str, overlap: Overlap | None

@@ -76,7 +76,7 @@ class RegisterDestination:
         """Replace the register with the quads in the parts of `directory`. Raises like `load_rows`."""
         files = open_part_files(directory, spark.start_session)
         lines = [line.decode().removesuffix("\n") for line in files.read_lines()]
-        self._replace(Register.from_quads(self.mapping, map(split_quad, lines)))
+        self._replace(Register.from_quads(self.mapping, (split_quad(line)[:3] for line in lines)))
 
     def _replace(self, register: Register) -> None:
         if conflicts := register.describe_conflicts():

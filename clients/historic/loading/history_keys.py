@@ -35,7 +35,7 @@ def find_disjoint_keys(client: SparqlClient, history_name: str, lines: Iterator[
     Raises:
         ClientError: The history cannot be read.
     """
-    keys = map(_get_key, lines)
+    keys = map(get_key, lines)
     first_key = next(keys, None)
     if first_key is None:
         return None
@@ -59,7 +59,7 @@ def has_known_sensor(client: SparqlClient, history: History, lines: Iterator[byt
     Raises:
         ClientError: The history or the dataset cannot be read.
     """
-    terms = _collect_terms(history, map(_get_key, lines))
+    terms = _collect_terms(history, map(get_key, lines))
     known_terms = _collect_terms(history, read_keys(client, history.name))
     quantities = {f"<{iri}>" for iri in history.quantities}.union(known_terms.get("property", ()))
     if not quantities.issuperset(terms.get("property", ())):
@@ -92,7 +92,7 @@ def find_differently_padded_keys(client: SparqlClient, history_name: str, lines:
     """
     history_keys = set(read_keys(client, history_name))
     history_key_by_trimmed = {_trim_ids(key): key for key in history_keys}
-    for key, _ in groupby(map(_get_key, lines)) if history_keys else ():
+    for key, _ in groupby(map(get_key, lines)) if history_keys else ():
         if key not in history_keys and (history_key := history_key_by_trimmed.get(_trim_ids(key))):
             return KeyExamples(_format_key(key), _format_key(history_key))
     return None
@@ -121,7 +121,7 @@ def read_live_series(client: SparqlClient, history: History) -> list[LiveSeries]
 
 def read_keys(client: SparqlClient, history_name: str, key: object = None) -> Iterator[bytes]:
     """Yield all keys of a history, or those that `key` selects as in `SparqlClient.points`."""
-    return map(_get_key, _read_last_points(client, history_name, key))
+    return map(get_key, _read_last_points(client, history_name, key))
 
 
 def _read_last_points(client: SparqlClient, history_name: str, key: object = None) -> Iterator[bytes]:
@@ -137,7 +137,7 @@ def _read_last_points(client: SparqlClient, history_name: str, key: object = Non
         yield from page.splitlines()[1:]
 
 
-def _get_key(line: bytes) -> bytes:
+def get_key(line: bytes) -> bytes:
     """Return a row without its last two columns, which are the time and the value."""
     return line.rsplit(b"\t", 2)[0]
 

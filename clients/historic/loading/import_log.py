@@ -143,6 +143,17 @@ class ImportRecord:
         """Open the copy of the import's parts. Raises `PartFilesError`."""
         return NQuadsPartFiles(str(self.folder / "parts"))
 
+    def is_of_same_files(self, origin: ImportOrigin, source_paths: Sequence[str]) -> bool:
+        """Return whether this import has read one of the paths or contents that a new import reads.
+
+        If the files of either are unknown, compare the paths that the manifests have. Raises `PartFilesError`.
+        """
+        if not (origin.files and self.origin.files):
+            return bool(source_paths) and self.open_parts().source_paths == source_paths
+        paths = {os.path.realpath(file.path) for file in origin.files}
+        digests = {file.digest for file in origin.files}
+        return any(file.digest in digests or os.path.realpath(file.path) in paths for file in self.origin.files)
+
     def open_quads(self) -> ImportedQuads:
         """Open the quads of an import into the dataset. Raises `PartFilesError`."""
         return ImportedQuads(self.open_parts().read_blocks, self.graph)

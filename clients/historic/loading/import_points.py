@@ -89,7 +89,7 @@ def compare_points(lines: Iterable[bytes], client: SparqlClient, history: Histor
     for key, series in groupby(((parse_point(line), line) for line in lines), lambda item: item[0].key):
         while batch := dict(islice(series, POINTS_PER_CHUNK)):
             times = {point.time for point in batch}
-            for line in _download_period(batch, client, history):
+            for line in download_period(batch, client, history):
                 point = parse_point(line)
                 if point.key == key and point.time in times:
                     yield StoredPoint(point, batch.get(point, line), is_equal=point in batch)
@@ -100,14 +100,14 @@ def find_emptied_key(record: ImportRecord, client: SparqlClient, history: Histor
     points = map(parse_point, record.open_parts().read_lines())
     for key, series in groupby(points, lambda point: point.key):
         while batch := set(islice(series, POINTS_PER_CHUNK)):
-            if any(parse_point(line).key == key for line in _download_period(batch, client, history)):
+            if any(parse_point(line).key == key for line in download_period(batch, client, history)):
                 break
         else:
             return tuple(key)
     return None
 
 
-def _download_period(points: Collection[Point], client: SparqlClient, history: History) -> Iterator[bytes]:
+def download_period(points: Collection[Point], client: SparqlClient, history: History) -> Iterator[bytes]:
     """Yield the lines of a history's points from the first to the last of `points`, which all have the same key."""
     first = min(points)
     terms = zip(history.key, first.key, strict=False)

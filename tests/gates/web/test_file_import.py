@@ -182,3 +182,20 @@ def test_removals_let_a_corrected_file_replace_the_results(tmp_path, headers, na
     for store in (corrected, fresh, corrected):
         import_file(store, headers[1], [11.5, 12.5])
     assert set(corrected) == set(fresh)
+
+
+@pytest.mark.parametrize(
+    ("header", "values", "expected"),
+    [("Temp (K)", ["1.50", 2.5, 7], 0), ("Temp (K)", [1.5, 9], 1), ("Temp (\u00b0C)", [1.5, 2.5, 7], 2)],
+)
+def test_preview_counts_the_stored_readings_that_get_another_value(tmp_path, header, values, expected):
+    def preview(header, values, **options):
+        rows = "".join(f"2024-07-15T10:0{minute}:00Z,{value}\n" for minute, value in enumerate(values))
+        (tmp_path / "export.csv").write_text(f"time,{header}\n{rows}", encoding="utf-8")
+        return preview_upload(tmp_path / "export.csv", DraftCorrections(), **options)
+
+    store = Store()
+    for update in preview("Temp (K)", [1.5, 2.5], with_updates=True)["updates"]:
+        store.update(update)
+    queries = preview(header, values)["replacement_queries"]
+    assert sum(int(row["count"].value) for query in queries for row in store.query(query)) == expected

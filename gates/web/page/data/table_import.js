@@ -11,6 +11,7 @@ import { downloadFile } from "../ui/download.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
 import { navigate } from "../ui/router.js";
 import { compareWithBroker, createRegisterForm, createReplacementNotices } from "./register_import.js";
+import { countReplacedReadings, createReplacedReadingsNotice } from "./replaced_readings.js";
 import { createSettingsForm } from "./table_settings.js";
 
 const MAX_FILE_BYTES = 5 * 1024 * 1024; // as in gates/web/file_import.py
@@ -119,6 +120,7 @@ export class TableImport {
         preview.problem && el("p", { class: "notice error", role: "alert" }, preview.problem),
         preview.warning && el("p", { class: "notice error", role: "alert" }, el("b", {}, "Warning: "), preview.warning),
         ...(preview.comparison ? createReplacementNotices(preview.comparison, preview.settings.register_name) : []),
+        createReplacedReadingsNotice(preview.replacedCount),
         preview.table?.length > 0 &&
           createTable(preview.headings ?? HEADINGS, preview.table, `Some of the ${isRegister ? "things" : "readings"}`),
         preview.summary && el("p", { class: "muted" }, preview.summary),
@@ -132,9 +134,7 @@ export class TableImport {
         ...(preview.is_too_large ? createCommandAdvice(advice, importCommand(this.file)) : []),
       ].filter(Boolean),
     );
-    const removedCount = preview.comparison?.removed.length;
-    const remark = removedCount ? ` and remove ${removedCount}` : isDoubtful(preview) ? " anyway" : "";
-    this.importButton.textContent = `Import ${describeCount(preview)}${remark}`;
+    this.importButton.textContent = `Import ${describeCount(preview)}${describeSideEffect(preview)}`;
     this.importButton.disabled = !countItems(preview) || Boolean(preview.problem);
     this.viewButton.textContent = isRegister ? "View things" : "View chart";
     this.importButton.hidden = preview.is_too_large === true;
@@ -166,12 +166,15 @@ export class TableImport {
     try {
       this.status.show("Reading…");
       const announcedRemovals = this.preview.comparison?.removed.length;
+      const announcedReplacements = this.preview.replacedCount;
       const preview = await loadPreview(this.file, this.corrections, true);
       this.showPreview(preview);
       this.status.show("");
       if (!preview.updates) return;
       if (preview.comparison?.removed.length > announcedRemovals)
         throw new Error("The register has changed in the meantime. Check what will be removed, and import again.");
+      if (preview.replacedCount > announcedReplacements)
+        throw new Error("The readings have changed in the meantime. Check what will be replaced, and import again.");
       hasStarted = true;
       for (const [index, update] of preview.updates.entries()) {
         this.status.show(`Importing… ${Math.round((100 * index) / preview.updates.length)}%`);
@@ -185,7 +188,8 @@ export class TableImport {
       let effect = addedCount ? pluralize(addedCount, "new triple") + COUNT_REMARK : "no new triples";
       if (removedCount) effect += `, which replace ${pluralize(removedCount, "triple")} with other values`;
       if (!mayDelete) effect += ". You may only add data, so any other values of these readings remain";
-      if (preview.comparison) this.showPreview({ ...preview, comparison: null });
+      if (preview.comparison || preview.replacedCount)
+        this.showPreview({ ...preview, comparison: null, replacedCount: 0 });
       this.status.show(`${describeCount(preview)} imported: ${effect}.`);
       this.setImported(true);
       this.viewButton.focus();
@@ -217,16 +221,24 @@ export class TableImport {
   }
 }
 
-/** Fetch a file's preview. That of a register also gets a `comparison` with the broker's data. */
+/** Fetch a file's preview, with a register's `comparison` with the broker's data, or the readings' `replacedCount`. */
 async function loadPreview(file, corrections, withUpdates, signal) {
   const preview = await previewFile(file, corrections, withUpdates, signal);
+  if (preview.replacement_queries) return { ...preview, replacedCount: await countReplacedReadings(preview, signal) };
   return preview.members_query ? { ...preview, comparison: await compareWithBroker(preview, signal) } : preview;
 }
 
 const countItems = preview => preview.things?.length ?? preview.readings ?? 0;
 const describeCount = preview => pluralize(countItems(preview), preview.kind === "register" ? "thing" : "reading");
-const isDoubtful = ({ warning, comparison }) =>
-  Boolean(warning || comparison?.removed.length || comparison?.shared.length);
+const isDoubtful = ({ warning, comparison, replacedCount }) =>
+  Boolean(warning || replacedCount || comparison?.removed.length || comparison?.shared.length);
+
+/** Return the end of the import button's text, to which a click consents. */
+function describeSideEffect(preview) {
+  if (preview.comparison?.removed.length) return ` and remove ${preview.comparison.removed.length}`;
+  if (preview.replacedCount) return ` and replace ${preview.replacedCount.toLocaleString()}`;
+  return isDoubtful(preview) ? " anyway" : "";
+}
 
 function createCard(title, onClose, ...content) {
   const close = () => {

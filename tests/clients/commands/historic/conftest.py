@@ -7,6 +7,7 @@ from support.import_site import HISTORY, HOURS_BY_FILE, MAPPINGS, Site
 from support.running import RunningBroker
 
 from triplewire.clients import SparqlClient
+from triplewire.clients.commands.historic import doubts
 
 
 @pytest.fixture(scope="module")
@@ -32,3 +33,10 @@ def site(site_broker, tmp_path, monkeypatch, capsys):
         site = Site(site_broker.http, client, capsys)
         site.clear()
         yield site
+
+
+@pytest.fixture
+def consenting_user(monkeypatch):
+    """A user who agrees whenever an import asks whether to overwrite readings."""
+    monkeypatch.setattr(doubts, "is_interactive", lambda: True)
+    monkeypatch.setattr("click.confirm", lambda question, **_: question.startswith("Overwrite"))

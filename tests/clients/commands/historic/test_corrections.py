@@ -15,6 +15,8 @@ from triplewire.clients import SparqlClient, cli
 from triplewire.clients.commands.historic import dataset_load
 from triplewire.clients.historic.loading import corrections
 
+pytestmark = pytest.mark.usefixtures("consenting_user")
+
 QUDT = "http://qudt.org/schema/qudt/"
 RESULTS = f"{SOSA} SELECT * {{ ?o sosa:hasSimpleResult ?value ; sosa:hasResult/<{QUDT}numericValue> ?number }}"
 PROVISIONAL = {("lab", 8): 115, ("lab", 9): 12, ("hall", 8): 20, ("hall", 9): -999}

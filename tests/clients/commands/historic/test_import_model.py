@@ -21,6 +21,8 @@ from support.running import RunningBroker
 from triplewire.clients import HistoryEditor, SparqlClient, cli
 from triplewire.clients.historic.loading import backfill
 
+pytestmark = pytest.mark.usefixtures("consenting_user")
+
 log = logging.getLogger(__name__)
 
 PREFIXES = "PREFIX sosa: <http://www.w3.org/ns/sosa/> PREFIX qudt: <http://qudt.org/schema/qudt/> "

@@ -20,6 +20,8 @@ from triplewire.clients.commands.historic.recording import ImportRecorder
 from triplewire.clients.commands.historic.turns import lock_parts, lock_target
 from triplewire.clients.historic.loading.import_log import ImportLog
 
+pytestmark = pytest.mark.usefixtures("consenting_user")
+
 
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["plain", pytest.param("spark", marks=pytest.mark.slow)])
