@@ -281,15 +281,16 @@ def get_arithmetic(symbol: str) -> Callable[[Run, Term | None, Term | None], Ter
     def calculate(run: Run, left: Term | None, right: Term | None) -> Term | None:
         if left is None or right is None:
             return None
-        first, second = _VALUES[left], _VALUES[right]
+        second = _VALUES[right]
+        if second.kind is None and symbol in "+-":  # it may be a duration, and the time need not be parsed for its key
+            return add_duration(left, right, 1 if symbol == "+" else -1) or calculate_in_store(run, left, right)
+        first = _VALUES[left]
         kinds = {first.kind, second.kind}
         result: Term | None = None
         if kinds == {Kind.EXACT_NUMBER}:
             result = _calculate_exactly(symbol, first, second)
         elif kinds <= {Kind.EXACT_NUMBER, Kind.DOUBLE}:
             result = _calculate_with_doubles(symbol, _to_double(left, first), _to_double(right, second))
-        elif first.kind == Kind.ZONED_TIMESTAMP and symbol in "+-":
-            result = add_duration(left, right, 1 if symbol == "+" else -1)
         return result or calculate_in_store(run, left, right)
 
     return calculate
