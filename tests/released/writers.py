@@ -357,7 +357,7 @@ def write_imported():
     with serve("--config", "broker.toml") as broker:
         options = ["--mapping", "weather.toml", "--no-spark", "--url", broker.http]
         run("import", "provisional.csv", *options)
-        run("import", "validated.csv", *options)
+        run("import", "validated.csv", *options, "--force")
         run("import", "validated.csv", *options, "--history", "readings", "--out", "points")
         run("dashboards", "store", "town.json", "--url", broker.http)
     relocation.move_import_log(_NEUTRAL_FOLDER)
@@ -440,10 +440,10 @@ def write_undoing():
     with serve("--config", "broker.toml") as broker:
         options = ["--mapping", "weather.toml", "--history", "readings", "--no-spark", "--url", broker.http]
         run("import", "park.csv", *options)
-        _crash_command("import", "park_corrected.csv", *options, after_points=1)
+        _crash_command("import", "park_corrected.csv", *options, "--force", after_points=1)
 
         run("import", "zoo.csv", *options)
-        run("import", "zoo_corrected.csv", *options)
+        run("import", "zoo_corrected.csv", *options, "--force")
         post_reading(Client(broker.http), "zoo", 99, "2025-05-04T09:00:00Z")
         _crash_command("import", "undo", list_import_ids()[2], "--url", broker.http, after_points=0)
     relocation.move_import_log(_NEUTRAL_FOLDER)

@@ -87,7 +87,7 @@ def observe_imports(version):
             for number, update in (20, INPUTS["other_writes"][write]), (value, "INSERT DATA {}"):
                 version.write(f"{number}.csv", f"id,at,v\nS1,2025-01-01T00:00:00Z,{number}\n")
                 arguments = _prepare_import(version, f"{number}.csv", setting)
-                yield case, f"import {version.run(*arguments, '--url', str(http.base_url))[0]}"
+                yield case, f"import {version.run(*arguments, '--force', '--url', str(http.base_url))[0]}"
                 _update(http, INPUTS["prologue"] + update)
             yield from ((case, row) for row in _select(http, _ALL_TRIPLES))
             for line in version.run("import", "undo")[1].splitlines()[::-1]:
