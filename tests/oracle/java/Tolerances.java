@@ -16,6 +16,7 @@ final class Tolerances {
     private static final List<Call.Rule> RULES = List.of(
         new Call.Rule("canonical-literals", Tolerances::lowercaseLanguage),
         new Call.Rule("number-to-string", Tolerances::castNumberToString),
+        new Call.Rule("duration-products", Tolerances::multiplyDurations),
         new Call.Rule("number-range", Tolerances::checkRange),
         new Call.Rule("casts-by-digits", Tolerances::castByDigits),
         new Call.Rule("decimal-places", Tolerances::limitDecimalPlaces),
@@ -183,6 +184,35 @@ final class Tolerances {
         }
         if (call.last().isDuration()) return result;
         return NodeValue.makeNode(result.asString(), XSDDatatype.XSDdayTimeDuration);
+    }
+
+    /** Multiplies and divides durations of days and time. The generated requests have no others in a product. */
+    private static NodeValue multiplyDurations(Call call) {
+        if (!call.is("*", "/") || call.arguments().stream().noneMatch(JenaFaults::hasOnlyDaysAndTime)) {
+            return call.proceed();
+        }
+        if (call.is("*") && call.first().isNumber()) {
+            return multiplyDurations(call.with(0, call.last()).with(1, call.first()));
+        }
+        boolean isRatio = call.is("/") && JenaFaults.hasOnlyDaysAndTime(call.last());
+        boolean isScaled = call.last().isNumber() && Double.isFinite(call.last().getDouble());
+        if (!JenaFaults.hasOnlyDaysAndTime(call.first()) || !(isRatio || isScaled)) {
+            throw new ExprEvalException("the operator is not defined for these values");
+        }
+        BigDecimal left = countSeconds(call.first());
+        BigDecimal right = isRatio ? countSeconds(call.last()) : new BigDecimal(call.last().asString());
+        if (call.is("/") && right.signum() == 0) throw new ExprEvalException("division by zero");
+        if (isRatio) return NodeValue.makeDecimal(left.divide(right, DECIMAL_PLACES, RoundingMode.DOWN));
+        BigDecimal seconds = call.is("*")
+            ? left.multiply(right).setScale(DECIMAL_PLACES, RoundingMode.HALF_EVEN)
+            : left.divide(right, DECIMAL_PLACES, RoundingMode.HALF_EVEN);
+        String text = (seconds.signum() < 0 ? "-PT" : "PT") + seconds.abs().stripTrailingZeros().toPlainString() + "S";
+        return NodeValue.makeNode(text, null, call.first().getDatatypeURI());
+    }
+
+    private static BigDecimal countSeconds(NodeValue value) {
+        var duration = java.time.Duration.parse(value.asString());
+        return BigDecimal.valueOf(duration.getSeconds()).add(BigDecimal.valueOf(duration.getNano(), 9));
     }
 
     // In Jena, a number also has the types to which it can be promoted.
