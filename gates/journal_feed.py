@@ -28,7 +28,7 @@ from triplewire.broker.journal.feed import (
     encode_heartbeat,
 )
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
+from triplewire.broker.journal.quad_lines import WRITER_VERSION
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Authority
 from triplewire.gates.http.asgi import choose_authority
@@ -146,7 +146,7 @@ class JournalReplicationGate:
             RECORDS_MEDIA_TYPE,
             [
                 (JOURNAL_EPOCH_ID_HEADER, persistence.journal_epochs.current_epoch_id),
-                (OXIGRAPH_VERSION_HEADER, OXIGRAPH_VERSION),
+                (OXIGRAPH_VERSION_HEADER, WRITER_VERSION),
                 ("Cache-Control", "no-store"),
                 ("X-Accel-Buffering", "no"),
             ],

@@ -82,7 +82,7 @@ class ExactDuration(ValueWithOriginalLiteral, timedelta):
 
 
 class ExactDecimal(ValueWithOriginalLiteral, Decimal):
-    """A Decimal read from a literal that is too large or too precise for Oxigraph's arithmetic.
+    """A Decimal read from a literal that is very large or very small.
 
     It is bound as its original literal, whereas a plain Decimal of that value is bound as a double.
     """

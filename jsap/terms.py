@@ -10,7 +10,6 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from decimal import Decimal
 from enum import Enum
 from functools import lru_cache
 from typing import Any, Final
@@ -22,7 +21,7 @@ from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.values.namespaces import RDF, XSD
 
 from .exact_values import ValueWithOriginalLiteral
-from .lexical import fits_oxigraph_decimal, to_lexical_form, validate_lexical_form
+from .lexical import to_lexical_form, validate_lexical_form
 from .values import Iri, Text, convert_rdflib_or_numpy_value
 
 FORCED_BINDING_TYPE_NAMES = ("literal", "typed-literal", "uri", "bnode")
@@ -117,8 +116,6 @@ def _format_term_by_python_type(value: object, binding: ForcedBinding, namespace
 
 def _format_string_as_term(value: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> str:
     match binding.type:
-        case "literal" | "typed-literal" if _is_oversized_decimal(value, binding, namespaces):
-            return _format_python_value(Decimal(value), binding, namespaces)
         case "literal" | "typed-literal":
             return _format_literal_of_declared_type(value, value, binding, namespaces)
         case "uri" if value == "UNDEF":  # the convention of SEPA's Python client
@@ -130,15 +127,6 @@ def _format_string_as_term(value: str, binding: ForcedBinding, namespaces: Mappi
         case "bnode":
             return _format_blank_node(value)
     raise ValueError(f"{binding.type!r} is not a type; expected one of {', '.join(FORCED_BINDING_TYPE_NAMES)}")
-
-
-def _is_oversized_decimal(text: str, binding: ForcedBinding, namespaces: Mapping[str, str]) -> bool:
-    """Return whether the caller gave, as a string, an xsd:decimal that Oxigraph cannot compute with."""
-    return (
-        _expand_datatype_iri(binding, namespaces) == XSD + "decimal"
-        and not _is_binding_default_value(text, binding)
-        and not fits_oxigraph_decimal(Decimal(validate_lexical_form(text, XSD + "decimal")))
-    )
 
 
 def _is_binding_default_value(value: object, binding: ForcedBinding) -> bool:

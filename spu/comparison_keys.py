@@ -15,7 +15,7 @@ from pyoxigraph import Literal, Triple
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.sort_keys import encode_term
 from triplewire.broker.values.namespaces import RDF, XSD
-from triplewire.broker.values.xsd import is_well_formed
+from triplewire.broker.values.xsd import get_base_datatype, is_well_formed
 
 from .numbers import DOUBLE, FLOAT, parse_number
 
@@ -62,7 +62,7 @@ def to_comparison_key(term: Term) -> ComparisonKey:
 def _find_kind(term: Term) -> Kind:
     if not isinstance(term, Literal):
         return Kind.OTHER if isinstance(term, Triple) else Kind.NO_LITERAL
-    text, datatype = term.value, term.datatype.value
+    text, datatype = term.value, get_base_datatype(term)
     if datatype in _TEXT_DATATYPES:
         return Kind.TEXT
     if len(text) > _MAX_TYPED_LITERAL_CHARS:

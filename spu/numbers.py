@@ -12,6 +12,7 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import get_base_datatype
 from triplewire.spu.analysis.occurrence import parse_canonical_term
 
 _INTEGER_PATTERN = re.compile(r"[+-]?[0-9]+")
@@ -38,7 +39,7 @@ def parse_number(term: Term | None) -> NumericValue | None:
     """Return the numeric value that a term has for Oxigraph, or None if the term is not a number.
 
     Raises:
-        ValueError: The decimal has so many digits that only Oxigraph can interpret it.
+        ValueError: The number has so many digits that only the store can interpret it.
     """
     if not isinstance(term, Literal):
         return None
@@ -46,7 +47,7 @@ def parse_number(term: Term | None) -> NumericValue | None:
 
 
 def _parse_number(term: Literal) -> NumericValue | None:
-    datatype = term.datatype.value
+    datatype = get_base_datatype(term)
     if not datatype.startswith(XSD):
         return None
     text = term.value
@@ -55,7 +56,9 @@ def _parse_number(term: Literal) -> NumericValue | None:
             if _INTEGER_PATTERN.fullmatch(text) is None:
                 return None
             integer = int(text)
-            return NumericValue(integer, float(integer)) if -_INT64_LIMIT <= integer < _INT64_LIMIT else None
+            if not -_INT64_LIMIT <= integer < _INT64_LIMIT:
+                raise ValueError(text)
+            return NumericValue(integer, float(integer))
         case "decimal":
             if _DECIMAL_PATTERN.fullmatch(text) is None:
                 return None

@@ -5,16 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from functools import cache
 
-from pyoxigraph import BlankNode, NamedNode, Quad, QuerySolutions, Store, Triple
+from pyoxigraph import BlankNode, NamedNode, Quad, Triple
 
 from triplewire.broker.model import Row, Term
+from triplewire.broker.sparql.oxigraph.results import Solutions
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS, FunctionCall
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.sparql.workarounds.extensions import WEEKDAY
 
-_EMPTY_STORE = Store()
+_EMPTY_STORE = OxigraphStore()
 _ROWS_PER_QUERY = 1000
 _HAS_VALUE = NamedNode("urn:value")
 # A row query runs on the core thread and cannot be stopped. With these functions, time or memory can grow
@@ -58,17 +60,17 @@ class RowQuery:
         results: list[Row] = []
         for pattern in patterns:
             solutions = run_translated_query(_EMPTY_STORE, self._query.build_text(values=pattern))
-            assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
+            assert isinstance(solutions, Solutions), "the query is a SELECT"
             results += map(tuple, solutions)
         return results
 
 
 def aggregate_values(function: str, values: Iterable[Term]) -> Term | None:
     """Return an aggregate such as "SUM" of some values, or None if that is an error."""
-    store = Store()
+    store = OxigraphStore()
     store.extend(Quad(BlankNode(), _HAS_VALUE, value) for value in values)
     solutions = run_translated_query(store, _build_aggregate_query(function))
-    assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
+    assert isinstance(solutions, Solutions), "the query is a SELECT"
     result: Term | None = next(solutions)[0]
     return result
 

@@ -7,11 +7,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from itertools import takewhile
 from typing import Any
 
-import pyoxigraph
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.now import format_date_time
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
 from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
 from triplewire.broker.update.plan import Solution, evaluate_select_query
@@ -86,6 +86,6 @@ class BindEvaluator:
         columns = " ".join(f"?{name}" for name in self.outputs)
         options: Mapping[str, Any] = {"base_iri": self._base_iri, "custom_functions": {_GET_VALUE_FUNCTION: get_value}}
         query = f"{self._declaration} SELECT {row} {columns} {{ VALUES {row} {{ {numbers} }} {inputs} {self._text}"
-        rows: Any = evaluate_select_query(pyoxigraph.Store(), query, options)
+        rows: Any = evaluate_select_query(OxigraphStore(), query, options)
         values_by_number = {int(number.value): dict(zip(self.outputs, values, strict=True)) for number, *values in rows}
         return [{**solution, **values_by_number[number]} for number, solution in enumerate(solutions)]

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, TypeAlias
 
-import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad
 
 from triplewire.broker.model import GraphName
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import RDF
 
 SubjectInGraph: TypeAlias = tuple[Any, GraphName]
@@ -32,7 +32,7 @@ class DependentFinder:
     """
 
     def __init__(
-        self, asserted: pyoxigraph.Store, has_own_time: Callable[[SubjectInGraph], bool], *, has_dependents: bool
+        self, asserted: OxigraphStore, has_own_time: Callable[[SubjectInGraph], bool], *, has_dependents: bool
     ) -> None:
         self._has_dependents = has_dependents
         self._asserted = asserted

@@ -22,11 +22,13 @@ from functools import lru_cache, partial
 from itertools import islice
 
 import pyoxigraph
-from pyoxigraph import Quad, QueryResultsFormat, QuerySolutions
+from pyoxigraph import Quad, QueryResultsFormat
 
 from triplewire.broker.engine.core_thread import call_core_catching_errors
 from triplewire.broker.errors import BrokerError, StoreError
 from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
+from triplewire.broker.sparql.oxigraph.results import Solutions
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.deadlines import NS_PER_SECOND
@@ -126,13 +128,13 @@ class TimeScan:
         with self._dataset.store_lock:
             return self._open_snapshot(self._dataset.store, self._raise_if_canceled)()
 
-    def _open_snapshot(self, store: pyoxigraph.Store, check_canceled: Callable[[], None]) -> Callable[[], bytes]:
+    def _open_snapshot(self, store: OxigraphStore, check_canceled: Callable[[], None]) -> Callable[[], bytes]:
         solutions = store.query(_build_query(self.request, store))
-        assert isinstance(solutions, QuerySolutions)
+        assert isinstance(solutions, Solutions)
         return partial(_TimeCollector(self.request, store, check_canceled).read_solutions, solutions)
 
 
-def _build_query(request: ScanRequest, store: pyoxigraph.Store) -> str:
+def _build_query(request: ScanRequest, store: OxigraphStore) -> str:
     rule = request.rule
     subject_filter = f'FILTER(STRSTARTS(STR(?s), "{rule.subject_prefix}"))' if rule.subject_prefix else ""
     pattern = f"{{ ?s {rule.time_property} ?t {subject_filter} }}"
@@ -164,7 +166,7 @@ class _EnoughTimesError(Exception):
 class _TimeCollector:
     """A file-like object that receives the TSV of the scan's query, and keeps the earliest times."""
 
-    def __init__(self, request: ScanRequest, store: pyoxigraph.Store, check_canceled: Callable[[], None]) -> None:
+    def __init__(self, request: ScanRequest, store: OxigraphStore, check_canceled: Callable[[], None]) -> None:
         self._request = request
         self._check_canceled = check_canceled
         self._counts_at_snapshot = request.read_counts()
@@ -175,7 +177,7 @@ class _TimeCollector:
         self._line_count = self._invalid_count = self._expired_count = 0
         self._has_spared_subjects = self._is_partial = False
 
-    def read_solutions(self, solutions: QuerySolutions) -> bytes:
+    def read_solutions(self, solutions: Solutions) -> bytes:
         """Consume the query's solutions, and return the result for `_decode_result`."""
         correction = TimeCounts()
         try:
@@ -229,7 +231,7 @@ class _TimeCollector:
             self._horizon_s = dropped_s
 
 
-def _has_recent_time(request: ScanRequest, store: pyoxigraph.Store, subject: SubjectInGraph) -> bool:
+def _has_recent_time(request: ScanRequest, store: OxigraphStore, subject: SubjectInGraph) -> bool:
     return any(second > request.now_s for second, _ in request.rule.find_times(store.quads_for_pattern, subject))
 
 

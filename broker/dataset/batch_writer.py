@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator
 
-import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.journal.line_sets import QuadLines, split_into_batches
@@ -20,6 +19,7 @@ from triplewire.broker.journal.recovery import NetDatasetChange
 from triplewire.broker.journal.write_buffers import WriteBufferLimiter
 from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.runtime.memory import require_memory_to_load
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .delta_writer import translate_write_errors, write_delta
 
@@ -27,7 +27,7 @@ from .delta_writer import translate_write_errors, write_delta
 class BatchWriter:
     """A writer of deltas and records. Each method raises `StoreError` if Oxigraph fails, and may then leave a part."""
 
-    def __init__(self, store: pyoxigraph.Store) -> None:
+    def __init__(self, store: OxigraphStore) -> None:
         self._store = store
         self._buffer_limiter = WriteBufferLimiter(store)
 

@@ -12,11 +12,10 @@ import os
 import shutil
 from pathlib import Path
 
-import pyoxigraph
-
 from triplewire.broker.errors import StoreError
 from triplewire.broker.readers.store_copies import KEPT_MARKER, get_checkpoint_path
 from triplewire.broker.runtime.files import fsync_folder
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .own_files import list_store_files
 
@@ -61,7 +60,7 @@ def _check_is_closed(store_path: Path) -> None:
     gc.collect()  # the files close when the last reference goes
     (store_path / "CURRENT").unlink(missing_ok=True)  # so that the attempt below recovers nothing
     try:
-        pyoxigraph.Store(str(store_path))
+        OxigraphStore(str(store_path))
     except (OSError, RuntimeError) as error:
         if _OPEN_IN_THIS_PROCESS_MESSAGE in str(error):
             raise StoreError("a write has failed, and the store is still being read; try again") from error

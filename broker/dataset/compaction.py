@@ -20,8 +20,6 @@ from collections import deque
 from contextlib import ExitStack
 from pathlib import Path
 
-import pyoxigraph
-
 from triplewire.broker.errors import NotEnoughMemory, StoreError
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.quad_sets import BYTES_PER_QUAD
@@ -32,6 +30,7 @@ from triplewire.broker.runtime.memory import (
     Purpose,
     require_memory,
 )
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .batch_writer import BatchWriter
 from .churn import DeletedQuadTracker
@@ -58,7 +57,7 @@ class MemoryStoreCompactor:
         self._scratch_directory = scratch_directory
         self._missed_deltas: deque[QuadDelta] | None = None  # None except during a compaction
         self._missed_weight = 0
-        self.old_store: pyoxigraph.Store | None = None
+        self.old_store: OxigraphStore | None = None
         self._store_swapped_at = 0.0
 
     def record_write(self, delta: QuadDelta) -> None:

@@ -45,8 +45,6 @@ from dataclasses import asdict, replace
 from pathlib import Path
 from typing import NamedTuple
 
-import pyoxigraph
-
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.copy_folder import COPY_FOLDER, check_may_hold_copy
 from triplewire.broker.journal.lock import DirectoryLock
@@ -57,17 +55,20 @@ from triplewire.broker.readers.store_copies import READER_STORE_COPIES_FOLDER, m
 from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.runtime.file_guard import describe_file_loss
 from triplewire.broker.runtime.files import fsync_descriptor, fsync_folder, write_atomically
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .batch_writer import BatchWriter
 from .checkpoint_restore import settle_checkpoint
 from .own_files import check_no_foreign_files, remove_temporary_files
 from .store_aside import AsideStores
 from .store_draft import DRAFT_PREFIX, StoreDraft
+from .store_encoding import open_migrated_store
 from .store_files import (
     has_change,
     open_store,
     read_journal_position,
     remove_journal_position_file,
+    revoke_clean_shutdown,
     write_journal_position,
 )
 from .store_inventory import StoreInventory
@@ -168,7 +169,7 @@ class SavedCopy(StoreDraft):
 
     def __init__(
         self,
-        store: pyoxigraph.Store,
+        store: OxigraphStore,
         path: Path,
         checkpoint: CopyCheckpoint,
         mark: CopyMark,
@@ -340,9 +341,9 @@ class CopyFiles:
                 raise UnprovenCopy(f"the files are damaged: {damage}")
             if not write_error:
                 self.note_writing()
-                store = open_store(self.store_path)
+                store = open_migrated_store(self.path)
             elif is_mark_reliable:
-                store = pyoxigraph.Store.read_only(str(self.store_path))
+                store = OxigraphStore.read_only(str(self.store_path))
             else:
                 raise OSError(write_error)
         self._mark = mark
@@ -355,7 +356,7 @@ class CopyFiles:
         """Revoke the note of an orderly stop, before the store is opened for writing. Raise `OSError` if that fails."""
         position = read_journal_position(self.path)
         if position is not None and position.ended_well:  # Any other doubt lasts until the next checkpoint.
-            write_journal_position(self.path, position.sequence)
+            revoke_clean_shutdown(self.path, position)
 
     def forget_missing_tables(self) -> None:
         """Drop the tables of a failed write from the inventory, because RocksDB will use their names again."""

@@ -13,7 +13,6 @@ from collections.abc import Set as AbstractSet
 from contextlib import contextmanager
 from typing import IO
 
-import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.errors import StoreError
@@ -27,12 +26,13 @@ from triplewire.broker.journal.line_sets import (
 )
 from triplewire.broker.journal.quad_lines import load_nquads, named_graphs_of, serialize_quads
 from triplewire.broker.model import GraphName, QuadDelta
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 # Each chunk is one transaction, which is small enough that the memory for its log does not matter.
 _LOAD_CHUNK_BYTES = 1024 * 1024
 
 
-def copy_store(store: pyoxigraph.Store, on_progress: Callable[[int], None]) -> pyoxigraph.Store:
+def copy_store(store: OxigraphStore, on_progress: Callable[[int], None]) -> OxigraphStore:
     """Copy a store into a new in-memory store. `on_progress` gets the bytes read so far, and raises to abort.
 
     Raises:
@@ -46,7 +46,7 @@ def copy_store(store: pyoxigraph.Store, on_progress: Callable[[int], None]) -> p
 
 def load_nquads_dump(
     file: IO[bytes], graphs: Iterable[NamedNode | BlankNode], on_progress: Callable[[int], None]
-) -> pyoxigraph.Store:
+) -> OxigraphStore:
     """Load an N-Quads file into a new in-memory store, preserving blank node labels, and create the named `graphs`.
 
     Raises:
@@ -65,7 +65,7 @@ def _open_nquads_loader(on_progress: Callable[[int], None]) -> Iterator[_NQuadsL
         raise StoreError(f"the store could not be copied: {error!s:.300}") from error
 
 
-def diff_stores(old: pyoxigraph.Store, new: pyoxigraph.Store) -> QuadDelta:
+def diff_stores(old: OxigraphStore, new: OxigraphStore) -> QuadDelta:
     """Return the delta that turns the store `old` into the store `new`."""
     inserted = _collect_quads(quad for quad in new if quad not in old)
     deleted = _collect_quads(quad for quad in old if quad not in new)
@@ -91,7 +91,7 @@ class _NQuadsLoader:
     """A writable binary file that loads the N-Quads written to it into a new store."""
 
     def __init__(self, on_progress: Callable[[int], None]) -> None:
-        self._store = pyoxigraph.Store()
+        self._store = OxigraphStore()
         self._on_progress = on_progress
         self._chunks: list[bytes] = []
         self._buffered_bytes = self._total_bytes = 0
@@ -108,7 +108,7 @@ class _NQuadsLoader:
     def flush(self) -> None:
         """Do nothing, because `finish` loads the remaining bytes."""
 
-    def finish(self, graphs: Iterable[NamedNode | BlankNode]) -> pyoxigraph.Store:
+    def finish(self, graphs: Iterable[NamedNode | BlankNode]) -> OxigraphStore:
         """Load the remaining bytes and return the store.
 
         `graphs` are created too, because N-Quads omits empty graphs.

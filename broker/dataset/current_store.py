@@ -15,7 +15,6 @@ from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
-import pyoxigraph
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.errors import NotEnoughMemory, StoreError
@@ -25,6 +24,7 @@ from triplewire.broker.readers.forking import INHERITED_FILE_FD, run_job_in_fork
 from triplewire.broker.readers.store_copies import StoreCopier, get_checkpoint_path
 from triplewire.broker.runtime.memory import MAX_UNCHECKED_QUADS, require_memory
 from triplewire.broker.runtime.threads import FairLock
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from . import write_costs
 from .batch_writer import BatchWriter
@@ -64,7 +64,7 @@ class OxigraphStoreHolder:
         store_replaced_callbacks: Callbacks for the moment at which `store` is replaced.
     """
 
-    def __init__(self, store: pyoxigraph.Store, deleted_quad_tracker: DeletedQuadTracker) -> None:
+    def __init__(self, store: OxigraphStore, deleted_quad_tracker: DeletedQuadTracker) -> None:
         self._deleted_quad_tracker = deleted_quad_tracker
         self.memory_floor = MemoryFloor(deleted_quad_tracker)
         self.store_lock = FairLock()
@@ -77,19 +77,19 @@ class OxigraphStoreHolder:
         self.store = store
 
     @property
-    def store(self) -> pyoxigraph.Store | None:
+    def store(self) -> OxigraphStore | None:
         """The Oxigraph store, or None after a failure or after closing. A new store gets an empty `lookup_cache`."""
         return self._store
 
     @store.setter
-    def store(self, store: pyoxigraph.Store | None) -> None:
+    def store(self, store: OxigraphStore | None) -> None:
         tracker = self._deleted_quad_tracker
         self._store = store
         self.lookup_cache = (
             None if store is None or tracker.is_on_disk else LookupCache(store, tracker, self.write_lock)
         )
 
-    def require_store(self) -> pyoxigraph.Store:
+    def require_store(self) -> OxigraphStore:
         """Return the Oxigraph store.
 
         Raises:
@@ -186,7 +186,7 @@ class OxigraphStoreHolder:
         if self.lookup_cache is not None:
             self.lookup_cache.clear()
 
-    def replace_store(self, store: pyoxigraph.Store | None) -> None:
+    def replace_store(self, store: OxigraphStore | None) -> None:
         """Replace the store and notify the listeners. The caller holds both locks."""
         self.store = store
         for listener in self.store_replaced_callbacks:
@@ -197,7 +197,7 @@ class OxigraphStoreHolder:
         if self.is_closing:
             raise StoreClosing("the broker is shutting down")
 
-    def write_snapshot_draft(self, directory: Path, store: pyoxigraph.Store, sequence: int) -> SnapshotDraft:
+    def write_snapshot_draft(self, directory: Path, store: OxigraphStore, sequence: int) -> SnapshotDraft:
         """Write the data files of a snapshot of `store`, without the manifest. Do not call this on the core thread."""
         if not self.has_forked_reader_processes:
             draft = write_snapshot_draft(directory, store, sequence, self.raise_if_closing)
@@ -209,7 +209,7 @@ class OxigraphStoreHolder:
         assert isinstance(draft, SnapshotDraft)
         return draft
 
-    def _discard_if_write_failed(self, draft: SnapshotDraft, store: pyoxigraph.Store) -> SnapshotDraft:
+    def _discard_if_write_failed(self, draft: SnapshotDraft, store: OxigraphStore) -> SnapshotDraft:
         """Return a draft once a write of which it may have a part has ended. Raise `StoreError` if that has failed."""
         if self.store_copier is not None:
             with self.write_lock:
@@ -218,9 +218,7 @@ class OxigraphStoreHolder:
                     raise StoreError("a write has failed while the snapshot was written")
         return draft
 
-    def make_compacted_copy(
-        self, scratch_directory: Path | None, on_progress: Callable[[int], None]
-    ) -> pyoxigraph.Store:
+    def make_compacted_copy(self, scratch_directory: Path | None, on_progress: Callable[[int], None]) -> OxigraphStore:
         """Copy the store into a new in-memory store, leaving behind the deleted quads that Oxigraph never frees.
 
         Do not call this on the core thread.
@@ -252,17 +250,17 @@ class OxigraphStoreHolder:
             raise StoreError(f"a copy of the store can't be written to {location}: {error}") from error
 
 
-def _write_in_batches(store: pyoxigraph.Store, delta: QuadDelta) -> None:
+def _write_in_batches(store: OxigraphStore, delta: QuadDelta) -> None:
     BatchWriter(store).write_delta(delta)
     with translate_write_errors():
         store.flush()  # otherwise the next query would wait for that, to get its copy of the store
 
 
-def _write_and_pickle_snapshot_draft(directory: Path, store: pyoxigraph.Store, sequence: int) -> bytes:
+def _write_and_pickle_snapshot_draft(directory: Path, store: OxigraphStore, sequence: int) -> bytes:
     return pickle.dumps(write_snapshot_draft(directory, store, sequence))
 
 
-def _dump_store_to_inherited_file(store: pyoxigraph.Store) -> bytes:
+def _dump_store_to_inherited_file(store: OxigraphStore) -> bytes:
     """Dump the store as N-Quads in a fork. Return the pickled graph names, because the dump omits empty graphs."""
     with os.fdopen(INHERITED_FILE_FD, "wb", _DUMP_BUFFER_BYTES) as file:
         store.dump(file, format=RdfFormat.N_QUADS)

@@ -23,8 +23,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
-import pyoxigraph
-
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.snapshot_writer import SnapshotDraft
 from triplewire.broker.model import JournalReplayRequest, QuadDelta, QuadMatcher
@@ -34,6 +32,7 @@ from triplewire.broker.readers.store_copies import StoreCopier
 from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.runtime.file_guard import guard_file
 from triplewire.broker.runtime.memory import measure_available_bytes
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .churn import DeletedQuadTracker
 from .compaction import MemoryStoreCompactor
@@ -81,7 +80,7 @@ class Dataset:
 
     def __init__(
         self,
-        store: pyoxigraph.Store,
+        store: OxigraphStore,
         deleted_quad_tracker: DeletedQuadTracker,
         persistent_storage: PersistentStorage | None = None,
         shared_journal_queue: SharedJournalQueue | None = None,
@@ -127,7 +126,7 @@ class Dataset:
             guard_file(self, is_first=True)  # because it locks the directory in which the other files are
 
     @property
-    def store(self) -> pyoxigraph.Store:
+    def store(self) -> OxigraphStore:
         """The current Oxigraph store. Use it for one query or request only, because a compaction replaces it.
 
         Raises:
@@ -147,7 +146,7 @@ class Dataset:
             return self._copy_files.path
         return None if self.persistent_storage is None else self.persistent_storage.directory
 
-    def require_store_with_files(self) -> pyoxigraph.Store:
+    def require_store_with_files(self) -> OxigraphStore:
         """Return `store` for a caller that also needs its files at their paths, and that holds the write lock.
 
         Raises:
@@ -348,7 +347,7 @@ class Dataset:
             self.shared_journal_queue.lose_writer_role()
             return self.shared_journal_queue.take_uncommitted_writes()[::-1]
 
-    def set_initial_store(self, store: pyoxigraph.Store, quad_count: int, sequence: int) -> None:
+    def set_initial_store(self, store: OxigraphStore, quad_count: int, sequence: int) -> None:
         """Replace the empty store with one that was filled from another broker's journal, before the first request."""
         self._store_holder.store = store
         tracker = self.deleted_quad_tracker
@@ -434,7 +433,7 @@ class Dataset:
         return self._store_holder.write_snapshot_draft(directory, self.store, self.last_sequence_number)
 
     def read_in_background(
-        self, open_snapshot: Callable[[pyoxigraph.Store, CancelCheck], Callable[[], bytes]], check_canceled: CancelCheck
+        self, open_snapshot: Callable[[OxigraphStore, CancelCheck], Callable[[], bytes]], check_canceled: CancelCheck
     ) -> bytes:
         """Run a long read beside the writes, in a fork if necessary, and return its result. Not for the core thread.
 
@@ -446,7 +445,7 @@ class Dataset:
         """
         holder = self._store_holder
 
-        def check(store: pyoxigraph.Store | None = None) -> None:
+        def check(store: OxigraphStore | None = None) -> None:
             check_canceled()
             holder.raise_if_closing()
             if store is not None and self.is_on_disk and holder.store is not store:

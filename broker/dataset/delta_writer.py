@@ -14,7 +14,6 @@ from dataclasses import replace
 from itertools import chain
 from typing import Any, TypeAlias
 
-import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.errors import NotEnoughMemory, StoreError, explain_memory_error
@@ -23,6 +22,7 @@ from triplewire.broker.journal.quad_lines import load_nquads, named_graphs_of, p
 from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.model.quad_sets import LargeQuadSet
 from triplewire.broker.runtime.memory import BYTES_TO_GROW_TABLES_PER_QUAD, require_memory
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 CustomSparqlFunctions: TypeAlias = dict[NamedNode, Callable[..., Any]]
 
@@ -36,7 +36,7 @@ _MAX_QUADS_DELETED_ONE_BY_ONE = 100
 _WRITE_ERRORS = (OSError, RuntimeError, SyntaxError, ValueError, MemoryError)
 
 
-def add_implicitly_created_graphs(store: pyoxigraph.Store, delta: QuadDelta) -> QuadDelta:
+def add_implicitly_created_graphs(store: OxigraphStore, delta: QuadDelta) -> QuadDelta:
     """Return the delta with the list of graphs that its inserted quads create, so that it can be undone completely."""
     has_graph = store.contains_named_graph
     new_graphs = [
@@ -64,7 +64,7 @@ def needs_sparql(delta: QuadDelta) -> bool:
     return bool(delta.deleted or delta.created_graphs or delta.dropped_graphs)
 
 
-def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
+def write_delta(store: OxigraphStore, delta: QuadDelta) -> None:
     """Apply a delta to a store in one transaction, so that concurrent readers see all of the delta or none of it.
 
     Raises:
@@ -80,7 +80,7 @@ def write_delta(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         raise _make_write_error(error) from error
 
 
-def write_delta_without_isolation(store: pyoxigraph.Store, delta: QuadDelta, stored_count: int = 0) -> None:
+def write_delta_without_isolation(store: OxigraphStore, delta: QuadDelta, stored_count: int = 0) -> None:
     """Apply a delta to an in-memory store that has no concurrent readers, without SPARQL text or a large transaction.
 
     `stored_count` is the number of live and dead quads that the store has.
@@ -112,7 +112,7 @@ def write_delta_without_isolation(store: pyoxigraph.Store, delta: QuadDelta, sto
         raise _make_write_error(error) from error
 
 
-def _insert_in_batches(store: pyoxigraph.Store, quads: AbstractSet[Quad], stored_count: int) -> None:
+def _insert_in_batches(store: OxigraphStore, quads: AbstractSet[Quad], stored_count: int) -> None:
     if len(quads) <= QUADS_PER_INSERT_BATCH:
         store.extend(quads)
         return
@@ -136,7 +136,7 @@ def _iter_batches(quads: AbstractSet[Quad], excluded_graphs: Container[GraphName
     return split_into_batches(quads)
 
 
-def revert_write(store: pyoxigraph.Store, delta: QuadDelta) -> None:
+def revert_write(store: OxigraphStore, delta: QuadDelta) -> None:
     """Undo all or a part of `write_delta_without_isolation`."""
     for quad in delta.inserted:
         store.remove(quad)
@@ -148,7 +148,7 @@ def revert_write(store: pyoxigraph.Store, delta: QuadDelta) -> None:
         store.add(quad)
 
 
-def _write_as_sparql_update(store: pyoxigraph.Store, delta: QuadDelta) -> None:
+def _write_as_sparql_update(store: OxigraphStore, delta: QuadDelta) -> None:
     if len(delta.deleted) == 1 and not (delta.inserted or delta.created_graphs or delta.dropped_graphs):
         (quad,) = delta.deleted
         store.remove(quad)

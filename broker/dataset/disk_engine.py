@@ -24,14 +24,13 @@ import time
 from collections.abc import Iterable
 from pathlib import Path
 
-import pyoxigraph
-
 from triplewire.broker.errors import JournalDamaged, NotEnoughMemory, StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.journal.recovery import NetDatasetChange, recover
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.file_guard import describe_file_loss
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from . import store_files
 from .current_store import OxigraphStoreHolder
@@ -45,7 +44,7 @@ log = logging.getLogger("triplewire.broker.dataset")
 _REOPEN_DELAY_TO_DURATION_RATIO = 4
 
 
-def discard_if_tainted(store: pyoxigraph.Store | None, rejected: QuadDelta | None) -> pyoxigraph.Store | None:
+def discard_if_tainted(store: OxigraphStore | None, rejected: QuadDelta | None) -> OxigraphStore | None:
     """Return `store`, or None if it shows any part of a delta whose write has failed."""
     if store is None or rejected is None:
         return store
@@ -83,7 +82,7 @@ def reopen_files(holder: OxigraphStoreHolder, path: Path, change: NetDatasetChan
     holder.store = store
 
 
-def _open_read_only_if_complete(path: Path, change: NetDatasetChange) -> pyoxigraph.Store | None:
+def _open_read_only_if_complete(path: Path, change: NetDatasetChange) -> OxigraphStore | None:
     with contextlib.suppress(OSError, RuntimeError):
         if (store := store_files.open_read_only(path)) is not None and store_files.has_change(store, change):
             return store

@@ -23,6 +23,7 @@ from pyoxigraph import Quad, RdfFormat
 
 from triplewire.broker.journal.quad_lines import normalize_nquads
 from triplewire.broker.journal.snapshot_writer import SnapshotDraft, SnapshotDraftWriter
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import XSD
 
 _QUADS_PER_BLOCK = 1000
@@ -66,7 +67,7 @@ class FirstSnapshot:
         pieces[1::2] = map(stored_literals.__getitem__, literals)
         return b"".join(pieces)
 
-    def publish(self, store: pyoxigraph.Store, quad_count: int, time_ms: int) -> None:
+    def publish(self, store: OxigraphStore, quad_count: int, time_ms: int) -> None:
         """Publish the snapshot, unless its lines cannot be made to agree with the `quad_count` of the store."""
         draft = self._writer.finish(store.named_graphs())
         if 0 < draft.quad_count - quad_count <= MAX_REPEATED_LINES:

@@ -19,10 +19,10 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any, TypeAlias
 
-import pyoxigraph
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, Triple
 
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .churn import DeletedQuadTracker
 
@@ -45,7 +45,7 @@ class LookupCache:
         write_lock: The lock that a writer holds while it changes the store and calls `apply_delta` or `clear`.
     """
 
-    def __init__(self, store: pyoxigraph.Store, tracker: DeletedQuadTracker, write_lock: threading.Lock) -> None:
+    def __init__(self, store: OxigraphStore, tracker: DeletedQuadTracker, write_lock: threading.Lock) -> None:
         self._store = store
         self._tracker = tracker
         self._write_lock = write_lock
@@ -166,6 +166,6 @@ def _is_stored_unchanged(object_: Any) -> bool:
     if not isinstance(object_, Literal | Triple):
         return True
     quad = Quad(_ANY_IRI, _ANY_IRI, object_)
-    scratch = pyoxigraph.Store()
+    scratch = OxigraphStore()
     scratch.add(quad)
     return list(scratch) == [quad]

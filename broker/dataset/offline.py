@@ -27,6 +27,7 @@ from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, DerivedKind, is_derived_graph
 from triplewire.broker.rdf_files.dumps import build_marker
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore, move_default_graph
 
 from .delta_writer import write_delta
 from .epochs import forget_epochs
@@ -64,7 +65,7 @@ class OfflineRdfLoader:
         self._first_snapshot: FirstSnapshot | None = None  # exists only while it has every quad of the store
 
     @property
-    def store(self) -> pyoxigraph.Store:
+    def store(self) -> OxigraphStore:
         """The dataset's store, which the caller must only read."""
         return self._dataset.store
 
@@ -121,7 +122,7 @@ class OfflineRdfLoader:
         try:
             quads: Iterator[Quad] = pyoxigraph.parse(source, format_, base_iri=base_iri, rename_blank_nodes=True)
             if to_graph is not None:
-                quads = _move_default_graph(quads, to_graph)
+                quads = move_default_graph(quads, to_graph)
             store.bulk_extend(self._first_snapshot.record(quads))
         except BaseException:
             self._discard_first_snapshot()
@@ -146,7 +147,7 @@ class OfflineRdfLoader:
             new_quads = {quad for quad in inserted if quad not in store}
             self._write(QuadDelta(new_quads, deleted - inserted))
 
-    def _write_new_quads(self, staging: pyoxigraph.Store, to_graph: NamedNode | None) -> None:
+    def _write_new_quads(self, staging: OxigraphStore, to_graph: NamedNode | None) -> None:
         store = self._dataset.store
         has_markers = _has_markers(staging) or _has_markers(store)
         quads: Iterator[Quad] = staging.quads_for_pattern(None, None, None)
@@ -176,15 +177,15 @@ class OfflineRdfLoader:
             self._dataset.write_delta(delta, JOURNAL_CLIENT_NAME)
 
     @contextmanager
-    def _open_temporary_store(self) -> Iterator[pyoxigraph.Store]:
+    def _open_temporary_store(self) -> Iterator[OxigraphStore]:
         if not self._dataset.is_on_disk:
-            yield pyoxigraph.Store()
+            yield OxigraphStore()
             return
         path = self._directory / LOADING_FOLDER
         check_store_folder(path)
         remove_store(path)
         try:
-            yield pyoxigraph.Store(str(path))
+            yield OxigraphStore(str(path))
         finally:
             remove_store(path)
 
@@ -204,17 +205,11 @@ class OfflineRdfLoader:
             self._dataset.close()
 
 
-def _has_markers(store: pyoxigraph.Store) -> bool:
+def _has_markers(store: OxigraphStore) -> bool:
     return bool(DerivedKind.INFERRED.list_graphs(store))
 
 
-def _move_default_graph(quads: Iterable[Quad], to_graph: NamedNode) -> Iterator[Quad]:
-    for quad in quads:
-        is_default = isinstance(quad.graph_name, DefaultGraph)
-        yield Quad(quad.subject, quad.predicate, quad.object, to_graph) if is_default else quad
-
-
-def _move_asserted_triples(staging: pyoxigraph.Store, to_graph: NamedNode) -> Iterator[Quad]:
+def _move_asserted_triples(staging: OxigraphStore, to_graph: NamedNode) -> Iterator[Quad]:
     """Yield the staged quads, with the asserted triples of the default graph in `to_graph` and no inferred ones."""
     target_markers = DerivedKind.INFERRED.name_graph(to_graph)
     has_target_markers = staging.contains_named_graph(target_markers)
@@ -227,7 +222,7 @@ def _move_asserted_triples(staging: pyoxigraph.Store, to_graph: NamedNode) -> It
             yield Quad(quad.subject, quad.predicate, quad.object, to_graph)
 
 
-def _build_delta_with_markers(quads: list[Quad], staging: pyoxigraph.Store, store: pyoxigraph.Store) -> QuadDelta:
+def _build_delta_with_markers(quads: list[Quad], staging: OxigraphStore, store: OxigraphStore) -> QuadDelta:
     """Return the delta that adds staged quads. A triple ends up inferred only if neither store asserts it.
 
     A triple and its marker are in the same delta, so an interrupted load does not leave the triple asserted.

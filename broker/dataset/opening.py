@@ -15,8 +15,6 @@ import logging
 import time
 from pathlib import Path
 
-import pyoxigraph
-
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.journal import Journal
@@ -30,6 +28,7 @@ from triplewire.broker.runtime.deletion_clock import ClockState, DeletionClock, 
 from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.runtime.files import set_aside
 from triplewire.broker.runtime.progress import log_progress
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .checkpoint_restore import settle_checkpoint
 from .churn import DeletedQuadTracker
@@ -87,7 +86,7 @@ def open_dataset(
     if journal_config.kafka or is_follower or not config.data:
         queue = SharedJournalQueue(clock) if journal_config.kafka else None
         copy_files = CopyFiles(Path(config.data)) if config.data else None
-        return Dataset(pyoxigraph.Store(), DeletedQuadTracker(0), None, queue, clock, copy_files=copy_files)
+        return Dataset(OxigraphStore(), DeletedQuadTracker(0), None, queue, clock, copy_files=copy_files)
     directory = Path(config.data)
     check_is_not_incomplete_backup(directory)
     check_no_foreign_files(directory)
@@ -188,7 +187,7 @@ def _has_journal_records_or_snapshots(directory: Path, journal: Journal) -> bool
     return journal.last_sequence_number > 0 or bool(list_snapshot_sequence_numbers(directory))
 
 
-def _restore_memory_store(directory: Path, journal: Journal, config: JournalConfig, now: float) -> pyoxigraph.Store:
+def _restore_memory_store(directory: Path, journal: Journal, config: JournalConfig, now: float) -> OxigraphStore:
     path = directory / "store"
     if not _has_journal_records_or_snapshots(directory, journal) and path.is_dir():
         log.info("store at %s has no journal; reading it into memory", path)
@@ -196,14 +195,14 @@ def _restore_memory_store(directory: Path, journal: Journal, config: JournalConf
         if len(store):
             take_snapshot(journal, store, config, now)
         return store
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     recover(directory, store)
     return store
 
 
 def _restore_or_read_disk_store(
     directory: Path, journal: Journal, config: JournalConfig, now: float
-) -> tuple[pyoxigraph.Store, bool]:
+) -> tuple[OxigraphStore, bool]:
     """Return the on-disk store, and whether it is read-only because the disk has no space."""
     if _has_journal_records_or_snapshots(directory, journal):
         store = open_instead_of_rebuilding(directory)
@@ -219,7 +218,7 @@ def _restore_or_read_disk_store(
     return open_after_lack_of_space(directory, journal, write_error), True
 
 
-def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig, now: float) -> pyoxigraph.Store:
+def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig, now: float) -> OxigraphStore:
     path = directory / "store"
     position = read_journal_position(directory)
     if not _has_journal_records_or_snapshots(directory, journal) and (position is None or position.sequence == 0):
@@ -250,7 +249,7 @@ def _restore_disk_store(directory: Path, journal: Journal, config: JournalConfig
     return store
 
 
-def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal) -> pyoxigraph.Store:
+def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal) -> OxigraphStore:
     """Open an on-disk store that is ahead of its journal, snapshot it, and start an empty journal from there.
 
     This happens if the end of the old journal was lost or set aside.
@@ -271,7 +270,7 @@ def _restart_journal_from_store(directory: Path, sequence: int, journal: Journal
     return store
 
 
-def _rebuild_disk_store(directory: Path, path: Path, journal: Journal) -> pyoxigraph.Store:
+def _rebuild_disk_store(directory: Path, path: Path, journal: Journal) -> OxigraphStore:
     """Build a new store beside the old one, which stays until the journal has proved to be complete and to fit."""
     log.info("store at %s does not match the journal; rebuilding it, which needs room for a second store", path)
     draft = directory / LOADING_FOLDER

@@ -11,12 +11,11 @@ import gc
 import shutil
 from pathlib import Path
 
-import pyoxigraph
-
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.quad_lines import format_graph_name, parse_quads
 from triplewire.broker.journal.recovery import rebuild_dataset
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .store_files import combine_records, has_change, open_read_only, read_journal_position
 
@@ -24,7 +23,7 @@ from .store_files import combine_records, has_change, open_read_only, read_journ
 _REBUILD_SPACE_FACTOR = 2
 
 
-def open_instead_of_rebuilding(directory: Path) -> pyoxigraph.Store | None:
+def open_instead_of_rebuilding(directory: Path) -> OxigraphStore | None:
     """Open a store read-only if it needs a rebuild after a failed write, but the disk may be too full for that.
 
     Return None in any other case, and if the store differs from the journal's dataset.
@@ -37,12 +36,12 @@ def open_instead_of_rebuilding(directory: Path) -> pyoxigraph.Store | None:
     return _open_if_whole(directory)
 
 
-def _open_if_whole(directory: Path) -> pyoxigraph.Store | None:
+def _open_if_whole(directory: Path) -> OxigraphStore | None:
     store = open_read_only(directory / "store")
     return store if store is not None and _has_whole_dataset(store, directory) else None
 
 
-def open_after_lack_of_space(directory: Path, journal: Journal, write_error: str) -> pyoxigraph.Store:
+def open_after_lack_of_space(directory: Path, journal: Journal, write_error: str) -> OxigraphStore:
     """Open a store read-only after the attempt to open it for writing has failed.
 
     Raises:
@@ -63,7 +62,7 @@ def open_after_lack_of_space(directory: Path, journal: Journal, write_error: str
     return store
 
 
-def _has_whole_dataset(store: pyoxigraph.Store, directory: Path) -> bool:
+def _has_whole_dataset(store: OxigraphStore, directory: Path) -> bool:
     dataset = rebuild_dataset(directory)
     quad_count = 0
     for chunk in dataset.nquads_chunks():
@@ -74,6 +73,6 @@ def _has_whole_dataset(store: pyoxigraph.Store, directory: Path) -> bool:
     return quad_count == len(store) and set(dataset.graphs) == set(map(format_graph_name, store.named_graphs()))
 
 
-def _has_records_after(store: pyoxigraph.Store, journal: Journal, sequence: int) -> bool:
+def _has_records_after(store: OxigraphStore, journal: Journal, sequence: int) -> bool:
     with journal.read(sequence) as records:
         return has_change(store, combine_records(records))

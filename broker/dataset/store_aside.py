@@ -12,9 +12,8 @@ import shutil
 from itertools import count
 from pathlib import Path
 
-import pyoxigraph
-
 from triplewire.broker.runtime.files import fsync_folder
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .own_files import list_store_files
 from .store_files import is_empty, open_read_only
@@ -43,7 +42,7 @@ class AsideStores:
         fsync_folder(folder / "store")
         self._report(folder)
 
-    def copy_in(self, store: pyoxigraph.Store) -> None:
+    def copy_in(self, store: OxigraphStore) -> None:
         """Keep the present state of an open store as hard links, unless it is empty.
 
         Raises:

@@ -10,7 +10,6 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import IO
 
-import pyoxigraph
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.errors import StoreError
@@ -21,6 +20,7 @@ from triplewire.broker.journal.segment import MAX_SEQUENCE_NUMBER
 from triplewire.broker.journal.write_buffers import MIN_BULK_PORTION_BYTES, measure_bulk_portion_bytes
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.progress import log_progress
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .copying import diff_stores
 from .store_files import make_store_error, open_store, replay_journal_records
@@ -38,12 +38,12 @@ class StoreDraft:
         last_wanted_sequence: The last record that the store can take.
     """
 
-    def __init__(self, store: pyoxigraph.Store | None = None) -> None:
-        self._store: pyoxigraph.Store | None = pyoxigraph.Store() if store is None else store
+    def __init__(self, store: OxigraphStore | None = None) -> None:
+        self._store: OxigraphStore | None = OxigraphStore() if store is None else store
         self.last_wanted_sequence = MAX_SEQUENCE_NUMBER
 
     @property
-    def store(self) -> pyoxigraph.Store:
+    def store(self) -> OxigraphStore:
         """The Oxigraph store. Raises `StoreError` after `close`, which thereby stops a load in another thread."""
         store = self._store
         if store is None:
@@ -74,7 +74,7 @@ class StoreDraft:
         """Return the number of quads in the store."""
         return len(self.store)
 
-    def compute_delta_from(self, old: pyoxigraph.Store) -> QuadDelta:
+    def compute_delta_from(self, old: OxigraphStore) -> QuadDelta:
         """Return the delta that turns the store `old` into this one. Raise `StoreError` if either cannot be read."""
         with log_progress("comparing the datasets"), _translate_store_errors("the stores cannot be compared"):
             return diff_stores(old, self.store)
@@ -126,7 +126,7 @@ class DiskStoreDraft(StoreDraft):
         if labeled:  # `bulk_load` would relabel the blank nodes
             self.store.bulk_extend(parse_quads(labeled))
 
-    def copy_from(self, store: pyoxigraph.Store) -> None:
+    def copy_from(self, store: OxigraphStore) -> None:
         """Add all quads and graphs of another store. Raise `StoreError` if that fails."""
         with _translate_store_errors("the store cannot be copied"):
             self.store.bulk_extend(store)

@@ -1,7 +1,9 @@
-"""The migration of an on-disk store that pyoxigraph 0.5.13 or an earlier version has written.
+"""The migrations of an on-disk store that an earlier version has written.
 
-Those versions stored the `xsd:gMonthDay` of 29 February as text, and later ones look for a value. A store can list a
-quad with the old encoding, but can neither find nor delete it. So its quads are copied into new files.
+Up to pyoxigraph 0.5.13, the `xsd:gMonthDay` of 29 February was stored as text, and later versions look for a value. A
+store can list a quad with the old encoding, but can neither find nor delete it. So its quads are copied into new files.
+
+Up to Triplewire 1.2.0, a store did not record whether it has long numbers. So it is scanned for them once.
 """
 
 from __future__ import annotations
@@ -9,8 +11,11 @@ from __future__ import annotations
 import logging
 from pathlib import Path
 
-from pyoxigraph import Quad, QuerySolutions, Store
+from pyoxigraph import Quad
 
+from triplewire.broker.runtime.progress import log_progress
+from triplewire.broker.sparql.oxigraph.results import Solutions
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import XSD
 
 from .own_files import LOADING_FOLDER, check_store_folder, move_store, remove_store
@@ -19,7 +24,7 @@ from .store_files import open_store, read_journal_position
 log = logging.getLogger("triplewire.broker.dataset")
 
 
-def open_migrated_store(directory: Path) -> Store:
+def open_migrated_store(directory: Path) -> OxigraphStore:
     """Open the store of a data directory, and migrate it if necessary. Do this before any record is replayed.
 
     Raises:
@@ -28,6 +33,9 @@ def open_migrated_store(directory: Path) -> Store:
     path, draft = directory / "store", directory / LOADING_FOLDER
     position = read_journal_position(directory)
     store = open_store(path)
+    if position is None or not position.knows_long_numbers:
+        with log_progress("checking the numbers of the store"):
+            store.find_long_numbers()
     if (position is not None and position.current_encoding) or not _has_outdated_literals(store):
         return store
     log.info("store at %s has literals in an outdated encoding; copying it", path)
@@ -41,16 +49,16 @@ def open_migrated_store(directory: Path) -> Store:
     return open_store(path)
 
 
-def _has_outdated_literals(store: Store) -> bool:
+def _has_outdated_literals(store: OxigraphStore) -> bool:
     rows = store.query(
-        "SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } "
+        "SELECT ?s ?p ?o ?g { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } "
         f"FILTER(isTRIPLE(?o) || DATATYPE(?o) = <{XSD}gMonthDay>) }}"
     )
-    assert isinstance(rows, QuerySolutions)
-    return any(Quad(row["s"], row["p"], row["o"], row["g"]) not in store for row in rows)
+    assert isinstance(rows, Solutions)
+    return any(Quad(*row) not in store for row in rows)
 
 
-def _copy_store(store: Store, path: Path) -> None:
+def _copy_store(store: OxigraphStore, path: Path) -> None:
     copy = open_store(path)
     copy.bulk_extend(store)
     for graph in store.named_graphs():

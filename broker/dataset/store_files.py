@@ -13,10 +13,8 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Iterable
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
-
-import pyoxigraph
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.line_states import ABSENT, PRESENT
@@ -28,6 +26,7 @@ from triplewire.broker.runtime.files import write_atomically
 from triplewire.broker.runtime.system import (
     read_boot_time,
 )
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .batch_writer import BatchWriter
 from .delta_writer import translate_write_errors
@@ -37,7 +36,7 @@ _BYTES_TO_OPEN = 512 * 1024  # for a new manifest, options file and text log
 _BOOT_ID_PATH = Path("/proc/sys/kernel/random/boot_id")
 
 
-def open_store(path: Path) -> pyoxigraph.Store:
+def open_store(path: Path) -> OxigraphStore:
     """Open the on-disk store at `path`, and create it if it does not exist.
 
     Raises:
@@ -45,7 +44,7 @@ def open_store(path: Path) -> pyoxigraph.Store:
     """
     try:
         path.mkdir(parents=True, exist_ok=True)
-        return pyoxigraph.Store(str(path))
+        return OxigraphStore(str(path))
     except OSError as error:
         raise make_store_error(f"the store in {path} can't be opened", error) from error
 
@@ -62,20 +61,20 @@ def check_free_space(path: Path) -> None:
         raise StoreError(f"No space left on device: opening the store in {path} takes {needed_bytes} bytes")
 
 
-def open_read_only(path: Path) -> pyoxigraph.Store | None:
+def open_read_only(path: Path) -> OxigraphStore | None:
     """Open the store read-only, which needs no disk space. Return None if it can't be read."""
     try:
-        return pyoxigraph.Store.read_only(str(path))
+        return OxigraphStore.read_only(str(path))
     except (OSError, RuntimeError):
         return None
 
 
-def is_empty(store: pyoxigraph.Store) -> bool:
+def is_empty(store: OxigraphStore) -> bool:
     """Return whether a store has neither quads nor named graphs."""
     return next(store.quads_for_pattern(None, None, None), None) is None and next(store.named_graphs(), None) is None
 
 
-def replay_journal_records(store: pyoxigraph.Store, records: Iterable[JournalRecord]) -> None:
+def replay_journal_records(store: OxigraphStore, records: Iterable[JournalRecord]) -> None:
     """Apply journal records, some of which the store may already have. Midway, the store may show any part of them.
 
     Raises:
@@ -94,7 +93,7 @@ def combine_records(records: Iterable[JournalRecord]) -> NetDatasetChange:
     return change
 
 
-def has_change(store: pyoxigraph.Store, change: NetDatasetChange) -> bool:
+def has_change(store: OxigraphStore, change: NetDatasetChange) -> bool:
     """Return whether a store has the whole effect of some records."""
     for state in (PRESENT, ABSENT):
         for chunk in change.lines.iter_chunks(state, BYTES_PER_BLOCK):
@@ -104,7 +103,7 @@ def has_change(store: pyoxigraph.Store, change: NetDatasetChange) -> bool:
     return all(store.contains_named_graph(parse_graph_name(graph)) == is_present for graph, is_present in graphs)
 
 
-def complete_change(store: pyoxigraph.Store, change: NetDatasetChange) -> None:
+def complete_change(store: OxigraphStore, change: NetDatasetChange) -> None:
     """Write the effect of some records, unless the store has it already, as is usual after a failure or a kill.
 
     A replay of the records would take such a store through its earlier states, and a full disk could leave it in one.
@@ -126,13 +125,15 @@ def make_store_error(summary: str, error: Exception) -> StoreError:
 class StoreJournalPosition:
     """The content of `store.json`: the store has every record up to `sequence`. The field names are the file's keys.
 
-    `current_encoding` is missing up to 1.0.0, whose stores `store_encoding.py` must check once.
+    `current_encoding` is missing up to 1.0.0, whose stores `store_encoding.py` must check once. So is
+    `knows_long_numbers` up to 1.2.0.
     """
 
     sequence: int
     boot: str
     ended_well: bool
     current_encoding: bool = False
+    knows_long_numbers: bool = False
 
     @property
     def is_consistent_with_journal(self) -> bool:
@@ -162,7 +163,18 @@ def write_journal_position(directory: Path, sequence: int, *, is_clean_shutdown:
     Raises:
         OSError: The file can't be written.
     """
-    position = StoreJournalPosition(sequence, read_boot_id(), is_clean_shutdown, current_encoding=True)
+    position = StoreJournalPosition(
+        sequence, read_boot_id(), is_clean_shutdown, current_encoding=True, knows_long_numbers=True
+    )
+    _write_position(directory, position)
+
+
+def revoke_clean_shutdown(directory: Path, position: StoreJournalPosition) -> None:
+    """Change the position that `store.json` has to that of a running broker. Raise `OSError` if that fails."""
+    _write_position(directory, replace(position, boot=read_boot_id(), ended_well=False))
+
+
+def _write_position(directory: Path, position: StoreJournalPosition) -> None:
     write_atomically(directory / _JOURNAL_POSITION_FILE_NAME, json.dumps(asdict(position)).encode())
 
 

@@ -6,10 +6,9 @@ later record, which is checked here, and has the combined effect of all earlier 
 
 from __future__ import annotations
 
-import pyoxigraph
-
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.journal.recovery import NetDatasetChange
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .store_files import has_change
 
@@ -21,7 +20,7 @@ class WholeStateFinder:
         self._candidate = sequence
         self._undoing: NetDatasetChange | None = None  # of the records after the candidate
 
-    def observe(self, store: pyoxigraph.Store, record: JournalRecord) -> None:
+    def observe(self, store: OxigraphStore, record: JournalRecord) -> None:
         """Compare the next record with the store."""
         delta = record.to_quad_delta()
         is_written = (
@@ -37,6 +36,6 @@ class WholeStateFinder:
             self._undoing = self._undoing or NetDatasetChange()
             self._undoing.revert_record(record)
 
-    def find_earlier_state(self, store: pyoxigraph.Store) -> int | None:
+    def find_earlier_state(self, store: OxigraphStore) -> int | None:
         """Return the candidate, or None if it is the last record, or if the store has a part of a later one."""
         return self._candidate if self._undoing is not None and has_change(store, self._undoing) else None

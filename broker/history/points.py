@@ -17,6 +17,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat
 
 from triplewire.broker.model import Term
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import RANGE_BY_DATATYPE
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _EPOCH_WITHOUT_ZONE = EPOCH.replace(tzinfo=None)
@@ -32,11 +33,7 @@ _TIME_DATATYPES = frozenset(NamedNode(f"{XSD}{name}") for name in ("dateTime", "
 NO_VALUE_TYPE, _TEXT_TYPE = 0, 1
 _NUMBER_DATATYPES = {2: f"{XSD}integer", 3: f"{XSD}decimal", 4: f"{XSD}double", 5: f"{XSD}float"}
 _NUMBER_TYPES = {NamedNode(datatype): code for code, datatype in _NUMBER_DATATYPES.items()}
-# The store turns these into xsd:integer, unless they exceed 64 bits. They keep their text, and count as numbers.
-_NUMBER_TYPES |= {
-    NamedNode(f"{XSD}{name}"): _TEXT_TYPE
-    for name in ("unsignedLong", "positiveInteger", "nonNegativeInteger", "negativeInteger", "nonPositiveInteger")
-}
+_NUMBER_TYPES |= {NamedNode(datatype): _TEXT_TYPE for datatype in RANGE_BY_DATATYPE}  # the text has the datatype
 _INTEGER_TYPE = 2
 _DOUBLE_TYPE = 4
 _PLAIN_NUMBER_TYPES = {f"<{_NUMBER_DATATYPES[code]}>": code for code in (2, 3, 4)}  # a float would be rounded

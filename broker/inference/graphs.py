@@ -13,11 +13,11 @@ from collections.abc import Set as AbstractSet
 from itertools import chain, islice
 from typing import Any, Protocol, TypeAlias
 
-import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.model import Term
 from triplewire.broker.model.derived_graphs import DerivedKind, GraphSelection, SourceGraph
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 # A subject, a predicate and an object. In a lookup, None matches any term.
 Fact: TypeAlias = tuple[Any, Any, Any]
@@ -139,7 +139,7 @@ class StoredGraphs:
 
     def __init__(
         self,
-        get_store: Callable[[], pyoxigraph.Store],
+        get_store: Callable[[], OxigraphStore],
         selection: GraphSelection,
         cached_predicates: AbstractSet[Term],
     ) -> None:
@@ -272,7 +272,7 @@ class StoredGraph:
             page = self._read_page(lookup, count, count * _PAGE_GROWTH_FACTOR)
 
 
-def _read_graph(store: pyoxigraph.Store, name: SourceGraph, count_step: Callable[[], None]) -> set[Fact]:
+def _read_graph(store: OxigraphStore, name: SourceGraph, count_step: Callable[[], None]) -> set[Fact]:
     facts = set()
     for quad in store.quads_for_pattern(None, None, None, name):
         count_step()

@@ -13,10 +13,9 @@ from itertools import chain
 from operator import itemgetter
 from typing import Any, NamedTuple
 
-import pyoxigraph
-
 from triplewire.broker.model import QuadDelta, Term
 from triplewire.broker.model.derived_graphs import GraphSelection
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .graphs import Fact, PendingGraph, StoredGraphs, is_legal, to_fact
 from .rules import Pattern, Rule
@@ -133,7 +132,7 @@ class RuleIndex:
     """
 
     def __init__(
-        self, rules: Sequence[Rule], get_store: Callable[[], pyoxigraph.Store], selection: GraphSelection
+        self, rules: Sequence[Rule], get_store: Callable[[], OxigraphStore], selection: GraphSelection
     ) -> None:
         self.named_predicates = frozenset(
             predicate for rule in rules for _, predicate, _ in rule.body if not isinstance(predicate, str)

@@ -18,7 +18,6 @@ from functools import partial
 from itertools import chain, filterfalse
 from typing import Any, cast
 
-import pyoxigraph
 from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.config import Config
@@ -32,6 +31,8 @@ from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import DerivedKind, is_derived_graph
 from triplewire.broker.rights import ALL_RIGHTS, NO_RIGHTS, Rights
 from triplewire.broker.runtime.progress import Progress, log_progress
+from triplewire.broker.sparql.oxigraph.results import Solutions
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.store.computation import STEPS_PER_CHECKPOINT, Computation, ComputationRunner
 from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
@@ -48,7 +49,7 @@ _QUADS_PER_PAUSE = 1024
 class AssertedQuads:
     """A proxy of a store for which `in` is true only of asserted quads. Patterns and queries still match all quads."""
 
-    def __init__(self, store: pyoxigraph.Store, index: RuleIndex) -> None:
+    def __init__(self, store: OxigraphStore, index: RuleIndex) -> None:
         self._store = store
         self._index = index
         self.quads_for_pattern = store.quads_for_pattern  # nearly every update needs it
@@ -122,9 +123,9 @@ class RuleReasoner:
         if self._stamp is not None:
             self._stamp.renew(self._triple_count)
 
-    def view_asserted_quads(self) -> pyoxigraph.Store:
+    def view_asserted_quads(self) -> OxigraphStore:
         """Return the store as the planners must see it."""
-        return cast("pyoxigraph.Store", AssertedQuads(self._dataset.store, self._index))
+        return cast("OxigraphStore", AssertedQuads(self._dataset.store, self._index))
 
     def add_consequences(self, delta: QuadDelta, rights: Rights = NO_RIGHTS) -> QuadDelta:
         """Turn a change of the asserted quads into the change of the store. Errors name only graphs in `rights`.
@@ -200,7 +201,7 @@ class RuleReasoner:
         for graph in self._get_graphs([DEFAULT_GRAPH, *self._named_graphs]):
             query = "SELECT (COUNT(*) AS ?n) { ?s ?p ?o }"
             solutions = self._dataset.store.query(query, default_graph=graph.marker_graph)
-            assert isinstance(solutions, pyoxigraph.QuerySolutions)
+            assert isinstance(solutions, Solutions)
             count += sum(int(solution[0].value) for solution in solutions)
         return count
 

@@ -20,13 +20,12 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import IO, NamedTuple, TypeAlias
 
-import pyoxigraph
-
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.memory import require_memory_to_load
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .long_nquads import iter_blocks
-from .quad_lines import OXIGRAPH_VERSION, load_nquads, normalize_nquads, parse_graph_name
+from .quad_lines import WRITER_VERSION, convert_nquads, load_nquads, parse_graph_name
 from .record import RECORD_HEADER, RECORD_MAGIC, JournalRecord, RecordFrame, decode_record
 from .segment import list_segment_start_sequences
 from .snapshot import GZIP_WBITS, Snapshot, list_snapshot_sequence_numbers
@@ -124,8 +123,7 @@ def decode_and_normalize_record(frame: RecordFrame, oxigraph_version: str) -> Jo
     Raises:
         ValueError, SyntaxError: The frame does not hold a valid record.
     """
-    record = decode_record(frame)
-    return record if oxigraph_version == OXIGRAPH_VERSION else record.with_normalized_nquads()
+    return decode_record(frame).convert_from(oxigraph_version)
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,7 +134,7 @@ class SnapshotStreamHeader:
     sequence: int
     graphs: tuple[str, ...]
     quads: int
-    writer: str = OXIGRAPH_VERSION
+    writer: str = WRITER_VERSION
 
     @classmethod
     def parse(cls, line: bytes) -> SnapshotStreamHeader:
@@ -188,7 +186,7 @@ class SnapshotStream:
 
 
 def load_snapshot(
-    file: IO[bytes], store: pyoxigraph.Store, load_chunk: Callable[[bytes], None] | None = None
+    file: IO[bytes], store: OxigraphStore, load_chunk: Callable[[bytes], None] | None = None
 ) -> SnapshotStreamHeader:
     """Load the bytes of a `SnapshotStream` into an empty store, and return the snapshot's header.
 
@@ -204,7 +202,7 @@ def load_snapshot(
         header = SnapshotStreamHeader.parse(next(members))
         quad_count = 0
         for text in members:
-            lines = text if header.writer == OXIGRAPH_VERSION else normalize_nquads(text)
+            lines = convert_nquads(text, header.writer)
             if load_chunk is None:
                 _load_into_memory(store, lines, header.quads - quad_count)
             else:
@@ -219,7 +217,7 @@ def load_snapshot(
     return header
 
 
-def _load_into_memory(store: pyoxigraph.Store, nquads: bytes, remaining_quads: int) -> None:
+def _load_into_memory(store: OxigraphStore, nquads: bytes, remaining_quads: int) -> None:
     for block in iter_blocks(nquads):
         require_memory_to_load(len(block), remaining_quads)
         load_nquads(store, block)

@@ -1,7 +1,7 @@
 """Canonical N-Quads lines, the representation of quads in the journal and in snapshots.
 
-Oxigraph writes equal quads as equal lines, so lines can be compared without a store. Each file names the version of
-Oxigraph that wrote it. Lines from another version are normalized before they are compared.
+Oxigraph writes equal quads as equal lines, so lines can be compared without a store. Each file names its writer,
+which is a version of Oxigraph. Lines from another writer are converted before they are compared.
 """
 
 from __future__ import annotations
@@ -16,8 +16,12 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.model.quad_sets import LargeQuadSet, list_graphs
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
+from triplewire.broker.sparql.oxigraph.texts import may_need_care
 
-OXIGRAPH_VERSION = pyoxigraph.__version__
+# Up to 1.2.0, the store changed derived datatypes such as xsd:int, and the writer had no suffix.
+_KEEPS_DATATYPES_SUFFIX = "+types"
+WRITER_VERSION = pyoxigraph.__version__ + _KEEPS_DATATYPES_SUFFIX
 DAMAGED_IRI_MESSAGE = "a term of the change can't be written as N-Quads: an IRI contains a forbidden character"
 _QUADS_PER_SERIALIZE_BATCH = 10_000
 # Matches a line whose terms can be counted without a parser. The group captures the graph name.
@@ -83,7 +87,18 @@ def parse_quads(text: bytes) -> Iterator[Quad]:
 def normalize_nquads(text: bytes) -> bytes:
     """Return N-Quads as the installed version of Oxigraph stores and writes them, in any order."""
     # A parser keeps the spelling of a number. Only a store converts it to the spelling that later records will have.
-    scratch = pyoxigraph.Store()
+    scratch = OxigraphStore()
+    scratch.extend(parse_quads(text))
+    return scratch.dump(format=RdfFormat.N_QUADS) or b""
+
+
+def convert_nquads(text: bytes, writer: str) -> bytes:
+    """Return the N-Quads of the version `writer` as this version writes the quads that that one has stored."""
+    if writer == WRITER_VERSION or (writer == pyoxigraph.__version__ and not may_need_care(text)):
+        return text
+    if writer.endswith(_KEEPS_DATATYPES_SUFFIX):
+        return normalize_nquads(text)
+    scratch = pyoxigraph.Store()  # noqa: TID251 - an xsd:int in an old record was an xsd:integer in the store
     scratch.extend(parse_quads(text))
     return scratch.dump(format=RdfFormat.N_QUADS) or b""
 
@@ -99,20 +114,20 @@ def partition_lines_by_blank_nodes(text: bytes) -> tuple[bytes, bytes]:
     return b"\n".join(plain), b"\n".join([*labeled, b""])
 
 
-def load_nquads(store: pyoxigraph.Store, text: bytes) -> None:
+def load_nquads(store: OxigraphStore, text: bytes) -> None:
     """Add N-Quads to `store`, preserving blank node labels. Lines without a blank node take the fast loader."""
     plain, labeled = partition_lines_by_blank_nodes(text)
     load_without_blank_nodes(store, plain)
     load_with_blank_nodes(store, labeled)
 
 
-def load_without_blank_nodes(store: pyoxigraph.Store, text: bytes) -> None:
+def load_without_blank_nodes(store: OxigraphStore, text: bytes) -> None:
     """Add N-Quads without blank nodes to `store`, using Oxigraph's fast loader, which would relabel blank nodes."""
     if text:
         store.load(text, format=RdfFormat.N_QUADS, lenient=True)
 
 
-def load_with_blank_nodes(store: pyoxigraph.Store, text: bytes) -> None:
+def load_with_blank_nodes(store: OxigraphStore, text: bytes) -> None:
     """Add N-Quads to `store`, preserving blank node labels."""
     if text:
         store.extend(parse_quads(text))

@@ -9,7 +9,7 @@ from typing import Self
 
 from triplewire.broker.errors import JournalDamaged, StoreError
 
-from .quad_lines import OXIGRAPH_VERSION
+from .quad_lines import WRITER_VERSION
 from .record import JournalRecord, RecordFrame, decode_record, encode_record, encode_record_frame
 from .segment import (
     MAX_SEQUENCE_NUMBER,
@@ -54,11 +54,7 @@ class JournalReader:
         """
         for frame in self.iter_record_frames():
             try:
-                record = (
-                    decode_record(frame)
-                    if self._is_same_oxigraph_version()
-                    else decode_record(frame).with_normalized_nquads()
-                )
+                record = decode_record(frame).convert_from(self._get_writer())
             except (ValueError, SyntaxError) as error:
                 raise self.make_corruption_error(f"valid N-Quads in the preceding record: {error}") from error
             yield record
@@ -95,8 +91,8 @@ class JournalReader:
             yield (
                 frame.sequence_number,
                 encode_record_frame(*frame)
-                if self._is_same_oxigraph_version()
-                else encode_record(decode_record(frame).with_normalized_nquads()),
+                if self._get_writer() == WRITER_VERSION
+                else encode_record(decode_record(frame).convert_from(self._get_writer())),
             )
 
     def make_corruption_error(self, expected: str) -> JournalDamaged:
@@ -117,12 +113,12 @@ class JournalReader:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _is_same_oxigraph_version(self) -> bool:
-        """Return whether the installed version of Oxigraph wrote the segment that is being read."""
+    def _get_writer(self) -> str:
+        """Return the version that wrote the segment that is being read."""
         segment = self._segment_reader
         assert segment is not None
         assert segment.header is not None
-        return segment.header.oxigraph_version == OXIGRAPH_VERSION
+        return segment.header.oxigraph_version
 
     def _open_first_segment(self, segment_starts: list[int]) -> SegmentReader:
         index = bisect_right(segment_starts, self.next_sequence_number)

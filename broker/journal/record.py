@@ -35,9 +35,10 @@ from triplewire.broker.runtime.memory import require_memory
 from .line_sets import read_quad_set
 from .long_nquads import MAX_BYTES_IN_ONE_PIECE, DeflatedBody, NQuads, inflate_start, iter_blocks, make_nquads
 from .quad_lines import (
+    WRITER_VERSION,
+    convert_nquads,
     format_graph_name,
     named_graphs_of,
-    normalize_nquads,
     parse_graph_name,
     parse_quads,
     serialize_quads,
@@ -131,17 +132,20 @@ class JournalRecord(NamedTuple):
             displaced_nquads=tuple(map(_serialize_displaced, delta.displaced)),
         )
 
-    def with_normalized_nquads(self) -> JournalRecord:
-        """Return a copy with the N-Quads as the installed version of Oxigraph writes them.
+    def convert_from(self, writer: str) -> JournalRecord:
+        """Return a record of the version `writer` with its N-Quads as this version writes them.
 
         Raises:
             SyntaxError: The record's quads are not valid N-Quads.
         """
+        if writer == WRITER_VERSION:
+            return self
         return self._replace(
-            inserted_nquads=_normalize(self.inserted_nquads),
-            deleted_nquads=_normalize(self.deleted_nquads),
+            inserted_nquads=_convert(self.inserted_nquads, writer),
+            deleted_nquads=_convert(self.deleted_nquads, writer),
             displaced_nquads=tuple(
-                (normalize_nquads(deleted), normalize_nquads(inserted)) for deleted, inserted in self.displaced_nquads
+                (convert_nquads(deleted, writer), convert_nquads(inserted, writer))
+                for deleted, inserted in self.displaced_nquads
             ),
         )
 
@@ -166,10 +170,10 @@ def _serialize(quads: Collection[Quad]) -> NQuads:
     return serialize_quads(quads)
 
 
-def _normalize(text: NQuads) -> NQuads:
+def _convert(text: NQuads, writer: str) -> NQuads:
     if isinstance(text, bytes):
-        return normalize_nquads(text)
-    return make_nquads(lambda: map(normalize_nquads, iter_blocks(text)))
+        return convert_nquads(text, writer)
+    return make_nquads(lambda: (convert_nquads(block, writer) for block in iter_blocks(text)))
 
 
 def _serialize_displaced(delta: QuadDelta) -> tuple[bytes, bytes]:

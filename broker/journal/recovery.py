@@ -27,6 +27,7 @@ import pyoxigraph
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.memory import require_memory_to_load
 from triplewire.broker.runtime.progress import Progress, log_progress
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .line_states import ABSENT, PRESENT, LineStates, Merge
 from .long_nquads import iter_blocks
@@ -192,7 +193,7 @@ def choose_base_snapshot(directory: Path, target: int | None) -> Snapshot | None
 
 
 def recover(
-    directory: Path, store: pyoxigraph.Store, up_to: PointInTime | None = None, *, is_on_disk: bool = False
+    directory: Path, store: OxigraphStore, up_to: PointInTime | None = None, *, is_on_disk: bool = False
 ) -> RebuiltDataset:
     """Fill the empty `store` from the newest intact snapshot and the records after it, and return that state.
 
@@ -231,7 +232,7 @@ def _count_lines(chunks: Iterator[bytes], progress: Progress) -> Iterator[bytes]
         progress.count += chunk.count(b"\n")
 
 
-def _load_in_transactions(store: pyoxigraph.Store, chunks: Iterator[bytes], remaining_quads: int) -> None:
+def _load_in_transactions(store: OxigraphStore, chunks: Iterator[bytes], remaining_quads: int) -> None:
     buffer_limiter = WriteBufferLimiter(store)
     for plain, labeled in _prefetch_chunks_on_thread(map(partition_lines_by_blank_nodes, chunks)):
         for text, load in (plain, load_without_blank_nodes), (labeled, load_with_blank_nodes):
@@ -242,7 +243,7 @@ def _load_in_transactions(store: pyoxigraph.Store, chunks: Iterator[bytes], rema
         buffer_limiter.record_write(len(plain) + len(labeled))
 
 
-def _load_in_bulk(store: pyoxigraph.Store, chunks: Iterator[bytes], portion_bytes: float) -> None:
+def _load_in_bulk(store: OxigraphStore, chunks: Iterator[bytes], portion_bytes: float) -> None:
     """Load N-Quads with Oxigraph's bulk loader, in portions that bound its memory."""
 
     def parse_portion(first_chunk: bytes) -> Iterator[pyoxigraph.Quad]:

@@ -26,7 +26,7 @@ from typing import NamedTuple
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.files import fsync_descriptor, fsync_folder
 
-from .quad_lines import OXIGRAPH_VERSION
+from .quad_lines import WRITER_VERSION
 from .record import RECORD_HEADER, RECORD_MAGIC, RecordFrame, encode_record_frame
 
 SEGMENTS_FOLDER = "journal"
@@ -63,7 +63,7 @@ def list_segment_start_sequences(directory: Path) -> list[int]:
 
 def encode_segment_header(first: int, time_ms: int) -> bytes:
     """Encode the header of a new journal file whose first record has the number `first` and the time `time_ms`."""
-    body = _FILE_HEADER.pack(_FILE_SIGNATURE, _FORMAT_VERSION, first, time_ms, OXIGRAPH_VERSION.encode()[:16], 0)[:-4]
+    body = _FILE_HEADER.pack(_FILE_SIGNATURE, _FORMAT_VERSION, first, time_ms, WRITER_VERSION.encode()[:16], 0)[:-4]
     return body + zlib.crc32(body).to_bytes(4, "little")
 
 

@@ -17,7 +17,7 @@ from triplewire.broker.runtime.file_guard import describe_file_loss
 from triplewire.broker.runtime.files import fsync_folder, set_aside
 from triplewire.broker.telemetry import metrics
 
-from .quad_lines import OXIGRAPH_VERSION
+from .quad_lines import WRITER_VERSION
 from .segment import (
     MAX_SEQUENCE_NUMBER,
     SEGMENT_HEADER_BYTES,
@@ -134,7 +134,7 @@ class SegmentFiles:
         )
         assert reader.header is not None
         # A segment has lines of only one Oxigraph version. After an upgrade, the next record starts a new segment.
-        if reader.header.oxigraph_version == OXIGRAPH_VERSION:
+        if reader.header.oxigraph_version == WRITER_VERSION:
             self._writer = SegmentWriter.reopen(reader.path, reader.offset)
         elif torn_bytes:
             SegmentWriter.reopen(reader.path, reader.offset).close()

@@ -19,7 +19,7 @@ from typing import Any
 
 from triplewire.broker.errors import JournalDamaged
 
-from .quad_lines import OXIGRAPH_VERSION, normalize_nquads
+from .quad_lines import WRITER_VERSION, convert_nquads
 
 SNAPSHOTS_FOLDER = "snapshots"
 SNAPSHOT_DRAFT_GLOB = 20 * "[0-9]" + ".draft"
@@ -49,7 +49,7 @@ class SnapshotManifest:
     quads: int
     graphs: tuple[str, ...]
     parts: tuple[SnapshotPartFile, ...]
-    writer: str = OXIGRAPH_VERSION
+    writer: str = WRITER_VERSION
 
     def encode(self) -> bytes:
         """Encode the manifest as JSON, with a checksum of its content."""
@@ -136,7 +136,7 @@ class Snapshot:
         """
         for part in self.manifest.parts:
             text = zlib.decompress(self._read_part(part), GZIP_WBITS)
-            yield text if self.manifest.writer == OXIGRAPH_VERSION else normalize_nquads(text)
+            yield convert_nquads(text, self.manifest.writer)
 
     def _read_part(self, part: SnapshotPartFile) -> bytes:
         path = self.path / part.name

@@ -12,12 +12,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, RdfFormat
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.files import fsync_folder, set_aside, write_and_fsync
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .journal import Journal
 from .quad_lines import format_graph_name
@@ -108,7 +108,7 @@ class SnapshotDraft:
 
 
 def write_snapshot_draft(
-    directory: Path, store: pyoxigraph.Store, sequence: int, check_canceled: Callable[[], None] = lambda: None
+    directory: Path, store: OxigraphStore, sequence: int, check_canceled: Callable[[], None] = lambda: None
 ) -> SnapshotDraft:
     """Write the data files of a snapshot of `store`, which holds every record up to `sequence`, but no manifest.
 
@@ -216,10 +216,10 @@ def _translate_errors(path: Path) -> Iterator[None]:
 
 def take_snapshot(
     journal: Journal,
-    store: pyoxigraph.Store,
+    store: OxigraphStore,
     config: JournalConfig,
     now: float,
-    create_draft: Callable[[Path, pyoxigraph.Store, int], SnapshotDraft] = write_snapshot_draft,
+    create_draft: Callable[[Path, OxigraphStore, int], SnapshotDraft] = write_snapshot_draft,
     *,
     store_may_differ: bool = False,
 ) -> Snapshot:

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import pyoxigraph
-
 from triplewire.broker.runtime.memory import measure_buffer_limit
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 # RocksDB holds each quad once for each of its three or six indexes.
 _BUFFER_BYTES_PER_TEXT_BYTE = 5
@@ -24,7 +23,7 @@ class WriteBufferLimiter:
     Left alone, RocksDB buffers several gigabytes. A flush of an in-memory store does nothing.
     """
 
-    def __init__(self, store: pyoxigraph.Store) -> None:
+    def __init__(self, store: OxigraphStore) -> None:
         self._store = store
         self._unflushed_bytes = 0
         self._next_check_bytes = _TEXT_BYTES_PER_CHECK

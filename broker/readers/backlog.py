@@ -10,7 +10,6 @@ from __future__ import annotations
 import pickle
 from collections.abc import Collection, Iterable, Sequence
 
-import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad
 
 from triplewire.broker.journal.long_nquads import iter_blocks
@@ -22,6 +21,7 @@ from triplewire.broker.journal.quad_lines import (
     serialize_quads,
 )
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 
 class UnsentDeltaBacklog:
@@ -91,7 +91,7 @@ def _encode_change(
     return pickle.dumps((*names, serialize_quads(deleted), serialize_quads(inserted)))
 
 
-def apply_encoded_deltas(store: pyoxigraph.Store, encoded: bytes) -> None:
+def apply_encoded_deltas(store: OxigraphStore, encoded: bytes) -> None:
     """Apply the output of `encode_deltas` to a store that no other thread uses."""
     dropped, created, deleted, inserted = pickle.loads(encoded)  # noqa: S301 - sent by the broker itself
     for quad in parse_quads(deleted):

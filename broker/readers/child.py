@@ -13,14 +13,15 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
-from typing import Any, NoReturn, TypeAlias
+from typing import Any, NoReturn
 
-import pyoxigraph
-from pyoxigraph import BlankNode, QueryBoolean, QueryResultsFormat, QuerySolutions, QueryTriples, RdfFormat
+from pyoxigraph import BlankNode, QueryBoolean, QueryResultsFormat, RdfFormat
 
 from triplewire.broker.model import QueryForm
 from triplewire.broker.rights import GraphSet
 from triplewire.broker.sparql.long_texts import contains_any
+from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.wire.serializers import write_results
 
@@ -31,8 +32,6 @@ from .dump import write_dump
 from .memory import AddressSpaceLimit
 from .probes import Probe, run_probes
 from .wire import Frame, FrameChannel
-
-_QueryResult: TypeAlias = QuerySolutions | QueryBoolean | QueryTriples
 
 # The exceptions that the broker raises again. A subclass is sent under the name of its base class.
 ERRORS_FORWARDED_TO_PARENT: tuple[type[Exception], ...] = (SyntaxError, ValueError, RuntimeError, OSError)
@@ -57,7 +56,7 @@ class ReaderProcessLoop:
     def __init__(
         self,
         parent_channel: FrameChannel,
-        open_store: Callable[[], pyoxigraph.Store],
+        open_store: Callable[[], OxigraphStore],
         memory_limit: AddressSpaceLimit,
         max_attempts: int = 1,
     ) -> None:
@@ -65,7 +64,7 @@ class ReaderProcessLoop:
         self._max_attempts = max_attempts
         self._open_store = open_store
         self._memory_limit = memory_limit
-        self._store: pyoxigraph.Store | None = None
+        self._store: OxigraphStore | None = None
         self._is_random_generator_reseeded = False
 
     def serve(self) -> NoReturn:
@@ -107,7 +106,7 @@ class ReaderProcessLoop:
         else:
             assert kind == wire.CANCEL_QUERY_FRAME, f"a frame of kind {kind} came instead of a query"
 
-    def _ensure_store_open(self) -> pyoxigraph.Store:
+    def _ensure_store_open(self) -> OxigraphStore:
         if self._store is None:
             with self._memory_limit.suspended():
                 self._store = self._open_store()
@@ -134,7 +133,7 @@ class ReaderProcessLoop:
             self._reseed_random_generator()
         writer = _QueryResultFrameWriter(self._parent_channel, expected_form, expected_format)
 
-        def evaluate(store: pyoxigraph.Store) -> None:
+        def evaluate(store: OxigraphStore) -> None:
             result = run_translated_query(store, text, options)
             format_ = writer.negotiate_format(detect_query_form(result))
             if format_ is not None:
@@ -146,16 +145,14 @@ class ReaderProcessLoop:
     def _dump(self, graphs: GraphSet, expected_form: str, expected_format: bytes) -> None:
         writer = _QueryResultFrameWriter(self._parent_channel, expected_form, expected_format)
 
-        def dump(store: pyoxigraph.Store) -> None:
+        def dump(store: OxigraphStore) -> None:
             if writer.negotiate_format(QueryForm.CONSTRUCT) is not None:
                 write_dump(store, graphs, writer)
                 writer.send((wire.END_OF_RESULTS_FRAME, b""))
 
         self._read_store_with_retries(dump, writer)
 
-    def _read_store_with_retries(
-        self, read: Callable[[pyoxigraph.Store], None], writer: _QueryResultFrameWriter
-    ) -> None:
+    def _read_store_with_retries(self, read: Callable[[OxigraphStore], None], writer: _QueryResultFrameWriter) -> None:
         """Call `read`, which writes into `writer`. Retry if the store's files have changed, and send other errors."""
         for attempts_left in reversed(range(self._max_attempts)):
             try:
@@ -284,9 +281,9 @@ def _is_stale_file_error(error: Exception) -> bool:
     )
 
 
-def detect_query_form(result: _QueryResult) -> QueryForm:
+def detect_query_form(result: QueryResults) -> QueryForm:
     """Return the form of the query that produced an Oxigraph result."""
-    if isinstance(result, QuerySolutions):
+    if isinstance(result, Solutions):
         return QueryForm.SELECT
     return QueryForm.ASK if isinstance(result, QueryBoolean) else QueryForm.CONSTRUCT
 

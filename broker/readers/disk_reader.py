@@ -13,9 +13,8 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-import pyoxigraph
-
 from triplewire.broker.runtime.threads import THREAD_STACK_BYTES
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .child import ReaderProcessLoop
 from .forking import detach_child_from_parent
@@ -28,7 +27,7 @@ _MAX_OPEN_ATTEMPTS = 5
 _LOCK_POLL_INTERVAL_S = 0.02
 
 
-def open_broker_store_read_only(path: Path) -> pyoxigraph.Store:
+def open_broker_store_read_only(path: Path) -> OxigraphStore:
     """Open the broker's store read-only, with everything that has been committed.
 
     RocksDB first reads the manifest, which lists its tables, and then the logs that are not in a table yet. A
@@ -42,19 +41,19 @@ def open_broker_store_read_only(path: Path) -> pyoxigraph.Store:
     for _ in range(_MAX_OPEN_ATTEMPTS):
         with lock_store_folder(path, fcntl.LOCK_SH | fcntl.LOCK_NB):
             manifest_version = _read_rocksdb_manifest_version(path)
-            store = pyoxigraph.Store.read_only(str(path))
+            store = OxigraphStore.read_only(str(path))
         if _read_rocksdb_manifest_version(path) == manifest_version:
             return store
     raise OSError(f"the files in {path} change too often to be opened")
 
 
-def open_store_or_checkpoint(path: Path) -> pyoxigraph.Store:
+def open_store_or_checkpoint(path: Path) -> OxigraphStore:
     """Open the broker's store read-only, or its checkpoint while the store has a part of a write."""
     while True:
         with suppress(BlockingIOError):
             return open_broker_store_read_only(path)
         with suppress(OSError, RuntimeError):  # the write has just ended
-            return pyoxigraph.Store.read_only(str(get_checkpoint_path(path)))
+            return OxigraphStore.read_only(str(get_checkpoint_path(path)))
         time.sleep(_LOCK_POLL_INTERVAL_S)
 
 
@@ -69,10 +68,10 @@ def main(socket_fd: str, parent_pid: str, memory_bytes: str, private_path: str, 
     channel = FrameChannel(detach_child_from_parent(int(socket_fd), int(parent_pid)))
     gc.disable()
 
-    def open_best_store() -> pyoxigraph.Store:
+    def open_best_store() -> OxigraphStore:
         if Path(private_path).is_dir():
             with suppress(OSError):  # no disk space for what RocksDB writes on opening
-                return pyoxigraph.Store(private_path)
+                return OxigraphStore(private_path)
         return open_store_or_checkpoint(Path(shared_path))
 
     loop = ReaderProcessLoop(channel, open_best_store, AddressSpaceLimit(int(memory_bytes)), _MAX_OPEN_ATTEMPTS)

@@ -9,10 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.workarounds.evaluation import add_workaround_functions
 
 RECORD_SOLUTION_FUNCTION_IRI = NamedNode("urn:x-triplewire:note")
@@ -21,7 +21,7 @@ _ROLLBACK_TRIGGER_GRAPH_IRI = "urn:x-triplewire:end-of-rehearsal"
 _TRUE_LITERAL = Literal(True)
 
 
-def execute_dry_run(store: pyoxigraph.Store, sparql: str, options: Mapping[str, Any]) -> list[Row]:
+def execute_dry_run(store: OxigraphStore, sparql: str, options: Mapping[str, Any]) -> list[Row]:
     """Execute an update and roll it back. Return the arguments of each call of `RECORD_SOLUTION_FUNCTION_IRI`.
 
     Raises:
@@ -39,7 +39,7 @@ def execute_dry_run(store: pyoxigraph.Store, sparql: str, options: Mapping[str, 
         NEW_BLANK_NODE_FUNCTION_IRI: lambda *_: BlankNode(),
     }
     try:
-        store.update(
+        store.run_failing_update(
             f"{sparql} ; CREATE GRAPH <{_ROLLBACK_TRIGGER_GRAPH_IRI}> ; CREATE GRAPH <{_ROLLBACK_TRIGGER_GRAPH_IRI}>",
             **add_workaround_functions(sparql, {**options, "custom_functions": functions}),
         )

@@ -13,12 +13,13 @@ from __future__ import annotations
 
 from typing import IO, cast
 
-from pyoxigraph import DefaultGraph, NamedNode, RdfFormat, Store
+from pyoxigraph import DefaultGraph, NamedNode, RdfFormat
 
 from triplewire.broker.rights import DEFAULT_GRAPH, GraphSet
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 
-def write_dump(store: Store, graphs: GraphSet, sink: object) -> None:
+def write_dump(store: OxigraphStore, graphs: GraphSet, sink: object) -> None:
     """Write the quads of `graphs` as N-Quads into a sink that has the methods `write` and `flush`."""
     file = cast("IO[bytes]", sink)
     if graphs is None:

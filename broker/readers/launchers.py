@@ -12,12 +12,12 @@ from collections.abc import Callable
 from itertools import chain
 from typing import Protocol
 
-import pyoxigraph
 from pyoxigraph import Literal
 
 from triplewire.broker.errors import MalformedRequest, StoreError
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.threads import FairLock
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .backlog import UnsentDeltaBacklog, encode_deltas
 from .child import ReaderProcessLoop
@@ -72,7 +72,7 @@ class ForkedReaderProcessLauncher:
 
     shares_memory_with_parent = True
 
-    def __init__(self, store_lock: FairLock, get_store: Callable[[], pyoxigraph.Store]) -> None:
+    def __init__(self, store_lock: FairLock, get_store: Callable[[], OxigraphStore]) -> None:
         self._store_lock = store_lock
         self._get_store = get_store
         self._last_fork_duration_s = _MIN_FORK_DURATION_S

@@ -11,11 +11,13 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from pyoxigraph import QuerySolutions, Store, Variable
+from pyoxigraph import Variable
 
 from triplewire.broker.model import GraphName
 from triplewire.broker.sparql.graph_scans import GraphScan
 from triplewire.broker.sparql.joins.figures import Figures
+from triplewire.broker.sparql.oxigraph.results import Solutions
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 # The number of quads at which a probe stops counting. Much smaller limits give plans that are worse than guesses.
 MAX_TERM_COUNT = 2048  # for one subject or object; also the number of quads from which a sample is drawn
@@ -61,7 +63,7 @@ class Measurement(NamedTuple):
     max_per_object: float = 1
 
 
-def run_probes(store: Store, probes: Sequence[Probe]) -> list[Measurement]:
+def run_probes(store: OxigraphStore, probes: Sequence[Probe]) -> list[Measurement]:
     """Measure patterns, and return the results in the same order.
 
     For a pattern with a constant subject or object, only the size is measured, up to `MAX_TERM_COUNT`.
@@ -90,7 +92,7 @@ def extrapolate_count(count: float, size: float) -> float:
     return max(count, size / 2)  # the probe stopped counting, so assume that half of the quads have the term
 
 
-def _measure_predicate(store: Store, probe: Probe) -> Measurement:
+def _measure_predicate(store: OxigraphStore, probe: Probe) -> Measurement:
     """Measure a pattern whose subject and object are variables."""
     query = f"SELECT ?s ?o ?g {{ {_format_pattern(store, probe, {})} }} LIMIT {MAX_TERM_COUNT}"
     first_quads = _select(store, probe, query, {})
@@ -117,7 +119,7 @@ def _measure_predicate(store: Store, probe: Probe) -> Measurement:
     return Measurement(Figures(size, per_subject, per_object, per_graph), max_per_subject, max_per_object)
 
 
-def _count_for_sample(store: Store, probe: Probe, variable: Variable, terms: Sequence[Any]) -> Counter[int]:
+def _count_for_sample(store: OxigraphStore, probe: Probe, variable: Variable, terms: Sequence[Any]) -> Counter[int]:
     """For each quad of a sample, count the matches of the pattern that have the same value of `variable`.
 
     `terms` has that value for each of the pattern's first quads. Return a histogram: for each count, the number of
@@ -135,7 +137,9 @@ def _count_for_sample(store: Store, probe: Probe, variable: Variable, terms: Seq
     return quads_by_count
 
 
-def _count_matches(store: Store, probe: Probe, substitutions: dict[Variable, Any], limit: int = MAX_TERM_COUNT) -> int:
+def _count_matches(
+    store: OxigraphStore, probe: Probe, substitutions: dict[Variable, Any], limit: int = MAX_TERM_COUNT
+) -> int:
     """Count the matches of a pattern, up to `limit`, with terms in place of the variables of `substitutions`."""
     # The terms are not written into the query, because they can be blank nodes. Oxigraph substitutes only variables
     # that are columns of each SELECT.
@@ -146,7 +150,7 @@ def _count_matches(store: Store, probe: Probe, substitutions: dict[Variable, Any
     return int(rows[0][0].value) if rows else 0
 
 
-def _format_pattern(store: Store, probe: Probe, substitutions: dict[Variable, Any]) -> str:
+def _format_pattern(store: OxigraphStore, probe: Probe, substitutions: dict[Variable, Any]) -> str:
     pattern = f"{probe.subject or '?s'} {probe.predicate or '?p'} {probe.object or '?o'}"
     if not probe.graphs.is_named:
         return pattern
@@ -156,7 +160,9 @@ def _format_pattern(store: Store, probe: Probe, substitutions: dict[Variable, An
     return f"GRAPH ?g {{ {pattern} }}"
 
 
-def _select(store: Store, probe: Probe, query: str, substitutions: dict[Variable, Any]) -> list[tuple[Any, ...]]:
+def _select(
+    store: OxigraphStore, probe: Probe, query: str, substitutions: dict[Variable, Any]
+) -> list[tuple[Any, ...]]:
     """Evaluate a SELECT query over the graphs of a probe, and return its rows."""
     names, is_named = probe.graphs
     options: dict[str, Any] = {"substitutions": substitutions}
@@ -166,5 +172,5 @@ def _select(store: Store, probe: Probe, query: str, substitutions: dict[Variable
     elif not is_named:
         options["use_default_graph_as_union"] = True
     solutions = store.query(query, **options)
-    assert isinstance(solutions, QuerySolutions)
+    assert isinstance(solutions, Solutions)
     return list(map(tuple, solutions))

@@ -24,11 +24,10 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-import pyoxigraph
-
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.files import fsync_folder, write_and_fsync
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .query import CancelCheck
 from .wire import CANCEL_CHECK_INTERVAL_S
@@ -64,7 +63,7 @@ class StoreCopier:
         has_kept_checkpoint: Whether the store's files have a part of a failed write, so that the checkpoint serves.
     """
 
-    def __init__(self, store_path: Path, write_lock: threading.Lock, get_store: Callable[[], pyoxigraph.Store]) -> None:
+    def __init__(self, store_path: Path, write_lock: threading.Lock, get_store: Callable[[], OxigraphStore]) -> None:
         self.store_path = store_path
         self.write_listeners: list[Callable[[QuadDelta], None]] = []
         self.has_kept_checkpoint = False
@@ -163,7 +162,7 @@ class StoreCopier:
             raise StoreError(f"the store cannot be saved before a large write: {error!s:.300}") from error
         return checkpoint
 
-    def _require_intact_store(self) -> pyoxigraph.Store:
+    def _require_intact_store(self) -> OxigraphStore:
         """Return the store, and unlock its folder. A store that has a part of a failed write raises `StoreError`."""
         store = self._get_store()
         self._folder_lock.close()

@@ -23,7 +23,6 @@ from collections.abc import Iterable, Sequence
 from collections.abc import Set as AbstractSet
 from itertools import chain, islice
 
-import pyoxigraph
 from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.model import ElementOutcome, Elements, FeedGraph, GraphName, QuadDelta, Update
@@ -31,6 +30,7 @@ from triplewire.broker.model.derived_graphs import DerivedKind
 from triplewire.broker.model.quad_sets import count_by_graph
 from triplewire.broker.rights import graph_name_for_rights
 from triplewire.broker.runtime.memory import check_memory_during
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.combined import combine_updates
 from triplewire.broker.update.effects import Effect, PlanFunction, merge_effects
 from triplewire.broker.update.pieces import MAX_PIECE_ELEMENTS
@@ -58,7 +58,7 @@ class FeedGraphPlanner:
         """Drop all that is known, because the same text may now have another meaning."""
         self._states.clear()
 
-    def plan(self, store: pyoxigraph.Store, elements: Elements, plan: PlanFunction) -> ElementPlan | None:
+    def plan(self, store: OxigraphStore, elements: Elements, plan: PlanFunction) -> ElementPlan | None:
         """Return the plan of a document, or None if it needs `plan_elements`. The errors of `plan` propagate."""
         feed_graph = elements.feed_graph
         assert feed_graph is not None
@@ -155,7 +155,7 @@ class _GraphState:
                 self._unsettled.add(quad)
         return [known[update.sparql] for update in updates]
 
-    def compare_with(self, store: pyoxigraph.Store) -> tuple[set[Quad], set[Quad]]:
+    def compare_with(self, store: OxigraphStore) -> tuple[set[Quad], set[Quad]]:
         """Return the wanted quads that the store lacks, and the other quads that the graph has."""
         missing: set[Quad] = set()
         surplus: set[Quad] = set()
@@ -182,7 +182,7 @@ def _plan_separately(updates: Sequence[Update], plan: PlanFunction) -> list[Effe
 
 
 def _select_changed_values(
-    store: pyoxigraph.Store, missing: AbstractSet[Quad], surplus: AbstractSet[Quad], feed_graph: FeedGraph
+    store: OxigraphStore, missing: AbstractSet[Quad], surplus: AbstractSet[Quad], feed_graph: FeedGraph
 ) -> set[Quad]:
     """Return the `surplus` quads that are the only value of their property, and for which one other is `missing`.
 

@@ -38,7 +38,7 @@ from triplewire.broker.journal.feed import (
     SnapshotStreamHeader,
     decode_and_normalize_record,
 )
-from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
+from triplewire.broker.journal.quad_lines import WRITER_VERSION
 from triplewire.broker.journal.record import JournalRecord, RecordFrame
 from triplewire.broker.model import JournalReplayRequest, UpdateResult
 from triplewire.broker.runtime.backoff import Backoff
@@ -248,7 +248,7 @@ class Follower:
             try:
                 async with self._open_record_feed(self._leader_journal_epoch_id, first - 1) as response:
                     parser = JournalFeedParser(self._config.record_bytes)
-                    oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, OXIGRAPH_VERSION)
+                    oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, WRITER_VERSION)
                     async for data in response.aiter_raw():
                         for message in parser.feed(data):
                             if isinstance(message, JournalHeartbeat):
@@ -336,7 +336,7 @@ class Follower:
 
     async def _apply_record_feed(self, response: httpx.Response, scheduler: Scheduler) -> None:
         parser = JournalFeedParser(self._config.record_bytes)
-        oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, OXIGRAPH_VERSION)
+        oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, WRITER_VERSION)
         pending: deque[tuple[RecordFrame, asyncio.Future[UpdateResult | None]]] = deque()
         try:
             async for data in response.aiter_raw():
@@ -454,7 +454,7 @@ class Follower:
     ) -> None:
         """Apply the leader's records that the draft wants. `before_write` gets the last number of each batch."""
         parser = JournalFeedParser(self._config.record_bytes)
-        oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, OXIGRAPH_VERSION)
+        oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, WRITER_VERSION)
         fetched.journal_epoch_id = _read_epoch(response)
         async for data in response.aiter_raw():
             messages = parser.feed(data)

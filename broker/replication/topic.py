@@ -24,7 +24,7 @@ from aiokafka.errors import KafkaError
 
 from triplewire.broker.dataset.shared_journal_queue import extend_records_checksum
 from triplewire.broker.errors import JournalTopicDamaged, StoreError
-from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
+from triplewire.broker.journal.quad_lines import WRITER_VERSION
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.outbound.kafka import close_producer
 from triplewire.clients.kafka.journal import KafkaJournalTopics, parse_journal_record_message, read_message_batches
@@ -37,7 +37,7 @@ REPUBLISHED_KEY = b"republished"
 KAFKA_TIMEOUT_S = 10.0  # for one request, and for a commit
 MAX_BATCH_BYTES = 512 * 1024
 
-_OXIGRAPH_VERSION_HEADERS = [("writer", OXIGRAPH_VERSION.encode())]
+_OXIGRAPH_VERSION_HEADERS = [("writer", WRITER_VERSION.encode())]
 _TRANSACTION_TIMEOUT_MS = 60_000
 _STORED_OVERHEAD_BYTES = 100
 _MAX_SCANNED_OFFSETS = 5000

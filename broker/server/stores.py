@@ -6,8 +6,6 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
-import pyoxigraph
-
 from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
 from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
@@ -20,6 +18,7 @@ from triplewire.broker.readers.launchers import (
 )
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.runtime.deletion_clock import DeletionClock
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.evaluator import TimeLimitedQueryEvaluator
 
@@ -32,7 +31,7 @@ if TYPE_CHECKING:
 
 _MAX_REMOTE_ENDPOINT_WAIT_S = 0.5  # after this time, a subscription is evaluated in the background
 
-StoreTaker: TypeAlias = Callable[[], pyoxigraph.Store]  # returns an in-memory store that already has data
+StoreTaker: TypeAlias = Callable[[], OxigraphStore]  # returns an in-memory store that already has data
 
 
 def check_kind_of_directory(config: Config) -> None:

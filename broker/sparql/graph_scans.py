@@ -23,7 +23,9 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import Any, NamedTuple
 
-from pyoxigraph import DefaultGraph, NamedNode, Store
+from pyoxigraph import DefaultGraph, NamedNode
+
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .placeholders import IRI_NAMESPACE
 
@@ -58,7 +60,7 @@ class GraphScan(NamedTuple):
         """Write the pattern with its mark. The result is not SPARQL until the mark is removed."""
         return f"{_MARK} {self.graph_variable} {self.repeats_work:d} {self.pattern} {_MARK}"
 
-    def choose_text(self, store: Store, base_iri: str | None = None) -> str:
+    def choose_text(self, store: OxigraphStore, base_iri: str | None = None) -> str:
         """Return the spelling of the pattern that is cheaper in this store. Raise `OSError` if the store fails."""
         try:
             lists_graphs = self._should_list_graphs(store, base_iri)
@@ -68,7 +70,7 @@ class GraphScan(NamedTuple):
             return f"GRAPH ?{self.graph_variable} {{ }} LATERAL {{ {self.pattern} }}"
         return self.pattern
 
-    def _should_list_graphs(self, store: Store, base_iri: str | None) -> bool:
+    def _should_list_graphs(self, store: OxigraphStore, base_iri: str | None) -> bool:
         if self.repeats_work:
             return len(list(islice(store.named_graphs(), 2))) < 2
         # Many datasets have nothing to skip, and a lookup finds that out sooner than a query.
@@ -87,7 +89,7 @@ class GraphScan(NamedTuple):
             _kept_choices[key] = lists_graphs, time.monotonic() + _KEPT_CHOICE_S
         return lists_graphs
 
-    def _count_graphs_and_matches(self, store: Store, base_iri: str | None) -> tuple[bool, int]:
+    def _count_graphs_and_matches(self, store: OxigraphStore, base_iri: str | None) -> tuple[bool, int]:
         """Return whether listing the graphs is cheaper, and the last limit up to which the matches were counted."""
         quad_count = _MIN_SKIPPED_QUADS
         while _has_solutions(store, self.pattern, quad_count, base_iri):
@@ -112,7 +114,7 @@ class MarkedText(NamedTuple):
             position = match.end()
         return cls((*parts, text[position:]))
 
-    def choose_text(self, store: Store, options: Mapping[str, Any]) -> str:
+    def choose_text(self, store: OxigraphStore, options: Mapping[str, Any]) -> str:
         """Return the query with the cheaper spelling of each pattern. Options and errors are those of `Store.query`."""
         if "named_graphs" in options:  # Oxigraph goes through those anyway
             return "".join([part if isinstance(part, str) else part.pattern for part in self.parts])
@@ -131,6 +133,6 @@ def remove_marks(text: str) -> str:
     return _MARKED_PATTERN.sub(r"\3", text) if _MARK in text else text
 
 
-def _has_solutions(store: Store, pattern: str, count: int, base_iri: str | None = None) -> bool:
+def _has_solutions(store: OxigraphStore, pattern: str, count: int, base_iri: str | None = None) -> bool:
     """Check whether a pattern has at least `count` solutions, without reading any further ones."""
     return bool(store.query(f"ASK {{ SELECT * {{ {pattern} }} OFFSET {count - 1} LIMIT 1 }}", base_iri=base_iri))

@@ -18,10 +18,9 @@ from dataclasses import replace
 from functools import cache
 from itertools import pairwise
 
-from pyoxigraph import Store
-
 from triplewire.broker.model import Query
 from triplewire.broker.model.derived_graphs import HANDLED_GRAPH, INFERRED_GRAPH
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .lexer import replace_text_spans, tokens
 from .long_texts import iter_chunks
@@ -60,7 +59,7 @@ def add_graph_filters(text: str) -> str:
     return replace_text_spans(text, changes) if changes else text
 
 
-def skip_needless_filters(text: str, store: Store) -> str:
+def skip_needless_filters(text: str, store: OxigraphStore) -> str:
     """Disable the filters in a translated query, if the store is sure to have no internal graph."""
     if _END_OF_NAMES not in text:
         return text

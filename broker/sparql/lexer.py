@@ -79,12 +79,13 @@ _SHORT_STRING_REGEX = "|".join(
     f"{quote}(?!{quote * 2}){_STRING_CHUNK_PATTERNS[quote].pattern}{quote}" for quote in "\"'"
 )
 IRI_REGEX = r'<[^<>"{}|^`\\\x00-\x20]*+(?>\\[uU][^<>"{}|^`\\\x00-\x20]*+)*+>'
+PREFIXED_NAME_REGEX = f"(?:{_PN_PREFIX})?:(?:{_PN_LOCAL})?"
 
 # The longest match of a term that is neither a variable nor a blank node, as in VALUES.
 CONSTANT_TERM_REGEX = (
     rf"(?>{IRI_REGEX}|(?:{STRING_REGEX})(?>@[A-Za-z]++(?>-{{1,2}}[A-Za-z0-9]++)*+|\^\^{IRI_REGEX})?+|[+-]?+(?:{_NUMBER_REGEX})"
     r"|(?:(?ai:UNDEF)|true|false)(?![A-Za-z0-9_:\-])"
-    rf"|(?:{_PN_PREFIX})?:(?:{_PN_LOCAL})?)"
+    rf"|{PREFIXED_NAME_REGEX})"
 )
 
 _TERMINALS = (

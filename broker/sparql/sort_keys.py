@@ -9,8 +9,8 @@ bits of a part reverses its order.
 
 The order of terms is that of Oxigraph's ORDER BY, MIN and MAX, which is total. `encode_term` is its only copy, and
 rankings and aggregates use it too. `_Rank` lists the groups of terms. Within a group, numbers compare exactly, and a
-time without a zone counts as UTC. A literal that Oxigraph cannot hold as a value, because it is invalid or out of
-range, is sorted by its text.
+time without a zone counts as UTC. An invalid literal is sorted by its text, and so is a time or a duration that is
+out of Oxigraph's range.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
 from triplewire.broker.model import Row, Term
 from triplewire.broker.values.namespaces import RDF, XSD, XSD_STRING
-from triplewire.broker.values.xsd import INTEGER_DATATYPES, is_well_formed
+from triplewire.broker.values.xsd import BASE_BY_DERIVED_DATATYPE, EXACT_NUMBER_DATATYPES, is_well_formed
 
 SORT_COLUMN_PREFIX = "_triplewire_sort"
 SORT_KEY_FUNCTION = NamedNode("urn:x-triplewire:sort-key")
@@ -47,6 +47,7 @@ _DIGITS_TO_NIBBLES = str.maketrans(string.digits, "123456789a")
 _MAX_VALUE_CHARS = 400  # the longest double has about 330
 # Oxigraph's integers have 64 bits. Its decimals, which also hold its seconds, have 128 bits and 18 fractional digits.
 _INTEGER_LIMIT, _DECIMAL_LIMIT, _DECIMAL_PLACES = 2**63, 2**127, 18
+_MAX_EXPONENT = 16_000  # what fits into a key
 _FLOAT_BITS, _MIN_FLOAT_EXPONENT, _FLOAT_LIMIT = 24, -149, 2.0**128
 
 _INSTANT = re.compile(
@@ -148,9 +149,14 @@ def encode_term(term: Term | None) -> bytes:
 def _encode_literal(literal: Literal) -> bytes:
     text = literal.value
     datatype = literal.datatype.value
-    may_have_value = datatype in _PARSERS_BY_DATATYPE and len(text) <= _MAX_VALUE_CHARS
-    if may_have_value and (data := _encode_value(text, datatype)):
-        return data
+    base = BASE_BY_DERIVED_DATATYPE.get(datatype, datatype)
+    if base in _PARSERS_BY_DATATYPE:
+        if len(text) <= _MAX_VALUE_CHARS:
+            data = _encode_value(text, base)
+        else:
+            data = _encode_value.__wrapped__(text, base) if base in EXACT_NUMBER_DATATYPES else None
+        if data:
+            return data
     language = literal.language or ""
     if literal.direction is not None:
         language += f" {literal.direction}"
@@ -193,7 +199,8 @@ def _encode_number(value: Decimal) -> bytes:
     else:
         nibbles = f"{value:f}".replace(".", "").strip("-0").translate(_DIGITS_TO_NIBBLES)
         end = "0" if len(nibbles) % 2 else "00"
-        magnitude = (0xC000 + value.adjusted()).to_bytes(2) + bytes.fromhex(nibbles + end)
+        exponent = max(-_MAX_EXPONENT, min(value.adjusted(), _MAX_EXPONENT))
+        magnitude = (0xC000 + exponent).to_bytes(2) + bytes.fromhex(nibbles + end)
     return magnitude.translate(_INVERTED_BYTES) if value.is_signed() else magnitude
 
 
@@ -203,17 +210,6 @@ def _encode_number(value: Decimal) -> bytes:
 
 def _parse_boolean(text: str) -> Decimal:
     return Decimal(text in {"true", "1"})
-
-
-def _parse_integer(text: str) -> Decimal:
-    if not -_INTEGER_LIMIT <= int(text) < _INTEGER_LIMIT:
-        raise OverflowError
-    return Decimal(text)
-
-
-def _parse_decimal(text: str) -> Decimal:
-    _scale(text)
-    return Decimal(text)
 
 
 def _scale(text: str) -> int:
@@ -279,7 +275,10 @@ def _parse_duration(text: str) -> Decimal:
     assert match is not None, "the text is well-formed"
     minus, years, months, days, hours, minutes, seconds = match.groups("0")
     sign = -1 if minus else 1
-    year_count, month = divmod(int(_parse_integer(f"{minus}{int(years) * 12 + int(months)}")), 12)
+    month_count = sign * (int(years) * 12 + int(months))
+    if not -_INTEGER_LIMIT <= month_count < _INTEGER_LIMIT:
+        raise OverflowError
+    year_count, month = divmod(month_count, 12)
     days_of_months = _count_days(year_count + 1, month + 1, 1)
     whole_minutes = (int(days) * 24 + int(hours)) * 60 + int(minutes)
     rest = _check_range(sign * (whole_minutes * 60 * 10**_DECIMAL_PLACES + _scale(seconds)))
@@ -287,14 +286,13 @@ def _parse_duration(text: str) -> Decimal:
 
 
 _PARSERS_BY_DATATYPE: dict[str, tuple[_Rank, Callable[[str], Decimal]]] = {
-    **dict.fromkeys(INTEGER_DATATYPES, (_Rank.NUMBER, _parse_integer)),
+    f"{XSD}integer": (_Rank.NUMBER, Decimal),
     f"{XSD}boolean": (_Rank.NUMBER, _parse_boolean),
-    f"{XSD}decimal": (_Rank.NUMBER, _parse_decimal),
+    f"{XSD}decimal": (_Rank.NUMBER, Decimal),
     f"{XSD}double": (_Rank.NUMBER, _parse_double),
     f"{XSD}float": (_Rank.NUMBER, _parse_float),
     f"{XSD}date": (_Rank.DATE, _parse_instant),
     f"{XSD}dateTime": (_Rank.TIMESTAMP, _parse_instant),
-    f"{XSD}dateTimeStamp": (_Rank.TIMESTAMP, _parse_instant),
     f"{XSD}gDay": (_Rank.DAY, partial(_parse_recurring_instant, "1972-12-")),
     f"{XSD}gMonth": (_Rank.MONTH, partial(_parse_recurring_instant, "1972-")),
     f"{XSD}gMonthDay": (_Rank.MONTH_AND_DAY, partial(_parse_recurring_instant, "1972-")),

@@ -15,6 +15,7 @@ from uuid import uuid4
 import pyoxigraph
 
 from triplewire.broker.errors import SparqlSyntaxError, UnsupportedPattern
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from . import placeholders
 from .diagnosis import syntax_error
@@ -84,7 +85,7 @@ def _check_syntax_in_oxigraph(query: str, base_iri: str | None) -> None:
     # of it.
     unknown = {pyoxigraph.Variable(uuid4().hex): pyoxigraph.Literal(0)}
     with suppress(RuntimeError, ValueError, OSError):
-        run_translated_query(pyoxigraph.Store(), query, {"base_iri": base_iri, "substitutions": unknown})
+        run_translated_query(OxigraphStore(), query, {"base_iri": base_iri, "substitutions": unknown})
 
 
 def explain_oxigraph_syntax_error(

@@ -8,6 +8,7 @@ import pyoxigraph
 
 from triplewire.broker.model import QuadMatcher
 from triplewire.broker.model.derived_graphs import is_derived_graph
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 
 class CachedStoreView:
@@ -15,7 +16,7 @@ class CachedStoreView:
 
     __slots__ = ("_store", "quads_for_pattern")
 
-    def __init__(self, store: pyoxigraph.Store, match_quads: QuadMatcher) -> None:
+    def __init__(self, store: OxigraphStore, match_quads: QuadMatcher) -> None:
         self._store = store
         self.quads_for_pattern = match_quads
 

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from typing import cast
 
-import pyoxigraph
-
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import DerivedKind, refuse_derived_graphs
 from triplewire.broker.rights import Rights
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.derived import protect_derived_graphs
 
 from .cached_view import CachedStoreView, ProtectedStoreView
@@ -59,8 +58,8 @@ class Derivers:
             for each in (delta, *delta.displaced):
                 self.validator.check_violations(each, rights)
 
-    def view_asserted_quads(self) -> pyoxigraph.Store:
+    def view_asserted_quads(self) -> OxigraphStore:
         """Return a view of the Oxigraph store whose `in` operator ignores inferred quads and derived graphs."""
         store = self._dataset.store if self.reasoner is None else self.reasoner.view_asserted_quads()
         view_class = ProtectedStoreView if self.by_kind else CachedStoreView
-        return cast("pyoxigraph.Store", view_class(store, self._dataset.match_quads))
+        return cast("OxigraphStore", view_class(store, self._dataset.match_quads))

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from functools import partial
 
-import pyoxigraph
-
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import CannotRunInline
@@ -13,6 +11,7 @@ from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.readings.elements import ElementPlan, plan_elements
 from triplewire.broker.readings.feed_graphs import FeedGraphPlanner
 from triplewire.broker.rights import ALL_RIGHTS
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.blank_nodes import keep_unchanged_blank_nodes
 from triplewire.broker.update.effects import Effect
 from triplewire.broker.update.pieces import plan_in_pieces
@@ -47,7 +46,7 @@ class UpdatePlanning:
         self._prepared_planner, self._general_planner = planners[-2:]
         self._refusal_checker = RefusalChecker(self._prepared_planner, self._general_planner, sparql_config, limits)
 
-    def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta:
+    def compute_delta(self, store: OxigraphStore, update: Update) -> QuadDelta:
         """Return the change that an update asks for, from the first planner that handles it.
 
         Raises:
@@ -69,7 +68,7 @@ class UpdatePlanning:
         assert delta is not None, "the last planner handles every update"
         return delta
 
-    def plan_elements(self, store: pyoxigraph.Store, update: Update) -> ElementPlan:
+    def plan_elements(self, store: OxigraphStore, update: Update) -> ElementPlan:
         """Return the change that the update of an input asks for, with the outcome of each element."""
         elements = update.elements
         assert elements is not None
@@ -82,12 +81,12 @@ class UpdatePlanning:
         plan = self.plan_with_effects if elements.before is None else self._plan_replacement
         return plan_elements(update, partial(plan, store), store)
 
-    def _plan_replacement(self, store: pyoxigraph.Store, update: Update) -> tuple[QuadDelta, list[Effect]]:
+    def _plan_replacement(self, store: OxigraphStore, update: Update) -> tuple[QuadDelta, list[Effect]]:
         """Plan the update of a feed whose `before` deletes what the previous document has inserted."""
         delta, effects = self.plan_with_effects(store, update)
         return keep_unchanged_blank_nodes(store, delta, update.planning_rights, self._pause), effects
 
-    def plan_with_effects(self, store: pyoxigraph.Store, update: Update) -> tuple[QuadDelta, list[Effect]]:
+    def plan_with_effects(self, store: OxigraphStore, update: Update) -> tuple[QuadDelta, list[Effect]]:
         """Return the change that an update asks for, and the effect of each of its operations."""
         plan = partial(self.plan_with_effects, store)
         if (result := plan_snapshot(store, update, plan, self._prepared_planner)) is not None:

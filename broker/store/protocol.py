@@ -5,8 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Protocol, TypeAlias
 
-import pyoxigraph
-
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.model import (
     Bindings,
@@ -22,6 +20,7 @@ from triplewire.broker.model import (
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink
 from triplewire.broker.rights import Rights
 from triplewire.broker.runtime.threads import FairLock
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 # Called just before a write with its delta, with an upper bound of the delta, or with None if nothing is known about
 # it. It is not called if the request fails earlier.
@@ -62,7 +61,7 @@ class GraphDeriver(Protocol):
 class Reasoner(GraphDeriver, Protocol):
     """The part of an embedded store that maintains inferred triples. `broker.inference` implements it."""
 
-    def view_asserted_quads(self) -> pyoxigraph.Store:
+    def view_asserted_quads(self) -> OxigraphStore:
         """Return a view of the store for which `in` is false of inferred quads."""
 
     def add_consequences(self, delta: QuadDelta, rights: Rights = ...) -> QuadDelta:

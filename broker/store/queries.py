@@ -13,8 +13,6 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import islice
 
-import pyoxigraph
-
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import RequestError
@@ -24,6 +22,7 @@ from triplewire.broker.readers.dump import write_dump
 from triplewire.broker.readers.engine_errors import translate_query_errors
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink, ValidatedQuery
+from triplewire.broker.sparql.oxigraph.results import Solutions
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.wire.serializers import write_results
 
@@ -96,7 +95,7 @@ class QueryRunner:
         validated = self._preparer.prepare(query).for_changing_store()
         with translate_query_errors(validated):
             solutions = run_translated_query(self._dataset.store, validated.text, validated.build_oxigraph_options())
-            assert isinstance(solutions, pyoxigraph.QuerySolutions)
+            assert isinstance(solutions, Solutions)
             while rows := list(map(tuple, islice(solutions, _ROWS_PER_SCANNED_BATCH))):
                 take_rows(rows)
 

@@ -17,8 +17,6 @@ from pyoxigraph import (
     Quad,
     QueryBoolean,
     QueryResultsFormat,
-    QuerySolutions,
-    QueryTriples,
     RdfFormat,
     Triple,
 )
@@ -27,6 +25,7 @@ from triplewire.broker.errors import EvaluationTooSlow, RequestTooLarge
 from triplewire.broker.model import Bindings, QueryForm, Row, Term, VariableValues
 from triplewire.broker.readers.query import ValidatedQuery
 from triplewire.broker.runtime.memory import MAX_UNCHECKED_TEXT_BYTES, Purpose, require_memory
+from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions
 from triplewire.broker.wire.media import N_TRIPLES, TSV_RESULTS_FORMAT, ResponseFormat
 
 QueryRunner: TypeAlias = Callable[[ValidatedQuery], Bindings]
@@ -79,9 +78,7 @@ def _build_queries_for_values(query: ValidatedQuery, given: Sequence[VariableVal
         yield query.with_now_and_values_clause(values_clause)
 
 
-def collect_bindings(
-    result: QuerySolutions | QueryBoolean | QueryTriples, max_rows: int, max_cpu_s: float | None = None
-) -> Bindings:
+def collect_bindings(result: QueryResults, max_rows: int, max_cpu_s: float | None = None) -> Bindings:
     """Read Oxigraph's results into `Bindings`.
 
     Raises:
@@ -90,7 +87,7 @@ def collect_bindings(
     """
     if isinstance(result, QueryBoolean):
         return Bindings(("boolean",), ((Literal(bool(result)),),))
-    if isinstance(result, QuerySolutions):
+    if isinstance(result, Solutions):
         variables = tuple(variable.value for variable in result.variables)
         return Bindings(variables, tuple(_enforce_row_and_cpu_limits(map(tuple, result), max_rows, max_cpu_s)))
     return _collect_triples(result, max_rows, max_cpu_s)
@@ -234,5 +231,5 @@ def _parse_blocks(file: io.BytesIO, column_count: int, max_shared_terms: float) 
 
 def _parse_terms(cells: Iterable[bytes]) -> list[Term]:
     solutions = pyoxigraph.parse_query_results(b"\n".join([b"?term", *cells, b""]), QueryResultsFormat.TSV)
-    assert isinstance(solutions, QuerySolutions), "the text has a variable"
+    assert isinstance(solutions, Solutions), "the text has a variable"
     return [solution[0] for solution in solutions]

@@ -19,13 +19,13 @@ from collections.abc import Set as AbstractSet
 from dataclasses import replace
 from itertools import filterfalse
 
-import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad, Triple
 
 from triplewire.broker.journal.line_sets import QuadLines, amend_quad_set, parse_if_small, split_into_batches
 from triplewire.broker.model import GraphName, QuadDelta
 from triplewire.broker.model.derived_graphs import is_derived_graph
 from triplewire.broker.rights import Rights, graph_name_for_rights
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import RDF
 
 from .blank_node_matching import BlankNodeGraph, Label, match_blank_nodes, replace_labels
@@ -35,7 +35,7 @@ _LinesByGraph = Mapping[GraphName, Collection[bytes]]
 
 
 def keep_unchanged_blank_nodes(
-    store: pyoxigraph.Store, delta: QuadDelta, rights: Rights, pause: Callable[[], None] | None, *, is_put: bool = False
+    store: OxigraphStore, delta: QuadDelta, rights: Rights, pause: Callable[[], None] | None, *, is_put: bool = False
 ) -> QuadDelta:
     """Return an equivalent delta in which new blank nodes take the labels of equal nodes that the delta deletes.
 
@@ -106,7 +106,7 @@ class _NodeUsage:
     """The use of blank nodes before and after a delta, in the readable graphs and in `changed_graphs`."""
 
     def __init__(
-        self, store: pyoxigraph.Store, delta: QuadDelta, changed_graphs: AbstractSet[GraphName], rights: Rights
+        self, store: OxigraphStore, delta: QuadDelta, changed_graphs: AbstractSet[GraphName], rights: Rights
     ) -> None:
         self._store = store
         self._deleted = delta.deleted

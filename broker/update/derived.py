@@ -8,13 +8,13 @@ from dataclasses import replace
 from itertools import filterfalse
 from typing import TypeAlias, TypeVar
 
-import pyoxigraph
 from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.journal.line_sets import amend_quad_set, exclude_graphs
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import DerivedKind, is_derived_graph, refuse_derived_graphs
 from triplewire.broker.model.quad_sets import list_graphs
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .staged import PendingQuadChanges
 
@@ -47,7 +47,7 @@ def _exclude_derived_graphs(graphs: AbstractSet[_Graph]) -> frozenset[_Graph]:
     return frozenset(filterfalse(is_derived_graph, graphs))
 
 
-def add_graph_drops(store: pyoxigraph.Store, delta: QuadDelta, graphs: Iterable[NamedNode], pause: Pause) -> QuadDelta:
+def add_graph_drops(store: OxigraphStore, delta: QuadDelta, graphs: Iterable[NamedNode], pause: Pause) -> QuadDelta:
     """Return a delta that also drops those of `graphs` that exist. `delta` must not change them."""
     staged = PendingQuadChanges(store, yield_gil=pause)
     for graph in filter(store.contains_named_graph, graphs):
@@ -63,7 +63,7 @@ def add_graph_drops(store: pyoxigraph.Store, delta: QuadDelta, graphs: Iterable[
 
 
 def compute_removal_delta(
-    store: pyoxigraph.Store, kind: DerivedKind, pause: Pause, kept_sources: Container[object] = ()
+    store: OxigraphStore, kind: DerivedKind, pause: Pause, kept_sources: Container[object] = ()
 ) -> QuadDelta:
     """Return the delta that drops the derived graphs of a kind, except those of `kept_sources`.
 

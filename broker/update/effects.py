@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 
-import pyoxigraph
 from pyoxigraph import Quad
 
 from triplewire.broker.model import QuadDelta, Update
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 
 class Effect(NamedTuple):
@@ -25,7 +25,7 @@ class LoggingPlanner(Protocol):
     """An `UpdatePlanner` that can report the effect of each operation."""
 
     def compute_delta(
-        self, store: pyoxigraph.Store, update: Update, effects: list[Effect] | None = None
+        self, store: OxigraphStore, update: Update, effects: list[Effect] | None = None
     ) -> QuadDelta | None:
         """Return an update's delta and fill the empty list `effects`, or return None and leave that list undefined."""
 

@@ -19,6 +19,7 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.sparql import tree
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES, get_base_datatype
 
 from .canonical import canonicalize_literal, may_be_noncanonical
 from .overlay import NeedsGeneralPlannerError
@@ -32,7 +33,6 @@ _XSD_STRING = NamedNode(f"{XSD}string")
 _XSD_DATETIME = NamedNode(f"{XSD}dateTime")
 _XSD_INTEGER = NamedNode(f"{XSD}integer")
 _XSD_DECIMAL = NamedNode(f"{XSD}decimal")
-_EXACT_NUMBER_DATATYPES = {_XSD_INTEGER, _XSD_DECIMAL}
 _EXACT_CONTEXT = Context(prec=28)  # an application that embeds the broker may have changed the current context
 _TIME_WITH_ZONE_PATTERN = re.compile(r"(.{19})(\.[0-9]+|)(Z|[+-].{5})")
 
@@ -112,7 +112,7 @@ def _calculate(calculation: Callable[[Any, Any], Any], terms: Sequence[Any]) -> 
     left, right = map(_convert_to_comparable, terms)
     if type(left) is not Decimal or type(right) is not Decimal:
         raise NeedsGeneralPlannerError
-    datatype = _XSD_INTEGER if terms[0].datatype == terms[1].datatype == _XSD_INTEGER else _XSD_DECIMAL
+    datatype = _XSD_DECIMAL if _XSD_DECIMAL in (terms[0].datatype, terms[1].datatype) else _XSD_INTEGER
     return canonicalize_literal(Literal(f"{calculation(left, right).normalize(_EXACT_CONTEXT):f}", datatype=datatype))
 
 
@@ -128,8 +128,9 @@ def _compare(comparison: Callable[[Any, Any], bool], terms: Sequence[Any]) -> bo
 def _convert_to_comparable(term: Any) -> Decimal | tuple[datetime, Decimal] | str:
     """Convert an integer, a decimal, a time with a zone, or a string. A certainly canonical literal is also valid."""
     if type(term) is Literal and not may_be_noncanonical(term):
-        if term.datatype in _EXACT_NUMBER_DATATYPES:
+        datatype = get_base_datatype(term)
+        if datatype in EXACT_NUMBER_DATATYPES:
             return Decimal(term.value)
-        if term.datatype == _XSD_DATETIME and (time := _TIME_WITH_ZONE_PATTERN.fullmatch(term.value)):
+        if datatype == _XSD_DATETIME.value and (time := _TIME_WITH_ZONE_PATTERN.fullmatch(term.value)):
             return datetime.fromisoformat(time[1] + time[3]), Decimal(f"0{time[2]}")
     return _get_string(term)

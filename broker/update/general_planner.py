@@ -12,7 +12,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Protocol
 
-import pyoxigraph
 from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.errors import CannotRunInline, MalformedRequest, RequestError
@@ -20,6 +19,7 @@ from triplewire.broker.model import QuadDelta, Term, Update
 from triplewire.broker.sparql.internal_graphs import add_graph_filters
 from triplewire.broker.sparql.joins.figures import FigureRequest, Figures
 from triplewire.broker.sparql.long_values import LargeValuesBlock
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import end_of_declarations, format_prefix_declarations
 
 from .authorization import authorize_operation, silence_hidden_graphs
@@ -100,7 +100,7 @@ class GeneralUpdatePlanner:
 
     def compute_delta(
         self,
-        store: pyoxigraph.Store,
+        store: OxigraphStore,
         update: Update,
         long_values: LargeValuesBlock | None = None,
         effects: list[Effect] | None = None,

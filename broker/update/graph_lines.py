@@ -9,8 +9,7 @@ import re
 from collections.abc import Callable, Collection, Iterable
 from itertools import filterfalse, islice
 
-import pyoxigraph
-from pyoxigraph import BlankNode, QuerySolutions, RdfFormat
+from pyoxigraph import BlankNode, RdfFormat
 
 from triplewire.broker.errors import MalformedRequest
 from triplewire.broker.journal.line_sets import (
@@ -25,6 +24,8 @@ from triplewire.broker.journal.quad_lines import DAMAGED_IRI_MESSAGE
 from triplewire.broker.model import GraphName
 from triplewire.broker.model.derived_graphs import DerivedKind
 from triplewire.broker.runtime.memory import MAX_UNCHECKED_TEXT_BYTES, require_memory
+from triplewire.broker.sparql.oxigraph.results import Solutions
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 # Matches a line that has three terms, if it also has no backslash and no line feed. A literal must have no `>`, which
 # could be the end of a damaged IRI.
@@ -43,7 +44,7 @@ _INTACT_LINE_REGEX = re.compile(rb"(?:%b) %b (?:%b)" % (_RESOURCE_PATTERN, _IRI_
 _MAX_TRIPLES_IN_SMALL_GRAPH = 20  # reading these as quads is cheaper than starting a dump or a query
 
 
-def dump_graph(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], None]) -> DumpedLines:
+def dump_graph(store: OxigraphStore, graph: GraphName, pause: Callable[[], None]) -> DumpedLines:
     """Return the lines of a graph, including its inferred triples.
 
     Raises:
@@ -56,7 +57,7 @@ def dump_graph(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], No
 
 
 def read_asserted_lines(
-    store: pyoxigraph.Store, graph: GraphName, take_lines: Callable[[list[bytes]], None], pause: Callable[[], None]
+    store: OxigraphStore, graph: GraphName, take_lines: Callable[[list[bytes]], None], pause: Callable[[], None]
 ) -> None:
     """Call `take_lines` for each batch of a graph's lines, without the inferred triples.
 
@@ -72,7 +73,7 @@ def read_asserted_lines(
     _read_blocks(store, graph, take_block, pause)
 
 
-def is_unchanged_small_graph(store: pyoxigraph.Store, graph: GraphName, lines: Collection[bytes]) -> bool:
+def is_unchanged_small_graph(store: OxigraphStore, graph: GraphName, lines: Collection[bytes]) -> bool:
     """Return True if a graph is small, and certainly consists of exactly these lines, none of which is inferred."""
     if len(lines) > _MAX_TRIPLES_IN_SMALL_GRAPH:
         return False
@@ -84,7 +85,7 @@ def is_unchanged_small_graph(store: pyoxigraph.Store, graph: GraphName, lines: C
     )
 
 
-def read_inferred_lines(store: pyoxigraph.Store, graph: GraphName, pause: Callable[[], None]) -> set[bytes]:
+def read_inferred_lines(store: OxigraphStore, graph: GraphName, pause: Callable[[], None]) -> set[bytes]:
     """Return the lines of a graph's inferred triples, which its marker graph repeats.
 
     Raises:
@@ -103,7 +104,7 @@ def read_inferred_lines(store: pyoxigraph.Store, graph: GraphName, pause: Callab
 
 
 def _read_blocks(
-    store: pyoxigraph.Store, graph: GraphName, take_block: Callable[[bytes], None], pause: Callable[[], None]
+    store: OxigraphStore, graph: GraphName, take_block: Callable[[bytes], None], pause: Callable[[], None]
 ) -> None:
     """Call `take_block` and then `pause` for each block of a graph's N-Triples.
 
@@ -133,7 +134,7 @@ def _read_blocks(
         raise MalformedRequest(DAMAGED_IRI_MESSAGE)
 
 
-def _check_lines_are_stored(store: pyoxigraph.Store, graph: GraphName, lines: Iterable[bytes]) -> None:
+def _check_lines_are_stored(store: OxigraphStore, graph: GraphName, lines: Iterable[bytes]) -> None:
     """Raise `MalformedRequest` unless each line reads back as a quad of the graph."""
     try:
         for quad in parse_lines(graph, list(lines)):
@@ -145,11 +146,11 @@ def _check_lines_are_stored(store: pyoxigraph.Store, graph: GraphName, lines: It
         raise MalformedRequest(DAMAGED_IRI_MESSAGE) from error
 
 
-def _has_triple_count(store: pyoxigraph.Store, graph: GraphName, count: int) -> bool:
+def _has_triple_count(store: OxigraphStore, graph: GraphName, count: int) -> bool:
     if count <= _MAX_TRIPLES_IN_SMALL_GRAPH:
         return count == len(list(store.quads_for_pattern(None, None, None, graph)))
     solutions = store.query("SELECT (COUNT(*) AS ?n) { ?s ?p ?o }", default_graph=graph)
-    assert isinstance(solutions, QuerySolutions)
+    assert isinstance(solutions, Solutions)
     return count == sum(int(solution[0].value) for solution in solutions)
 
 

@@ -16,6 +16,7 @@ from triplewire.broker.journal.quad_lines import serialize_quads
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite, QuadDelta
 from triplewire.broker.model.quad_sets import list_graphs
 from triplewire.broker.rights import graph_name_for_rights
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .authorization import authorize_operation, check_graph_permission
 from .blank_nodes import keep_unchanged_blank_nodes
@@ -27,7 +28,7 @@ _MAX_COPIED_SHARE = 0.25
 
 
 def compute_graph_write_delta(
-    store: pyoxigraph.Store, write: GraphStoreWrite, base_iri: str, pause: Callable[[], None] | None = None
+    store: OxigraphStore, write: GraphStoreWrite, base_iri: str, pause: Callable[[], None] | None = None
 ) -> QuadDelta:
     """Return the quads that a Graph Store PUT, POST or DELETE would insert and delete, without writing them.
 

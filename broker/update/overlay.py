@@ -8,12 +8,12 @@ from itertools import filterfalse, islice
 from operator import attrgetter
 from typing import Any
 
-import pyoxigraph
 from pyoxigraph import DefaultGraph, NamedNode, Quad
 
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import HANDLED_GRAPH, is_derived_graph
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 DEFAULT_GRAPH = DefaultGraph()  # compared by identity
 
@@ -47,7 +47,7 @@ class StoreOverlay:
         default_graph: The graph of the patterns outside of GRAPH. It is None if they match no graph or several.
     """
 
-    def __init__(self, store: pyoxigraph.Store, rights: Rights, max_steps: int, is_read_after_writes: bool) -> None:
+    def __init__(self, store: OxigraphStore, rights: Rights, max_steps: int, is_read_after_writes: bool) -> None:
         self.default_graph: DefaultGraph | NamedNode | None = DEFAULT_GRAPH
         self._named_graphs: Collection[NamedNode] | None = None  # those that GRAPH can match, or None for all
         self._store = store

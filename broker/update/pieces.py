@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import pyoxigraph
 from pyoxigraph import Quad
 
 from triplewire.broker.model import QuadDelta, Update
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .combined import combine_updates
 from .effects import Effect
@@ -20,7 +20,7 @@ MAX_PIECE_ELEMENTS = 4000
 
 
 def plan_in_pieces(
-    store: pyoxigraph.Store, update: Update, planner: PreparedUpdatePlanner
+    store: OxigraphStore, update: Update, planner: PreparedUpdatePlanner
 ) -> tuple[QuadDelta, list[Effect]] | None:
     """Return the delta and the effects of a large update. Return None for others, or if the planner declines."""
     elements = update.elements

@@ -14,13 +14,13 @@ import re
 from collections.abc import Callable, Generator
 from functools import lru_cache
 
-import pyoxigraph
 from pyoxigraph import BlankNode, Quad
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.readers.engine_errors import translate_oxigraph_errors
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS, count_occurrences, slice_in_chunks
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import (
     LEADING_DECLARATIONS_REGEX,
     format_prefix_declarations,
@@ -58,7 +58,7 @@ class InsertOrDeleteDataPlanner:
         self._yield_gil = yield_gil
         self._default_prefix_declarations = format_prefix_declarations(config.prefixes)
 
-    def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
+    def compute_delta(self, store: OxigraphStore, update: Update) -> QuadDelta | None:
         """Return the quads that a single INSERT DATA or DELETE DATA would change, or None for any other update.
 
         Raises:

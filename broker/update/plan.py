@@ -22,8 +22,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple, TypeAlias
 
-import pyoxigraph
-from pyoxigraph import DefaultGraph, Literal, NamedNode, QuerySolutions
+from pyoxigraph import DefaultGraph, Literal, NamedNode
 
 from triplewire.broker.errors import RequestError, RequestTooLarge
 from triplewire.broker.model import QuadDelta, Term
@@ -38,6 +37,8 @@ from triplewire.broker.runtime.memory import check_memory_during
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.joins.figures import FigureRequest, Figures
 from triplewire.broker.sparql.long_values import LargeValuesBlock
+from triplewire.broker.sparql.oxigraph.results import Solutions
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.pattern_mistakes import raise_if_replace_is_invalid
 from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
@@ -88,11 +89,11 @@ class WhereClauseSolvers(NamedTuple):
 
 
 def evaluate_select_query(
-    store: pyoxigraph.Store, sparql: str, options: Mapping[str, Any]
+    store: OxigraphStore, sparql: str, options: Mapping[str, Any]
 ) -> Iterable[Iterable[Term | None]]:
     """Evaluate a SELECT on the calling thread, and return its solutions."""
     solutions = run_translated_query(store, sparql, options)
-    assert isinstance(solutions, QuerySolutions)
+    assert isinstance(solutions, Solutions)
     return solutions
 
 
@@ -115,7 +116,7 @@ class UpdateDeltaBuilder:
 
     def __init__(  # noqa: PLR0917 - these are all its dependencies
         self,
-        store: pyoxigraph.Store,
+        store: OxigraphStore,
         prologue: str,
         operations: Sequence[Operation],
         base_iri: str,

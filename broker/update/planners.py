@@ -20,13 +20,12 @@ from dataclasses import replace
 from functools import partial
 from typing import Protocol
 
-import pyoxigraph
-
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.readers.engine_errors import translate_oxigraph_errors
 from triplewire.broker.sparql.long_values import extract_large_values_block
 from triplewire.broker.sparql.network_access import restrict_remote_access
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import Prologue
 
 from .effects import Effect, LoggingPlanner
@@ -41,7 +40,7 @@ from .validation import validate_update
 class UpdatePlanner(Protocol):
     """A strategy that computes the delta of an update without changing the store."""
 
-    def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
+    def compute_delta(self, store: OxigraphStore, update: Update) -> QuadDelta | None:
         """Return the quads that an update would insert and delete, or None if this planner does not support it.
 
         Raises:
@@ -76,7 +75,7 @@ class ValidatingUpdatePlanner:
         self._limits = limits
         self._default_prologue = Prologue.get_cached(config.base_iri, config.prefixes)
 
-    def compute_delta(self, store: pyoxigraph.Store, update: Update, effects: list[Effect] | None = None) -> QuadDelta:
+    def compute_delta(self, store: OxigraphStore, update: Update, effects: list[Effect] | None = None) -> QuadDelta:
         """Validate an update, check the hosts that it contacts, and return its delta."""
         config = self._config
         sparql, long_values = extract_large_values_block(update.sparql) or (update.sparql, None)

@@ -20,7 +20,6 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, TypeAlias
 
-import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
@@ -29,6 +28,7 @@ from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.sparql import placeholders, tree
 from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS, ComplexityMeter
 from triplewire.broker.sparql.network_access import restrict_remote_access
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.parser import parse_update
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import SparqlTextShape, constants_match_lexer_tokens
@@ -76,7 +76,7 @@ class PreparedUpdatePlanner:
 
     def compute_delta(
         self,
-        store: pyoxigraph.Store,
+        store: OxigraphStore,
         update: Update,
         effects: list[Effect] | None = None,
         start: QuadDelta | None = None,

@@ -13,13 +13,12 @@ from __future__ import annotations
 import logging
 from dataclasses import replace
 
-import pyoxigraph
-
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import MalformedRequest, QueryTooComplex, RefusalUndecided, UpdateRefused
 from triplewire.broker.model import Update
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_update_limits
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.parser import parse_update
 from triplewire.broker.sparql.prologue import Prologue
 
@@ -74,7 +73,7 @@ class RefusalChecker:
         self._config = config
         self._limits = limits
 
-    def check(self, store: pyoxigraph.Store, update: Update) -> None:
+    def check(self, store: OxigraphStore, update: Update) -> None:
         """Evaluate the refusals of an update in order.
 
         Raises:
@@ -95,13 +94,13 @@ class RefusalChecker:
                 except QueryTooComplex as error:
                     self._check_as_written(store, trial, reason, error)
 
-    def _check_as_written(self, store: pyoxigraph.Store, trial: Update, reason: str, error: QueryTooComplex) -> None:
+    def _check_as_written(self, store: OxigraphStore, trial: Update, reason: str, error: QueryTooComplex) -> None:
         """Check a pattern that may exceed the limits only when it is rewritten, so that its update remains usable."""
         if self._has_match(store, trial, trial.sparql.partition(_TRIAL_START)[2]):
             raise UpdateRefused(reason)
         log.warning("a call has passed the rule %r without a check for failed comparisons: %s", reason, error)
 
-    def _check_versions(self, store: pyoxigraph.Store, trial: Update, reason: str) -> None:
+    def _check_versions(self, store: OxigraphStore, trial: Update, reason: str) -> None:
         certain, possible, is_monotone = _rewrite(trial, self._config, self._limits)
         may_match = self._has_match(store, trial, possible)
         if certain == possible or (is_monotone and not may_match):
@@ -116,5 +115,5 @@ class RefusalChecker:
                 "the values may have different types, or only one of two times may have a zone"
             )
 
-    def _has_match(self, store: pyoxigraph.Store, trial: Update, pattern: str) -> bool:
+    def _has_match(self, store: OxigraphStore, trial: Update, pattern: str) -> bool:
         return bool(self._general_planner.compute_delta(store, _build_lookup(trial, pattern)))

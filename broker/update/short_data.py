@@ -25,6 +25,7 @@ from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.model.derived_graphs import is_derived_graph
 from triplewire.broker.rights import ALL_RIGHTS, graph_name_for_rights
 from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import LEADING_DECLARATIONS_REGEX, format_prefix_declarations, read_declarations
 
 from .canonical import canonicalize_quads
@@ -55,7 +56,7 @@ class ShortInsertDataPlanner:
         self._max_opening_bracket_count = max_nesting - _ENCLOSING_DEPTH
         self._split_prologue_cached = lru_cache(_MAX_CACHED_PROLOGUES)(self._split_prologue)
 
-    def compute_delta(self, store: pyoxigraph.Store, update: Update) -> QuadDelta | None:
+    def compute_delta(self, store: OxigraphStore, update: Update) -> QuadDelta | None:
         """Return the new quads of a short, valid INSERT DATA into one graph, or None for any other update."""
         text = update.sparql
         if len(text) > _MAX_SHORT_UPDATE_CHARS or "WHERE" in text:  # spares most other updates the regular expression

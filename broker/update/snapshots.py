@@ -9,9 +9,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-import pyoxigraph
-
 from triplewire.broker.model import QuadDelta, Update
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .combined import SnapshotUpdateText
 from .effects import Effect, PlanFunction, merge_effects
@@ -19,7 +18,7 @@ from .prepared import PreparedUpdatePlanner
 
 
 def plan_snapshot(
-    store: pyoxigraph.Store, update: Update, plan: PlanFunction, prepared_planner: PreparedUpdatePlanner
+    store: OxigraphStore, update: Update, plan: PlanFunction, prepared_planner: PreparedUpdatePlanner
 ) -> tuple[QuadDelta, list[Effect]] | None:
     """Return what `plan` would for a snapshot's update. Return None for any other, or if its elements need `plan`."""
     text = update.sparql

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
 
-import pyoxigraph
 from pyoxigraph import BlankNode, NamedNode, Quad
 
 from triplewire.broker.errors import Forbidden
@@ -19,6 +18,7 @@ from triplewire.broker.model.derived_graphs import refuse_derived_graphs
 from triplewire.broker.model.quad_sets import BYTES_PER_QUAD, list_graphs
 from triplewire.broker.rights import ALL_RIGHTS, Rights, graph_name_for_rights
 from triplewire.broker.runtime.memory import MAX_UNCHECKED_TEXT_BYTES, check_memory_during, require_memory
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .canonical import canonicalize_quads
 from .effects import Effect
@@ -45,7 +45,7 @@ class PendingQuadChanges:
     """
 
     def __init__(
-        self, store: pyoxigraph.Store, rights: Rights = ALL_RIGHTS, yield_gil: Callable[[], None] | None = None
+        self, store: OxigraphStore, rights: Rights = ALL_RIGHTS, yield_gil: Callable[[], None] | None = None
     ) -> None:
         self.effect: Effect | None = None
         self._store = store

@@ -12,7 +12,6 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 
-import pyoxigraph
 from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.errors import Overloaded
@@ -21,6 +20,7 @@ from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.journal.undo_plan import Property, UndoPlan
 from triplewire.broker.model import QuadCounts, QuadDelta
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .staged import PendingQuadChanges
 
@@ -64,7 +64,7 @@ class PendingUndo:
             self._is_open = False
             self._listeners.discard(self._track_delta)
 
-    def compute_delta(self, store: pyoxigraph.Store, pause: Callable[[], None] | None) -> QuadDelta:
+    def compute_delta(self, store: OxigraphStore, pause: Callable[[], None] | None) -> QuadDelta:
         """Implement `Update.planner`. All writes since the plan's last record must have been tracked.
 
         Raises:

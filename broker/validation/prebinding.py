@@ -12,14 +12,14 @@ solution that is tested supplies the value.
 
 from __future__ import annotations
 
-from pyoxigraph import QuerySolutions, Store
-
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.mistakes import Findings, MistakeKind
+from triplewire.broker.sparql.oxigraph.results import Solutions
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
@@ -72,8 +72,8 @@ def check_evaluation(text: str, limits: LimitsConfig) -> None:
     try:
         check_query_limits(text, limits)
         translated = translate_query_for_oxigraph(text, Prologue.get_cached())
-        solutions = run_translated_query(Store(), translated.build_text())
-        assert isinstance(solutions, QuerySolutions)
+        solutions = run_translated_query(OxigraphStore(), translated.build_text())
+        assert isinstance(solutions, Solutions)
         next(solutions, None)
     except (RequestError, RuntimeError, SyntaxError, ValueError) as error:
         raise MalformedValue(str(error)) from error

@@ -6,6 +6,8 @@ import calendar
 import math
 import re
 
+from pyoxigraph import Literal
+
 from .namespaces import XSD
 
 _RANGE_BY_INTEGER_TYPE_NAME: dict[str, tuple[float, float]] = {
@@ -61,8 +63,36 @@ _MAX_CHARS_OF_SHORT_INTEGER = 100
 XSD_DATATYPE_NAMES = frozenset((*_REGEX_BY_TYPE_NAME, *_UNCHECKED_TYPE_NAMES.split()))
 CHECKED_DATATYPES = frozenset(_PATTERN_BY_DATATYPE)
 INTEGER_DATATYPES = frozenset((f"{XSD}integer", *RANGE_BY_DATATYPE))
+EXACT_NUMBER_DATATYPES = INTEGER_DATATYPES | {f"{XSD}decimal"}
 FLOAT_DATATYPES = frozenset((f"{XSD}double", f"{XSD}float"))
 TIME_DATATYPES = frozenset(XSD + name for name in _REGEX_BY_TIME_TYPE_NAME)  # including the durations
+# A literal of these datatypes has the value that its text has in the base, even if that is outside its own range.
+BASE_BY_DERIVED_DATATYPE = {
+    **dict.fromkeys(RANGE_BY_DATATYPE, f"{XSD}integer"),
+    f"{XSD}dateTimeStamp": f"{XSD}dateTime",
+}
+
+# These match only the forms in which Oxigraph stores values, though not all of them: no redundant sign, zero or
+# fraction, no hour 24, no February 31.
+_MONTH_AND_DAY_PATTERN = "(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31"
+CANONICAL_REGEX_BY_TYPE_NAME = {
+    "boolean": "true|false",
+    "integer": "0|-?[1-9][0-9]{0,17}",
+    "decimal": r"0|-?[1-9][0-9]{0,14}|-?(?:0|[1-9][0-9]{0,14})\.[0-9]{0,2}[1-9]",
+    # At most 15 and 6 digits, which doubles and floats preserve for every number.
+    "double": r"0|-?[1-9][0-9]{0,8}|-?(?:0|[1-9][0-9]{0,8})\.[0-9]{0,5}[1-9]",
+    "float": r"0|-?[1-9][0-9]{0,5}|-?(?:0|[1-9][0-9]{0,3})\.[0-9]?[1-9]",
+    "dateTime": rf"[1-9][0-9]{{3}}-(?:{_MONTH_AND_DAY_PATTERN})T(?:[01][0-9]|"
+    rf"2[0-3]):[0-5][0-9]:[0-5][0-9](?:\.[0-9]{{0,"
+    rf"8}}[1-9])?"
+    "(?:Z|[+-](?:0[1-9]|1[0-3]):[03]0)?",
+}
+
+
+def get_base_datatype(literal: Literal) -> str:
+    """Return the IRI of the datatype in which a literal has its value, such as `xsd:integer` for an `xsd:int`."""
+    datatype = literal.datatype.value
+    return BASE_BY_DERIVED_DATATYPE.get(datatype, datatype)
 
 
 def get_lexical_pattern(datatype: str) -> str:

@@ -18,16 +18,14 @@ from pyoxigraph import (
     Literal,
     NamedNode,
     Quad,
-    QueryBoolean,
     QueryResultsFormat,
-    QuerySolutions,
-    QueryTriples,
     RdfFormat,
     Triple,
     parse_query_results,
     serialize,
 )
 
+from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions, Triples
 from triplewire.broker.sparql.prologue import is_valid_prefix_name
 
 from .xml_output import XmlSink, write_rdf_xml
@@ -55,7 +53,7 @@ def write_triples(
 
 
 def write_results(
-    results: QuerySolutions | QueryBoolean | QueryTriples,
+    results: QueryResults,
     sink: _Sink,
     format_: QueryResultsFormat | RdfFormat,
     prefixes: Mapping[str, str] | None = None,
@@ -68,13 +66,13 @@ def write_results(
         InexpressibleInXml: The format is XML, and cannot express the results.
     """
     file = cast("IO[bytes]", sink)
-    if isinstance(results, QuerySolutions) and format_ == QueryResultsFormat.CSV:
+    if isinstance(results, Solutions) and format_ == QueryResultsFormat.CSV:
         _write_csv(results, file)
-    elif isinstance(results, QueryTriples) and format_ == RdfFormat.RDF_XML:
+    elif isinstance(results, Triples) and format_ == RdfFormat.RDF_XML:
         write_rdf_xml(results, file)
     elif format_ == QueryResultsFormat.XML:
         results.serialize(XmlSink(file), format_)  # type: ignore[arg-type]  # it needs only write() and flush()
-    elif isinstance(results, QueryTriples) and prefixes and format_ in PREFIXED_FORMATS:
+    elif isinstance(results, Triples) and prefixes and format_ in PREFIXED_FORMATS:
         first_triples = list(islice(results, _TRIPLES_FOR_PREFIXES))
         sample = serialize(first_triples, format=RdfFormat.N_TRIPLES) or b""
         used_prefixes = select_prefixes_for_lines(prefixes, sample)
@@ -102,7 +100,7 @@ def convert_tsv_results(tsv: bytes, format_: QueryResultsFormat) -> bytes:
     return document.getvalue()
 
 
-def _write_csv(solutions: QuerySolutions, file: IO[bytes]) -> None:
+def _write_csv(solutions: Solutions, file: IO[bytes]) -> None:
     text = ",".join(variable.value for variable in solutions.variables) + "\r\n"
     for solution in solutions:
         cells = [*map(_format_csv_value, solution)]

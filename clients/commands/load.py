@@ -41,7 +41,6 @@ from .dump_files import may_be_dump, read_asserted_quads
 from .format_choice import FormatChoice
 from .graph_options import resolve_graph_option
 from .help import SectionedCommand, format_examples
-from .literal_warnings import find_literal_warnings
 from .load_files import READ_ERRORS, FilePreparer, suggest_skipping
 from .load_prefixes import print_missing_prefixes
 from .sparql_client import create_client
@@ -154,8 +153,7 @@ def load(  # noqa: PLR0917 - one for each option
     With --data and a stopped broker, the load is much faster, and takes each file completely or not at all.
 
     For CSV, plain JSON and other data that is not RDF, use `triplewire import`: such a file is an error here. A file
-    with only prefixes or comments gets a warning, and so do decimals that are too long to compare, and datatypes that
-    the store changes, such as xsd:int.
+    with only prefixes or comments gets a warning.
 
     A broker does not keep the prefixes of a file. The command prints the prefixes that the broker lacks, as
     lines to add to the broker's settings.
@@ -184,8 +182,6 @@ def load(  # noqa: PLR0917 - one for each option
                 warn_of_expired_times(client.expired_time_count)
         if skip_invalid:
             print(f"{format_count(preparer.skipped_count, 'invalid statement')} skipped", file=sys.stderr)
-        for warning in find_literal_warnings(formats):
-            print(f"warning: {warning}", file=sys.stderr)
         prefixes: dict[str, str] = {}
         for file, source_format in preparer.source_formats.items():
             prefixes = read_prefixes(file, source_format) | prefixes  # as in `serve`, the first file decides

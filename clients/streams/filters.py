@@ -22,10 +22,11 @@ import threading
 from collections.abc import Callable, Iterable
 from typing import TypeAlias
 
-from pyoxigraph import Quad, QueryBoolean, Store
+from pyoxigraph import Quad, QueryBoolean
 
 from triplewire.broker.errors import RequestError, UnsupportedMediaType
 from triplewire.broker.rdf_files.event_quads import iter_iris, parse_body_quads
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.wire.items import Item
 from triplewire.broker.wire.media import rdf_format
 
@@ -88,7 +89,7 @@ def make_ask_query_filter(ask: str) -> EventPredicate:
 
     try:
         translated = translate_query_for_oxigraph(ask, Prologue.get_cached()).build_text()
-        result = run_translated_query(Store(), translated)
+        result = run_translated_query(OxigraphStore(), translated)
     except RequestError as error:
         raise ValueError(f"not SPARQL: {error.description}") from error
     except SyntaxError as error:
@@ -100,7 +101,7 @@ def make_ask_query_filter(ask: str) -> EventPredicate:
         quads = event_quads(event)
         if not quads:
             return False
-        store = Store()
+        store = OxigraphStore()
         store.extend(Quad(*quad.triple) for quad in quads)
         return bool(run_translated_query(store, translated))
 

@@ -22,7 +22,7 @@ the current value of each observation; the second endpoint stores every past val
 - `IRI(CONCAT("arces-monitor:QuantityValue-", ...))` yields an IRI with the scheme arces-monitor, because prefixes are
   not expanded inside strings. The profile uses STR(monitor:), which is the namespace.
 - `STR(NOW())` is a plain string, but the range of `time:inXSDDateTimeStamp` is xsd:dateTimeStamp, which
-  requires a time zone. Times here have one. A store may widen the type to xsd:dateTime, as Oxigraph does.
+  requires a time zone. Times here have one.
 - Instants are named in the application's namespace, not in W3C's OWL-Time namespace.
 - Numbers are typed as xsd:decimal, or as xsd:double if they are very large, very small or written with an
   exponent. As plain literals, "9" would be greater than "10".

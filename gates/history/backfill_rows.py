@@ -26,6 +26,7 @@ from triplewire.broker.history.points import (
     read_time,
 )
 from triplewire.broker.model import Term
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import XSD
 
 from .csv_terms import StoredTerms
@@ -146,7 +147,7 @@ class BackfillParser:
 def _normalize_object(quad: Quad) -> Term:
     if not isinstance(quad.object, Literal):
         return quad.object
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     store.add(quad)
     stored_quad: Quad = next(iter(store))
     return stored_quad.object

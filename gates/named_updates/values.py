@@ -11,7 +11,6 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
-from decimal import Decimal
 from enum import Enum
 from typing import Any
 
@@ -20,10 +19,10 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.errors import MalformedRequest, ProfileError
 from triplewire.broker.sparql.prologue import has_scheme
 from triplewire.broker.values.namespaces import XSD
-from triplewire.broker.values.xsd import INTEGER_DATATYPES, TIME_DATATYPES, is_well_formed
+from triplewire.broker.values.xsd import INTEGER_DATATYPES, TIME_DATATYPES
 from triplewire.broker.wire.depth import parse_untrusted_json
 from triplewire.gates.connectors.conversion.documents import parse_decimal
-from triplewire.jsap.lexical import fits_oxigraph_decimal, validate_lexical_form
+from triplewire.jsap.lexical import validate_lexical_form
 from triplewire.jsap.terms import ForcedBinding, expand_iri, format_term
 
 _MAX_IRI_CHARS = 8192  # checked IRIs are cached
@@ -162,18 +161,10 @@ class ValueType:
 def _check_comparable(text: str, datatype: str) -> None:
     """Refuse a literal that makes every comparison fail, because a rule that looks for a conflict would find none."""
     validate_lexical_form(text, datatype)  # the default in a JSAP file can be invalid
-    if datatype in INTEGER_DATATYPES:
-        is_comparable = is_well_formed(text, XSD + "long")
-    elif datatype == XSD + "decimal":
-        is_comparable = fits_oxigraph_decimal(Decimal(text))
-    elif datatype in TIME_DATATYPES:
-        is_comparable = _TOO_MANY_DIGITS_FOR_TIME.search(text) is None
-    elif datatype in _NUMERIC_DATATYPES and text == "NaN":
-        raise ValueError("NaN cannot be compared")
-    else:
-        return
-    if not is_comparable:
+    if datatype in TIME_DATATYPES and _TOO_MANY_DIGITS_FOR_TIME.search(text):
         raise ValueError(f"{text:.100} has too many digits to be compared")
+    if datatype in _NUMERIC_DATATYPES and text == "NaN":
+        raise ValueError("NaN cannot be compared")
 
 
 def _check_iri_text(text: str) -> None:

@@ -7,16 +7,18 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
-from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, QuerySolutions, Store, Variable
+from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, Variable
 
 from triplewire.broker.model import GraphName, Term
+from triplewire.broker.sparql.oxigraph.results import Solutions
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.shapes import MAX_CACHEABLE_TEXT_CHARS
 
 # None matches any term without binding it. It represents blank nodes and the inner nodes of a path.
 TriplePatternTerm: TypeAlias = "Term | Variable | None"
 _UNESCAPED_IRI_PATTERN = re.compile(r"<[A-Za-z][A-Za-z0-9+.-]*:[^\\]*>")
 _UNESCAPED_STRING_PATTERN = re.compile(r'"[^"\\]*"')
-_TERM_PARSING_STORE = Store()
+_TERM_PARSING_STORE = OxigraphStore()
 _PLACEHOLDER_IRI = NamedNode("urn:x-triplewire:any")
 
 
@@ -163,13 +165,13 @@ def _canonicalize_in_store(text: str, base_iri: str | None) -> Term:
         solutions = _TERM_PARSING_STORE.query(f"SELECT ({text} AS ?term) {{}}", base_iri=base_iri)
     except (SyntaxError, ValueError, RuntimeError) as error:
         raise UnsupportedQuery(f"{text!r:.80} is not a term") from error
-    assert isinstance(solutions, QuerySolutions), "the query is a SELECT"
-    term: Term | None = next(iter(solutions))["term"]
+    assert isinstance(solutions, Solutions), "the query is a SELECT"
+    term: Term | None = next(iter(solutions))[0]
     if term is None:
         raise UnsupportedQuery(f"{text!r:.80} has no value")
     if isinstance(term, NamedNode):
         return term
-    store = Store()
+    store = OxigraphStore()
     store.add(Quad(_PLACEHOLDER_IRI, _PLACEHOLDER_IRI, term))
     canonical_term: Term = next(iter(store)).object
     return canonical_term

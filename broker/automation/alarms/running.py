@@ -15,6 +15,7 @@ from triplewire.broker.config import TriggerConfig
 from triplewire.broker.model import Notification, Row, Term
 from triplewire.broker.update.plan import Solution
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import get_base_datatype
 
 from .rule import AlarmRule
 
@@ -100,7 +101,7 @@ class _RowCheck(Trigger):
         if key is None or isinstance(key, Literal):
             return f"`key` must be a resource, but {query.key} is {_describe_type(key)}"
         time = row.get(query.time.removeprefix("?"))
-        if query.time and not (isinstance(time, Literal) and time.datatype.value == _XSD_DATE_TIME):
+        if query.time and not (isinstance(time, Literal) and get_base_datatype(time) == _XSD_DATE_TIME):
             return f"`time` must be an xsd:dateTime, but {query.time} is {_describe_type(time)}"
         types = " and ".join(f"?{name} is {_describe_type(row.get(name))}" for name in query.compared_variables)
         return (
@@ -119,6 +120,6 @@ def _describe_type(term: Term | None) -> str:
         return "text"
     if term.value == "NaN":
         return "NaN"
-    if datatype == _XSD_DATE_TIME and not _ZONE_PATTERN.search(term.value):
+    if get_base_datatype(term) == _XSD_DATE_TIME and not _ZONE_PATTERN.search(term.value):
         return "a time without a zone"
     return f"an xsd:{datatype.removeprefix(XSD)}" if datatype.startswith(XSD) else "a literal of an unknown datatype"

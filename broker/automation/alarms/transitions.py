@@ -321,7 +321,7 @@ class TransitionWriter:
         return " ".join(f"OPTIONAL {{ {pattern} }}" for pattern in patterns)
 
     def _format_has_time(self) -> str:
-        return f"sameTerm(DATATYPE({self._query.row_time}), <{XSD}dateTime>)"
+        return f"(DATATYPE({self._query.row_time}) IN (<{XSD}dateTime>, <{XSD}dateTimeStamp>))"
 
     def _format_has_lasted(self) -> str:
         """Return an expression that is true if the time of a row is after the delay of a pending alarm."""

@@ -11,7 +11,7 @@ from contextlib import closing
 from pathlib import Path
 
 import click
-from pyoxigraph import RdfFormat, Store, parse
+from pyoxigraph import RdfFormat, parse
 
 from triplewire.broker.config import Config
 from triplewire.broker.rdf_files import RdfFile
@@ -19,11 +19,11 @@ from triplewire.broker.rdf_files.dumps import DumpMarkers
 from triplewire.broker.rdf_files.parse_errors import describe_parse_error
 from triplewire.broker.rdf_files.prefixes import read_prefixes
 from triplewire.broker.rdf_files.relative_iris import find_base_warnings
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import is_valid_prefix_name
 from triplewire.broker.values.graph_names import is_absolute_iri
 from triplewire.clients.commands.dump_files import may_be_dump
 from triplewire.clients.commands.historic.terminal import print_warning
-from triplewire.clients.commands.literal_warnings import find_literal_warnings
 from triplewire.clients.commands.load_files import READ_ERRORS, FilePreparer, UnknownFormat, suggest_skipping
 
 
@@ -42,7 +42,7 @@ class ServedFiles:
     def __init__(self, paths: Iterable[Path], config: Config) -> None:
         _check_is_in_memory(config)
         self.prefixes: dict[str, str] = {}
-        self._store = Store()
+        self._store = OxigraphStore()
         with closing(FilePreparer()) as preparer:
             try:
                 formats = preparer.prepare(paths)
@@ -53,13 +53,11 @@ class ServedFiles:
                 self._add_prefixes(file, format_, config.sparql.prefixes)
             for warning in find_base_warnings(formats):
                 print_warning(f"{warning}; declare a base in the file, or use `triplewire load --base`")
-            for warning in find_literal_warnings(formats):
-                print_warning(warning)
 
-    def take_store(self) -> Store:
+    def take_store(self) -> OxigraphStore:
         """Return the filled store and drop the reference to it, so that it is freed when a compaction replaces it."""
         store = self._store
-        self._store = Store()
+        self._store = OxigraphStore()
         return store
 
     def _load(self, file: RdfFile, format_: RdfFormat) -> None:

@@ -6,21 +6,22 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import chain, groupby, islice
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
-from pyoxigraph import Literal, NamedNode, QueryBoolean, QuerySolutions, QueryTriples, Store
+from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
 from triplewire.broker.sparql.graph_scans import MarkedText
 from triplewire.broker.sparql.now import format_now_literal
+from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.sort_keys import encode_conditions, encode_term
 from triplewire.broker.sparql.translation import NOW_PLACEHOLDER, VALUES_PLACEHOLDER
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.values.namespaces import RDF, XSD
+from triplewire.broker.values.xsd import get_base_datatype
 
 from .ranking import KEEP_FUNCTION, QUICKLY_SORTED_DATATYPES, TRIAL_MATCHES, KeyPattern, Ranking
-
-_Results: TypeAlias = QuerySolutions | QueryBoolean | QueryTriples
 
 _MAX_INLINE_CHARS = 15  # Oxigraph has no need to look up such a text
 _SKIPPED_ROWS_PER_CHUNK = 64
@@ -36,7 +37,7 @@ _ERROR_BY_NUMERIC_DATATYPE = {
     f"{XSD}double": 1e-12,
     f"{XSD}float": 1e-6,
 }
-_MAX_COMPARED_NUMBER = 1e18  # Oxigraph holds no value for some larger ones, which then sort as texts
+_MAX_COMPARED_NUMBER = 1e18  # some larger ones are rounded when they are compared
 # If `<` or `>` is true for a literal of these datatypes, the order of values agrees.
 _COMPARABLE_DATATYPES = frozenset({f"{XSD}string", f"{RDF}langString", f"{XSD}dateTime", f"{XSD}date", f"{XSD}gYear"})
 
@@ -60,7 +61,7 @@ class TopRowsPlan(NamedTuple):
     now_placeholder: str = NOW_PLACEHOLDER
     values_placeholder: str = VALUES_PLACEHOLDER
 
-    def run(self, store: Store, options: Mapping[str, Any]) -> _Results:
+    def run(self, store: OxigraphStore, options: Mapping[str, Any]) -> QueryResults:
         """Evaluate the query. The options and the errors are those of `Store.query`.
 
         A `SyntaxError` can also mean that Oxigraph accepts the client's query, but not a helper query.
@@ -76,7 +77,7 @@ class TopRowsPlan(NamedTuple):
 class _HelperRunner:
     """A runner of a plan's queries, which all get the same options and the same value of NOW()."""
 
-    def __init__(self, plan: TopRowsPlan, store: Store, options: Mapping[str, Any]) -> None:
+    def __init__(self, plan: TopRowsPlan, store: OxigraphStore, options: Mapping[str, Any]) -> None:
         self._plan = plan
         self._store = store
         self._options = options
@@ -87,7 +88,7 @@ class _HelperRunner:
         text = marked.choose_text(self._store, self._options)
         return text.replace(self._plan.now_placeholder, self._now).replace(self._plan.values_placeholder, matches)
 
-    def run(self, text: str, functions: Mapping[NamedNode, Callable[..., Term | None]]) -> _Results:
+    def run(self, text: str, functions: Mapping[NamedNode, Callable[..., Term | None]]) -> QueryResults:
         """Evaluate a complete text, which may call these functions."""
         all_functions = {**self._options.get("custom_functions", {}), **functions}
         return run_translated_query(self._store, text, {**self._options, "custom_functions": all_functions})
@@ -99,7 +100,7 @@ class _HelperRunner:
         results = Literal(False), Literal(True)
         functions = {} if keeps is None else {KEEP_FUNCTION: lambda key: results[keeps(key)]}
         solutions = self.run(self.build_text(query, matches), functions)
-        assert isinstance(solutions, QuerySolutions)
+        assert isinstance(solutions, Solutions)
         return map(tuple, solutions)
 
 
@@ -122,7 +123,7 @@ def _is_quickly_sorted(key: Term | None) -> bool:
     """Check whether Oxigraph can compare a key without reading it from the store."""
     if not isinstance(key, Literal):
         return key is None
-    return _is_inline(key) or key.datatype.value in QUICKLY_SORTED_DATATYPES
+    return _is_inline(key) or get_base_datatype(key) in QUICKLY_SORTED_DATATYPES
 
 
 def _is_inline(literal: Literal) -> bool:
@@ -187,7 +188,7 @@ def _format_bound_test(key: str, bound: Term, *, is_descending: bool) -> str:
 
 def _widen_bound(bound: Literal, *, is_descending: bool) -> Literal | None:
     """Return a literal such that a key is beyond the bound if `<` or `>` finds it beyond that literal, or None."""
-    datatype = bound.datatype.value
+    datatype = get_base_datatype(bound)
     if datatype in _COMPARABLE_DATATYPES:
         return bound
     is_number = encode_term(bound)[0] == encode_term(Literal(0))[0]

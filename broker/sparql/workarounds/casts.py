@@ -8,7 +8,8 @@ the fewest digits that identify it, and without an exponent. So a number is cast
 The `+` fails for anything but a number, and the inner cast fails for a text with more than 18 decimals. Oxigraph's own
 cast handles both.
 
-Oxigraph has no cast to a derived type such as `xsd:int`. That becomes a cast to `xsd:integer` and a test of the range.
+Oxigraph has no cast to a derived type such as `xsd:int`. That becomes a cast to `xsd:integer`, a test of the range,
+and a call of STRDT.
 """
 
 from __future__ import annotations
@@ -44,6 +45,7 @@ def rewrite_cast(expression: Expression, copier: OperandCopier) -> None:
             else:
                 copier.rewrite(expression, f"{_INTEGER_CAST} ( {{0}} )", [argument])
                 _restrict_range(expression, *RANGE_BY_DATATYPE[cast[1:-1]], copier)
+                copier.rewrite(expression, f"STRDT( STR( {{0}} ) , {cast} )", [expression])
 
 
 def _restrict_range(integer: Expression, low: float, high: float, copier: OperandCopier) -> None:

@@ -6,9 +6,11 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
 
-from pyoxigraph import NamedNode, QueryBoolean, QuerySolutions, QueryTriples, Store
+from pyoxigraph import NamedNode
 
 from triplewire.broker.sparql.internal_graphs import skip_needless_filters
+from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.sort_keys import SORT_KEY_FUNCTION, compute_key_part
 
 from .choices import CHOICE_FUNCTIONS
@@ -65,9 +67,7 @@ def add_workaround_functions(text: str, options: Mapping[str, Any] | None = None
     return options
 
 
-def run_translated_query(
-    store: Store, text: str, options: Mapping[str, Any] | None = None
-) -> QuerySolutions | QueryBoolean | QueryTriples:
+def run_translated_query(store: OxigraphStore, text: str, options: Mapping[str, Any] | None = None) -> QueryResults:
     """Evaluate a translated query. `options` and the errors are those of `Store.query`.
 
     With `EXPECTED_KEYS_OPTION`, also raise `ValueError` if a keys query has an unexpected result.
@@ -76,7 +76,7 @@ def run_translated_query(
         options = dict(options)
         plan = options.pop(TOP_ROWS_OPTION)
         with suppress(SyntaxError):  # the query itself decides whether it is valid
-            results: QuerySolutions | QueryBoolean | QueryTriples = plan.run(
+            results: QueryResults = plan.run(
                 store, {name: value for name, value in options.items() if name != MARKED_TEXT_OPTION}
             )
             return results
@@ -92,7 +92,7 @@ def run_translated_query(
     return store.query(text, **add_workaround_functions(text, options))
 
 
-def _has_only_keys(store: Store, keys_query: str, options: Mapping[str, Any], keys: set[str]) -> bool:
+def _has_only_keys(store: OxigraphStore, keys_query: str, options: Mapping[str, Any], keys: set[str]) -> bool:
     solutions = run_translated_query(store, keys_query, options)
-    assert isinstance(solutions, QuerySolutions)
+    assert isinstance(solutions, Solutions)
     return all(str(solution[0]) in keys for solution in solutions)

@@ -23,19 +23,16 @@ from typing import NamedTuple, TypeGuard
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, TreeNode
+from triplewire.broker.values.long_numbers import DECIMAL_BOUNDS, DECIMAL_PLACES, INTEGER_BOUNDS, SMALLEST_DECIMAL
 from triplewire.broker.values.namespaces import XSD
-from triplewire.broker.values.xsd import is_well_formed
 from triplewire.broker.values.xsd_durations import XsdDuration, format_duration, read_duration
+from triplewire.broker.values.xsd import get_base_datatype, is_well_formed
 
 from .copies import OperandCopier
 from .durations import divide_durations, scale_duration
 
 PRODUCT_FUNCTION = NamedNode("urn:x-triplewire:product")
 
-_DECIMAL_PLACES = 18
-_SMALLEST_DECIMAL = Decimal(f"1e-{_DECIMAL_PLACES}")
-_DECIMAL_BOUNDS = (Decimal(f"{-(2**127)}e-{_DECIMAL_PLACES}"), Decimal(f"{2**127 - 1}e-{_DECIMAL_PLACES}"))
-_INTEGER_BOUNDS = (Decimal(-(2**63)), Decimal(2**63 - 1))
 # The product of two decimals of the store has at most 78 digits.
 _CONTEXT = Context(prec=80, rounding=ROUND_DOWN, Emin=MIN_EMIN, Emax=MAX_EMAX)
 
@@ -55,7 +52,7 @@ class _Number(NamedTuple):
 
 
 _DATATYPES = {type_: NamedNode(f"{XSD}{type_.name.lower()}") for type_ in _NumericType}
-_TYPES_BY_DATATYPE = {datatype: type_ for type_, datatype in _DATATYPES.items()}
+_TYPES_BY_DATATYPE = {datatype.value: type_ for type_, datatype in _DATATYPES.items()}
 
 
 def is_product(node: TreeNode) -> TypeGuard[BinaryOperationChain]:
@@ -102,9 +99,9 @@ def compute_product(operators: Literal, *operands: object) -> Literal | None:
 
 def _parse_number(term: object) -> _Number:
     """Read a number, also one with more digits than Oxigraph can read. Raise `ValueError` for any other term."""
-    if isinstance(term, Literal) and (type_ := _TYPES_BY_DATATYPE.get(term.datatype)) is not None:
+    if isinstance(term, Literal) and (type_ := _TYPES_BY_DATATYPE.get(get_base_datatype(term))) is not None:
         text = term.value
-        if is_well_formed(text, term.datatype.value):
+        if is_well_formed(text, _DATATYPES[type_].value):
             if type_ <= _NumericType.DECIMAL:
                 return _Number(type_, Decimal(text))
             return _Number(type_, _round_to_precision(float(text), type_))
@@ -116,17 +113,27 @@ def _apply_operator(left: _Number, operator: str, right: _Number) -> _Number:
     if not (isinstance(left.value, Decimal) and isinstance(right.value, Decimal)):
         first, second = (_round_to_precision(convert_to_double(number.value), type_) for number in (left, right))
         return _Number(type_, _round_to_precision(first * second if operator == "*" else _divide(first, second), type_))
+    if _is_out_of_range(left) or _is_out_of_range(right):  # the result may be as large
+        return _apply_operator(
+            _Number(_NumericType.DOUBLE, float(left.value)), operator, _Number(_NumericType.DOUBLE, float(right.value))
+        )
     if operator == "/":
         type_ = _NumericType.DECIMAL
-        value = _CONTEXT.divide(left.value, right.value).quantize(_SMALLEST_DECIMAL, ROUND_DOWN, _CONTEXT)
+        value = _CONTEXT.divide(left.value, right.value).quantize(SMALLEST_DECIMAL, ROUND_DOWN, _CONTEXT)
     else:
         value = _CONTEXT.multiply(left.value, right.value)
         if type_ is _NumericType.DECIMAL:
-            value = value.quantize(_SMALLEST_DECIMAL, ROUND_HALF_EVEN, _CONTEXT)
-    minimum, maximum = _DECIMAL_BOUNDS if type_ is _NumericType.DECIMAL else _INTEGER_BOUNDS
-    if not minimum <= value <= maximum:
+            value = value.quantize(SMALLEST_DECIMAL, ROUND_HALF_EVEN, _CONTEXT)
+    result = _Number(type_, value or Decimal(0))  # decimals have no negative zero
+    if _is_out_of_range(result):
         raise OverflowError
-    return _Number(type_, value or Decimal(0))  # decimals have no negative zero
+    return result
+
+
+def _is_out_of_range(number: _Number) -> bool:
+    """Check whether an integer or a decimal is too large for Oxigraph."""
+    minimum, maximum = DECIMAL_BOUNDS if number.type is _NumericType.DECIMAL else INTEGER_BOUNDS
+    return not minimum <= number.value <= maximum
 
 
 def _apply_duration_operator(
@@ -156,7 +163,7 @@ def convert_to_double(value: Decimal | float) -> float:
     if not isinstance(value, Decimal):
         return value
     integer_part, _, fraction = f"{value:f}".partition(".")
-    fraction = fraction[:_DECIMAL_PLACES].rstrip("0")
+    fraction = fraction[:DECIMAL_PLACES].rstrip("0")
     return float(integer_part + fraction) / 10.0 ** len(fraction)
 
 

@@ -14,9 +14,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from typing import Any, TypeGuard, cast
 
-from pyoxigraph import Literal, NamedNode, Store
+from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, TreeNode
+
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
+from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, Term, TreeNode
+from triplewire.broker.values.namespaces import XSD
 
 from .copies import OperandCopier
 from .products import is_product
@@ -102,7 +105,7 @@ def compute_time_sum(operators: Literal, *operands: object) -> Literal | None:
     result: Any = operands[0]
     for operator, operand in zip(operators.value, operands[1:], strict=True):
         step = f"COALESCE({result} + {operand}, {operand} + {result})" if operator == "+" else f"{result} - {operand}"
-        solutions: Any = Store().query(f"SELECT ( {step} AS ?result ) {{ }}")
+        solutions: Any = OxigraphStore().query(f"SELECT ( {step} AS ?result ) {{ }}")
         if (result := next(solutions)[0]) is None:
             return None
     return cast(Literal, result)

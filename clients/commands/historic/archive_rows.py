@@ -13,12 +13,12 @@ from typing import IO, Any
 import pyoxigraph
 from pyoxigraph import Literal, NamedNode, RdfFormat
 
-from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES, FLOAT_DATATYPES
 from triplewire.clients.prefixes import escape_control_characters
 
 OUTPUT_FORMATS = ("table", "csv", "json")
 _COLUMN_WIDTH_SAMPLE_ROWS = 500  # Number of rows that determine the column widths.
-_NUMERIC_DATATYPES = {NamedNode(f"{XSD}{name}") for name in ("integer", "decimal", "double", "float")}
+_NUMERIC_DATATYPES = set(map(NamedNode, EXACT_NUMBER_DATATYPES | FLOAT_DATATYPES))
 
 
 def write_rows(rows: Iterable[Sequence[Any]], columns: Sequence[str], format_: str, out: IO[str]) -> None:

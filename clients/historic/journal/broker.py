@@ -18,7 +18,7 @@ from triplewire.broker.journal.feed import (
     SnapshotStreamHeader,
     decode_and_normalize_record,
 )
-from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION, normalize_nquads
+from triplewire.broker.journal.quad_lines import WRITER_VERSION, convert_nquads
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.outbound.http import HttpClient, create_http_client
 from triplewire.clients.protocol.authorization import TokenSource
@@ -103,7 +103,7 @@ class HttpJournalSource(ReadableJournalSource):
         if after.sequence >= upto:
             return
         with self._open_record_stream(after) as (response, messages):
-            writer = response.headers.get(_WRITER_VERSION_HEADER, OXIGRAPH_VERSION)
+            writer = response.headers.get(_WRITER_VERSION_HEADER, WRITER_VERSION)
             for message in messages:
                 if isinstance(message, JournalHeartbeat):
                     continue
@@ -221,7 +221,7 @@ def parse_snapshot_stream(chunks: Iterator[bytes], origin: str) -> tuple[Snapsho
     def iter_verified_chunks() -> Iterator[bytes]:
         quad_count = 0
         for text in line_chunks:
-            yield text if head.writer == OXIGRAPH_VERSION else normalize_nquads(text)
+            yield convert_nquads(text, head.writer)
             quad_count += text.count(b"\n")
         if quad_count != head.quads:
             raise JournalReadError(f"{origin}: received {quad_count} of the snapshot's {head.quads} quads")

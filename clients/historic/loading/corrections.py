@@ -29,8 +29,9 @@ from itertools import chain
 from typing import Final, TypeAlias
 from urllib.parse import unquote
 
-from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Store, Triple
+from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Triple
 
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.units import QUDT
@@ -236,7 +237,7 @@ def build_removal(triples: Sequence[tuple[str, ...]]) -> str:
 def read_results(quads: ImportedQuads, subjects: Collection[bytes]) -> dict[Observation, Result]:
     """Return the results that an import gives to the observations `subjects`, which are in angle brackets."""
     marks = [f" {predicate} ".encode() for predicate in (*_SINGLE_VALUED_PREDICATES, _QUANTITY_CLASS[1])]
-    store = Store()
+    store = OxigraphStore()
     for batch in batch_readings(read_with_results(quads, subjects)):
         lines = [line for line in chain.from_iterable(batch) if any(mark in line for mark in marks)]
         store.load(b"".join(lines), RdfFormat.N_QUADS)
@@ -251,7 +252,7 @@ def fetch_results(observations: Iterable[Observation], lookup: QuadLookup) -> It
             subject for subject, graph in wanted if isinstance(graph, DefaultGraph) != in_named_graphs
         )
         for start in range(0, len(subjects), _OBSERVATIONS_PER_QUERY):
-            store = Store()
+            store = OxigraphStore()
             find_quads = partial(lookup.find_quads, in_named_graphs=in_named_graphs)
             store.extend(find_quads(subjects[start : start + _OBSERVATIONS_PER_QUERY]))
             if quantities := _list_iris(link.object for link in store.quads_for_pattern(None, HAS_RESULT, None)):
@@ -263,7 +264,7 @@ def _list_iris(terms: Iterable[object]) -> list[str]:
     return sorted({term.value for term in terms if isinstance(term, NamedNode)})
 
 
-def _extract_results(store: Store) -> dict[Observation, Result]:
+def _extract_results(store: OxigraphStore) -> dict[Observation, Result]:
     """Group the quads of results by observation. Blank nodes are left out, because DELETE DATA cannot name them."""
     quads_by_observation: defaultdict[Observation, list[Quad]] = defaultdict(list)
     for quad in filter(_can_be_deleted, store.quads_for_pattern(None, SIMPLE_RESULT, None)):

@@ -19,8 +19,9 @@ from collections.abc import Container, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Final, NamedTuple
 
-from pyoxigraph import NamedNode, Quad, Store
+from pyoxigraph import NamedNode, Quad
 
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.lexical import SOSA
@@ -256,7 +257,7 @@ def _transfer_shared_lines(owned: set[int], later: ImportRecord) -> set[int]:
 class _Remover:
     """The deletion of an import's quads. `owned` has the hashes of the lines to delete, unless they are in `kept`."""
 
-    def __init__(self, owned: set[int], kept: Store, lookup: BrokerLookup) -> None:
+    def __init__(self, owned: set[int], kept: OxigraphStore, lookup: BrokerLookup) -> None:
         self._owned = owned
         self._kept = kept
         self._lookup = lookup
@@ -295,7 +296,7 @@ class _Remover:
                 send_update(update, self._lookup.client, self._lookup.retry_timeout_s)
         return len(lines)
 
-    def _is_needed(self, quad: Quad, remaining: Store) -> bool:
+    def _is_needed(self, quad: Quad, remaining: OxigraphStore) -> bool:
         """Return whether a value that stays would otherwise lack its class, sensor, property, time, unit or link."""
         if quad.predicate == HAS_RESULT:
             return (quad.object, quad.graph_name) in self._changed_quantities
@@ -307,7 +308,7 @@ class _Remover:
         return is_type or not list(remaining.quads_for_pattern(quad.subject, quad.predicate, None, quad.graph_name))
 
 
-def _find_holders(store: Store, predicate: NamedNode) -> set[object]:
+def _find_holders(store: OxigraphStore, predicate: NamedNode) -> set[object]:
     return {(quad.subject, quad.graph_name) for quad in store.quads_for_pattern(None, predicate, None)}
 
 

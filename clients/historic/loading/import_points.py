@@ -14,8 +14,9 @@ from functools import lru_cache
 from itertools import groupby, islice, repeat
 from typing import Final, NamedTuple
 
-from pyoxigraph import RdfFormat, Store
+from pyoxigraph import RdfFormat
 
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 from triplewire.clients.protocol.histories import History
 from triplewire.clients.sparql import SparqlClient
@@ -137,8 +138,8 @@ def parse_point(line: bytes) -> Point:
 
 @lru_cache(maxsize=1024)
 def _normalize_literal(cell: str) -> str:
-    store = Store()
-    store.load(f"<urn:s> <urn:p> {cell} .", RdfFormat.N_TRIPLES)
+    store = OxigraphStore()
+    store.load(f"<urn:s> <urn:p> {cell} .".encode(), RdfFormat.N_TRIPLES)
     return str(next(iter(store)).object)
 
 

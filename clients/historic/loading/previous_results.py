@@ -13,7 +13,9 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from pyoxigraph import RdfFormat, Store, parse
+from pyoxigraph import RdfFormat, parse
+
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .corrections import (
     HAS_RESULT,
@@ -93,7 +95,7 @@ class Withdrawal:
         later_records: Sequence[ImportRecord],
         observations: Collection[Observation] | None = None,
     ) -> None:
-        self.kept_quads = Store()
+        self.kept_quads = OxigraphStore()
         self._later_imports: list[_LaterImport] = []
         self.final_results: dict[Observation, Result] = {}
         self._known_quads: dict[Observation, Result] = {}

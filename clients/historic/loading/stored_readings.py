@@ -19,9 +19,10 @@ from io import BytesIO
 from itertools import chain, groupby, islice, pairwise
 from typing import Final, Protocol
 
-from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store, parse
+from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, parse
 
 from triplewire.broker.model.dataset_facts import DatasetFacts
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.units import QUDT
@@ -119,7 +120,7 @@ class BrokerLookup:
 class StoreLookup:
     """A `QuadLookup` for a store in this process, such as that of a stopped broker."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: OxigraphStore) -> None:
         self._store = store
 
     def is_empty(self) -> bool:
@@ -211,7 +212,7 @@ def batch_readings(readings: Iterable[list[bytes]]) -> Iterator[list[list[bytes]
         yield batch
 
 
-def fetch_subjects(batch: Sequence[list[bytes]], lookup: QuadLookup) -> Store | None:
+def fetch_subjects(batch: Sequence[list[bytes]], lookup: QuadLookup) -> OxigraphStore | None:
     """Return a store with the dataset's quads about the subjects in `batch`, or None if there are none."""
     subjects = [get_subject(lines)[1:-1].decode() for lines in batch]
     named_count = len(_NAMED_GRAPH_REGEX.findall(b"".join(map(b"".join, batch))))
@@ -222,7 +223,7 @@ def fetch_subjects(batch: Sequence[list[bytes]], lookup: QuadLookup) -> Store | 
         quads += lookup.find_quads(subjects, in_named_graphs=False)
     if not quads:
         return None
-    store = Store()
+    store = OxigraphStore()
     store.extend(quads)
     return store
 

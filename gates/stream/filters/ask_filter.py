@@ -18,12 +18,13 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from pyoxigraph import Literal, NamedNode, RdfFormat, Store, parse
+from pyoxigraph import Literal, NamedNode, RdfFormat, parse
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest, SparqlSyntaxError
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query_limits
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
@@ -102,7 +103,7 @@ def parse_ask_filter(text: str, limits: LimitsConfig) -> AskFilter:
         pattern_count = _count_triple_patterns(parsed.syntax_tree, parsed.syntax_extensions)
         check_syntax(text, defaults, update=False)
         translated = translate_query_for_oxigraph(text, defaults).build_text()
-        run_translated_query(Store(), translated)
+        run_translated_query(OxigraphStore(), translated)
     except SparqlSyntaxError as error:
         raise MalformedRequest(f"ask is not SPARQL: {error.description}") from error
     except (ValueError, RuntimeError) as error:

@@ -9,9 +9,10 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import cached_property, partial
 
-from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store
+from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.rdf_files.event_quads import iter_iris, parse_body_quads
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.wire.items import Item
 from triplewire.broker.wire.media import bare_media_type
 
@@ -89,9 +90,9 @@ class ParsedEvent:
         return Counter(quad.predicate for quad in self.quads)
 
     @cached_property
-    def body_as_rdf_store(self) -> Store:
+    def body_as_rdf_store(self) -> OxigraphStore:
         """A store with the body's triples in its default graph, for ASK filters."""
-        store = Store()
+        store = OxigraphStore()
         store.extend(quad if isinstance(quad.graph_name, DefaultGraph) else Quad(*quad.triple) for quad in self.quads)
         return store
 

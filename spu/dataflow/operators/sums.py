@@ -20,6 +20,7 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.workarounds.durations import DurationSum
 from triplewire.broker.values.xsd_durations import read_duration
+from triplewire.broker.values.long_numbers import is_long_number, round_long_number
 from triplewire.spu.numbers import (
     DECIMAL,
     DECIMAL_SCALE,
@@ -65,7 +66,7 @@ class RunningSum:
     @staticmethod
     def floating_expressions(name: str) -> list[str]:
         """Return the aggregates from which `from_columns` creates a sum that includes doubles or floats."""
-        is_floating = f"COALESCE(DATATYPE(?{name}) IN ({DOUBLE}, {FLOAT}), false)"
+        is_floating = f"COALESCE(DATATYPE(+?{name}) IN ({DOUBLE}, {FLOAT}), false)"
         floating_value = f"IF({is_floating}, {DOUBLE}(?{name}), 0e0)"
         return [
             f"SUM(IF({is_floating}, 0, COALESCE(?{name}, 0)))",
@@ -154,11 +155,14 @@ def is_floating_point(term: Term | None) -> bool:
 def _parse_summand(term: Term) -> tuple[NamedNode, int | Fraction]:
     if not isinstance(term, Literal):
         raise StoreEvaluationRequired
+    if is_long_number(term):
+        term = round_long_number(term)
     return term.datatype, _to_fraction(term) if is_floating_point(term) else _to_scaled_integer(term)
 
 
 def _count_datatype(name: str, datatype: NamedNode) -> str:
-    return f"SUM(IF(COALESCE(DATATYPE(?{name}) = {datatype}, false), 1, 0))"
+    # The `+` gives a long number the datatype in which it is added.
+    return f"SUM(IF(COALESCE(DATATYPE(+?{name}) = {datatype}, false), 1, 0))"
 
 
 def _to_fraction(term: Term | None) -> Fraction:

@@ -23,7 +23,7 @@ from triplewire.broker.journal.feed import (
     load_snapshot,
 )
 from triplewire.broker.journal.journal import Journal
-from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
+from triplewire.broker.journal.quad_lines import WRITER_VERSION
 from triplewire.broker.journal.snapshot_writer import take_snapshot
 
 MAX_RECORD_BYTES = 1_000_000
@@ -48,7 +48,7 @@ def test_records_and_heartbeats_are_parsed_from_any_split(history, data):
         range(1, len(history.deltas) + 1)
     )
     records = [
-        decode_and_normalize_record(message, OXIGRAPH_VERSION)
+        decode_and_normalize_record(message, WRITER_VERSION)
         for message in messages
         if not isinstance(message, JournalHeartbeat)
     ]

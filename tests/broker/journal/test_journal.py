@@ -224,8 +224,8 @@ def test_oxigraph_version_change_makes_the_journal_start_a_new_segment_file(jour
     """Each segment must have lines of one version, so that they can be normalized."""
     record(journal, replacements(2).deltas)
     journal.close()
-    monkeypatch.setattr(segment, "OXIGRAPH_VERSION", "9.9.9")
-    monkeypatch.setattr(segments, "OXIGRAPH_VERSION", "9.9.9")
+    monkeypatch.setattr(segment, "WRITER_VERSION", "9.9.9")
+    monkeypatch.setattr(segments, "WRITER_VERSION", "9.9.9")
     for _ in range(2):
         reopened = Journal.open(tmp_path, CONFIG)
         reopened.append(replacement(3), "", 0)

@@ -104,8 +104,8 @@ def test_segment_deleted_between_listing_and_opening_raises_store_error(tmp_path
 
 def test_nquads_written_by_another_oxigraph_version_are_normalized_when_read(tmp_path, journal, monkeypatch):
     record(journal, [replacement(1)])
-    monkeypatch.setattr(reader_module, "OXIGRAPH_VERSION", "9.9.9")
-    monkeypatch.setattr(record_module, "normalize_nquads", lambda text: text.upper())
+    monkeypatch.setattr(reader_module, "WRITER_VERSION", "9.9.9")
+    monkeypatch.setattr(record_module, "convert_nquads", lambda text, _: text.upper())
     with JournalReader(tmp_path) as reader:
         (entry,) = reader
     assert b"HTTP://EXAMPLE.ORG/SENSOR" in entry.inserted_nquads
@@ -113,12 +113,12 @@ def test_nquads_written_by_another_oxigraph_version_are_normalized_when_read(tmp
 
 def test_unparsable_record_with_a_valid_checksum_raises_journal_damaged(tmp_path, journal, monkeypatch):
     record(journal, [replacement(1)])
-    monkeypatch.setattr(reader_module, "OXIGRAPH_VERSION", "9.9.9")
+    monkeypatch.setattr(reader_module, "WRITER_VERSION", "9.9.9")
 
     def refuse(text):
         raise SyntaxError("not N-Quads")
 
-    monkeypatch.setattr(record_module, "normalize_nquads", refuse)
+    monkeypatch.setattr(record_module, "convert_nquads", refuse)
     with JournalReader(tmp_path) as reader, pytest.raises(JournalDamaged, match="not N-Quads"):
         read_sequences(reader)
 

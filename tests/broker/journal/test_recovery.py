@@ -96,7 +96,7 @@ def test_value_that_another_oxigraph_spelled_differently_stays_deleted(tmp_path,
 
     with monkeypatch.context() as patch:
         for module in ("segment", "segments"):
-            patch.setattr(f"triplewire.broker.journal.{module}.OXIGRAPH_VERSION", "0.9.99")
+            patch.setattr(f"triplewire.broker.journal.{module}.WRITER_VERSION", "0.9.99")
         append(QuadDelta(build_reading("2.15E1"), frozenset()))
     store = pyoxigraph.Store()
     recover(tmp_path, store)

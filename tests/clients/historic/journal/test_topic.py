@@ -16,7 +16,7 @@ from support.kafka import RunningKafka
 from support.requirements import program
 from support.spark import write_worker_launcher
 
-from triplewire.broker.journal.quad_lines import OXIGRAPH_VERSION
+from triplewire.broker.journal.quad_lines import WRITER_VERSION
 from triplewire.broker.journal.record import JournalRecord, encode_record
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.replication.topic import STATE_KEY
@@ -90,7 +90,7 @@ async def test_kafka_source_yields_committed_changes_in_batch_and_streaming_mode
         first, second = two_records()
         for record, is_committed in ((first, True), (second, False), (second, True)):
             await producer.begin_transaction()
-            headers = [("writer", OXIGRAPH_VERSION.encode())]
+            headers = [("writer", WRITER_VERSION.encode())]
             await producer.send_and_wait("dataset", encode_record(record), headers=headers)
             await producer.send_and_wait("dataset", b"{}", key=STATE_KEY)
             await (producer.commit_transaction() if is_committed else producer.abort_transaction())

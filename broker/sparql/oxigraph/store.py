@@ -1,0 +1,252 @@
+"""An Oxigraph store that keeps the datatypes of literals, and computes with all numbers."""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from functools import partial
+from itertools import filterfalse
+from typing import IO, Any, Self
+
+import pyoxigraph
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
+
+from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES
+
+from .expressions import MARKER_GRAPHS, rewrite_expressions
+from .functions import AGGREGATE_FUNCTIONS, FUNCTIONS
+from .literals import LiteralKinds, find_literal_kinds, unwrap_quad, unwrap_term, wrap_term
+from .results import QueryResults, unwrap_results, write_unwrapped
+from .texts import SCANNED_FORMATS, DocumentNeedsCare, ScanningReader, may_need_care, wrap_constants
+
+_MARKER_GRAPH_SET = frozenset(MARKER_GRAPHS.values())
+_WRAPPED, _LONG = LiteralKinds.WRAPPED, LiteralKinds.LONG
+_POSSIBLY_LONG_OBJECTS_QUERY = (
+    "SELECT ?o { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } FILTER(ISTRIPLE(?o) || !ISNUMERIC(?o) && "
+    f"DATATYPE(?o) IN ({', '.join(f'<{datatype}>' for datatype in sorted(EXACT_NUMBER_DATATYPES))})) }}"
+)
+
+
+class OxigraphStore:
+    """A store in memory, or on disk at `path`. The methods have the arguments and errors of `pyoxigraph.Store`.
+
+    A SPARQL text must have its keywords in upper case, and the IRIs in its expressions in full, as a translation has.
+    """
+
+    def __init__(self, path: str | None = None, *, is_read_only: bool = False) -> None:
+        # Nothing here may refer back to this object, because its files must close as soon as it is dropped.
+        store = pyoxigraph.Store.read_only(path) if path and is_read_only else pyoxigraph.Store(path)
+        self._store = store
+        self._kinds = LiteralKinds.NONE  # of the literals that the store has ever had
+        if path is not None:
+            for kind, graph in MARKER_GRAPHS.items():
+                if store.contains_named_graph(graph):
+                    self._kinds |= kind
+        self._has_wrapped = _WRAPPED in self._kinds  # quicker to test
+        self._saved_kinds = self._kinds
+        self.add_graph = store.add_graph
+        self.backup = store.backup
+        self.clear_graph = store.clear_graph
+        self.contains_named_graph = store.contains_named_graph
+        self.flush = store.flush
+        self.optimize = store.optimize
+        self.remove_graph = store.remove_graph
+
+    @classmethod
+    def read_only(cls, path: str) -> Self:
+        """Open an on-disk store for reading."""
+        return cls(path, is_read_only=True)
+
+    # --- reading ----------------------------------------------------------------------------------------------------
+
+    def __len__(self) -> int:
+        return len(self._store)
+
+    def __iter__(self) -> Iterator[Quad]:
+        return self.quads_for_pattern(None, None, None)
+
+    def __contains__(self, quad: Any) -> bool:
+        object_ = quad.object
+        if type(object_) is NamedNode or (wrapped := wrap_term(object_)) is object_:
+            return quad in self._store
+        # If a kill has kept a write from saving its kinds, the quad counts as missing, and so is written again.
+        return self._has_wrapped and Quad(quad.subject, quad.predicate, wrapped, quad.graph_name) in self._store
+
+    def quads_for_pattern(self, subject: Any, predicate: Any, object_: Any, graph: Any = None) -> Iterator[Quad]:
+        """Return the quads that have these terms. None matches any term."""
+        if object_ is not None and type(object_) is not NamedNode:
+            object_ = wrap_term(object_)
+        quads = self._store.quads_for_pattern(subject, predicate, object_, graph)
+        return map(unwrap_quad, quads) if self._has_wrapped else quads  # a writer sets this before it writes
+
+    def named_graphs(self) -> Iterator[NamedNode | BlankNode]:
+        """Return the names of the named graphs."""
+        graphs = self._store.named_graphs()
+        return filterfalse(_MARKER_GRAPH_SET.__contains__, graphs) if self._kinds else graphs
+
+    def dump(
+        self,
+        output: IO[bytes] | None = None,
+        format: RdfFormat = RdfFormat.N_QUADS,  # noqa: A002 - Oxigraph's name
+        *,
+        from_graph: NamedNode | BlankNode | DefaultGraph | None = None,
+    ) -> bytes | None:
+        """Write the store as N-Quads, or one graph as N-Triples. Return the text if there is no `output`."""
+        return write_unwrapped(lambda sink: self._store.dump(sink, format, from_graph=from_graph), output, format)
+
+    def query(self, text: str, **options: Any) -> QueryResults:
+        """Evaluate a query."""
+        while True:
+            stored_kinds = self._kinds
+            rewritten, rewritten_options, kinds = _prepare_evaluation(text, options, stored_kinds, is_update=False)
+            results = self._store.query(rewritten, **rewritten_options)
+            if self._kinds == stored_kinds:  # otherwise the results may have a literal that the text does not expect
+                return unwrap_results(results) if _WRAPPED in kinds else results
+
+    def run_failing_update(self, text: str, **options: Any) -> None:
+        """Execute an update that computes its quads, and that must fail so that nothing is written."""
+        text, options, _ = _prepare_evaluation(text, options, self._kinds, is_update=True)
+        self._store.update(text, **options)
+
+    # --- writing ----------------------------------------------------------------------------------------------------
+
+    def add(self, quad: Quad) -> None:
+        """Insert a quad."""
+        self.extend([quad])
+
+    def extend(self, quads: Iterable[Quad]) -> None:
+        """Insert quads in one transaction."""
+        wrapped_quads = list(map(self._admit_quad, quads))
+        self._save_kinds()
+        self._store.extend(wrapped_quads)
+
+    def bulk_extend(self, quads: Iterable[Quad]) -> None:
+        """Insert any number of quads."""
+        self._store.bulk_extend(map(self._admit_quad, quads))
+        self._save_kinds()
+
+    def remove(self, quad: Quad) -> None:
+        """Delete a quad."""
+        object_ = quad.object
+        if type(object_) is not NamedNode and (wrapped := wrap_term(object_)) is not object_:
+            quad = Quad(quad.subject, quad.predicate, wrapped, quad.graph_name)
+        self._store.remove(quad)
+
+    def update(self, text: str, *, custom_functions: Mapping[NamedNode, Callable[..., Any]] | None = None) -> None:
+        """Execute an update whose terms are constants, or the results of `custom_functions`. It computes nothing."""
+        text, kinds = wrap_constants(text)
+        self._note_kinds(kinds)
+        self._save_kinds()
+        functions: Any = {
+            name: partial(self._admit_result, function) for name, function in (custom_functions or {}).items()
+        }
+        self._store.update(text, custom_functions=functions)
+        self._save_kinds()
+
+    def load(self, document: bytes, format: RdfFormat, **options: Any) -> None:  # noqa: A002 - Oxigraph's name
+        """Insert the quads of a document in one transaction, with new labels for its blank nodes."""
+        if format in SCANNED_FORMATS and not may_need_care(document):
+            self._store.load(document, format, **options)
+        else:
+            self.extend(_parse(document, format, **options))
+
+    def bulk_load(self, document: bytes | IO[bytes], format: RdfFormat, **options: Any) -> None:  # noqa: A002 - Oxigraph's name
+        """Insert the quads of a document of any size like `load`. If that fails, none of them is inserted."""
+        source = io.BytesIO(document) if isinstance(document, bytes) else document
+        if format in SCANNED_FORMATS and source.seekable():
+            start = source.tell()
+            with suppress(DocumentNeedsCare):
+                self._store.bulk_load(ScanningReader.open(source), format, **options)
+                return
+            source.seek(start)
+        self.bulk_extend(_parse(source, format, **options))
+
+    def find_long_numbers(self) -> None:
+        """Scan an on-disk store that Oxigraph alone has written, so that its long numbers have values from now on."""
+        solutions = self._store.query(_POSSIBLY_LONG_OBJECTS_QUERY)
+        assert isinstance(solutions, pyoxigraph.QuerySolutions)
+        if any(find_literal_kinds(solution[0]) is _LONG for solution in solutions):
+            self._note_kinds(_LONG)
+            self._save_kinds()
+
+    def _admit_quad(self, quad: Quad) -> Quad:
+        object_ = quad.object
+        if type(object_) is NamedNode or not (kinds := find_literal_kinds(object_)):
+            return quad
+        self._note_kinds(kinds)
+        return Quad(quad.subject, quad.predicate, wrap_term(object_), quad.graph_name)
+
+    def _admit_result(self, function: Callable[..., Any], *arguments: object) -> Any:
+        term = function(*arguments)
+        self._note_kinds(find_literal_kinds(term))
+        return wrap_term(term)
+
+    def _note_kinds(self, kinds: LiteralKinds) -> None:
+        if kinds not in self._kinds:
+            self._kinds |= kinds
+            self._has_wrapped = _WRAPPED in self._kinds
+
+    def _save_kinds(self) -> None:
+        """Create the missing marker graphs. This cannot be done during another write."""
+        if self._saved_kinds is not self._kinds:
+            for kind in self._kinds:
+                self._store.add_graph(MARKER_GRAPHS[kind])
+            self._saved_kinds = self._kinds
+
+
+def _parse(
+    document: bytes | IO[bytes], format_: RdfFormat, *, to_graph: NamedNode | None = None, **options: Any
+) -> Iterator[Quad]:
+    quads = pyoxigraph.parse(document, format_, rename_blank_nodes=True, **options)
+    return quads if to_graph is None else move_default_graph(quads, to_graph)
+
+
+def move_default_graph(quads: Iterable[Quad], to_graph: NamedNode) -> Iterator[Quad]:
+    """Yield the quads, with those of the default graph in `to_graph`."""
+    for quad in quads:
+        is_default = isinstance(quad.graph_name, DefaultGraph)
+        yield Quad(quad.subject, quad.predicate, quad.object, to_graph) if is_default else quad
+
+
+def _prepare_evaluation(
+    text: str, options: dict[str, Any], kinds: LiteralKinds, *, is_update: bool
+) -> tuple[str, dict[str, Any], LiteralKinds]:
+    """Return the text and the options for Oxigraph, and the kinds of literals that the evaluation can meet."""
+    text, text_kinds = wrap_constants(text)
+    if text_kinds:
+        kinds |= text_kinds
+    substitutions = options.get("substitutions") or {}
+    for term_kinds in filter(None, map(find_literal_kinds, substitutions.values())):
+        kinds |= term_kinds
+    text, kinds = rewrite_expressions(text, kinds, is_update=is_update)
+    if not kinds:
+        return text, options, kinds
+    functions = FUNCTIONS | (options.get("custom_functions") or {})
+    aggregates = AGGREGATE_FUNCTIONS | (options.get("custom_aggregate_functions") or {})
+    options = options | {
+        "custom_functions": {name: partial(_call_unwrapped, function) for name, function in functions.items()},
+        "custom_aggregate_functions": {
+            name: partial(_UnwrappedAggregate, create) for name, create in aggregates.items()
+        },
+    }
+    if substitutions:
+        options["substitutions"] = {variable: wrap_term(term) for variable, term in substitutions.items()}
+    return text, options, kinds
+
+
+def _call_unwrapped(function: Callable[..., Any], *arguments: object) -> object:
+    return wrap_term(function(*map(unwrap_term, arguments)))
+
+
+class _UnwrappedAggregate:
+    """The state of a custom aggregate that gets and returns literals as they were written."""
+
+    def __init__(self, create: Callable[[], Any]) -> None:
+        self._state = create()
+
+    def accumulate(self, term: object) -> None:
+        self._state.accumulate(unwrap_term(term))
+
+    def finish(self) -> object:
+        return wrap_term(self._state.finish())

@@ -1,0 +1,118 @@
+"""Finding the literals that need care in SPARQL texts and in RDF documents."""
+
+from __future__ import annotations
+
+import io
+import re
+from typing import IO, Any
+
+from pyoxigraph import Literal, NamedNode, RdfFormat, parse
+
+from triplewire.broker.sparql.lexer import IRI_REGEX, PREFIXED_NAME_REGEX, STRING_REGEX
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.values.long_numbers import MIN_LONG_NUMBER_CHARS
+from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import BASE_BY_DERIVED_DATATYPE, XSD_DATATYPE_NAMES
+
+from .literals import WRAPPER_PREFIX, LiteralKinds, find_literal_kinds, wrap_term
+
+# The formats in which each datatype follows `^^`.
+SCANNED_FORMATS = (RdfFormat.N_QUADS, RdfFormat.N_TRIPLES, RdfFormat.TURTLE, RdfFormat.TRIG)
+
+_PLAIN_NAMES = sorted(name for name in XSD_DATATYPE_NAMES if XSD + name not in BASE_BY_DERIVED_DATATYPE)
+_PLAIN_NAME_REGEX = "|".join(["decimal", "dateTime", "integer", *_PLAIN_NAMES])  # the usual ones first
+# Matches before each datatype that is not certain to be harmless, however it is spelled.
+_DOUBTFUL_DATATYPE_PATTERN = re.compile(
+    rf"\^\^(?!<{re.escape(XSD)}(?:{_PLAIN_NAME_REGEX})>|xsd:(?:{_PLAIN_NAME_REGEX})\b"
+    r"|<https?://(?![^>]*XMLSchema#)[^>\\]*+>)".encode()
+)
+_WRAPPER_PREFIX_BYTES = WRAPPER_PREFIX.encode()
+_DIGITS_TO_ZEROS = bytes.maketrans(b"123456789", b"000000000")
+_LONG_RUN_OF_ZEROS = b"0" * MIN_LONG_NUMBER_CHARS
+# Matches the text up to and including the next literal with a datatype, or the next long run of digits.
+_NEXT_LITERAL_PATTERN = re.compile(
+    rf"""(?>[^"'<\#0-9]++|{IRI_REGEX}|<|\#[^\r\n]*+|[0-9]{{1,{MIN_LONG_NUMBER_CHARS - 1}}}+(?![0-9])"""
+    rf"|(?>{STRING_REGEX})(?!\s*+\^\^))*+"
+    rf"(?:(?P<string>{STRING_REGEX})\s*+\^\^\s*+(?P<datatype>{IRI_REGEX}|{PREFIXED_NAME_REGEX})|(?P<digits>[0-9]++))",
+    re.DOTALL,
+)
+_CHUNK_BYTES = 256 * 1024
+_OVERLAP_BYTES = 256  # more than a match needs
+
+
+def may_need_care(data: bytes) -> bool:
+    """Check quickly whether SPARQL or a document in one of the `SCANNED_FORMATS` may have a derived or long literal."""
+    return (
+        _DOUBTFUL_DATATYPE_PATTERN.search(data) is not None
+        or _LONG_RUN_OF_ZEROS in data.translate(_DIGITS_TO_ZEROS)
+        or _WRAPPER_PREFIX_BYTES in data
+    )
+
+
+def wrap_constants(sparql: str) -> tuple[str, LiteralKinds]:
+    """Wrap the literals of a query or an update. Return the new text, and the kinds of literals that it has."""
+    kinds = LiteralKinds.NONE
+    if not may_need_care(sparql.encode()):
+        return sparql, kinds
+    prologue = Prologue()
+    prologue.apply_declarations(sparql)
+    pieces: list[str] = []
+    copied_end = position = 0
+    while match := _NEXT_LITERAL_PATTERN.match(sparql, position):
+        position = match.end()
+        if match["digits"]:
+            kinds |= LiteralKinds.LONG
+        elif (literal := _read_literal(match["string"], match["datatype"], prologue)) is not None:
+            kinds |= find_literal_kinds(literal)
+            if (wrapped := wrap_term(literal)) is not literal:
+                pieces += (sparql[copied_end : match.start("string")], str(wrapped))
+                copied_end = position
+    return "".join([*pieces, sparql[copied_end:]]), kinds
+
+
+def _read_literal(string: str, datatype: str, prologue: Prologue) -> Literal | None:
+    """Return the literal with these tokens, or None if it is invalid, which Oxigraph will report."""
+    iri = prologue.resolve_iri(datatype) if datatype[0] == "<" else prologue.expand_prefixed_name(datatype)
+    if iri is None:
+        return None
+    try:
+        if "\\" not in string and "\\" not in iri and string[1] != string[0]:
+            return Literal(string[1:-1], datatype=NamedNode(iri[1:-1]))
+        (quad,) = parse(f"<urn:s> <urn:p> {string}^^{iri} .", RdfFormat.TURTLE)
+    except (SyntaxError, ValueError):
+        return None
+    assert isinstance(quad.object, Literal)
+    return quad.object
+
+
+class DocumentNeedsCare(Exception):
+    """Raised by a `ScanningReader` before it returns a part that `may_need_care`."""
+
+
+class ScanningReader(io.RawIOBase):
+    """A file that passes on a document in one of the `SCANNED_FORMATS` as long as Oxigraph can load it unchanged."""
+
+    def __init__(self, source: IO[bytes]) -> None:
+        self._source = source
+        self._tail = b""
+
+    @classmethod
+    def open(cls, source: IO[bytes]) -> IO[bytes]:
+        """Return a buffered reader, because Oxigraph reads in small pieces."""
+        return io.BufferedReader(cls(source), _CHUNK_BYTES)
+
+    def readable(self) -> bool:
+        """Return True."""
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        """Read the next part of the document. Raises `DocumentNeedsCare`."""
+        chunk = self._source.read(len(buffer))
+        text = self._tail + chunk
+        self._tail = text[-_OVERLAP_BYTES:]
+        # The last datatype may be cut off, which would look doubtful. It is scanned with the next part.
+        last_datatype_start = text.rfind(b"^^", -_OVERLAP_BYTES // 2) if chunk else -1
+        if may_need_care(text if last_datatype_start < 0 else text[:last_datatype_start]):
+            raise DocumentNeedsCare
+        buffer[: len(chunk)] = chunk
+        return len(chunk)
