@@ -16,22 +16,23 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from enum import Enum
 from functools import lru_cache
-from typing import TYPE_CHECKING, NamedTuple, TypeAlias
+from typing import NamedTuple, Protocol, TypeAlias
 from urllib.parse import quote, unquote
 
-from pyoxigraph import DefaultGraph, NamedNode
+from pyoxigraph import BlankNode, DefaultGraph, NamedNode
 
 from triplewire.broker.errors import Forbidden, InvalidSetting
 from triplewire.broker.rights import CALLER_NAMESPACE, OWN_GRAPH, GraphSet, Rights, graph_name_to_term
 from triplewire.broker.values.graph_names import is_absolute_iri
 
-if TYPE_CHECKING:
-    from triplewire.broker.sparql.oxigraph.store import OxigraphStore
-
 SourceGraph: TypeAlias = NamedNode | DefaultGraph
 
 _NAMESPACE = "urn:triplewire:"
 _MAX_CACHED_NAMES = 4096
+
+
+class _HasNamedGraphs(Protocol):
+    def named_graphs(self) -> Iterable[NamedNode | BlankNode]: ...
 
 
 class DerivedKind(Enum):
@@ -47,7 +48,7 @@ class DerivedKind(Enum):
         # An IRI can have the brackets of an IPv6 address only in its authority (RFC 3987, 2.2).
         return NamedNode(f"{self.value}:{quote(source.value, safe='') if '[' in source.value else source.value}")
 
-    def list_graphs(self, store: OxigraphStore) -> dict[SourceGraph, NamedNode]:
+    def list_graphs(self, store: _HasNamedGraphs) -> dict[SourceGraph, NamedNode]:
         """Return the graphs of this kind that a store has, by their source."""
         derived_graphs = filter(None, map(parse_derived_graph, store.named_graphs()))
         return {source: self.name_graph(source) for kind, source in derived_graphs if kind is self}

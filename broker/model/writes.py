@@ -10,16 +10,13 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
 from itertools import chain
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from triplewire.broker.rights import ALL_RIGHTS, Rights
 
 from .deferrals import Claim, Deferral, Splitting
 from .deltas import ElementOutcome, QuadCounts, QuadDelta
 from .quad_sets import LargeQuadSet
-
-if TYPE_CHECKING:
-    from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 
 class NamedCall(NamedTuple):
@@ -71,7 +68,7 @@ class Update:
     call: Final[NamedCall | None] = None
     is_internal: Final[bool] = False
     author: Final[str] = field(default="", compare=False)
-    planner: Final[Callable[[OxigraphStore, Callable[[], None] | None], QuadDelta] | None] = None
+    planner: Final[Callable[[Any, Callable[[], None] | None], QuadDelta] | None] = None
     refusals: Final[tuple[Refusal, ...]] = ()
 
     @property

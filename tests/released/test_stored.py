@@ -195,7 +195,8 @@ def test_sepa_files_work_and_an_interrupted_load_resumes(stored):
         assert result.stdout == '#\t?t\n+\t"21.5"^^<http://www.w3.org/2001/XMLSchema#decimal>\n'
 
         result = run("history", "parts", "parts", "--url", f"{url}/sparql/")
-        stored.check("loaded quads", re.findall(r"[\d,]+ quads", result.stdout + result.stderr))
+        output = re.sub(r".* so far.*", "", result.stdout + result.stderr)  # a slow machine adds lines of progress
+        stored.check("loaded quads", re.findall(r"[\d,]+ quads", output))
         stored.check("dataset", client.read_dataset())
 
 

@@ -46,6 +46,7 @@ _VALUES_REGEX = rf"""\bVALUES\s*+(?:\([^(){{}}]*+\)|\?\w++)\s*+\{{(?>[^}}"'<]++|
 _TERM_PATTERN = re.compile(f"({_TERM_REGEX})", re.DOTALL)
 _TERM_OR_VALUES_PATTERN = re.compile(f"({_TERM_REGEX}|{_VALUES_REGEX})", re.DOTALL)
 _LONG_DIGITS_PATTERN = re.compile(f"[0-9]{{{MIN_LONG_NUMBER_CHARS}}}")
+_NEGATIVE_LONG_NUMBER_PATTERN = re.compile(f"-[0-9.]{{{MIN_LONG_NUMBER_CHARS},}}")
 _NUMBER_TOKEN_PATTERN = re.compile(r"""["']*+[-+.0-9]++["']*+""")
 _GAPS_BY_FIRST_CHARACTER = {'"': "\1\1", "'": "\1\1", "<": "\2\3", "V": "VALUES () {\5\5}"}
 _NUMBER_GAP = "\4\4"
@@ -143,7 +144,7 @@ class _Rewriter:
         self._openings: dict[int, str] = {}
         self._closings: dict[int, str] = {}
 
-    def visit(self, node: tree.TreeNode) -> None:
+    def visit(self, node: tree.TreeNode) -> None:  # noqa: C901 - a table of cases
         """Rewrite a node's own operands."""
         match node:
             case tree.Filter(condition) | tree.FunctionCall("IF", [condition, *_]) | tree.UnaryOperation(_, condition):
@@ -157,6 +158,9 @@ class _Rewriter:
                 self._convert(operands, functions.VALUE_FUNCTION)
             case tree.FunctionCall():
                 self._visit_call(node)
+            case tree.Term(constant) if self._has_long and _NEGATIVE_LONG_NUMBER_PATTERN.fullmatch(constant.text):
+                # Oxigraph would take the sign for an operator, which fails.
+                self._replace(node, f'"{constant.text}"^^<{XSD}{"decimal" if "." in constant.text else "integer"}>')
             case tree.Select():
                 self._visit_select(node)
             case tree.NamedGraphPattern(str(variable), group) if not _needs_quad(group):
@@ -234,7 +238,7 @@ class _Rewriter:
         needs_care = f"COALESCE({' || '.join(tests).format(variable)}, false)"
         plain = f"{name}(IF({needs_care}, {_LOSERS[name]}, {variable}))"
         aggregate = functions.AGGREGATES_BY_NAME[name]
-        other = f"{aggregate}(DISTINCT IF({needs_care}, {variable}, {functions.SKIPPED_VALUE}))"
+        other = f"{aggregate}(IF({needs_care}, {variable}, {functions.SKIPPED_VALUE}))"
         return f"COALESCE({functions.CHOICE_FUNCTIONS[name]}({other}, {plain}), {plain})"
 
     def _may_need_care(self, expression: tree.Expression) -> bool:
@@ -258,8 +262,9 @@ class _Rewriter:
         self._replacements[start] = end, self._skeleton[start:end].replace(_WRAPPED_SUFFIX, "^^<")
 
     def _rename(self, call: tree.FunctionCall, function: NamedNode) -> None:
+        """Let a call use another function. DISTINCT is removed, because Oxigraph has none for custom aggregates."""
         start = self._skeleton.index(call.name, call.start_offset)  # after any brackets
-        self._replacements[start] = start + len(call.name), str(function)
+        self._replacements[start] = call.arguments[0].start_offset, f"{function}( "
 
     def _open(self, offset: int, text: str) -> None:
         self._openings[offset] = text + self._openings.get(offset, "")

@@ -88,14 +88,14 @@ class _DistinctSum:
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self._summands: list[Term] = []
+        self._terms: dict[Term, None] = {}
 
     def accumulate(self, term: Term) -> None:
-        self._summands.append(_convert_to_summand(term))
+        self._terms[term] = None
 
     def finish(self) -> Term | None:
         scratch = pyoxigraph.Store()
-        scratch.extend(Quad(BlankNode(), _HAS_VALUE, summand) for summand in self._summands)
+        scratch.extend(Quad(BlankNode(), _HAS_VALUE, _convert_to_summand(term)) for term in self._terms)
         solutions = scratch.query(f"SELECT ({self._name}(?value) AS ?result) {{ ?row ?has ?value }}")
         assert isinstance(solutions, QuerySolutions)
         result: Term | None = next(solutions)[0]
