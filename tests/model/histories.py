@@ -17,7 +17,7 @@ from triplewire.clients import cli
 
 from .naive import CLIENTS, OPERATOR
 from .queries import UNBOUND
-from .rdf import DEFAULT, TYPE, View, parse_json_term, parse_nquads, parse_time
+from .rdf import DEFAULT, TYPE, View, parse_integer, parse_json_term, parse_nquads, parse_time
 from .writes import HttpWrite
 
 
@@ -163,7 +163,7 @@ def _list_points(views, times_ms, earlier_points=()):
         for name, history in HISTORIES.items():
             old_rows, new_rows = Counter(history.find_rows(before)), Counter(history.find_rows(after))
             values = {}
-            for key, time, value in sorted(new_rows - old_rows, key=lambda row: int(row[2])):
+            for key, time, value in sorted(new_rows - old_rows, key=lambda row: parse_integer(row[2])):
                 if time is None or parse_time(time) is not None:
                     values[key, time_ms if time is None else round(parse_time(time) * 1000)] = value
             if not history.has_time:
@@ -171,7 +171,7 @@ def _list_points(views, times_ms, earlier_points=()):
                 values |= {(key, time_ms): UNBOUND for key in gone_keys}
                 for key in {row[0] for row in old_rows - new_rows} - {key for key, _ in values}:
                     recorded = [point.value for point in (*earlier_points, *points) if point[:2] == (name, key)]
-                    remaining = sorted((row[2] for row in new_rows if row[0] == key), key=int)
+                    remaining = sorted((row[2] for row in new_rows if row[0] == key), key=parse_integer)
                     if recorded[-1] not in remaining:  # the newest of the competing rows takes over
                         newest_first = (value for value in reversed(recorded) if value in remaining)
                         values[key, time_ms] = next(newest_first, remaining[-1])

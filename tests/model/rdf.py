@@ -64,14 +64,26 @@ def rename_blank_nodes(quads):
     return {tuple(term + suffix if is_blank(term) else term for term in quad) for quad in quads}
 
 
-def format_time(seconds):
-    return f'"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}Z"^^xsd:dateTime'
+def format_integer(number):
+    """Return an integer in one of several datatypes. Equal numbers are one term, because their order would be open."""
+    datatype = (None, "int", "unsignedByte")[number % 3]
+    return f'"{number}"^^xsd:{datatype}' if datatype else str(number)
+
+
+def parse_integer(term):
+    return int(term.partition("^^")[0].strip('"'))
+
+
+def format_time(seconds, rng=None):
+    """Return a time as NOW() has it, or with `rng` in a random datatype."""
+    datatype = "dateTime" if rng is None else rng.choice(["dateTime", "dateTimeStamp"])
+    return f'"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}Z"^^xsd:{datatype}'
 
 
 @cache
 def parse_time(term):
     """Return the seconds since 1970, or None if a term is no time."""
-    return datetime.fromisoformat(term.split('"')[1]).timestamp() if term.endswith("^^xsd:dateTime") else None
+    return datetime.fromisoformat(term.split('"')[1]).timestamp() if "^^xsd:dateTime" in term else None
 
 
 def expand(name):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from .inference import ROOMS, SENSORS
 from .naive import Change, Feature, require
-from .rdf import DEFAULT, TYPE, format_time, is_blank, parse_time
+from .rdf import DEFAULT, TYPE, format_integer, format_time, is_blank, parse_time
 
 MAX_AGE_S = 30
 PAUSE_AFTER_LOAD_S = 10
@@ -31,15 +31,15 @@ class Retention(Feature):
         observation = f":o{rng.randrange(3)}"
         # If both graphs shared a result, it would matter in which one it expires first.
         result = rng.choice(["_:result", f"{graph or ':'}result1", f"{graph or ':'}result2"])
-        time = format_time(model.now_s - rng.choice([0, 0, 20, MAX_AGE_S, MAX_AGE_S + 1, 100]))
+        time = format_time(model.now_s - rng.choice([0, 0, 20, MAX_AGE_S, MAX_AGE_S + 1, 100]), rng)
         candidates = [
             (0.7, (observation, rng.choice([_TIME, _TIME, ":at"]), rng.choice([time] * 9 + ['"yesterday"']))),
             (0.7, (observation, "sosa:madeBySensor", rng.choice(SENSORS))),
             (0.7, (observation, _RESULT, result)),
             (0.7, (result, TYPE, _QUANTITY)),
-            (0.7, (result, "qudt:value", str(rng.randrange(3)))),
+            (0.7, (result, "qudt:value", format_integer(rng.randrange(3)))),
             (0.1, (result, ":uncertainty", "_:uncertainty")),
-            (0.1, ("_:uncertainty", "qudt:value", "1")),
+            (0.1, ("_:uncertainty", "qudt:value", format_integer(1))),
             (0.1, (rng.choice(ROOMS), ":shows", result)),
         ]
         return [(*triple, graph) for probability, triple in candidates if rng.random() < probability]

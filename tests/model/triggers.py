@@ -14,7 +14,17 @@ from typing import NamedTuple
 
 from .inference import ROOMS, SENSORS
 from .naive import Change, Feature
-from .rdf import DEFAULT, HANDLED, TYPE, expand, format_time, parse_time, rename_blank_nodes
+from .rdf import (
+    DEFAULT,
+    HANDLED,
+    TYPE,
+    expand,
+    format_integer,
+    format_time,
+    parse_integer,
+    parse_time,
+    rename_blank_nodes,
+)
 
 ALARM_IN = ":alarmIn"
 _MAX_DEPTH = 5  # less than the longest backlog, which must not count as a loop
@@ -38,7 +48,7 @@ def _trigger(update):
 def find_hot_sensors(view):
     """Return the solutions of `_HOT_SENSOR`."""
     sensors = view.subjects(TYPE, ":Sensor")
-    hot = [(sensor, t) for sensor, t in view.pairs(":temperature") if sensor in sensors and int(t) > 30]
+    hot = [(sensor, t) for sensor, t in view.pairs(":temperature") if sensor in sensors and parse_integer(t) > 30]
     return [(sensor, room, t) for sensor, t in hot for room in view.objects(sensor, ":in")]
 
 
@@ -137,14 +147,14 @@ class Triggers(Feature):
     def draw_quads(self, rng, model):
         room, sensors = rng.choice(ROOMS), rng.sample(SENSORS, rng.randint(1, 2))
         visitors = rng.sample(range(20), rng.choice([1, 2, 3, 2 * _MAX_DEPTH]))
-        readings = [(sensor, ":temperature", rng.choice(["20", "31", "35"])) for sensor in sensors]
+        readings = [(sensor, ":temperature", format_integer(rng.choice([20, 21, 31, 35, 36]))) for sensor in sensors]
         classes = [(sensor, TYPE, rng.choice([":Sensor", ":Thermometer"])) for sensor in sensors]
         triples = rng.choice(
             [
                 *[[(f":visitor{number}", ":entered", room) for number in visitors]] * 2,
                 *[[*readings, *classes, *((sensor, ":in", room) for sensor in sensors)]] * 2,
                 readings,
-                [(f":task{rng.getrandbits(32)}", ":due", format_time(model.now_s + rng.choice([0, 1, 5, 20])))],
+                [(f":task{rng.getrandbits(32)}", ":due", format_time(model.now_s + rng.choice([0, 1, 5, 20]), rng))],
                 [(":Silent", "rdfs:subClassOf", ":Faulty")],
             ]
         )

@@ -138,8 +138,8 @@ def draw_dataset(random: Random) -> str:
 
 
 def _draw_integer(random: Random) -> str:
-    if random.random() < 0.1:
-        return f'"{random.randint(0, 120)}"^^xsd:{random.choice(INTEGER_TYPES)}'
+    if random.random() < 0.3:
+        return f'"{random.choice([random.randint(0, 5), random.randint(0, 120)])}"^^xsd:{random.choice(INTEGER_TYPES)}'
     return str(
         random.choice([random.randint(0, 5), random.randint(-10, 100), random.choice([0, 9, 32, 60, 1000, 3600])])
     )
@@ -164,7 +164,9 @@ def _draw_zone(random: Random, local_share: float) -> str:
 
 
 def _draw_date_time(random: Random) -> str:
-    return f'"{random.choice(DAYS)}T{random.choice(CLOCK_TIMES)}{_draw_zone(random, 0.06)}"^^xsd:dateTime'
+    zone = _draw_zone(random, 0.06)
+    datatype = "dateTimeStamp" if zone and random.random() < 0.3 else "dateTime"
+    return f'"{random.choice(DAYS)}T{random.choice(CLOCK_TIMES)}{zone}"^^xsd:{datatype}'
 
 
 def _draw_day_time_duration(random: Random) -> str:

@@ -7,7 +7,8 @@ CLASSES = (":C", ":D", ":E")
 LINKS = (":p", ":q", ":r")
 # pySHACL fails when it orders anything but literals, so these properties have only numbers.
 NUMERIC = (":m", ":n")
-LITERALS = ("1", "2", "2.5", '"a"', '"bc"', '"a"@en', '"b"@en', '"a"@de-at', "true", '"2020-01-02"^^xsd:date')
+DERIVED = ('"1"^^xsd:int', '"3"^^xsd:byte')
+LITERALS = ("1", "2", "2.5", '"a"', '"bc"', '"a"@en', '"b"@en', '"a"@de-at', "true", '"2020-01-02"^^xsd:date', *DERIVED)
 TARGET_KINDS = ("targetNode", "targetClass", "targetSubjectsOf", "targetObjectsOf", "implicit")
 PATH_KINDS = ("sequence", "inversePath", "alternativePath", "zeroOrMorePath", "oneOrMorePath", "zeroOrOnePath")
 _RANGES = ("minExclusive", "minInclusive", "maxExclusive", "maxInclusive")
@@ -100,7 +101,7 @@ class ShapeGenerator:
             return f"sh:{component} {count} ; sh:qualifiedValueShape {self._draw_shape(depth)}{disjoint}"
         values = {
             "class": CLASSES,
-            "datatype": ("xsd:integer", "xsd:string", "rdf:langString", "xsd:date"),
+            "datatype": ("xsd:integer", "xsd:int", "xsd:string", "rdf:langString", "xsd:date"),
             "nodeKind": ("sh:IRI", "sh:Literal", "sh:BlankNodeOrIRI", "sh:BlankNode", "sh:IRIOrLiteral"),
             "pattern": ('"[ab]$"', '"^B|C$" ; sh:flags "i"'),
             "languageIn": ('( "en" )', '( "de" "fr" )'),
@@ -122,7 +123,7 @@ def draw_triple(rng):
             *[f"{node} {link} {other}"] * 6,
             *[f"{node} a {rng.choice(CLASSES)}"] * 3,
             *[f"{node} {link} {rng.choice(LITERALS)}"] * 2,
-            *[f"{node} {rng.choice(NUMERIC)} {rng.choice(['0', '1', '2', '2.5', '3'])}"] * 3,
+            *[f"{node} {rng.choice(NUMERIC)} {rng.choice(['0', '1', '2', '2.5', '3', *DERIVED])}"] * 3,
             f'{node} {link} "a"@en, "b"@en',
             "{} rdfs:subClassOf {}".format(*rng.sample(CLASSES, 2)),
         ]

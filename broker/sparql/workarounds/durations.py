@@ -17,8 +17,9 @@ from fractions import Fraction
 from functools import partial
 from typing import Any
 
-from pyoxigraph import Literal, NamedNode, Store
+from pyoxigraph import Literal, NamedNode
 
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.tree import Expression, FunctionCall
 from triplewire.broker.values.xsd_durations import DURATION, XsdDuration, format_duration, read_duration
 
@@ -117,7 +118,9 @@ class _Accumulator:
         if not all(isinstance(term, Literal) for term in self._other_terms):
             return None
         values = " ".join(map(str, self._other_terms))
-        solutions: Any = Store().query(f"SELECT ( {self._function}( ?x ) AS ?result ) {{ VALUES ?x {{ {values} }} }}")
+        solutions: Any = OxigraphStore().query(
+            f"SELECT ( {self._function}( ?x ) AS ?result ) {{ VALUES ?x {{ {values} }} }}"
+        )
         result: Literal | None = next(solutions)[0]
         return result
 

@@ -25,8 +25,8 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, TreeNode
 from triplewire.broker.values.long_numbers import DECIMAL_BOUNDS, DECIMAL_PLACES, INTEGER_BOUNDS, SMALLEST_DECIMAL
 from triplewire.broker.values.namespaces import XSD
-from triplewire.broker.values.xsd_durations import XsdDuration, format_duration, read_duration
 from triplewire.broker.values.xsd import get_base_datatype, is_well_formed
+from triplewire.broker.values.xsd_durations import XsdDuration, format_duration, read_duration
 
 from .copies import OperandCopier
 from .durations import divide_durations, scale_duration

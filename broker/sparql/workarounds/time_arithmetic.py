@@ -16,10 +16,8 @@ from typing import Any, TypeGuard, cast
 
 from pyoxigraph import Literal, NamedNode
 
-
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
-from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, Term, TreeNode
-from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, TreeNode
 
 from .copies import OperandCopier
 from .products import is_product

@@ -19,8 +19,8 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.workarounds.durations import DurationSum
-from triplewire.broker.values.xsd_durations import read_duration
 from triplewire.broker.values.long_numbers import is_long_number, round_long_number
+from triplewire.broker.values.xsd_durations import read_duration
 from triplewire.spu.numbers import (
     DECIMAL,
     DECIMAL_SCALE,

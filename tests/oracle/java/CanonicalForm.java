@@ -12,13 +12,12 @@ import org.apache.jena.sparql.expr.NodeValue;
 final class CanonicalForm {
     static Node of(NodeValue value) {
         Node term = value.asNode();
-        if (value.isInteger()) return NodeValue.makeInteger(value.getInteger()).asNode();
         String text = spell(value);
         return text == null ? term : NodeFactory.createLiteralDT(text, term.getLiteralDatatype());
     }
 
     private static String spell(NodeValue value) {
-        if (value.isDecimal()) return spell(value.getDecimal());
+        if (value.isDecimal()) return spell(value.getDecimal()); // also an integer
         if (value.isFloat()) return spell(value.getFloat(), digits -> digits.floatValue() == value.getFloat());
         if (value.isDouble()) return spell(value.getDouble(), digits -> digits.doubleValue() == value.getDouble());
         if (value.isBoolean()) return String.valueOf(value.getBoolean());

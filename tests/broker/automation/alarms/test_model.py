@@ -22,6 +22,7 @@ from unittest import mock
 import pytest
 from support.alarms import TW, AlarmBroker, format_reading, in_any_graph
 from support.clocked import PROLOGUE, SECOND, START, time_literal
+from support.retyping import retype_at_random
 
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import StoreError
@@ -32,6 +33,7 @@ from triplewire.gates.connectors.outputs.alarm_query import AlarmListQuery
 from triplewire.gates.connectors.state import alarm_ledger
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
 from triplewire.gates.connectors.state.paged_alarms import assign_rows
+from triplewire.spu.analysis.occurrence import parse_canonical_term
 
 pytestmark = pytest.mark.slow
 
@@ -219,10 +221,12 @@ class Pager:
 class Scenario:
     def __init__(self, seed, directory):
         self.rng = random.Random(seed)
+        self.type_rng = random.Random(seed)
         self.model = Model()
         self.model.rules = {name: self.draw_rule(name) for name in QUERIES}
         self.directory = directory / "data"
         self.pagers = [Pager(directory / f"{number}.sqlite", each) for number, each in enumerate(PAGER_PATTERNS)]
+        self.terms_by_sensor = {}
         self.lag_step_count = 0
         self.last_times_s = defaultdict(int)
 
@@ -303,12 +307,16 @@ class Scenario:
         with self.perhaps_killed(safe_write_count=1):
             self.broker.update(update)
 
+    def retype(self, text):
+        return str(retype_at_random(parse_canonical_term(str(text), None), self.type_rng))
+
     def report(self, sensor=None, time_s=None):
         sensor = sensor or self.rng.choice("abc")
         time_s = self.last_times_s[sensor] = self.model.now_s if time_s is None else time_s
         value = self.rng.choice([20, 28, 29, 30, 31, 33, 36, 45, TEXT])
         self.model.readings[sensor] = value, time_s
-        self.send(format_reading(sensor, value, time_literal(time_s)))
+        terms = self.terms_by_sensor[sensor] = self.retype(value), self.retype(time_literal(time_s))
+        self.send(format_reading(sensor, *terms))
 
     def report_backlog(self):
         sensor = self.rng.choice("abc")
@@ -340,8 +348,7 @@ class Scenario:
         room = self.model.rooms[sensor] = ROOMS_BY_SENSOR[sensor]
         properties = [f":in :{room}", *(f":limit {limit}" for limit in self.model.limits[sensor])]
         if sensor in self.model.readings:
-            value, time_s = self.model.readings[sensor]
-            properties.append(f":t {value} ; :at {time_literal(time_s)}")
+            properties.append(":t {} ; :at {}".format(*self.terms_by_sensor[sensor]))
         self.send(f"DELETE WHERE {{ :{sensor} ?p ?o }} ; INSERT DATA {{ :{sensor} {' ; '.join(properties)} }}")
 
     def delete_sensor(self):

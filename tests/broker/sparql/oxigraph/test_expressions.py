@@ -126,8 +126,8 @@ def test_value(values, query, expected):
 @pytest.mark.parametrize("direction", ["ASC", "DESC"])
 def test_numbers_are_ordered_exactly(direction):
     terms = read_terms(
-        f'{LATITUDE}, 51.5073509, 51.507350899999999999991, {CHARGE}, -{CHARGE}, 0, {COUNTER}, "9"^^xsd:int, 10, 9.5e0, '
-        f'"-70"^^xsd:byte, {10**30 + 1}, {10**30 + 2}, {-(10**30) - 1}, {-(10**30) - 2}, {10**500}'
+        f'{LATITUDE}, 51.5073509, 51.507350899999999999991, {CHARGE}, -{CHARGE}, 0, {COUNTER}, "9"^^xsd:int, 10, '
+        f'9.5e0, "-70"^^xsd:byte, {10**30 + 1}, {10**30 + 2}, {-(10**30) - 1}, {-(10**30) - 2}, {10**500}'
     )
     expected = sorted(terms, key=lambda term: Decimal(term.value), reverse=direction == "DESC")
     rows = select(create_store(terms), f"SELECT ?v {{ ?s :p ?v }} ORDER BY {direction}(?v) ?s")
@@ -144,7 +144,8 @@ def test_the_latest_time_can_be_joined():
 def test_queries_of_one_skeleton_keep_their_own_constants():
     store = create_store(read_terms('"5"^^xsd:int, "7"^^xsd:int'))
     for limit, text in ((4, "a } FILTER(?v)"), (6, "\1\1 VALUES () {\5\5}")):
-        query = f"SELECT (COUNT(*) AS ?n) ?x {{ VALUES ?x {{ {Literal(text)} }} ?s :p ?v FILTER(?v > {limit}) }} GROUP BY ?x"
+        where = f"VALUES ?x {{ {Literal(text)} }} ?s :p ?v FILTER(?v > {limit})"
+        query = f"SELECT (COUNT(*) AS ?n) ?x {{ {where} }} GROUP BY ?x"
         assert select(store, query) == [(Literal(2 if limit == 4 else 1), Literal(text))]
 
 
