@@ -82,9 +82,9 @@ class ExactDuration(ValueWithOriginalLiteral, timedelta):
 
 
 class ExactDecimal(ValueWithOriginalLiteral, Decimal):
-    """A Decimal read from a literal that is very large or very small.
+    """A Decimal read from a literal that is too large or too precise for Oxigraph's arithmetic.
 
-    It is bound as its original literal, whereas a plain Decimal of that value is bound as a double.
+    It is bound as its original literal, whereas a plain Decimal of that value may be bound as a double.
     """
 
     DATATYPES = frozenset({XSD + "decimal"})

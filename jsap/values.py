@@ -14,11 +14,12 @@ from typing import Any, Final, Self, TypeAlias
 
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
+from triplewire.broker.values.long_numbers import is_long_number
 from triplewire.broker.values.namespaces import XSD, XSD_STRING
 from triplewire.broker.values.xsd import INTEGER_DATATYPES
 
 from .exact_values import ExactDate, ExactDateTime, ExactDecimal, ExactDuration, ExactFloat, ExactTime
-from .lexical import format_day_time_duration, is_long_double, validate_lexical_form
+from .lexical import format_day_time_duration, validate_lexical_form
 
 
 class Iri(str):
@@ -134,7 +135,7 @@ def _convert_numpy_nanoseconds(value: Any, numpy: Any) -> Value:
 
 def _read_decimal(text: str, term: Literal) -> Decimal:
     number = Decimal(text)
-    return ExactDecimal(text).with_term(term) if is_long_double(number) else number
+    return ExactDecimal(text).with_term(term) if is_long_number(term) else number
 
 
 def _read_datetime(text: str, term: Literal) -> datetime:

@@ -15,6 +15,7 @@ from triplewire.broker.model import Term
 from triplewire.broker.sparql.regex.pattern import Pattern
 from triplewire.broker.sparql.regex.syntax import PatternError
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import INTEGER_DATATYPES, is_well_formed
 
 from .literals import compare_terms, has_datatype
 from .paths import PropertyPath, Step
@@ -104,7 +105,7 @@ class Parameter:
     def to_count(self) -> int:
         """Return the value, which must be an integer that is not negative."""
         count = self.graph.to_stored_term(self.value)
-        if not (isinstance(count, Literal) and has_datatype(count, NamedNode(f"{XSD}unsignedLong"))):
+        if not (isinstance(count, Literal) and _is_count(count)):
             raise MalformedValue(f"expected an integer of 0 or more, not {self.text}")
         return int(count.value)
 
@@ -431,3 +432,7 @@ SECONDARY_PARAMETERS = {
 PROPERTY_SHAPE_PARAMETERS = frozenset({"minCount", "maxCount", "uniqueLang", "lessThan", "lessThanOrEquals"})
 # No value can fulfill two of these, so a second one is a mistake, usually for sh:or.
 SINGLE_PARAMETERS = frozenset({"datatype", "nodeKind"})
+
+
+def _is_count(literal: Literal) -> bool:
+    return literal.datatype.value in INTEGER_DATATYPES and is_well_formed(literal.value, f"{XSD}unsignedLong")

@@ -6,11 +6,11 @@ from datetime import UTC, date, datetime, time, timedelta, timezone
 from decimal import Decimal, localcontext
 from enum import IntEnum
 
-import pyoxigraph as ox
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap.check_entries import is_valid_lexical_form
 from triplewire.jsap.lexical import to_lexical_form
@@ -112,30 +112,34 @@ def test_oxigraph_accepts_every_generated_lexical_form(value):
         ("0.0008333333333333334", None, "0.0008333333333333334", "double"),
         ("5.551115123125783e-17", None, "5.551115123125783e-17", "double"),
         ("3.4028235e38", None, "3.4028235e+38", "double"),
-        ("0.3333333333333333333333333333", None, "0.3333333333333333", "double"),
-        ("1e-999999999", None, "0.0", "double"),
-        ("0e-999999999", None, "0.000000000000000000", "decimal"),
-        ("0.50000000000000000000000", None, "0.500000000000000000", "decimal"),
-        ("0.0008333333333333334", "decimal", "0.000833333333333333", "decimal"),
-        ("-5.551115123125783e-17", "decimal", "-0.000000000000000056", "decimal"),
-        ("3.4028235e38", "decimal", "3.4028235e+38", "double"),
+        ("0.3333333333333333333333333333", None, "0.3333333333333333333333333333", "decimal"),
+        ("0.50000000000000000000000", None, "0.50000000000000000000000", "decimal"),
+        ("0.0008333333333333334", "decimal", "0.0008333333333333334", "decimal"),
+        ("-5.551115123125783e-17", "decimal", "-0.00000000000000005551115123125783", "decimal"),
+        ("3.4028235e38", "decimal", "340282350000000000000000000000000000000", "decimal"),
     ],
 )
-def test_decimal_exceeding_oxigraph_range_or_precision_becomes_double_or_is_rounded(text, declared, form, datatype):
+def test_long_decimal_keeps_its_digits(text, declared, form, datatype):
     """The application's decimal context has no influence."""
     with localcontext(prec=3):
         assert to_lexical_form(Decimal(text), declared and XSD + declared) == (form, XSD + datatype)
+
+
+@pytest.mark.parametrize("text", ["1e-999999999", "1e999999999"])
+def test_decimal_that_would_fill_the_memory_is_refused(text):
+    with pytest.raises(ValueError, match="decimal"):
+        to_lexical_form(Decimal(text), None)
 
 
 @given(
     st.builds("{}e{}".format, st.integers(-(10**45), 10**45), st.integers(-60, 30)).map(Decimal)
     | st.sampled_from([Decimal(f"{2**127 + offset}e-18") for offset in (-1, 0, 1)])
 )
-def test_oxigraph_can_compute_with_every_decimal(value):
+def test_the_store_can_compute_with_every_decimal(value):
     """The decimal may be given as a Decimal, a float or a string."""
     natural, declared = ForcedBinding(), ForcedBinding(datatype=XSD + "decimal")
     cases = [(value, natural), (value, declared), (float(value), declared), (f"{value:f}", declared)]
     for given_value, binding in cases:
         query = f"SELECT (SUM(?v) AS ?sum) {{ VALUES ?v {{ {format_term(given_value, binding, {})} }} }}"
-        ((total,),) = list(ox.Store().query(query))
+        ((total,),) = list(OxigraphStore().query(query))
         assert float(total.value) == pytest.approx(float(value), rel=1e-15, abs=1e-18)

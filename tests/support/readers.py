@@ -18,6 +18,7 @@ from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.query import ValidatedQuery
 from triplewire.broker.readers.store_copies import StoreCopier
 from triplewire.broker.runtime.threads import FairLock
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.wire.media import CSV_RESULTS_FORMAT, JSON_RESULTS_FORMAT, N_TRIPLES
 
 EX = "http://example.org/"
@@ -80,7 +81,7 @@ class World:
     def __init__(self, path, quads, *, count=2, memory_bytes=0, idle_s=60.0, pending_quads=10_000):
         self.quiet = FairLock()
         self.write_lock = threading.Lock()
-        self.store = pyoxigraph.Store(str(path)) if path else pyoxigraph.Store()
+        self.store = OxigraphStore(str(path)) if path else OxigraphStore()
         self.store.extend(quads)
         self.source = (
             DiskStoreReaderProcessLauncher(StoreCopier(path, self.write_lock, lambda: self.store))

@@ -2,8 +2,7 @@
 
 import re
 
-from pyoxigraph import Store
-
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.shapes import read_leading_declarations
 
 _GRAPH = r"(?:GRAPH )?([^\s;]+)"
@@ -12,7 +11,7 @@ _TRANSFER = re.compile(rf"\b(COPY|MOVE) (SILENT )?{_GRAPH} TO {_GRAPH}")
 
 def clone_store(store):
     """Return a store with the same quads and graphs."""
-    copy = Store()
+    copy = OxigraphStore()
     copy.extend(store)
     for graph in store.named_graphs():
         copy.add_graph(graph)

@@ -221,7 +221,8 @@ class _Rewriter:
         if self._has_long and isinstance(key.expression, tree.Variable):
             variable = f"?{key.expression.name}"
             # This further key orders the long numbers that are equal once they are rounded.
-            exact_key = f'COALESCE(IF({_IS_LONG.format(variable)}, {functions.EXACT_KEY_FUNCTION}({variable}), ""), "")'
+            long_key, other_key = f"{functions.EXACT_KEY_FUNCTION}({variable})", functions.ROUNDED_KEY
+            exact_key = f"COALESCE(IF({_IS_LONG.format(variable)}, {long_key}, {other_key}), {other_key})"
             self._close(key.expression.end_offset, f" {'DESC' if key.descending else 'ASC'}({exact_key})")
 
     def _format_value(self, variable: str, function: NamedNode) -> str:

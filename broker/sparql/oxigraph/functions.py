@@ -11,7 +11,7 @@ import pyoxigraph
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad, QuerySolutions
 
 from triplewire.broker.model import Term
-from triplewire.broker.sparql.sort_keys import encode_key_part, encode_term
+from triplewire.broker.sparql.sort_keys import encode_term
 from triplewire.broker.values.long_numbers import convert_to_double_literal, is_long_number, round_long_number
 from triplewire.broker.values.namespaces import XSD_STRING
 from triplewire.broker.values.xsd import BASE_BY_DERIVED_DATATYPE
@@ -27,6 +27,7 @@ STRDT_FUNCTION = NamedNode(f"{_NAMESPACE}strdt")
 CHOICE_FUNCTIONS = {name: NamedNode(f"{_NAMESPACE}choose-{name.lower()}") for name in ("MIN", "MAX")}
 AGGREGATES_BY_NAME = {name: NamedNode(_NAMESPACE + name.lower()) for name in ("MIN", "MAX", "SUM", "AVG")}
 SKIPPED_VALUE = NamedNode(f"{_NAMESPACE}skipped")  # the aggregates for MIN and MAX ignore it
+ROUNDED_KEY = Literal("1")
 
 _MAX_EXACT_SUMMAND = 2**63  # a few greater decimals would overflow a sum
 _HAS_VALUE = NamedNode("urn:value")
@@ -58,6 +59,14 @@ def _convert_to_identity(term: Term) -> Term:
     if isinstance(term, Literal) and is_long_number(term) and encode_term(value) != encode_term(term):
         return NamedNode(f"{_NAMESPACE}number:{encode_term(term).hex()}")
     return value
+
+
+def _build_exact_key(term: Term) -> Literal:
+    """Return a string that orders the numbers that are rounded to one value. `ROUNDED_KEY` stands for that value."""
+    key, rounded_key = encode_term(term), encode_term(_convert_to_value(term))
+    if key == rounded_key:
+        return ROUNDED_KEY
+    return Literal(f"{0 if key < rounded_key else 2}{key.hex()}")
 
 
 def _build_typed_literal(text: Term, datatype: Term) -> Literal | None:
@@ -107,7 +116,7 @@ FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     VALUE_FUNCTION: _convert_to_value,
     SUMMAND_FUNCTION: _convert_to_summand,
     IDENTITY_FUNCTION: _convert_to_identity,
-    EXACT_KEY_FUNCTION: lambda term: Literal(encode_key_part(term, is_descending=False)),
+    EXACT_KEY_FUNCTION: _build_exact_key,
     DATATYPE_FUNCTION: lambda term: term.datatype if isinstance(term, Literal) else None,
     STRDT_FUNCTION: _build_typed_literal,
     CHOICE_FUNCTIONS["MIN"]: partial(min, key=encode_term),

@@ -11,6 +11,7 @@ import pyoxigraph
 from pyoxigraph import Literal, NamedNode, Quad, Triple
 
 from triplewire.broker.values.long_numbers import MIN_LONG_NUMBER_CHARS, is_long_number
+from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import (
     BASE_BY_DERIVED_DATATYPE,
     CANONICAL_REGEX_BY_TYPE_NAME,
@@ -22,6 +23,7 @@ _MAX_CACHED_CHARS = 100
 _ANY_IRI = NamedNode("urn:x")
 _WRAPPERS = {datatype: NamedNode(WRAPPER_PREFIX + datatype) for datatype in BASE_BY_DERIVED_DATATYPE}
 _DATATYPES_BY_WRAPPER = {wrapper.value: NamedNode(datatype) for datatype, wrapper in _WRAPPERS.items()}
+_HARMLESS_DATATYPES = frozenset(XSD + name for name in ("string", "dateTime", "double"))  # the usual ones
 _CANONICAL_PATTERNS = {
     datatype: re.compile(CANONICAL_REGEX_BY_TYPE_NAME[base.partition("#")[2]])
     for datatype, base in BASE_BY_DERIVED_DATATYPE.items()
@@ -76,18 +78,16 @@ def unwrap_quad(quad: Quad) -> Quad:
     return Quad(quad.subject, quad.predicate, object_, quad.graph_name)
 
 
-def find_literal_kinds(term: object) -> LiteralKinds:
-    """Return the kind of the literal that a term is or contains, as it was written."""
-    if type(term) is Triple:
-        term = _find_innermost_object(term)
-    if type(term) is not Literal:
-        return LiteralKinds.NONE
-    datatype = term.datatype.value
-    if datatype in EXACT_NUMBER_DATATYPES and len(term.value) >= MIN_LONG_NUMBER_CHARS and is_long_number(term):
-        return LiteralKinds.LONG
-    if datatype in _WRAPPERS or datatype.startswith(WRAPPER_PREFIX):
-        return LiteralKinds.WRAPPED
-    return LiteralKinds.NONE
+def find_literal_kinds(term: object) -> LiteralKinds | None:
+    """Return the kind of the literal that a term is or contains, as it was written, or None for any other term."""
+    if type(term) is Literal:
+        datatype = term.datatype.value
+        if datatype in _HARMLESS_DATATYPES:
+            return None
+        if datatype in EXACT_NUMBER_DATATYPES and len(term.value) >= MIN_LONG_NUMBER_CHARS and is_long_number(term):
+            return LiteralKinds.LONG
+        return LiteralKinds.WRAPPED if datatype in _WRAPPERS or datatype.startswith(WRAPPER_PREFIX) else None
+    return find_literal_kinds(_find_innermost_object(term)) if type(term) is Triple else None
 
 
 @lru_cache(maxsize=4096)

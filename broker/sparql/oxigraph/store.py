@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import io
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
 from functools import partial
 from itertools import filterfalse
 from typing import IO, Any, Self
@@ -18,7 +16,7 @@ from .expressions import MARKER_GRAPHS, rewrite_expressions
 from .functions import AGGREGATE_FUNCTIONS, FUNCTIONS
 from .literals import LiteralKinds, find_literal_kinds, unwrap_quad, unwrap_term, wrap_term
 from .results import QueryResults, unwrap_results, write_unwrapped
-from .texts import SCANNED_FORMATS, DocumentNeedsCare, ScanningReader, may_need_care, wrap_constants
+from .texts import SCANNED_FORMATS, may_need_care, wrap_constants
 
 _MARKER_GRAPH_SET = frozenset(MARKER_GRAPHS.values())
 _WRAPPED, _LONG = LiteralKinds.WRAPPED, LiteralKinds.LONG
@@ -117,13 +115,13 @@ class OxigraphStore:
 
     def extend(self, quads: Iterable[Quad]) -> None:
         """Insert quads in one transaction."""
-        wrapped_quads = list(map(self._admit_quad, quads))
+        wrapped_quads = list(self._admit_quads(quads))
         self._save_kinds()
         self._store.extend(wrapped_quads)
 
     def bulk_extend(self, quads: Iterable[Quad]) -> None:
         """Insert any number of quads."""
-        self._store.bulk_extend(map(self._admit_quad, quads))
+        self._store.bulk_extend(self._admit_quads(quads))
         self._save_kinds()
 
     def remove(self, quad: Quad) -> None:
@@ -133,7 +131,9 @@ class OxigraphStore:
             quad = Quad(quad.subject, quad.predicate, wrapped, quad.graph_name)
         self._store.remove(quad)
 
-    def update(self, text: str, *, custom_functions: Mapping[NamedNode, Callable[..., Any]] | None = None) -> None:
+    def update(
+        self, text: str, *, custom_functions: Mapping[NamedNode, Callable[..., Any]] | None = None, **options: Any
+    ) -> None:
         """Execute an update whose terms are constants, or the results of `custom_functions`. It computes nothing."""
         text, kinds = wrap_constants(text)
         self._note_kinds(kinds)
@@ -141,11 +141,12 @@ class OxigraphStore:
         functions: Any = {
             name: partial(self._admit_result, function) for name, function in (custom_functions or {}).items()
         }
-        self._store.update(text, custom_functions=functions)
+        self._store.update(text, custom_functions=functions, **options)
         self._save_kinds()
 
-    def load(self, document: bytes, format: RdfFormat, **options: Any) -> None:  # noqa: A002 - Oxigraph's name
+    def load(self, document: bytes | str, format: RdfFormat, **options: Any) -> None:  # noqa: A002 - Oxigraph's name
         """Insert the quads of a document in one transaction, with new labels for its blank nodes."""
+        document = document.encode() if isinstance(document, str) else document
         if format in SCANNED_FORMATS and not may_need_care(document):
             self._store.load(document, format, **options)
         else:
@@ -153,14 +154,10 @@ class OxigraphStore:
 
     def bulk_load(self, document: bytes | IO[bytes], format: RdfFormat, **options: Any) -> None:  # noqa: A002 - Oxigraph's name
         """Insert the quads of a document of any size like `load`. If that fails, none of them is inserted."""
-        source = io.BytesIO(document) if isinstance(document, bytes) else document
-        if format in SCANNED_FORMATS and source.seekable():
-            start = source.tell()
-            with suppress(DocumentNeedsCare):
-                self._store.bulk_load(ScanningReader.open(source), format, **options)
-                return
-            source.seek(start)
-        self.bulk_extend(_parse(source, format, **options))
+        if isinstance(document, bytes) and format in SCANNED_FORMATS and not may_need_care(document):
+            self._store.bulk_load(document, format, **options)
+        else:
+            self.bulk_extend(_parse(document, format, **options))
 
     def find_long_numbers(self) -> None:
         """Scan an on-disk store that Oxigraph alone has written, so that its long numbers have values from now on."""
@@ -170,20 +167,23 @@ class OxigraphStore:
             self._note_kinds(_LONG)
             self._save_kinds()
 
-    def _admit_quad(self, quad: Quad) -> Quad:
-        object_ = quad.object
-        if type(object_) is NamedNode or not (kinds := find_literal_kinds(object_)):
-            return quad
-        self._note_kinds(kinds)
-        return Quad(quad.subject, quad.predicate, wrap_term(object_), quad.graph_name)
+    def _admit_quads(self, quads: Iterable[Quad]) -> Iterator[Quad]:
+        for quad in quads:
+            object_ = quad.object
+            if type(object_) is NamedNode or not (kinds := find_literal_kinds(object_)):
+                yield quad
+            else:
+                self._note_kinds(kinds)
+                yield Quad(quad.subject, quad.predicate, wrap_term(object_), quad.graph_name)
 
     def _admit_result(self, function: Callable[..., Any], *arguments: object) -> Any:
         term = function(*arguments)
-        self._note_kinds(find_literal_kinds(term))
+        if kinds := find_literal_kinds(term):
+            self._note_kinds(kinds)
         return wrap_term(term)
 
     def _note_kinds(self, kinds: LiteralKinds) -> None:
-        if kinds not in self._kinds:
+        if kinds is not self._kinds and kinds not in self._kinds:
             self._kinds |= kinds
             self._has_wrapped = _WRAPPED in self._kinds
 

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import io
 import re
-from typing import IO, Any
 
 from pyoxigraph import Literal, NamedNode, RdfFormat, parse
 
@@ -36,8 +34,6 @@ _NEXT_LITERAL_PATTERN = re.compile(
     rf"(?:(?P<string>{STRING_REGEX})\s*+\^\^\s*+(?P<datatype>{IRI_REGEX}|{PREFIXED_NAME_REGEX})|(?P<digits>[0-9]++))",
     re.DOTALL,
 )
-_CHUNK_BYTES = 256 * 1024
-_OVERLAP_BYTES = 256  # more than a match needs
 
 
 def may_need_care(data: bytes) -> bool:
@@ -63,7 +59,7 @@ def wrap_constants(sparql: str) -> tuple[str, LiteralKinds]:
         if match["digits"]:
             kinds |= LiteralKinds.LONG
         elif (literal := _read_literal(match["string"], match["datatype"], prologue)) is not None:
-            kinds |= find_literal_kinds(literal)
+            kinds |= find_literal_kinds(literal) or LiteralKinds.NONE
             if (wrapped := wrap_term(literal)) is not literal:
                 pieces += (sparql[copied_end : match.start("string")], str(wrapped))
                 copied_end = position
@@ -83,36 +79,3 @@ def _read_literal(string: str, datatype: str, prologue: Prologue) -> Literal | N
         return None
     assert isinstance(quad.object, Literal)
     return quad.object
-
-
-class DocumentNeedsCare(Exception):
-    """Raised by a `ScanningReader` before it returns a part that `may_need_care`."""
-
-
-class ScanningReader(io.RawIOBase):
-    """A file that passes on a document in one of the `SCANNED_FORMATS` as long as Oxigraph can load it unchanged."""
-
-    def __init__(self, source: IO[bytes]) -> None:
-        self._source = source
-        self._tail = b""
-
-    @classmethod
-    def open(cls, source: IO[bytes]) -> IO[bytes]:
-        """Return a buffered reader, because Oxigraph reads in small pieces."""
-        return io.BufferedReader(cls(source), _CHUNK_BYTES)
-
-    def readable(self) -> bool:
-        """Return True."""
-        return True
-
-    def readinto(self, buffer: Any) -> int:
-        """Read the next part of the document. Raises `DocumentNeedsCare`."""
-        chunk = self._source.read(len(buffer))
-        text = self._tail + chunk
-        self._tail = text[-_OVERLAP_BYTES:]
-        # The last datatype may be cut off, which would look doubtful. It is scanned with the next part.
-        last_datatype_start = text.rfind(b"^^", -_OVERLAP_BYTES // 2) if chunk else -1
-        if may_need_care(text if last_datatype_start < 0 else text[:last_datatype_start]):
-            raise DocumentNeedsCare
-        buffer[: len(chunk)] = chunk
-        return len(chunk)

@@ -139,7 +139,7 @@ def parse_point(line: bytes) -> Point:
 @lru_cache(maxsize=1024)
 def _normalize_literal(cell: str) -> str:
     store = OxigraphStore()
-    store.load(f"<urn:s> <urn:p> {cell} .".encode(), RdfFormat.N_TRIPLES)
+    store.load(f"<urn:s> <urn:p> {cell} .", RdfFormat.N_TRIPLES)
     return str(next(iter(store)).object)
 
 

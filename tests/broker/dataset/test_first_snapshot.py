@@ -13,6 +13,7 @@ from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.journal import snapshot_writer
 from triplewire.broker.journal.quad_lines import format_graph_name
 from triplewire.broker.journal.snapshot import Snapshot
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 PREFIXES = "PREFIX : <urn:x:> PREFIX xsd: <http://www.w3.org/2001/XMLSchema#>\n"
 TEXTS = [
@@ -88,7 +89,7 @@ def test_snapshot_has_the_lines_of_a_dump_without_reading_the_store(seed, tmp_pa
     first, second = draw_document(random), draw_document(random)
     graph = "urn:x:g" if seed % 2 else None
     load(tmp_path, [first, second, first], graph)
-    expected = Store()
+    expected = OxigraphStore()
     for document in (first, second, first):
         expected.bulk_load(document, RdfFormat.TRIG, base_iri="http://base/", to_graph=graph and NamedNode(graph))
     assert canonicalize(assert_snapshot_equals_store(tmp_path)) == canonicalize(expected)

@@ -54,7 +54,7 @@ def test_long_record_equals_the_short_one(history, client, block_bytes, has_disp
             assert record.read_receipt_and_client(frame) == client
             assert list(iter_lines(long_record.deleted_nquads)) == short_record.deleted_nquads.splitlines(True)
             assert count_lines(long_record.inserted_nquads) == len(delta.inserted)
-            for each in (long_record, long_record.with_normalized_nquads()):
+            for each in (long_record, long_record.convert_from("0.0.1")):
                 decoded = each.to_quad_delta()
                 assert (set(decoded.inserted), set(decoded.deleted)) == (delta.inserted, delta.deleted)
                 assert decoded.weigh() == large_delta.weigh()

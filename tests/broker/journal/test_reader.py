@@ -104,7 +104,7 @@ def test_segment_deleted_between_listing_and_opening_raises_store_error(tmp_path
 
 def test_nquads_written_by_another_oxigraph_version_are_normalized_when_read(tmp_path, journal, monkeypatch):
     record(journal, [replacement(1)])
-    monkeypatch.setattr(reader_module, "WRITER_VERSION", "9.9.9")
+    monkeypatch.setattr(record_module, "WRITER_VERSION", "9.9.9")
     monkeypatch.setattr(record_module, "convert_nquads", lambda text, _: text.upper())
     with JournalReader(tmp_path) as reader:
         (entry,) = reader
@@ -113,9 +113,9 @@ def test_nquads_written_by_another_oxigraph_version_are_normalized_when_read(tmp
 
 def test_unparsable_record_with_a_valid_checksum_raises_journal_damaged(tmp_path, journal, monkeypatch):
     record(journal, [replacement(1)])
-    monkeypatch.setattr(reader_module, "WRITER_VERSION", "9.9.9")
+    monkeypatch.setattr(record_module, "WRITER_VERSION", "9.9.9")
 
-    def refuse(text):
+    def refuse(text, _):
         raise SyntaxError("not N-Quads")
 
     monkeypatch.setattr(record_module, "convert_nquads", refuse)

@@ -41,7 +41,7 @@ def test_read_only_open_is_retried_a_limited_number_of_times_if_store_files_chan
                 store.flush()
             return "the store"
 
-    monkeypatch.setattr(disk_reader.pyoxigraph, "Store", ChangingStore)
+    monkeypatch.setattr(disk_reader, "OxigraphStore", ChangingStore)
     assert disk_reader.open_broker_store_read_only(path) == "the store"
     assert len(openings) == 3
     ChangingStore.times = 100

@@ -7,6 +7,7 @@ from pyoxigraph import Store
 
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.model import Update
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_query, parse_update
 from triplewire.broker.sparql.prologue import Prologue, end_of_declarations
 from triplewire.broker.update.general_planner import GeneralUpdatePlanner
@@ -16,7 +17,7 @@ BASE = "http://base/"
 
 def planned_quads(text):
     """Return the quads that the broker inserts into an empty store for this request."""
-    return GeneralUpdatePlanner(BASE, {}, lambda _: []).compute_delta(Store(), Update(text)).inserted
+    return GeneralUpdatePlanner(BASE, {}, lambda _: []).compute_delta(OxigraphStore(), Update(text)).inserted
 
 
 def quads_after(*updates):

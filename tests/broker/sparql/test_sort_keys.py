@@ -6,10 +6,11 @@ from itertools import pairwise
 from random import Random
 
 import pytest
-from pyoxigraph import BlankNode, Literal, NamedNode, Store, Triple
+from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 from support.examples import examples
 from support.mixed_terms import draw_terms
 
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.sort_keys import (
     SortColumn,
     encode_key_part,
@@ -28,7 +29,7 @@ def typed(datatype, *texts):
 
 def store_columns(rng):
     """Return a store whose rows have a random value or none in each of the columns `urn:a` and `urn:b`."""
-    store = Store()
+    store = OxigraphStore()
     count = rng.choice([3, 60])
     triples = [f"<urn:{index:02}> a <urn:row> ." for index in range(count)]
     for column in "ab":
@@ -73,6 +74,7 @@ def test_groups_of_terms_have_the_order_that_the_manual_describes():
         *typed("float", "0.1"),
         Literal(True),
         *typed("int", "9", "+010"),
+        *typed("integer", "9" * 5000),
         *typed("float", "INF", "NaN"),
         *typed("date", "-0044-03-15", "2026-12-24"),
         *typed("dateTime", "2026-01-01T14:00:00+05:00", "2026-01-01T11:00:00", "2026-01-01T12:00:00Z"),
@@ -81,7 +83,6 @@ def test_groups_of_terms_have_the_order_that_the_manual_describes():
         *typed("duration", "P30D", "P1M", "P32D", "P1Y"),
         *typed("date", "2026-02-30"),
         Literal("5"),
-        *typed("integer", "9" * 5000),
         Triple(IRI, IRI, Literal(9)),
         Triple(IRI, IRI, Literal(10)),
     ]

@@ -14,10 +14,10 @@ from support.stores import embedded
 from triplewire.broker.errors import TermTooLong
 from triplewire.broker.model import Update
 from triplewire.broker.update.canonical import (
-    _CANONICAL_LITERAL_PATTERNS,
     canonicalize_quads,
     may_be_noncanonical,
 )
+from triplewire.broker.values.xsd import CANONICAL_REGEX_BY_TYPE_NAME
 
 P = NamedNode(f"{EX}p")
 digits = st.text("0123456789", max_size=20)
@@ -71,11 +71,11 @@ def test_canonical_quads_equal_those_that_the_store_returns(quads):
     assert set(canonicalize_quads(quads)) == store_and_read_back(quads)
 
 
-@pytest.mark.parametrize("name", _CANONICAL_LITERAL_PATTERNS)
+@pytest.mark.parametrize("name", CANONICAL_REGEX_BY_TYPE_NAME)
 @given(data=st.data())
 @examples(200)
 def test_literal_matching_a_canonical_pattern_is_stored_unchanged(name, data):
-    text = data.draw(st.from_regex(_CANONICAL_LITERAL_PATTERNS[name], fullmatch=True))
+    text = data.draw(st.from_regex(CANONICAL_REGEX_BY_TYPE_NAME[name], fullmatch=True))
     quads = [quad_with_object(Literal(text, datatype=NamedNode(f"{XSD}{name}")))]
     assert set(quads) == store_and_read_back(quads)
     assert not may_be_noncanonical(quads[0].object)
@@ -108,12 +108,12 @@ def test_canonicalization_is_idempotent(quads):
         ("020.50", "decimal", "20.5", "decimal"),
         ("+5", "integer", "5", "integer"),
         ("-0", "integer", "0", "integer"),
-        ("7", "unsignedByte", "7", "integer"),
+        ("+07", "unsignedByte", "7", "unsignedByte"),
         ("1", "boolean", "true", "boolean"),
         ("1e1", "double", "10", "double"),
         ("2026-01-01T00:00:00+00:00", "dateTime", "2026-01-01T00:00:00Z", "dateTime"),
         ("2026-01-01T24:00:00Z", "dateTime", "2026-01-02T00:00:00Z", "dateTime"),
-        ("2026-01-01T00:00:00Z", "dateTimeStamp", "2026-01-01T00:00:00Z", "dateTime"),
+        ("2026-01-01T00:00:00+00:00", "dateTimeStamp", "2026-01-01T00:00:00Z", "dateTimeStamp"),
         ("PT60M", "duration", "PT1H", "duration"),
         ("nonsense", "integer", "nonsense", "integer"),
         ("99999999999999999999", "integer", "99999999999999999999", "integer"),

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pyoxigraph
 import pytest
-from pyoxigraph import Store
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import MalformedRequest, SparqlSyntaxError
 from triplewire.broker.model import Update
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.general_planner import GeneralUpdatePlanner
 from triplewire.broker.update.plain_data import InsertOrDeleteDataPlanner
 
@@ -23,7 +23,7 @@ DATA = f"""{PROLOGUE} INSERT DATA {{
 
 def quads_after_oxigraph(text):
     """Return the quads of the test store after Oxigraph has applied an update."""
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     store.update(DATA)
     store.update(text)
     return set(store)
@@ -36,7 +36,7 @@ def quads_after_new_planner(update):
 
 def quads_after_planner(planner, text, update=None):
     """Return the quads of the test store after applying the delta of a planner that may have cached shapes."""
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     store.update(DATA)
     update = update or Update(text)
     plain_delta = PLAIN_DATA_PLANNER.compute_delta(store, update)
@@ -154,7 +154,7 @@ def test_data_blocks_have_the_same_effect_as_in_oxigraph(text):
 def test_syntax_error_has_its_offset_in_the_client_text(before, mistake):
     text = PROLOGUE + before + mistake
     with pytest.raises(SyntaxError):
-        Store().update(text)
+        OxigraphStore().update(text)
     with pytest.raises(SparqlSyntaxError) as caught:
         quads_after_new_planner(Update(text))
     assert caught.value.offset == len(PROLOGUE + before)
@@ -200,7 +200,7 @@ def test_thousands_of_operations_and_prefixes_are_planned_in_time(text, name):
 
 def test_cached_parse_of_an_update_does_not_leak_constants_into_later_similar_updates():
     planner = GeneralUpdatePlanner("http://localhost/", {}, lambda _: [])
-    planned_store, reference_store = pyoxigraph.Store(), pyoxigraph.Store()
+    planned_store, reference_store = OxigraphStore(), OxigraphStore()
     text = (
         "PREFIX : <http://example.org/> DELETE {{ {0} :value ?old }} INSERT {{ {0} :value {1} ; :said {2} }} "
         "WHERE {{ OPTIONAL {{ {0} :value ?old }} }} ; DELETE DATA {{ {0} :said 'nothing' }}"
@@ -229,5 +229,5 @@ def test_syntax_error_position_is_correct_for_updates_that_differ_only_in_consta
     text = "INSERT {{ <http://x/s> <http://x/p> {} }} WHERE {{ ?s <http://x/p> {} FILTER(?t) ?x }}".format
     for first, second in (("1", "2"), ("'long'", "'longer'"), ("22", "333")):
         with pytest.raises(SparqlSyntaxError) as caught:
-            planner.compute_delta(pyoxigraph.Store(), Update(text(first, second)))
+            planner.compute_delta(OxigraphStore(), Update(text(first, second)))
         assert (caught.value.line, caught.value.column) == (1, len(text(first, second)))

@@ -14,6 +14,7 @@ from support.sparql_strategies import PROLOGUE, data_blocks, updates
 from w3c.isomorphism import isomorphic
 
 from triplewire.broker.errors import BrokerError, SparqlSyntaxError
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.operations import UpdateOperationParser
 from triplewire.broker.update.plan import UpdateDeltaBuilder
 
@@ -113,7 +114,7 @@ INVALID_UPDATES = [
 
 @pytest.mark.parametrize("text", UPDATES)
 def test_planned_changes_equal_those_that_oxigraph_makes_for_every_kind_of_operation(text):
-    store = Store()
+    store = OxigraphStore()
     store.update(DATA, base_iri=BASE)
     assert_plan_matches_oxigraph(store, text)
 
@@ -121,7 +122,7 @@ def test_planned_changes_equal_those_that_oxigraph_makes_for_every_kind_of_opera
 @pytest.mark.parametrize("keyword", ["COPY", "MOVE"])
 @pytest.mark.parametrize("target", ["<g>", "DEFAULT"])
 def test_transfer_from_a_missing_graph_leaves_the_target_alone(keyword, target):
-    store = Store()
+    store = OxigraphStore()
     store.update(DATA, base_iri=BASE)
     with pytest.raises(BrokerError, match="stagign"):
         plan_delta(store, f"{keyword} <stagign> TO {target}")
@@ -130,7 +131,7 @@ def test_transfer_from_a_missing_graph_leaves_the_target_alone(keyword, target):
 
 def test_declarations_between_operations_are_accepted():
     """Oxigraph reads declarations only at the start of a request."""
-    store = Store()
+    store = OxigraphStore()
     store.update(DATA, base_iri=BASE)
     first, second = "INSERT DATA { <a> <b> 1 } ;", "INSERT { ?s x:b ?o } WHERE { ?s <b> ?o }"
     assert_plan_matches_oxigraph(
@@ -140,7 +141,7 @@ def test_declarations_between_operations_are_accepted():
 
 @pytest.mark.parametrize("text", INVALID_UPDATES)
 def test_text_that_is_valid_trig_but_invalid_sparql_is_rejected(text):
-    store = Store()
+    store = OxigraphStore()
     with pytest.raises(SyntaxError):
         store.update(text, base_iri=BASE)
     with pytest.raises(SparqlSyntaxError):
@@ -152,7 +153,7 @@ def test_text_that_is_valid_trig_but_invalid_sparql_is_rejected(text):
 @settings(max_examples=examples(600), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(data_blocks(), max_size=4), updates)
 def test_plan_matches_oxigraph_for_random_updates_and_datasets(data, text):
-    store = Store()
+    store = OxigraphStore()
     for block in data:
         store.update(f"{PROLOGUE} INSERT DATA {{ {block} }}", base_iri=BASE)
     assert_plan_matches_oxigraph(store, text)
@@ -218,7 +219,7 @@ lookup_updates = st.one_of(
 )
 def test_single_pattern_matches_oxigraph_and_sees_earlier_operations(data, texts):
     declared = "PREFIX xsd: <http://www.w3.org/2001/XMLSchema#> "
-    store = Store()
+    store = OxigraphStore()
     store.update(
         f"{declared} INSERT DATA {{ GRAPH <urn:g> {{ {' . '.join(data[::2])} }} {' . '.join(data)} }}",
         base_iri=BASE,
@@ -228,20 +229,20 @@ def test_single_pattern_matches_oxigraph_and_sees_earlier_operations(data, texts
 
 
 def test_update_with_an_empty_pattern_on_a_missing_graph_has_the_same_effect_as_in_oxigraph():
-    store = Store()
+    store = OxigraphStore()
     store.update("INSERT DATA { <urn:a> <urn:p> 1 }")
     assert_plan_matches_oxigraph(store, "INSERT { <urn:a> <urn:q> ?o } WHERE { GRAPH <urn:no> {} <urn:a> <urn:p> ?o }")
 
 
 def test_uuid_is_evaluated_once_per_solution():
-    store = Store()
+    store = OxigraphStore()
     delta = plan_delta(store, "INSERT { <a> <b> ?x . ?x <c> ?x } WHERE { BIND(UUID() AS ?x) }")
     assert delta is not None
     assert len({quad.object for quad in delta.inserted}) == 1
 
 
 def test_blank_node_deleted_and_reinserted_under_another_predicate_keeps_its_identity():
-    store = Store()
+    store = OxigraphStore()
     store.update("INSERT DATA { <a> <v> _:x }", base_iri=BASE)
     (node,) = [quad.object for quad in store]
     delta = plan_delta(store, "DELETE { <a> <v> ?x } INSERT { <a> <w> ?x } WHERE { <a> <v> ?x }")
@@ -255,7 +256,7 @@ def test_random_templates_with_shared_parts_match_oxigraph(monkeypatch):
     monkeypatch.setattr("triplewire.broker.update.template_fragments._MIN_QUADS_IN_SHARED_FRAGMENT", 2)
     monkeypatch.setattr("triplewire.broker.update.template_fragments._MAX_REMEMBERED_COMBINATIONS", 3)
     rng = Random(1)
-    store = Store()
+    store = OxigraphStore()
     store.update(DATA, base_iri=BASE)
 
     def draw_template(subjects):

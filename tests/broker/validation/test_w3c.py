@@ -29,7 +29,6 @@ CASES = sorted(
 )
 # docs/reference/shacl.md explains these.
 KNOWN_FAILURES = {
-    "core/property/datatype-ill-formed": "the store does not tell xsd:byte from xsd:integer",
     "sparql/pre-binding/shapesGraph-001": "$shapesGraph and $currentShape are optional, and not supported",
 }
 

@@ -4,6 +4,8 @@ import java.time.Duration;
 import org.apache.jena.datatypes.xsd.XSDDatatype;
 import org.apache.jena.graph.Node;
 import org.apache.jena.sparql.algebra.Op;
+import org.apache.jena.sparql.expr.E_UnaryPlus;
+import org.apache.jena.sparql.expr.Expr;
 import org.apache.jena.sparql.expr.ExprEvalException;
 import org.apache.jena.sparql.expr.NodeValue;
 import org.apache.jena.sparql.expr.aggregate.AggGroupConcatDistinct;
@@ -102,6 +104,36 @@ final class JenaFaults {
                 return NodeValue.nvEmptyString.asNode();
             }
         };
+    }
+
+    static NodeValue computeInBaseType(Call call) {
+        NodeValue result = call.proceed();
+        return call.is("+", "-", "abs", "round", "ceil", "floor") ? toBaseType(result) : result;
+    }
+
+    static Expr sumToBaseType(Expr sum) {
+        if (!Tolerances.allows("jena-derived-results")) return sum;
+        class InBaseType extends E_UnaryPlus {
+            InBaseType(Expr operand) {
+                super(operand);
+            }
+
+            @Override
+            public NodeValue eval(NodeValue value) {
+                return toBaseType(value);
+            }
+
+            @Override
+            public Expr copy(Expr operand) {
+                return new InBaseType(operand);
+            }
+        }
+        return new InBaseType(sum);
+    }
+
+    private static NodeValue toBaseType(NodeValue value) {
+        if (value.isInteger()) return NodeValue.makeInteger(value.getInteger());
+        return value.isDateTime() ? NodeValue.makeDateTime(value.asNode().getLiteralLexicalForm()) : value;
     }
 
     static boolean isZero(NodeValue value) {

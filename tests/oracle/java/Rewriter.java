@@ -113,7 +113,9 @@ final class Rewriter {
             for (ExprAggregator aggregate : op.getAggregators()) {
                 Var unadjusted = Var.alloc(aggregate.getVar().getName() + "-unadjusted");
                 aggregates.add(new ExprAggregator(unadjusted, rewrite(aggregate.getAggregator())));
-                results.add(aggregate.getVar(), new Adjusted(new ExprVar(unadjusted)));
+                Expr result = new ExprVar(unadjusted);
+                if (aggregate.getAggregator().getName().equals("SUM")) result = JenaFaults.sumToBaseType(result);
+                results.add(aggregate.getVar(), new Adjusted(result));
             }
             return OpExtend.create(OpGroup.create(input, op.getGroupVars(), aggregates), results);
         }

@@ -23,6 +23,7 @@ final class Tolerances {
         new Call.Rule("decimal-to-double", Tolerances::convertLongDecimals),
         new Call.Rule("no-order-of-nan", Tolerances::refuseOrderOfNan),
         new Call.Rule("regex-classes", Tolerances::widenRegexClasses),
+        new Call.Rule("jena-derived-results", JenaFaults::computeInBaseType),
         new Call.Rule("jena-substring", JenaFaults::startSubstringAtOne),
         new Call.Rule("jena-type-errors", JenaFaults::reportTypeErrors),
         new Call.Rule("jena-parts-of-durations", JenaFaults::refusePartsOfDurations),

@@ -22,7 +22,6 @@ from pyoxigraph import (
     serialize,
 )
 
-from triplewire.broker.sparql.oxigraph import texts
 from triplewire.broker.sparql.oxigraph.literals import WRAPPER_PREFIX
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import XSD
@@ -82,6 +81,7 @@ ENTRANCES = {
     "extend": lambda store: store.extend(QUADS),
     "bulk_extend": lambda store: store.bulk_extend(QUADS),
     "load": lambda store: store.load(NQUADS, RdfFormat.N_QUADS),
+    "bulk_load": lambda store: store.bulk_load(NQUADS, RdfFormat.N_QUADS),
     "turtle": load_as(RdfFormat.TURTLE, prefixes={"xsd": XSD}),
     "xml": load_as(RdfFormat.RDF_XML),
     "update": lambda store: store.update(f"INSERT DATA {{ {NQUADS.decode()} }}"),
@@ -151,17 +151,6 @@ def test_a_value_gets_its_canonical_spelling():
     store = OxigraphStore()
     store.add(Quad(P, P, typed("2027-01-05T10:00:00.50+00:00", "dateTimeStamp")))
     assert [quad.object for quad in store] == [typed("2027-01-05T10:00:00.5Z", "dateTimeStamp")]
-
-
-@pytest.mark.parametrize("last_line", [f"_:b <urn:p> {FIVE} .", f"_:b <urn:p> {LONG_DECIMAL} ."])
-def test_a_document_is_loaded_once_wherever_its_parts_end(last_line, monkeypatch):
-    monkeypatch.setattr(texts, "_CHUNK_BYTES", 2048)
-    for padding in range(1930, 2050):
-        store = OxigraphStore()
-        store.bulk_load(f'_:a <urn:p> "{"x" * padding}" . {last_line}'.encode(), RdfFormat.TURTLE)
-        assert len(store) == 2
-        ((value,),) = select(store, "SELECT ?o { ?s ?p ?o FILTER(?o > 4) }")
-        assert value in (FIVE, typed(LONG_DECIMAL, "decimal"))
 
 
 @pytest.mark.parametrize("format_", [QueryResultsFormat.JSON, QueryResultsFormat.XML, QueryResultsFormat.TSV])
