@@ -33,7 +33,7 @@ _MAX_EXACT_SUMMAND = 2**63  # a few greater decimals would overflow a sum
 _HAS_VALUE = NamedNode("urn:value")
 
 
-def _convert_to_base(term: Term) -> Term:
+def convert_to_base(term: Term) -> Term:
     """Give a derived literal the datatype from which it is derived."""
     if isinstance(term, Literal) and (base := BASE_BY_DERIVED_DATATYPE.get(term.datatype.value)):
         return Literal(term.value, datatype=NamedNode(base))
@@ -44,7 +44,7 @@ def _convert_to_value(term: Term) -> Term:
     """Return the literal with which Oxigraph computes in place of a term."""
     if isinstance(term, Literal) and is_long_number(term):
         return round_long_number(term)
-    return _convert_to_base(term)
+    return convert_to_base(term)
 
 
 def _convert_to_summand(term: Term) -> Term:
@@ -112,7 +112,7 @@ class _DistinctSum:
 
 
 FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
-    BASE_FUNCTION: _convert_to_base,
+    BASE_FUNCTION: convert_to_base,
     VALUE_FUNCTION: _convert_to_value,
     SUMMAND_FUNCTION: _convert_to_summand,
     IDENTITY_FUNCTION: _convert_to_identity,

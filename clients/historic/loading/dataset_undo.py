@@ -62,6 +62,7 @@ from .stored_readings import (
     read_subjects,
     read_with_results,
 )
+from triplewire.broker.sparql.oxigraph.functions import convert_to_base
 
 _LINES_PER_UPDATE: Final = 500
 _PREDICATES_THAT_VALUES_NEED: Final = frozenset(
@@ -281,13 +282,13 @@ class _Remover:
         stored = fetch_subjects(batch, self._lookup)
         if stored is None:
             return 0
-        imported = parse_lines(batch)
+        imported = {line: _find_stored_form(quad, stored) for line, quad in parse_lines(batch).items()}
         quads = {line: quad for line, quad in imported.items() if hash(line) in self._owned and quad in stored}
         quads = {line: quad for line, quad in quads.items() if quad not in self._kept}
         for quad in quads.values():
             stored.remove(quad)
         self._subjects_with_other_values |= _find_holders(stored, SIMPLE_RESULT) | _find_holders(stored, NUMERIC_VALUE)
-        lines = [line for line, quad in quads.items() if not self._is_needed(quad, stored)]
+        lines = [f"{quad} .\n".encode() for quad in quads.values() if not self._is_needed(quad, stored)]
         for quad in imported.values():
             stored.remove(quad)
         self._changed_quantities |= _find_holders(stored, NUMERIC_VALUE)
@@ -306,6 +307,12 @@ class _Remover:
             return False
         is_type = quad.predicate.value == f"{RDF}type"  # Inference can have added other classes.
         return is_type or not list(remaining.quads_for_pattern(quad.subject, quad.predicate, None, quad.graph_name))
+
+
+def _find_stored_form(quad: Quad, stored: OxigraphStore) -> Quad:
+    """Return an imported quad as the dataset may have it. Up to 1.2.0, a broker stored an xsd:int as an xsd:integer."""
+    base = convert_to_base(quad.object)
+    return quad if base == quad.object or quad in stored else Quad(quad.subject, quad.predicate, base, quad.graph_name)
 
 
 def _find_holders(store: OxigraphStore, predicate: NamedNode) -> set[object]:
