@@ -21,6 +21,7 @@ from typing import Final, NamedTuple
 
 from pyoxigraph import NamedNode, Quad
 
+from triplewire.broker.sparql.oxigraph.functions import convert_to_base
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import RDF
 from triplewire.clients.historic.errors import HistoryError
@@ -62,7 +63,6 @@ from .stored_readings import (
     read_subjects,
     read_with_results,
 )
-from triplewire.broker.sparql.oxigraph.functions import convert_to_base
 
 _LINES_PER_UPDATE: Final = 500
 _PREDICATES_THAT_VALUES_NEED: Final = frozenset(

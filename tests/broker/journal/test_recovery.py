@@ -17,6 +17,7 @@ from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.segment import segment_path
 from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 CONFIG = JournalConfig(segment_bytes=1000)
 
@@ -104,6 +105,27 @@ def test_value_that_another_oxigraph_spelled_differently_stays_deleted(tmp_path,
     store = pyoxigraph.Store()
     recover(tmp_path, store)
     assert set(store) == build_reading("18")
+
+
+@pytest.mark.parametrize("writer", [pyoxigraph.__version__, "0.4.11"])
+def test_derived_datatypes_of_older_records_are_replayed_as_their_store_had_them(writer, tmp_path, monkeypatch):
+    def build_readings(text):
+        return frozenset(pyoxigraph.parse(f"<urn:hall> <urn:t> {text} .", pyoxigraph.RdfFormat.TURTLE))
+
+    def append(delta):
+        journal = Journal.open(tmp_path, CONFIG)
+        record(journal, [delta])
+        journal.close()
+
+    five, six = (f'"{number}"^^<http://www.w3.org/2001/XMLSchema#int>' for number in (5, 6))
+    with monkeypatch.context() as patch:
+        for module in ("segment", "segments"):
+            patch.setattr(f"triplewire.broker.journal.{module}.WRITER_VERSION", writer)
+        append(QuadDelta(build_readings(five), frozenset()))
+    append(QuadDelta(build_readings(six), frozenset()))
+    store = OxigraphStore()
+    recover(tmp_path, store)
+    assert set(store) == build_readings(f"5, {six}")
 
 
 @pytest.mark.parametrize("portion_bytes", [1, 2000, 10**9])

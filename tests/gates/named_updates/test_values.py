@@ -111,8 +111,8 @@ def test_optional_value_is_not_allowed_where_it_could_be_a_wildcard(define, wher
 @pytest.mark.parametrize(
     ("type_", "other", "comparable", "incomparable"),
     [
-        ("xsd:integer", 0, [2**63 - 1, -(2**63), "0" * 30 + "1"], [2**63, -(2**63) - 1, "9" * 5000]),
-        ("xsd:unsignedLong", 0, [2**63 - 1], [2**63]),
+        ("xsd:integer", 0, [2**63 - 1, -(2**63), "0" * 30 + "1", 2**63, "9" * 5000], ["NaN"]),
+        ("xsd:unsignedLong", 0, [2**63 - 1, 2**63], [2**64]),
         ("xsd:decimal", 0, ["1.0000000000000000001", 10**30, 1e30], ["NaN"]),
         ("xsd:double", 0, ["INF", "1e999"], ["NaN", " NaN ", float("nan")]),
         ("xsd:float", 0, ["-INF"], ["NaN"]),

@@ -758,3 +758,18 @@ def test_unrelated_folders_of_parts_do_not_wait_for_each_other(tmp_path, monkeyp
         with lock_parts(f"/parts/{number}"):
             pass
     assert len(list(tmp_path.glob("triplewire/locks/*"))) == 50
+
+
+@pytest.mark.parametrize("stored_type", ["int", "integer"])  # a broker up to 1.2.0 stored the second
+def test_undo_removes_values_of_a_derived_datatype(site, stored_type):
+    xsd = "http://www.w3.org/2001/XMLSchema#"
+    Path("rml.yml").write_text(RML_MAPPING.replace("xsd:double", "xsd:int"))
+    Path("counts.csv").write_text("room,time,t\nlab,2024-07-01T00:00:00Z,20\n")
+    empty = site.read_all()
+    assert site.run("counts.csv", "--mapping", "rml.yml", "--no-spark") == 0
+    site.client.update(
+        f'DELETE {{ ?s ?p "20"^^<{xsd}int> }} INSERT {{ ?s ?p "20"^^<{xsd}{stored_type}> }} '
+        f'WHERE {{ ?s ?p "20"^^<{xsd}int> }}'
+    )
+    assert site.run("undo", *site.list_ids()) == 0
+    assert site.read_all() == empty

@@ -1,0 +1,99 @@
+"""A broker returns each literal with the datatype that it was given, and computes with it."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from contextlib import ExitStack, closing
+from urllib.parse import parse_qs
+
+import httpx
+import pyoxigraph
+import pytest
+from pyoxigraph import Literal, RdfFormat, parse
+from support.following import rows, update, wait_until_caught_up
+from support.requirements import ASHRAE_DATA
+from support.running import RunningBroker
+from support.stub_endpoint import StubEndpoint
+
+from triplewire.broker.values.namespaces import XSD
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
+LATITUDE = "51.50735089999999999999"
+READINGS = f"""
+@prefix xsd: <{XSD}> .
+<urn:a> <urn:value> "5"^^xsd:int ; <urn:time> "2027-01-05T10:00:00Z"^^xsd:dateTimeStamp .
+<urn:b> <urn:value> "18446744073709551615"^^xsd:unsignedLong .
+<urn:c> <urn:value> {LATITUDE}, 5 .
+"""
+VALUES_ABOVE_FOUR = "SELECT ?v { ?s <urn:value> ?v FILTER(?v > 4) }"
+
+
+def count_datatypes(document, format_):
+    quads = set(parse(document, format_))
+    return Counter((quad.predicate, quad.object.datatype) for quad in quads if isinstance(quad.object, Literal))
+
+
+@pytest.mark.needs_data("223p")
+@pytest.mark.parametrize("engine", ["memory", "disk"])
+def test_an_ontology_keeps_its_datatypes_after_a_kill_and_on_a_follower(engine, tmp_path):
+    document = (ASHRAE_DATA / "223p.ttl").read_bytes() + READINGS.encode()
+    expected = count_datatypes(document, RdfFormat.TURTLE)
+
+    def check(broker):
+        for format_ in (RdfFormat.N_TRIPLES, RdfFormat.TURTLE):
+            headers = {"Accept": format_.media_type}
+            response = httpx.get(f"{broker.http}/rdf-graph-store?default", headers=headers, timeout=60)
+            assert count_datatypes(response.content, format_) == expected
+        assert rows(broker, VALUES_ABOVE_FOUR) == ["18446744073709551615", "5", "5", LATITUDE]
+
+    with ExitStack() as stack:
+
+        def start(name, *arguments):
+            options = [f"--data={tmp_path / name}", f"--set=store.engine={engine}"]
+            if name == "follower" and engine == "memory":
+                options = []
+            broker = RunningBroker.start(*options, *arguments, memory=False)
+            stack.callback(broker.kill)
+            return broker
+
+        leader = start("leader")
+        url = f"{leader.http}/rdf-graph-store?default"
+        httpx.put(url, content=document, headers={"Content-Type": "text/turtle"}, timeout=60).raise_for_status()
+        check(leader)
+        leader.kill()
+        leader = start("leader")
+        check(leader)
+        follower = start("follower", "--follow", leader.http)
+        for operation in ("INSERT", "DELETE"):
+            update(leader, f'{operation} DATA {{ <urn:c> <urn:value> "5"^^<{XSD}short> }}')
+        wait_until_caught_up(leader, follower)
+        check(follower)
+
+
+def test_the_long_numbers_of_an_older_store_have_values(tmp_path):
+    arguments = [f"--data={tmp_path}", "--set=store.engine=disk"]
+    assert RunningBroker.start(*arguments, memory=False).stop() == 0
+    pyoxigraph.Store(str(tmp_path / "store")).update(f"INSERT DATA {{ <urn:c> <urn:value> {LATITUDE} }}")
+    position = json.loads((tmp_path / "store.json").read_text())
+    del position["knows_long_numbers"]
+    (tmp_path / "store.json").write_text(json.dumps(position))
+    broker = RunningBroker.start(*arguments, memory=False)
+    try:
+        assert rows(broker, VALUES_ABOVE_FOUR) == [LATITUDE]
+    finally:
+        broker.kill()
+
+
+def test_a_service_gets_its_constants_as_they_were_written():
+    with closing(StubEndpoint()) as endpoint, ExitStack() as stack:
+        broker = RunningBroker.start('--set=sparql.service_hosts=["127.0.0.1"]')
+        stack.callback(broker.kill)
+        pattern = f'?s <urn:p> "5"^^<{XSD}int> VALUES ?y {{ "6"^^<{XSD}byte> }} FILTER(?x > 1)'
+        assert rows(broker, f"SELECT ?x {{ SERVICE <{endpoint.url}> {{ {pattern} }} }}") == ["1"]
+        *_, body = endpoint.asked[0]
+        (query,) = parse_qs(body).get("query", [body])
+        assert f'"5"^^<{XSD}int>' in query
+        assert f'"6"^^<{XSD}byte>' in query
+        assert "triplewire" not in query
