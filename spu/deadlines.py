@@ -28,7 +28,7 @@ _EXACT_TIMESTAMP_PATTERN = re.compile(
     r"\d{4}-\d\d-\d\dT(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d{1,9})?(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d)",
     re.ASCII,
 )
-_XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")
+_TIMESTAMP_DATATYPES = frozenset(NamedNode(XSD + name) for name in ("dateTime", "dateTimeStamp"))
 _EPOCH_ORDINAL = date(1970, 1, 1).toordinal()
 # A timestamp without a zone can be in any zone. Oxigraph compares it only if the zone makes no difference.
 _EXTREME_ZONE_OFFSETS_NS = (-14 * 3600 * NS_PER_SECOND, 14 * 3600 * NS_PER_SECOND)
@@ -52,7 +52,7 @@ def list_instants(term: Term) -> tuple[int, ...]:
     """Return the instant of a timestamp, or its earliest and latest one if it has no zone. Other terms have none."""
     if not isinstance(term, Literal):
         return ()
-    if term.datatype == _XSD_DATE_TIME and (timestamp_ns := parse_exact_timestamp(term)) is not None:
+    if term.datatype in _TIMESTAMP_DATATYPES and (timestamp_ns := parse_exact_timestamp(term)) is not None:
         return (timestamp_ns,)  # usually from the cache, because the query has just compared it
     match = _TIMESTAMP_PATTERN.fullmatch(term.value)
     if match is None or (timestamp_ns := _timestamp_match_to_ns(match)) is None:
@@ -67,7 +67,7 @@ def parse_exact_timestamp(term: Term | None) -> int | None:
 
     Return None for any other term, and for a timestamp that only Oxigraph can compare exactly.
     """
-    if not isinstance(term, Literal) or term.datatype != _XSD_DATE_TIME:
+    if not isinstance(term, Literal) or term.datatype not in _TIMESTAMP_DATATYPES:
         return None
     return _parse_exact_timestamp_text(term.value)
 

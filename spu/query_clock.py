@@ -358,5 +358,5 @@ def _in_any_graph(pattern: str, graph_variable: str) -> str:
 
 def _build_timestamps_query(pattern: str, since: str) -> str:
     # The comparison fails for a timestamp without a zone, and for a term that is not a timestamp.
-    datatypes = f"<{XSD}dateTime>, <{XSD}date>, <{XSD}string>"
+    datatypes = f"<{XSD}dateTime>, <{XSD}dateTimeStamp>, <{XSD}date>, <{XSD}string>"
     return f"SELECT DISTINCT ?time {{ {pattern} FILTER(COALESCE(?time >= {since}, DATATYPE(?time) IN ({datatypes}))) }}"

@@ -184,5 +184,5 @@ class PointTracker:
 def _sort_by_value(points: list[KeyedPoint]) -> list[KeyedPoint]:
     """Order points alike on every broker, because the last of two values for one key and time stays."""
     if len(points) > 1:
-        points.sort(key=lambda point: (point[2][0], point[2][1] or 0.0, point[2][2] or ""))
+        points.sort(key=lambda point: (point[2][1] is not None, point[2][1] or 0.0, point[2][0], point[2][2] or ""))
     return points

@@ -54,6 +54,6 @@ class PresentRows:
 
     def __iter__(self) -> Iterator[tuple[str, int | None, list[Value]]]:
         """Yield each key and time with its values, in the order of `PointTracker.convert_rows`."""
-        rows = self._database.execute("SELECT * FROM points ORDER BY key, time, type, coalesce(number, 0), text")
+        rows = self._database.execute("SELECT * FROM points ORDER BY key, time, number, type, text")
         for (key, time_us), group in groupby(rows, itemgetter(0, 1)):
             yield key, time_us, [row[2:] for row in group]
