@@ -205,9 +205,9 @@ class TimeFormat:
     `formats` are Spark datetime patterns, which are tried in order, or `epoch_s` and `epoch_ms`, which count
     from 1970. No formats means ISO 8601.
 
-    `zone` applies to texts without an offset. A time in the hour that repeats in autumn means the first
-    occurrence, and a time in the hour that is skipped in spring does not exist. If `zone` is empty, such
-    texts stay without an offset.
+    `zone` applies to texts without an offset. If `zone` is empty, such texts stay without an offset. A time in the hour
+    that is skipped in spring does not exist. For a time in the hour that repeats in autumn, the order of the rows
+    decides, and otherwise `repeated_hour`, which is `first` or `second`. If that is empty, such a time is a doubt.
 
     Surrounding whitespace is ignored. ISO 8601 is `yyyy-MM-dd` alone (midnight), or followed by `T` or a
     space and `HH:mm`, `HH:mm:ss` or `HH:mm:ss.S` (1 to 9 digits), and optionally by `Z`, `+HH`, `+HHmm` or
@@ -230,6 +230,7 @@ class TimeFormat:
     zone_names: tuple[tuple[str, str], ...] = ()
     first_year: int = 2000
     needs_offset: bool = False
+    repeated_hour: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -146,6 +146,7 @@ def _serialize_format(value: object) -> str:
         case plan.TimeFormat():
             return _format_record(
                 "TimeFormat",
+                {"is_second_hour": value.repeated_hour == "second"},
                 formats=value.formats,
                 zone=value.zone,
                 zone_field=value.zone_field,

@@ -7,7 +7,7 @@ import sys
 import tomllib
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 import click
 
@@ -29,6 +29,7 @@ from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_ma
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft
 from triplewire.clients.historic.sources.local_files import list_local_files
 
+from .doubts import announce_doubts, print_doubts
 from .draft_questions import Draft, ZoneParam, draft_with_choices
 from .options import DEFAULT_MAX_REJECTED, SparkOptions, spark_options
 from .preview import print_mapping_preview, print_notes
@@ -88,6 +89,30 @@ class _LocalSample(click.Path):
     "  [detected]",
 )
 @click.option("--zone", type=ZoneParam(), help="Time zone of the times without an offset, such as Europe/Berlin.")
+@click.option(
+    "--date-order",
+    type=click.Choice(["dmy", "mdy", "ymd"]),
+    help="Order of day, month and year in dates such as 03/04/2025.",
+)
+@click.option(
+    "--decimal",
+    type=click.Choice(["point", "comma"]),
+    help="Decimal mark in numbers such as 1.012. The other mark separates thousands.",
+)
+@click.option(
+    "--missing",
+    "missing_values",
+    metavar="VALUE",
+    multiple=True,
+    help="Value that means no reading, in all columns, such as -999. Repeat it for several, or give `none`.",
+)
+@click.option("--encoding", metavar="NAME", help="Encoding of the file, such as UTF-8 or windows-1250.  [detected]")
+@click.option(
+    "--header-line",
+    type=click.IntRange(0),
+    metavar="NUMBER",
+    help="Line with the names of the columns, or 0 if the file has none.  [detected]",
+)
 @click.option("--sensor", metavar="NAME", help="Name of the one sensor that made all readings.")
 @click.option(
     "--sensor-column",
@@ -133,6 +158,11 @@ def draft(
     time_columns: tuple[str, ...],
     time_format: str | None,
     zone: str | None,
+    date_order: Literal["dmy", "mdy", "ymd"] | None,
+    decimal: str | None,
+    missing_values: tuple[str, ...],
+    encoding: str | None,
+    header_line: int | None,
     sensor: str | None,
     sensor_columns: tuple[str, ...],
     sensor_per_column: str | None,
@@ -150,8 +180,11 @@ def draft(
     things without times is drafted as a register.
 
     On a terminal, the command asks for the zone, the sensor and the columns of values, unless an option or the file
-    states them. If it asks any of these questions, it first asks for the time column. Without a terminal, it guesses.
-    Check the lines that are marked as guesses. In JSON, a column is named by its path, such as latest.value.
+    states them. If it asks any of these questions, it first asks for the time column. It also asks about each doubt,
+    such as a date that can be read in two ways. Without a terminal, it marks the doubts in the mapping, and an import
+    stops until they are settled. Check the lines that are marked as guesses too.
+
+    In JSON, a column is named by its path, such as latest.value.
 
     The mapping is printed, or written to --out. With --out, the command then shows the first readings, as
     `triplewire import --dry-run` does.
@@ -178,6 +211,11 @@ def draft(
         time_columns=time_columns,
         time_format=time_format or "",
         zone=zone or "",
+        date_order=date_order or "",
+        decimal="," if decimal == "comma" else "." if decimal else "",
+        missing_values=tuple(value for value in missing_values if value != "none") if missing_values else None,
+        encoding=encoding or "",
+        header_line=header_line,
         sensor_name=sensor or "",
         sensor_columns=sensor_columns if sensor or sensor_columns or sensor_per_column else None,
         sensor_per_column=sensor_per_column or "",
@@ -223,6 +261,7 @@ def _split_sensor_template(values: tuple[str, ...]) -> tuple[tuple[str, ...], st
 
 def _print_draft(drafted: Draft, file: Path) -> None:
     print(drafted.text, end="", flush=True)
+    announce_doubts([doubt.describe() for doubt in drafted.doubts])
     if failure := _describe_failure(drafted) or _check_first_rows(drafted, file):
         print_warning(f"the draft failed: {failure}")
         print_notes(_list_likely_causes(drafted))
@@ -276,6 +315,8 @@ def _check_first_rows(drafted: Draft, file: Path) -> str:
     except (HistoryError, tomllib.TOMLDecodeError) as error:
         return str(error)
     print_notes(preview.notes)
+    if preview.conflicts is None:  # Those are a failure of the draft.
+        print_doubts(preview.doubts)
     if isinstance(drafted, MappingDraft):
         return _describe_rejections(preview)
     return _describe_rejections(preview) or Register.from_quads(mapping, preview.quads).describe_conflicts() or ""

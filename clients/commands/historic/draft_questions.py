@@ -1,9 +1,9 @@
-"""The questions of `import draft`, for what only the user knows: the time, the zone, the sensor and the values."""
+"""The questions of `import draft`, for what only the user knows: the time, the sensor, the values and each doubt."""
 
 from __future__ import annotations
 
 import tomllib
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, TypeAlias
@@ -15,11 +15,11 @@ from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import FILE_NAME_FIELD
 from triplewire.clients.historic.short_mapping.corrections import ColumnRole, DraftCorrections
+from triplewire.clients.historic.short_mapping.draft_doubts import ENCODING_SUBJECT, HEADER_SUBJECT, ZONE_SUBJECT
 from triplewire.clients.historic.short_mapping.drafting import (
     MappingDraft,
     draft_mapping,
     has_guessed_values,
-    has_guessed_zone,
 )
 from triplewire.clients.historic.short_mapping.id_columns import has_iris
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft, draft_register
@@ -66,7 +66,8 @@ def draft_with_choices(file: Path, corrections: DraftCorrections, kept_columns: 
         drafted, corrections = _keep_columns(file, drafted, corrections, kept_columns)
     if not is_interactive():
         return drafted
-    # Each answer can change the guesses that the later questions offer.
+    # Each answer can change the guesses that the later questions offer. These two even change the columns' names.
+    drafted, corrections = _settle_doubts(file, drafted, corrections, [ENCODING_SUBJECT, HEADER_SUBJECT])
     for ask in (_ask_for_time, _ask_for_time_format, _ask_for_zone, _ask_for_sensor):
         if (answers := ask(drafted, corrections)) != corrections:
             corrections = answers
@@ -74,8 +75,8 @@ def draft_with_choices(file: Path, corrections: DraftCorrections, kept_columns: 
         if isinstance(drafted, MappingDraft) and drafted.key.times is None:
             return drafted
     if not kept_columns and (columns := _ask_for_kept_columns(drafted)):
-        drafted, _ = _keep_columns(file, drafted, corrections, columns)
-    return drafted
+        drafted, corrections = _keep_columns(file, drafted, corrections, columns)
+    return _settle_doubts(file, drafted, corrections)[0]
 
 
 def _draft(file: Path, corrections: DraftCorrections) -> Draft:
@@ -95,7 +96,7 @@ def _keep_columns(
     if isinstance(drafted, RegisterDraft):
         corrections = replace(corrections, column_roles=_choose_register_roles(drafted, columns))
         return _draft(file, corrections), corrections
-    if set(columns) == set(drafted.value_columns) and not has_guessed_values(drafted.text):
+    if set(columns) == set(drafted.value_columns) and not has_guessed_values(drafted.text) and not drafted.doubts:
         return drafted, replace(corrections, value_columns=tuple(columns))
     corrections = replace(corrections, value_columns=tuple(columns))
     try:
@@ -136,7 +137,7 @@ def _ask_for_time(drafted: Draft, corrections: DraftCorrections) -> DraftCorrect
         return corrections
     guess = _list_time_columns(drafted)
     has_other_questions = (
-        has_guessed_zone(drafted.text)
+        _has_zone_doubt(drafted)
         or (corrections.sensor_columns is None and not drafted.states_sensor)
         or (corrections.value_columns is None and _has_choice_of_values(drafted))
     )
@@ -158,16 +159,35 @@ def _ask_for_time_format(drafted: Draft, corrections: DraftCorrections) -> Draft
     return replace(corrections, time_format=_prompt(question).strip())
 
 
+def _has_zone_doubt(drafted: Draft) -> bool:
+    return any(doubt.subject == ZONE_SUBJECT for doubt in drafted.doubts)
+
+
 def _ask_for_zone(drafted: Draft, corrections: DraftCorrections) -> DraftCorrections:
-    if isinstance(drafted, MappingDraft):
-        is_open = has_guessed_zone(drafted.text)
-    else:
-        is_open = any(not times.zone for times in drafted.local_times)
-    if not is_open:
+    if not _has_zone_doubt(drafted):
         return corrections
     # There is no default, because times in a wrong zone look plausible.
     question = "The file states no time zone. In which is its clock, such as Europe/Berlin, UTC or +01:00?"
     return replace(corrections, zone=_prompt(question, type=ZoneParam()))
+
+
+def _settle_doubts(
+    file: Path, drafted: Draft, corrections: DraftCorrections, subjects: Container[str] | None = None
+) -> tuple[Draft, DraftCorrections]:
+    """Ask about each doubt, or those with some `subjects`, and draft again after each answer."""
+    asked = {ZONE_SUBJECT}
+    while doubts := [
+        each for each in drafted.doubts if each.subject not in asked and (subjects is None or each.subject in subjects)
+    ]:
+        doubt = doubts[0]
+        asked.add(doubt.subject)
+        click.echo(escape_control_characters(f"{doubt.question[0].upper()}{doubt.question[1:]}:"), err=True)
+        for number, answer in enumerate(doubt.answers, start=1):
+            click.echo(escape_control_characters(f"{number:>4}  {answer.meaning}"), err=True)
+        number = _prompt("Which is right?", type=click.IntRange(1, len(doubt.answers)))
+        corrections = replace(corrections, **doubt.answers[number - 1].corrections)
+        drafted = _draft(file, corrections)
+    return drafted, corrections
 
 
 def _ask_for_sensor(drafted: Draft, corrections: DraftCorrections) -> DraftCorrections:

@@ -74,8 +74,12 @@ class CompiledMapping:
 
     @property
     def doubts(self) -> tuple[str, ...]:
-        """The contradictions between the starts of the files and the mapping."""
-        return tuple(doubt for table in self.tables.values() for doubt in table.doubts)
+        """The doubts about the starts of the files, and about times in an hour that repeats."""
+        return tuple(
+            table.mapping_source.origins.restore_names(doubt)
+            for table in self.tables.values()
+            for doubt in table.doubts
+        )
 
     def switch_to_points(self, mapping: PointMapping) -> None:
         """Make the records hold the point of each observation, and no quads. The same rows are rejected."""

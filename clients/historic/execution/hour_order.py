@@ -64,13 +64,14 @@ def find_rows_in_second_occurrence(
 
 
 def describe_ambiguous_rows(rows: Sequence[DaylightSavingTransitionRow], file_name: str) -> str:
-    """Return the note about rows whose order does not show which hour is meant. `file_name` has the first of them."""
+    """Return the doubt about rows whose order does not show which hour is meant. `file_name` has the first of them."""
     wall_time = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=rows[0].wall_time_us)
     count_phrase = "1 time is" if len(rows) == 1 else f"{len(rows):,} times are"
     return (
         f"{count_phrase} in the hour that repeats when daylight saving time ends, and the row order does not "
-        f"show which occurrence is meant: the first was assumed, for example at "
-        f"{wall_time:%Y-%m-%d %H:%M} in {file_name}"
+        f"show which occurrence is meant: {wall_time:%Y-%m-%d %H:%M} in {file_name} can be in summer time, or an hour "
+        'later in winter time. Write repeated_hour = "first" or "second" under [time], or a fixed offset as `zone` if '
+        "the clock never changes"
     )
 
 

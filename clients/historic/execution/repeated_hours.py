@@ -73,13 +73,16 @@ def resolve_repeated_dst_hours(table: SourceTable, mapping: MappingPlan) -> Sour
     else:
         second_hour_rows = set()
         ambiguous_rows = sorted((row for row in rows if row.wall_time_occurs_twice), key=lambda row: row.wall_time_us)
-    notes = table.report_notes
-    if ambiguous_rows:
-        notes = (*notes, describe_ambiguous_rows(ambiguous_rows, display_path(ambiguous_rows[0].file_uri)))
+    doubts = table.doubts
+    repeated_hour = time_columns[0][1].repeated_hour
+    if repeated_hour == "second":
+        second_hour_rows.update(ambiguous_rows)
+    elif ambiguous_rows and not repeated_hour:
+        doubts = (*doubts, describe_ambiguous_rows(ambiguous_rows, display_path(ambiguous_rows[0].file_uri)))
     return replace(
         table,
         is_in_repeated_dst_hour=_is_row_in_index_ranges(group_rows_into_index_ranges(rows, second_hour_rows)),
-        report_notes=notes,
+        doubts=doubts,
     )
 
 

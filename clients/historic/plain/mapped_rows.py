@@ -49,12 +49,12 @@ def map_selected_rows(
     rows: Sequence[SourceRow],
     mapping: MappingPlan,
     source: MappingSource,
-    notes: list[str],
+    doubts: list[str],
     name_file: Callable[[Path], str],
 ) -> Iterator[tuple[SourceRow, MappedRow]]:
-    """Yield each row from `select_rows` with its result, and add assumptions about repeated hours to `notes`."""
+    """Yield each row from `select_rows` with its result, and add the doubts about repeated hours to `doubts`."""
     mapper = SourceMapper(mapping, source)
-    second_hour_indexes = _find_rows_in_second_hour(rows, mapping, source, notes, name_file)
+    second_hour_indexes = _find_rows_in_second_hour(rows, mapping, source, doubts, name_file)
     for index, row in enumerate(rows):
         if row.fault is None:
             yield row, mapper.map_row(row.cells, is_second_hour=index in second_hour_indexes)
@@ -75,13 +75,14 @@ def _find_rows_in_second_hour(
     rows: Sequence[SourceRow],
     mapping: MappingPlan,
     source: MappingSource,
-    notes: list[str],
+    doubts: list[str],
     name_file: Callable[[Path], str],
 ) -> set[int]:
-    """Return the indexes of the rows in the second of two equal hours, and add a note if some rows are ambiguous."""
+    """Return the indexes of the rows in the second of two equal hours, and add a doubt if some rows are ambiguous."""
     mapper = SourceMapper(mapping, source)
     near_rows = []
-    for time, time_format, series in find_dst_ambiguous_columns(mapping, source.name):
+    time_columns = find_dst_ambiguous_columns(mapping, source.name)
+    for time, time_format, series in time_columns:
         for index, row in enumerate(rows):
             evaluator = RowEvaluator(mapper, row.cells)
             clock = None if row.fault else read_clock("".join(evaluator.build_texts(time)), time_format)
@@ -98,6 +99,8 @@ def _find_rows_in_second_hour(
                         )
                     )
     second_hour_rows, ambiguous_rows = find_rows_in_second_occurrence(near_rows)
-    if ambiguous_rows:
-        notes.append(describe_ambiguous_rows(ambiguous_rows, name_file(rows[ambiguous_rows[0].row_index].file)))
+    if ambiguous_rows and time_columns[0][1].repeated_hour == "second":
+        second_hour_rows.update(ambiguous_rows)
+    elif ambiguous_rows and not time_columns[0][1].repeated_hour:
+        doubts.append(describe_ambiguous_rows(ambiguous_rows, name_file(rows[ambiguous_rows[0].row_index].file)))
     return {row.row_index for row in second_hour_rows}

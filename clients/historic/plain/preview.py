@@ -172,7 +172,7 @@ def _add_source(
     last_readings: dict[Hashable, list[Reading]] = {}
     values_by_observation: defaultdict[tuple[str, ...], list[tuple[int, Hashable]]] = defaultdict(list)
     lines_by_thing: defaultdict[str, list[int]] = defaultdict(list)
-    results = map_selected_rows(rows, mapping, source, preview.notes, source.origins.find_short_name)
+    results = map_selected_rows(rows, mapping, source, preview.doubts, source.origins.find_short_name)
     for index, (row, mapped) in enumerate(results):
         if mapped.reasons:
             cause = "; ".join(mapped.explanations) or ", ".join(sorted(mapped.reasons))

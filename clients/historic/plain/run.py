@@ -126,7 +126,7 @@ class _Run:
         rows = self._read_rows(source, mapper)
         self._row_count += len(rows)
         self._count_missing_cells(rows, mapper, source)
-        for row, mapped in map_selected_rows(rows, self._plan, source, self._notes, source.origins.find_original):
+        for row, mapped in map_selected_rows(rows, self._plan, source, self._doubts, source.origins.find_original):
             self._merger.add_row(mapped, format_file_uri(row.file))
             if mapped.reasons:
                 self.rejected_rows.append(

@@ -50,6 +50,15 @@ class DraftCorrections:
         sheets: The sheets to read of each workbook, or `*` for all visible ones.
         sensor_per_column: The name of a quantity. If it is given, each column of values is a sensor of that quantity.
         sensor_separator: The text between the values of several `sensor_columns` in the sensor's IRI.
+        encoding: The encoding of the text.
+        delimiter: The character between the cells, or `whitespace`.
+        header_line: The number of the line with the names of the columns, or 0 if the file has none.
+        multiline: Whether quoted cells may have line breaks.
+        first_year: The earliest year that a two-digit year can mean.
+        decimal: The decimal mark of numbers such as 1.012, in which the other mark separates thousands.
+        missing_values: The numbers and words that mean "no value" in all columns. All other numbers are readings.
+        is_code_missing: For each number that the draft suspects, whether it means "no value" where it is suspected.
+        drops_invalid_rows: Whether to leave out the rows that have a negative flag of validity.
     """
 
     time_columns: tuple[str, ...] = ()
@@ -70,6 +79,15 @@ class DraftCorrections:
     sheets: tuple[str, ...] = ()
     sensor_per_column: str = ""
     sensor_separator: str = "/"
+    encoding: str = ""
+    delimiter: Literal["", ",", ";", "\t", "|", "whitespace"] = ""
+    header_line: int | None = None
+    multiline: bool | None = None
+    first_year: int = 0
+    decimal: Literal["", ".", ","] = ""
+    missing_values: tuple[str, ...] | None = None
+    is_code_missing: Mapping[str, bool] = field(default_factory=dict)
+    drops_invalid_rows: bool | None = None
 
     @property
     def named_columns(self) -> tuple[str, ...]:

@@ -5,23 +5,27 @@ from __future__ import annotations
 import json
 import re
 import tomllib
-from collections import Counter
 from collections.abc import Sequence
+from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
 from triplewire.clients.historic.errors import MappingError
 from triplewire.clients.historic.sources.csv_layout import find_columns_used_by_mapping, may_select_by_position
+from triplewire.clients.historic.sources.csv_text import WINDOWS_1252
 from triplewire.clients.historic.sources.header_check import read_decisive_labels
 from triplewire.clients.historic.sources.spreadsheets import list_filled_sheets
 
+from .cell_kinds import has_time_cell
+from .corrections import DraftCorrections
+from .draft_doubts import ENCODING_SUBJECT, Answer, Doubt, DoubtMarker
 from .id_columns import has_iris
 from .mapping_file import find_format_by_suffix, parse_toml_mapping
 from .record_sample import RecordSample
-from .sheet import GROUPING_CHARACTERS, NUMBER_REGEX, CsvSample
+from .sheet import CsvSample
 
-_COMMA_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?")
-_POINT_THOUSANDS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-9]{3})+(?:,[0-9]+)?")
+_NON_ASCII_WORD_REGEX: Final = re.compile(r"[^\s,;]*[^\x00-\x7f][^\s,;]*")
 
 
 def to_toml_string(text: str) -> str:
@@ -53,10 +57,11 @@ def format_placeholder(column_name: str) -> str:
     return "{" + re.sub(r"([{}\\])", r"\\\1", column_name) + "}"
 
 
-def draft_source_section(sheet: CsvSample, path: Path, chosen_sheets: Sequence[str]) -> list[str]:
+def draft_source_section(sheet: CsvSample, path: Path, corrections: DraftCorrections, marker: DoubtMarker) -> list[str]:
     """Draft the `[source]` table that reads the file of a sample."""
     if isinstance(sheet, RecordSample):
-        return _draft_record_source_section(sheet, path)
+        return _draft_record_source_section(sheet, path, corrections, marker)
+    chosen_sheets = corrections.sheets
     lines = ["[source]", f"path = {to_toml_string(path.name)}"]
     if find_format_by_suffix(path.name) != "csv":
         lines.append('format = "csv"')
@@ -68,10 +73,11 @@ def draft_source_section(sheet: CsvSample, path: Path, chosen_sheets: Sequence[s
         lines[-1] = mark_guess(lines[-1], f"without `sheet`, only the first visible sheet of {names} is read")
     if sheet.delimiter != ",":
         lines.append(f"delimiter = {to_toml_string(sheet.delimiter)}")
-    if sheet.has_line_breaks_in_cells:
-        lines.append(mark_guess("multiline = true", "a quoted cell has a line break, unless a quote is missing"))
-    if "windows-1252" in (sheet.encoding, sheet.original_encoding):
-        lines.append('encoding = "windows-1252"  # guess: the file is not UTF-8')
+    if corrections.multiline or (corrections.multiline is None and sheet.has_line_breaks_in_cells):
+        lines.append(marker.mark("multiline = true", None if corrections.multiline else _doubt_line_breaks(sheet)))
+    encoding = sheet.original_encoding or sheet.encoding
+    if corrections.encoding or encoding == WINDOWS_1252:  # The import recognizes UTF-16 by itself.
+        lines.append(_draft_encoding(sheet, encoding, corrections, marker))
     if not sheet.has_header:
         names = ", ".join(map(to_toml_string, sheet.column_names))
         reason = (
@@ -83,6 +89,39 @@ def draft_source_section(sheet: CsvSample, path: Path, chosen_sheets: Sequence[s
         if sheet.lines_above_data:
             lines.append(mark_guess(f"skip = {len(sheet.lines_above_data)}", "these lines precede the data"))
     return lines
+
+
+def _doubt_line_breaks(sheet: CsvSample) -> Doubt | None:
+    """Return a doubt if a quoted cell has a line that looks like a row, as it does after a missing quote."""
+    for line in (line for row in sheet.all_rows for cell in row for line in cell.split("\n")[1:]):
+        cells = line.split(sheet.delimiter)
+        if len(cells) > 1 and has_time_cell(cells):
+            answers = (
+                Answer("a part of a quoted cell", {"multiline": True}),
+                Answer("a row below a missing quote", {"multiline": False}),
+            )
+            return Doubt("line breaks", f"the line {line.strip()!r:.60} can be", answers)
+    return None
+
+
+def _draft_encoding(sheet: CsvSample, encoding: str, corrections: DraftCorrections, marker: DoubtMarker) -> str:
+    """Draft `encoding` with a decoded word. One damaged byte makes UTF-8 look like Windows-1252, which is a doubt."""
+    setting = f"encoding = {to_toml_string(encoding)}"
+    if corrections.encoding or encoding != WINDOWS_1252:
+        return setting
+    cells = chain(sheet.column_names, *sheet.all_rows, sheet.lines_above_data)
+    words = dict.fromkeys(word for cell in cells if not cell.isascii() for word in _NON_ASCII_WORD_REGEX.findall(cell))
+    for word in words:
+        with suppress(UnicodeError):
+            answers = tuple(
+                Answer(f"{word.encode(WINDOWS_1252).decode(name)!r:.60}", {"encoding": name}, ("--encoding", name))
+                for name in (WINDOWS_1252, "UTF-8")
+            )
+            return marker.mark(
+                setting, Doubt(ENCODING_SUBJECT, "the file is only partly UTF-8, so a word can be", answers)
+            )
+    example = f", and then has the word {next(iter(words))!r:.60}" if words else ""
+    return mark_guess(setting, f"the file is not UTF-8{example}")
 
 
 def add_header_check(text: str, sheet: CsvSample, path: Path) -> str:
@@ -101,7 +140,9 @@ def add_header_check(text: str, sheet: CsvSample, path: Path) -> str:
     return re.sub(r"(?m)^\[source\]\n.*\n", lambda start: f"{start[0]}{line}\n", text, count=1)
 
 
-def _draft_record_source_section(sheet: RecordSample, path: Path) -> list[str]:
+def _draft_record_source_section(
+    sheet: RecordSample, path: Path, corrections: DraftCorrections, marker: DoubtMarker
+) -> list[str]:
     """Draft `[source]`. It states the format unless the suffix does, because the mapping may be saved elsewhere."""
     source = sheet.source
     lines = ["[source]", f"path = {to_toml_string(path.name)}"]
@@ -114,48 +155,10 @@ def _draft_record_source_section(sheet: RecordSample, path: Path) -> list[str]:
     if sheet.upload_fields:
         lines.append(f"# left out, as they describe a whole upload: {', '.join(map(repr, sheet.upload_fields))}")
     if source.encoding != "UTF-8":
-        doubt = "the file is not UTF-8" if source.encoding == "windows-1252" else ""
-        lines.append(mark_guess(f"encoding = {to_toml_string(source.encoding)}", doubt))
+        lines.append(_draft_encoding(sheet, source.encoding, corrections, marker))
     if sheet.list_fields:
         lines.append(f"# left out, as they are lists: {', '.join(map(repr, sheet.list_fields))}")
     if sheet.object_fields:
         names = ", ".join(map(repr, sheet.object_fields))
         lines.append(f"# left out, as these fields are objects in most records: the plain values of {names}")
     return lines
-
-
-def draft_number_separators(sheet: CsvSample, cells: Sequence[str]) -> list[str]:
-    """Guess a column's decimal and thousands separators from its cells, and return the TOML lines that set them.
-
-    1,013 means a thousand if commas delimit the cells, and so does 1.013 if other numbers have a decimal comma.
-    """
-    with_comma, with_point = (
-        [cell for cell in cells if separator in cell and NUMBER_REGEX.fullmatch(cell)] for separator in ",."
-    )
-    groupings = Counter(
-        mark for cell in cells for mark in GROUPING_CHARACTERS if mark in cell and NUMBER_REGEX.fullmatch(cell)
-    )
-    if groupings:
-        decimal = ['decimal = ","'] if len(with_comma) > len(with_point) else []
-        return [*decimal, f"grouping = {json.dumps(groupings.most_common(1)[0][0])}"]
-    if with_comma and all(map(_COMMA_THOUSANDS_NUMBER_REGEX.fullmatch, with_comma)):
-        if with_point:
-            return ['grouping = ","']
-        if sheet.delimiter == ",":
-            return [f'grouping = ","  # guess: or decimal = ",", if {with_comma[0]} has no thousands separator']
-        return [f'decimal = ","  # guess: or grouping = ",", if {with_comma[0]} has a thousands separator']
-    if with_point and all(map(_POINT_THOUSANDS_NUMBER_REGEX.fullmatch, with_point)):
-        if with_comma:
-            return ['decimal = ","', 'grouping = "."']
-        other_cells = (cell.strip() for row in sheet.first_data_rows for cell in row if "," in cell)
-        if any(
-            NUMBER_REGEX.fullmatch(cell) and not _COMMA_THOUSANDS_NUMBER_REGEX.fullmatch(cell) for cell in other_cells
-        ):
-            return [
-                'decimal = ","',
-                f'grouping = "."  # guess: or neither, if {with_point[0]} has no thousands separator',
-            ]
-    if with_comma and with_point:
-        decimal_mark, other = (",", with_point[0]) if len(with_comma) >= len(with_point) else (".", with_comma[0])
-        return [mark_guess(f'decimal = "{decimal_mark}"', f"most numbers have it, and {other} is rejected")]
-    return ['decimal = ","'] if with_comma else []

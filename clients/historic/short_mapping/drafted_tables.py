@@ -5,7 +5,7 @@ from __future__ import annotations
 import csv
 import tempfile
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from itertools import islice
@@ -18,24 +18,26 @@ from triplewire.clients.historic.sources.csv_layout import WHITESPACE_DELIMITER,
 from triplewire.clients.historic.sources.csv_text import read_csv_lines
 from triplewire.clients.historic.sources.stacked_tables import StackedTables, find_labeled_sensor_name, join_tables
 
+from .cell_kinds import NUMBER_REGEX, has_time_cell
+from .corrections import DraftCorrections
 from .drafted_times import list_time_candidates
 from .late_columns import add_late_columns
 from .register_table import read_table_below_header
-from .sheet import NUMBER_REGEX, CsvSample, has_time_cell, read_csv_sample
+from .sheet import CsvSample, read_csv_sample
 
 _MAX_SEARCHED_LINES: Final = 2_000_000
 _MAX_COMPARED_TIMES_PER_TABLE: Final = 1000
 
 
 @contextmanager
-def open_table_sample(files: tuple[Path, ...], named_columns: Sequence[str]) -> Iterator[CsvSample]:
+def open_table_sample(files: tuple[Path, ...], corrections: DraftCorrections) -> Iterator[CsvSample]:
     """Yield the sample of some CSV files. Their tables are joined if the first file has one for each sensor.
 
     Raises:
         SourceError: A file cannot be read, or has no table.
     """
-    sheet = _read_sample(files, named_columns)
-    first_table = _read_first_of_several_tables(sheet, named_columns)
+    sheet = _read_sample(files, corrections)
+    first_table = _read_first_of_several_tables(sheet, corrections)
     candidates = list_time_candidates(first_table) if first_table and first_table.has_header else []
     if first_table is None or not candidates:
         yield add_late_columns(sheet)
@@ -49,28 +51,28 @@ def open_table_sample(files: tuple[Path, ...], named_columns: Sequence[str]) -> 
         return
     with tempfile.TemporaryDirectory(prefix="triplewire-") as folder:
         joined_files = join_tables(files, source, expected, Path(folder))
-        joined = replace(read_csv_sample(joined_files[0], named_columns), files=joined_files)
+        joined = replace(read_csv_sample(joined_files[0], replace(corrections, encoding="")), files=joined_files)
         yield replace(add_late_columns(joined), original_encoding=sheet.encoding)
 
 
-def _read_sample(files: tuple[Path, ...], named_columns: Sequence[str]) -> CsvSample:
+def _read_sample(files: tuple[Path, ...], corrections: DraftCorrections) -> CsvSample:
     """Read the sample of the first file, even if no times are recognized, so that the user can name their column."""
     try:
-        sheet = replace(read_csv_sample(files[0], named_columns), files=files)
+        sheet = replace(read_csv_sample(files[0], corrections), files=files)
     except SourceError:
-        if table := _read_table_without_known_times(files, named_columns):
+        if table := _read_table_without_known_times(files, corrections):
             return table
         raise
     # Spaces are the last delimiter that is tried, and they also split a time such as `May 14 2024`.
     if sheet.delimiter == WHITESPACE_DELIMITER and not list_time_candidates(sheet):
-        return _read_table_without_known_times(files, named_columns) or sheet
+        return _read_table_without_known_times(files, corrections) or sheet
     return sheet
 
 
-def _read_table_without_known_times(files: tuple[Path, ...], named_columns: Sequence[str]) -> CsvSample | None:
+def _read_table_without_known_times(files: tuple[Path, ...], corrections: DraftCorrections) -> CsvSample | None:
     """Return the table below a header if it has numbers but no recognized times, or else None."""
     try:
-        table = read_table_below_header(files, named_columns)
+        table = read_table_below_header(files, corrections)
     except SourceError:
         return None
     if table is None or any(map(has_time_cell, table.first_data_rows)):
@@ -85,7 +87,7 @@ def find_sensor_name_above_table(sheet: CsvSample) -> str:
     return next(filter(None, map(find_labeled_sensor_name, records[: sheet.find_header_index(records)])), "")
 
 
-def _read_first_of_several_tables(sheet: CsvSample, named_columns: Sequence[str]) -> CsvSample | None:
+def _read_first_of_several_tables(sheet: CsvSample, corrections: DraftCorrections) -> CsvSample | None:
     """Return the sample of the lines down to the first text that has rows above and below it, if there is one."""
     if sheet.has_annotations_between_rows:
         return None
@@ -100,7 +102,7 @@ def _read_first_of_several_tables(sheet: CsvSample, named_columns: Sequence[str]
             is_above_sample = reader.line_num <= len(sheet.lines_above_data)
             if has_time_cell(record) and (not is_above_sample or any(map(NUMBER_REGEX.fullmatch, record))):
                 if first_table_line_count:
-                    return read_csv_sample(sheet.files[0], named_columns, max_lines=first_table_line_count)
+                    return read_csv_sample(sheet.files[0], corrections, max_lines=first_table_line_count)
                 row_count += 1
             elif row_count > (1 if is_above_sample else 0):
                 first_table_line_count = first_table_line_count or reader.line_num - 1

@@ -5,17 +5,22 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from itertools import groupby, pairwise
+from datetime import UTC, datetime, timedelta
+from itertools import chain, groupby, pairwise
 from typing import Final
 from zoneinfo import available_timezones
 
 from triplewire.broker.values.times import normalize_spaces
+from triplewire.clients.historic.clocks import read_clock
+from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.execution.time_patterns import (
     ISO_TIME_PATTERN,
     ISO_VARIANT_REPLACEMENTS,
     UTC_OFFSET_PATTERN,
 )
+from triplewire.clients.historic.plan import TimeFormat
 from triplewire.clients.historic.sources.utc_offsets import (
     GMT_OFFSET_REGEX,
     OFFSET_NAME_REGEX,
@@ -25,6 +30,7 @@ from triplewire.clients.historic.sources.utc_offsets import (
 
 from .corrections import DraftCorrections
 from .date_order import DateOrder, settle_date_order
+from .draft_doubts import Doubt
 from .id_columns import is_id_header, is_sensor_or_place_header, split_header
 from .sheet import CsvSample
 from .stated_offsets import find_stated_offsets
@@ -46,6 +52,7 @@ _LOOSE_TIME_OF_DAY_REGEX: Final = re.compile(
     r"[^0-9:]*(?<![A-Za-z])[0-2]?[0-9]:[0-5][0-9](?::[0-5][0-9])?(?:[^0-9:].*)?"
 )
 _HHMM_REGEX: Final = re.compile(r"(?:[01][0-9]|2[0-3])[0-5][0-9]|2400")
+_HHMMSS_REGEX: Final = re.compile(r"(?:[01][0-9]|2[0-3])[0-5][0-9][0-5][0-9]")
 _DIGITS_ONLY_FORMAT_BY_LENGTH: Final = {
     8: "yyyyMMdd",
     10: "yyyyMMddHH",
@@ -97,6 +104,7 @@ _OWN_DATE_REGEX: Final = re.compile(
 )
 _ISO_FORMAT: Final = "iso"
 _INFLUXDB_TIME_HEADER: Final = "_time"  # `_start` and `_stop` are the range of the query.
+_DECIMAL_COMMA_REGEX: Final = re.compile(r"-?[0-9]+,[0-9]{1,2}")
 _DIGIT_REGEX: Final = re.compile(r"[0-9]")
 _MIDNIGHT_REGEX: Final = re.compile(r",?[ T](?:0?0:00(?::00(?:\.0+)?)?|12:00(?::00)? AM)$")
 _HEADER_REGEX_BY_DATE_PART: Final = {
@@ -118,7 +126,7 @@ class DetectedTimeColumns:
     format: str
     values_include_time_zone: bool = False
     zone: str = ""
-    format_doubt: str = ""
+    format_guess: str = ""
     """Why the format is only a guess, or an empty string."""
     zone_column: int | None = None
     zone_names: tuple[tuple[str, str], ...] = ()
@@ -127,10 +135,13 @@ class DetectedTimeColumns:
     """In place of a zone column, the column of places or `$file`, if each place or file states its own offset."""
     unresolved_time_zone_text: str = ""
     """What the file states about its zone, if that does not identify one zone."""
-    column_doubt: str = ""
+    column_guess: str = ""
     """Why the columns are only a guess, or an empty string."""
     date_order: str = ""
     """The order of the fields, such as `dmy`, if the format had left it open."""
+    order_doubt: Doubt | None = None
+    rivals: tuple[tuple[int, ...], ...] = ()
+    """Other columns that could equally be the time of the readings."""
     has_unknown_format: bool = False
     """Whether the user has chosen the columns, and their format is neither detected nor given."""
 
@@ -167,7 +178,7 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
     for date_index, clock_index in zip(sorted(dates, key=rank), sorted(clocks, key=rank), strict=False):
         doubt = "" if ":" in clocks[clock_index] else f"{names[clock_index]!r} has the time of day"
         combined_format = f"{dates[date_index]} {clocks[clock_index]}"
-        candidates.append(DetectedTimeColumns((date_index, clock_index), combined_format, column_doubt=doubt))
+        candidates.append(DetectedTimeColumns((date_index, clock_index), combined_format, column_guess=doubt))
     candidates += [timestamps[index] for index in sorted(dates, key=rank)]
     date_parts = _detect_date_part_columns(names, columns)
     if date_parts is not None:
@@ -195,6 +206,39 @@ def is_date(text: str) -> bool:
 def is_time_of_day(text: str) -> bool:
     """Return whether a text is a time of day, even if its format is unknown."""
     return bool(_LOOSE_TIME_OF_DAY_REGEX.fullmatch(text))
+
+
+def is_time_of_day_header(header: str) -> bool:
+    """Return whether a column is named like a time of day."""
+    return bool(_TIME_HEADER_REGEX.fullmatch(header))
+
+
+def is_rival_time(sheet: CsvSample, chosen: DetectedTimeColumns, other: DetectedTimeColumns) -> bool:
+    """Return whether other columns give the rows different times, and the file does not show that those matter less."""
+    names = [sheet.column_names[times.indexes[-1]] for times in (chosen, other)]
+    is_universal = [
+        times.values_include_time_zone or bool(_UTC_OR_GMT_REGEX.search(name))
+        for times, name in zip((chosen, other), names, strict=True)
+    ]
+    if names[0] == _INFLUXDB_TIME_HEADER or is_universal == [True, False] or _is_secondary_time(names[1]):
+        return False
+    texts, other_texts = (
+        [" ".join(row[index].strip() for index in times.indexes) for row in sheet.first_data_rows]
+        for times in (chosen, other)
+    )
+    if len(set(other_texts)) < _MIN_MATCHING_CELL_FRACTION * len(set(texts)):
+        return False
+    with suppress(SparkRequired):
+        formats = [TimeFormat((times.format,) if times.format else ()) for times in (chosen, other)]
+        pairs = zip(texts, other_texts, strict=True)
+        clocks = ((read_clock(text, formats[0]), read_clock(other_text, formats[1])) for text, other_text in pairs)
+        return any(first and second and _differ(first, second) for first, second in clocks)
+    return True
+
+
+def _differ(first: datetime, second: datetime) -> bool:
+    first, second = (time if time.tzinfo else time.replace(tzinfo=UTC) for time in (first, second))
+    return abs(first - second) >= timedelta(seconds=1)
 
 
 def _is_secondary_time(header: str) -> bool:
@@ -225,7 +269,7 @@ def complete_time_columns(
         times = replace(
             times,
             format=corrections.time_format,
-            format_doubt="",
+            format_guess="",
             values_include_time_zone=has_zone,
             has_unknown_format=False,
         )
@@ -260,7 +304,7 @@ def _detect_date_part_columns(names: Sequence[str], columns: Sequence[Sequence[s
     if all(len(cell) == 2 for cell in columns[parts["yyyy"]]):
         time_format = time_format.replace("yyyy", "yy")
     doubt = "" if "d" in parts else "no column of days was found, so each row gets the first of its month"
-    return DetectedTimeColumns(tuple(parts.values()), time_format, format_doubt=doubt)
+    return DetectedTimeColumns(tuple(parts.values()), time_format, format_guess=doubt)
 
 
 def _detect_date_format(times: DetectedTimeColumns, cells: Sequence[str]) -> str:
@@ -289,6 +333,8 @@ def _detect_time_of_day_format(name: str, cells: Sequence[str]) -> str:
     is_unnamed = name.startswith("column ") and len(set(filled)) > 1
     if filled and all(map(_HHMM_REGEX.fullmatch, filled)):
         return "HHmm" if _TIME_HEADER_REGEX.fullmatch(name) or (is_unnamed and _are_times_evenly_spaced(filled)) else ""
+    if filled and all(map(_HHMMSS_REGEX.fullmatch, filled)) and _TIME_HEADER_REGEX.fullmatch(name):
+        return "HHmmss"
     may_be_hour = _HOUR_HEADER_REGEX.fullmatch(name) or is_unnamed
     return "H" if filled and may_be_hour and all(cell.isdigit() and int(cell) <= 24 for cell in filled) else ""
 
@@ -355,7 +401,7 @@ def _detect_column_time_format(index: int, cells: Sequence[str], name: str = "")
         (index,),
         time_format,
         is_epoch or "X" in time_format,
-        format_doubt="the numbers have the size of Unix times" if is_epoch else "",
+        format_guess="the numbers have the size of Unix times" if is_epoch else "",
     )
 
 
@@ -437,10 +483,15 @@ def _add_date_order(times: DetectedTimeColumns, sheet: CsvSample, chosen_order: 
         order = DateOrder(chosen_order)
     else:
         seems_american = time_of_day.endswith("a") or any("\u00b0F" in name for name in sheet.column_names)
-        cells = sheet.scan_column(index)
-        order = settle_date_order(cells, header, has_points=separator == ".", seems_american=seems_american)
+        texts = (cell.strip() for row in sheet.first_data_rows for cell in row)
+        seems_european = sheet.delimiter == ";" or any(map(_DECIMAL_COMMA_REGEX.fullmatch, texts))
+        rows = chain(sheet.first_data_rows, sheet.scan_rows())
+        cells = (" ".join(row[index].strip() for index in times.indexes) for row in rows)
+        order = settle_date_order(
+            cells, header, has_points=separator == ".", seems_american=seems_american, seems_european=seems_european
+        )
     date_format = separator.join({"d": "dd", "m": "MM", "y": year}[field] for field in order.fields)
-    return replace(times, format=date_format + time_of_day, format_doubt=order.doubt, date_order=order.fields)
+    return replace(times, format=date_format + time_of_day, order_doubt=order.doubt, date_order=order.fields)
 
 
 def _add_zone_column(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTimeColumns | None:

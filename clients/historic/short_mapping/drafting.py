@@ -1,4 +1,4 @@
-"""Drafts a short mapping for a file of readings or a folder. What the file does not state is marked `# guess:`."""
+"""Drafts a short mapping for a file of readings or a folder. Lines are marked `# guess:` or `# doubt:`."""
 
 from __future__ import annotations
 
@@ -15,12 +15,13 @@ from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.terms import encode_template_value
-from triplewire.clients.historic.plan import FILE_NAME_FIELD, TITLE_FIELD, PercentEncoding
+from triplewire.clients.historic.plan import FILE_NAME_FIELD, PercentEncoding
 from triplewire.clients.historic.sources.spreadsheets import SPREADSHEET_SUFFIXES
 from triplewire.clients.historic.sources.unpacked import open_unpacked_files
 from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL
 
 from . import home_assistant
+from .cell_kinds import NUMBER_REGEX
 from .column_units import (
     UNAMBIGUOUS_UNIT_SYMBOLS,
     UNIT_BY_AMBIGUOUS_SYMBOL,
@@ -29,13 +30,11 @@ from .column_units import (
     guess_unit_from_column_name,
 )
 from .corrections import DraftCorrections
-from .date_order import choose_first_year
+from .draft_doubts import Answer, Doubt, DoubtMarker
 from .draft_text import (
     add_header_check,
-    draft_number_separators,
     draft_source_section,
     format_name_from_columns,
-    format_placeholder,
     mark_guess,
     to_toml_string,
 )
@@ -44,20 +43,20 @@ from .drafted_times import DetectedTimeColumns, has_only_dates
 from .id_columns import has_id_for_each_row
 from .live_series import LiveSeries
 from .mapping_file import parse_toml_mapping
+from .number_settings import NumberSettings
 from .record_sample import RecordSample, open_record_sample
 from .register_table import read_table_below_header
 from .roles import (
     ColumnRoles,
-    find_extreme_codes,
-    find_missing_value_markers,
     find_states,
     find_unit_suffix,
-    guess_missing_value_code,
     has_times_of_day,
     is_missing_value_marker,
 )
 from .row_keys import RowKey, search_row_key
-from .sheet import NUMBER_REGEX, CsvSample
+from .sheet import CsvSample
+from .table_doubts import doubt_device_name, doubt_header, doubt_unnamed_columns
+from .time_settings import draft_time_section
 from .transposed_tables import describe_times_in_header
 
 # In a header these more often mean minimum, horizontal or daily.
@@ -75,7 +74,6 @@ _ONE_LOGGER_REMARK: Final = (
     "# This mapping is for this one logger. For another one, change `sensor`, or its readings will replace these."
 )
 _TABLE_HEADER_REGEX: Final = re.compile(r"\[+([\w.]+)\]")
-_GUESSED_ZONE_REGEX: Final = re.compile(r'^zone = "UTC"  # guess: the zone of the clock', re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +99,8 @@ class MappingDraft:
     """The number of the line that is used as the header, or 0 if there is none."""
     may_list_things: bool = False
     """Whether the rows could also be the things of a register."""
+    doubts: tuple[Doubt, ...] = ()
+    """The questions that the text marks, and that stop an import."""
 
 
 def draft_mapping(
@@ -120,7 +120,11 @@ def draft_mapping(
     if corrections.sensor_per_column:
         corrections = replace(corrections, sensor_columns=())
     format_ = detect_record_format(path)
-    with open_record_sample(path, format_) if format_ else _open_csv_sample(path, corrections) as sheet:
+    with (
+        open_record_sample(path, format_, corrections.encoding)
+        if format_
+        else _open_csv_sample(path, corrections) as sheet
+    ):
         key = search_row_key(sheet.with_plain_names(), corrections)
     value_columns = tuple(
         name
@@ -128,7 +132,8 @@ def draft_mapping(
         if name not in corrections.ignored_columns
         and (corrections.value_columns is None or name in corrections.value_columns)
     )
-    text = add_header_check(_format_draft(sheet, key, path, corrections, value_columns), sheet, path)
+    marker = DoubtMarker()
+    text = add_header_check(_format_draft(sheet, key, path, corrections, value_columns, marker=marker), sheet, path)
     failure = _find_failure(sheet, key, text, path) if value_columns else _explain_missing_values(sheet, key.roles)
     if failure:
         text = (
@@ -150,6 +155,7 @@ def draft_mapping(
         value_columns=value_columns,
         header_line=0 if header_index is None else header_index + 1,
         may_list_things=key.times is None or has_id_for_each_row(sheet) or _do_names_tell_rows_apart(sheet, key.roles),
+        doubts=marker.doubts,
     )
 
 
@@ -163,7 +169,8 @@ def _do_names_tell_rows_apart(sheet: CsvSample, roles: ColumnRoles) -> bool:
 def _draft_home_assistant_export(
     path: Path, corrections: DraftCorrections, live_series: Sequence[LiveSeries]
 ) -> MappingDraft:
-    text, numeric_entities = home_assistant.draft_entities(path, corrections, live_series)
+    marker = DoubtMarker()
+    text, numeric_entities = home_assistant.draft_entities(path, corrections, live_series, marker)
     columns = home_assistant.COLUMNS
     times = DetectedTimeColumns((columns.index(home_assistant.TIME_COLUMN),), "", values_include_time_zone=True)
     roles = ColumnRoles(
@@ -181,6 +188,7 @@ def _draft_home_assistant_export(
         states_sensor=True,
         value_columns=(home_assistant.STATE_COLUMN,),
         header_line=1,
+        doubts=marker.doubts,
     )
 
 
@@ -200,10 +208,14 @@ def _explain_missing_values(sheet: CsvSample, roles: ColumnRoles) -> str:
 def _open_csv_sample(path: Path, corrections: DraftCorrections) -> Iterator[CsvSample]:
     with open_unpacked_files(path, "csv", corrections.sheets) as (_, files):
         # A sample would take a line of times for a row of data.
-        table = None if corrections.value_columns or corrections.time_format else read_table_below_header(files, ())
+        table = (
+            None
+            if corrections.value_columns or corrections.time_format
+            else read_table_below_header(files, replace(corrections, time_columns=(), sensor_columns=None))
+        )
         if table and (obstacle := describe_times_in_header(table, counts_years=True)):
             raise SourceError(f"{path}: {obstacle}")
-        with open_table_sample(files, corrections.named_columns) as sheet:
+        with open_table_sample(files, corrections) as sheet:
             yield sheet
 
 
@@ -268,27 +280,39 @@ def _check_rows(text: str, path: Path, times: DetectedTimeColumns) -> str:
 
 
 def _format_draft(
-    sheet: CsvSample, key: RowKey, path: Path, corrections: DraftCorrections, value_columns: Sequence[str]
+    sheet: CsvSample,
+    key: RowKey,
+    path: Path,
+    corrections: DraftCorrections,
+    value_columns: Sequence[str],
+    *,
+    marker: DoubtMarker,
 ) -> str:
     roles = key.roles
+    numbers = NumberSettings(sheet, corrections, marker)
     lines = [
         'base = "http://example.org/"',
-        *_draft_sensor_setting(sheet, roles, path, corrections),
+        *_draft_sensor_setting(sheet, roles, path, corrections, marker),
         "",
-        *draft_source_section(sheet, path, corrections.sheets),
-        *_draft_row_filter(sheet, roles),
+        *draft_source_section(sheet, path, corrections, marker),
+        *_draft_row_filter(sheet, roles, corrections, marker),
         "",
-        *_draft_time_section(sheet, key.times),
+        *draft_time_section(sheet, key.times, corrections, marker),
     ]
     used_names: set[str] = set()
+    table_doubt = doubt_header(sheet, key, corrections) or doubt_unnamed_columns(sheet, value_columns, corrections)
     for index in roles.measurement_columns:
         name = sheet.column_names[index]
         unit = _format_chosen_unit(sheet, roles, name, corrections)
         series = _draft_series_names(sheet, index, roles, used_names, corrections.sensor_per_column)
         if name in value_columns:
-            doubt = _doubt_readings(sheet, index, is_chosen=corrections.value_columns is not None)
-            lines += ["", "[[observation]]", *series, mark_guess(f"value = {to_toml_string(name)}", doubt)]
-            lines += _draft_value_settings(sheet, index, roles, unit)
+            setting = f"value = {to_toml_string(name)}"
+            if table_doubt is not None and name == value_columns[0]:
+                setting = marker.mark(setting, table_doubt)
+            elif corrections.value_columns is None:
+                setting = mark_guess(setting, _explain_unlikely_readings(sheet, index))
+            lines += ["", "[[observation]]", *series, setting]
+            lines += _draft_value_settings(sheet, index, roles, unit, numbers)
     for indexes, explanation in (
         (roles.unmapped_numeric_columns, "a row has one property"),
         (roles.empty_columns, "they have no numbers"),
@@ -340,12 +364,9 @@ def has_guessed_values(mapping_text: str) -> bool:
     return "observation.value" in _find_guessed_keys(mapping_text)
 
 
-def has_guessed_zone(mapping_text: str) -> bool:
-    """Return whether a mapping of readings still has the zone that its draft wrote because the file states none."""
-    return bool(_GUESSED_ZONE_REGEX.search(mapping_text))
-
-
-def _draft_row_filter(sheet: CsvSample, roles: ColumnRoles) -> list[str]:
+def _draft_row_filter(
+    sheet: CsvSample, roles: ColumnRoles, corrections: DraftCorrections, marker: DoubtMarker
+) -> list[str]:
     """Draft `drop` if a column of validity flags has both positive and negative numbers, or for annotations."""
     if sheet.has_annotations_between_rows:
         return [f'drop = {{ {to_toml_string(sheet.column_names[0])} = ["#datatype", "#group", "#default"] }}']
@@ -354,16 +375,17 @@ def _draft_row_filter(sheet: CsvSample, roles: ColumnRoles) -> list[str]:
         flags = sheet.distinct_column_cells(index)
         negative = [flag for flag in flags if re.fullmatch("-[1-9][0-9]*", flag)]
         if name.casefold().startswith("valid") and 0 < len(negative) < len(flags):
-            return [
-                mark_guess(
-                    f"drop = {{ {to_toml_string(name)} = [{', '.join(negative)}] }}",
-                    "a negative flag marks an invalid row",
-                )
-            ]
+            setting = f"drop = {{ {to_toml_string(name)} = [{', '.join(negative)}] }}"
+            if corrections.drops_invalid_rows is not None:
+                return [setting] if corrections.drops_invalid_rows else []
+            answers = (Answer("invalid", {"drops_invalid_rows": True}), Answer("valid", {"drops_invalid_rows": False}))
+            return [marker.mark(setting, Doubt("validity", f"a row with {negative[0]} in {name!r} can be", answers))]
     return []
 
 
-def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path, corrections: DraftCorrections) -> list[str]:
+def _draft_sensor_setting(
+    sheet: CsvSample, roles: ColumnRoles, path: Path, corrections: DraftCorrections, marker: DoubtMarker
+) -> list[str]:
     """Draft the `sensor` setting. Without a recognized column, use the file's name and suggest an unused column."""
     if corrections.sensor_per_column:
         return []
@@ -378,6 +400,8 @@ def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path, corr
         return [mark_guess(f'sensor = {{ column = "{FILE_NAME_FIELD}" }}', "each file is named after its sensor")]
     if stated_name := find_sensor_name_above_table(sheet):
         name = encode_template_value(stated_name, PercentEncoding.IRI)
+        if doubt := doubt_device_name(sheet, stated_name):
+            return [_ONE_LOGGER_REMARK, marker.mark(f"sensor = {to_toml_string('sensor/' + name)}", doubt)]
         reason = "from a line above the table"
     else:
         name = re.sub(r"[^A-Za-z0-9]+", "-", path.name.partition(".")[0]).strip("-").lower() or "1"
@@ -390,59 +414,6 @@ def _draft_sensor_setting(sheet: CsvSample, roles: ColumnRoles, path: Path, corr
             column = to_toml_string(sheet.column_names[index])
             return [*lines, f"# sensor = {{ column = {column} }}, if that column names the sensor"]
     return lines
-
-
-def _draft_time_section(sheet: CsvSample, times: DetectedTimeColumns | None) -> list[str]:
-    if times is None:
-        return [
-            "[time]",
-            (
-                'column = ""  # no column has times in a known format: name it, and remove its [[observation]] if '
-                "it has one"
-            ),
-            '# formats = ["dd.MM.yyyy HH:mm"]',
-            '# zone = "Europe/Berlin"',
-        ]
-    names = [sheet.column_names[index] for index in times.indexes]
-    if len(names) == 1:
-        setting = f"column = {to_toml_string(names[0])}"
-    else:
-        setting = f"template = {to_toml_string(' '.join(map(format_placeholder, names)))}"
-    lines = ["[time]", mark_guess(setting, times.column_doubt)]
-    if times.format:
-        lines.append(mark_guess(f"formats = [{to_toml_string(times.format)}]", times.format_doubt))
-    elif times.has_unknown_format:
-        lines.append("# guess: the times are in ISO 8601, although no known format fits most of them")
-    if times.format.count("y") == 2:
-        year = choose_first_year()
-        lines.append(mark_guess(f"first_year = {year}", f"the two-digit years are between {year} and {year + 99}"))
-    if times.zone_column is not None:
-        lines.append(_draft_zone_column_setting(sheet.column_names[times.zone_column], times))
-    elif times.zone_key:
-        lines.append(_draft_zone_column_setting(times.zone_key, times))
-    elif times.zone:
-        doubt = "all tables have the zone of the first" if TITLE_FIELD in sheet.column_names else ""
-        lines.append(mark_guess(f"zone = {to_toml_string(times.zone)}", doubt))
-    elif not times.values_include_time_zone:
-        zone_remark = (
-            f"says {times.unresolved_time_zone_text!r}: name that zone"
-            if times.unresolved_time_zone_text
-            else "may say so above the table"
-            if len(sheet.lines_above_data) > 1 + len(sheet.unit_rows_below_header)
-            else "does not say"
-        )
-        lines.append(f'zone = "UTC"  # guess: the zone of the clock, such as "Europe/Berlin": the file {zone_remark}')
-    return lines
-
-
-def _draft_zone_column_setting(column: str, times: DetectedTimeColumns) -> str:
-    names = ", ".join(
-        f"{to_toml_string(name)} = {to_toml_string(zone)}" for name, zone in times.zone_names if zone not in ("", name)
-    )
-    line = f"zone = {{ column = {to_toml_string(column)}{f', names = {{ {names} }}' if names else ''} }}"
-    if unknown := [name for name, zone in times.zone_names if not zone]:
-        return f"{line}  # rows with {', '.join(map(repr, unknown[:5]))} are rejected until `names` has their offsets"
-    return mark_guess(line, "" if times.zone_key else "the column has the zone of the clock")
 
 
 def _quote_legend(sheet: CsvSample, name: str) -> list[str]:
@@ -492,7 +463,9 @@ def _find_probe_name(sheet: CsvSample, index: int, roles: ColumnRoles) -> str:
     return match[1].strip() if quantities.count(find_column_unit(plain_sheet, index).label) > 1 else ""
 
 
-def _draft_value_settings(sheet: CsvSample, index: int, roles: ColumnRoles, chosen_unit: str | None) -> list[str]:
+def _draft_value_settings(
+    sheet: CsvSample, index: int, roles: ColumnRoles, chosen_unit: str | None, settings: NumberSettings
+) -> list[str]:
     """Draft the keys that say how to read a column of values. `chosen_unit` is a result of `_format_chosen_unit`."""
     name = sheet.column_names[index]
     labeled_sheet = sheet.with_plain_names()
@@ -516,7 +489,10 @@ def _draft_value_settings(sheet: CsvSample, index: int, roles: ColumnRoles, chos
     else:
         lines += _draft_constant_unit(labeled_sheet.column_names[index], unit, roles)
     numbers = [cell.removesuffix(suffix).strip().replace("\u2212", "-") for cell in cells]
-    return lines + draft_number_separators(sheet, numbers) + _draft_missing_values(numbers, roles)
+    separators = settings.draft_separators(numbers)
+    if not separators and not any("." in number for number in numbers) and settings.file_decimal == ",":
+        separators = ['decimal = ","']  # Otherwise the next file's 1.012 would be read as about one.
+    return lines + separators + settings.draft_missing_values(numbers, roles.missing_value_codes)
 
 
 def _draft_text_datatype(cells: Sequence[str]) -> str:
@@ -545,34 +521,16 @@ def _draft_constant_unit(name: str, unit: ColumnUnit, roles: ColumnRoles) -> lis
     return []
 
 
-def _doubt_readings(sheet: CsvSample, index: int, *, is_chosen: bool) -> str:
+def _explain_unlikely_readings(sheet: CsvSample, index: int) -> str:
     """Return why a numeric column may have flags or identifiers instead of readings, or an empty string."""
-    if is_chosen:
-        return ""
     if not sheet.has_header and not sheet.has_rebuilt_header:
-        return "the column has no name: remove this table if it is a flag, an ID or a time"
+        return "the column has no name: leave it out if it is a flag, an ID or a time"
     has_unit = find_column_unit(sheet.with_plain_names(), index).symbol in UNIT_IRI_BY_SYMBOL
     cells = sorted(filter(None, sheet.distinct_column_cells(index)))
     has_few_values = len(cells) <= min(_MAX_FLAG_VALUES, len(sheet.first_data_rows) / _MIN_ROWS_PER_FLAG_VALUE)
     if cells and has_few_values and not has_unit and all(cell.removeprefix("-").isdigit() for cell in cells):
-        return f"the column has only {', '.join(cells)}: remove this table if it is a flag or an ID"
+        return f"the column has only {', '.join(cells)}: leave it out if it is a flag or an ID"
     return ""
-
-
-def _draft_missing_values(cells: Sequence[str], roles: ColumnRoles) -> list[str]:
-    lines = []
-    if codes := find_missing_value_markers(cells, roles.missing_value_codes):
-        lines.append(mark_guess(f"nulls = [{', '.join(codes)}]", "these look like codes for missing values"))
-    lines += [
-        f"# guess: {extreme} is a reading; add it to `nulls` if it means no value"
-        for extreme in find_extreme_codes(cells)
-        if extreme not in codes
-    ]
-    if (code := guess_missing_value_code(cells)) and code not in codes:
-        lines.append(
-            f"# nulls = [{', '.join([*codes, code])}], if {code} means no value: it is the only negative number"
-        )
-    return lines
 
 
 def _draft_unit_column_setting(sheet: CsvSample, unit_index: int, value_index: int) -> list[str]:

@@ -23,6 +23,7 @@ from triplewire.clients.historic.sources.local_files import list_local_files
 from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL
 
 from .corrections import DraftCorrections
+from .draft_doubts import Answer, Doubt, DoubtMarker
 from .draft_text import mark_guess, to_toml_string
 from .live_series import LiveSeries, match_entities
 from .mapping_file import find_format_by_suffix
@@ -96,7 +97,9 @@ def is_home_assistant_export(path: Path, corrections: DraftCorrections) -> bool:
     return False
 
 
-def draft_entities(path: Path, corrections: DraftCorrections, live_series: Sequence[LiveSeries]) -> EntityDraft:
+def draft_entities(
+    path: Path, corrections: DraftCorrections, live_series: Sequence[LiveSeries], marker: DoubtMarker
+) -> EntityDraft:
     """Draft a mapping whose entities continue those of `live_series` that have similar names.
 
     Raises:
@@ -121,7 +124,7 @@ def draft_entities(path: Path, corrections: DraftCorrections, live_series: Seque
         columns_by_entity[column.entity][column] = values
     for entity, columns in columns_by_entity.items():
         unit = corrections.series_units.get(entity) or corrections.units.get(STATE_COLUMN, "")
-        lines.append(_draft_line(entity, columns, matches, base, unit))
+        lines.append(_draft_line(entity, columns, matches, base, unit, marker=marker))
     numeric_entities = tuple(
         column.entity
         for column, values in values_by_column.items()
@@ -166,12 +169,19 @@ def _match_columns(
 
 
 def _draft_line(
-    entity: str, columns: Mapping[_Column, _Values], matches: Mapping[_Column, LiveSeries], base: str, unit: str
+    entity: str,
+    columns: Mapping[_Column, _Values],
+    matches: Mapping[_Column, LiveSeries],
+    base: str,
+    unit: str,
+    *,
+    marker: DoubtMarker,
 ) -> str:
     """Draft the line of an entity. If some of its columns continue live series, the others are left out."""
     chosen = [column for column in columns if column in matches] or list(columns)
     tables = []
     doubts: list[str] = []
+    factor_doubt = None
     for column in chosen:
         values, series = columns[column], matches.get(column)
         sensor, property_ = _split_name(column) if series is None else series.format_names(base)
@@ -182,13 +192,26 @@ def _draft_line(
             settings["value"] = to_toml_string(column.name)
         if values.has_numbers:
             settings |= _draft_unit(values, series, unit if column.name == STATE_COLUMN else "", doubts)
+            if series is not None and "factor" in settings:
+                factor_doubt = _doubt_factor(entity, values, series, Decimal(settings["factor"]))
         else:
             settings |= _draft_states(values, series, property_, doubts)
         tables.append(f"{{ {', '.join(f'{key} = {text}' for key, text in settings.items())} }}")
     if omitted := [column.name for column in columns if column not in chosen]:
         doubts.append(f"{', '.join(map(repr, omitted))} left out")
     text = tables[0] if len(tables) == 1 else f"[{', '.join(tables)}]"
-    return mark_guess(f"{to_toml_string(entity)} = {text}", "; ".join(dict.fromkeys(doubts)))
+    line = f"{to_toml_string(entity)} = {text}"
+    return marker.mark(line, factor_doubt) if factor_doubt else mark_guess(line, "; ".join(dict.fromkeys(doubts)))
+
+
+def _doubt_factor(entity: str, values: _Values, series: LiveSeries, factor: Decimal) -> Doubt:
+    assert values.last_number is not None
+    question = f"the export states no units, and the history has {series.last_value}, so {values.last_number} can be"
+    answers = (
+        Answer(f"{(values.last_number * factor).normalize():f}, with `factor`", {}),
+        Answer("the same without it", {}),
+    )
+    return Doubt(f"factor of {entity}", question, answers)
 
 
 def _split_name(column: _Column) -> tuple[str, str]:
@@ -211,7 +234,6 @@ def _draft_unit(values: _Values, series: LiveSeries | None, chosen_unit: str, do
         settings["unit"] = to_toml_string(series.unit)
     if factor := _guess_factor(values, series):
         settings["factor"] = factor
-        doubts.append(f"the meter ends at {values.last_number}, and the history has {series.last_value}")
     elif series.unit:
         doubts.append(f"the export is in {series.unit!r} too")
     return settings

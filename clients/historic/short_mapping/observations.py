@@ -80,13 +80,17 @@ class ObservedSeries:
 def parse_shared_settings(document: ConfigTable, resolver: ResourceIriResolver) -> SharedObservationSettings:
     """Parse `graph` and `[time]`. Problems are recorded in the document."""
     time_table = document.get_table("time")
+    time_format = _add_zone_column(parse_time_format(time_table), time_table, resolver)
+    repeated_hour = (
+        time_table.get_choice("repeated_hour", ("first", "second"), "first") if "repeated_hour" in time_table else ""
+    )
     shared = SharedObservationSettings(
         resolver,
         _parse_required_iri_setting(document, "graph", resolver).term_map if "graph" in document else None,
         time_table.parse_or_record_problem(
             "column", lambda: _parse_time_column_reference(time_table, resolver), SourceFieldReference("")
         ),
-        _add_zone_column(parse_time_format(time_table), time_table, resolver),
+        replace(time_format, repeated_hour=repeated_hour),
         time_table.get_boolean("phenomenon", default=False),
     )
     time_table.reject_unknown_keys()

@@ -119,21 +119,23 @@ class RecordSample(CsvSample):
 
 
 @contextmanager
-def open_record_sample(path: Path, format_: str) -> Iterator[RecordSample]:
+def open_record_sample(path: Path, format_: str, encoding: str = "") -> Iterator[RecordSample]:
     """Find the records in a file or a folder, and yield the first of them. The files stay unpacked in the block.
+
+    The `encoding` is detected unless it is given.
 
     Raises:
         SourceError: A file is invalid, has no records, or has a layout that no mapping can read.
     """
     with open_unpacked_files(path, format_) as (source, files):
-        yield _read_sample(source, files)
+        yield _read_sample(source, files, encoding)
 
 
-def _read_sample(source: MappingSource, files: Sequence[Path]) -> RecordSample:
+def _read_sample(source: MappingSource, files: Sequence[Path], encoding: str) -> RecordSample:
     records = RecordList((), 0, has_times=False)
     metadata: tuple[tuple[str, str], ...] = ()
     if source.format != "parquet":
-        documents, encoding = _read_first_documents(files, source.format)
+        documents, encoding = _read_first_documents(files, source.format, encoding)
         records = _choose_records(documents, source.format, files[0])
         iterator = format_json_path(records.iterator) if source.format == "json" else ""
         source = replace(source, iterator=iterator, encoding=encoding)
@@ -182,14 +184,14 @@ def _read_fields(
         yield from ((row.file, flatten_record(row.cells)) for row in rows if row.fault is None)
 
 
-def _read_first_documents(files: Sequence[Path], format_: str) -> tuple[list[Any], str]:
+def _read_first_documents(files: Sequence[Path], format_: str, stated_encoding: str) -> tuple[list[Any], str]:
     """Parse the first valid files or lines. Return their values, and the encoding of the first."""
     documents: list[Any] = []
     errors = []
     encodings = []
     char_count = 0
     for file in files[:_MAX_SEARCHED_FILES]:
-        text, encoding = _read_text(file, format_)
+        text, encoding = _read_text(file, format_, stated_encoding)
         encodings.append(encoding)
         for part in re.split(r"[\r\n]+", text) if format_ == "jsonl" else [text]:
             if len(documents) == _MAX_SEARCHED_LINES:
@@ -209,7 +211,7 @@ def _read_first_documents(files: Sequence[Path], format_: str) -> tuple[list[Any
     return documents, encodings[0]
 
 
-def _read_text(file: Path, format_: str) -> tuple[str, str]:
+def _read_text(file: Path, format_: str, stated_encoding: str) -> tuple[str, str]:
     """Return a whole document or the first lines of JSON Lines, and the name of the encoding for a mapping."""
     with open_source_file(file) as (stream, _):
         if format_ == "json":
@@ -220,7 +222,7 @@ def _read_text(file: Path, format_: str) -> tuple[str, str]:
         raise SourceError(
             f"{file}: the document is over {MAX_JSON_DOCUMENT_CHARS >> 20} MiB: draft from a smaller file of its kind"
         )
-    text, encoding = decode_sample(data)
+    text, encoding = decode_sample(data, stated_encoding)
     if format_ == "jsonl" and encoding.startswith(("UTF-16", "UTF-32")):
         raise SourceError(f"{file}: JSON Lines can't be read from {encoding[:6]}: save the file as UTF-8")
     return text, encoding

@@ -12,12 +12,13 @@ from urllib.parse import urlsplit
 from triplewire.broker.values.missing import parse_finite_number
 from triplewire.clients.historic.geometries import convert_to_wkt
 
+from .cell_kinds import NUMBER_REGEX
 from .corrections import ColumnRole, DraftCorrections
 from .descriptions import BOOLEAN_BY_TEXT
 from .drafted_times import list_time_candidates
 from .id_columns import LABEL_HEADER_REGEX, find_id_columns, has_id_for_each_row, has_iris, is_id_header, split_header
 from .roles import find_unit_suffix, is_missing_value_marker
-from .sheet import NUMBER_REGEX, CsvSample
+from .sheet import CsvSample
 
 SINGLE_ROLES: Final = ("label", "latitude", "longitude", "altitude", "geometry")
 """The roles that at most one column can have."""

@@ -1,4 +1,4 @@
-"""Drafts the mapping of a register. What the file does not state is marked `# guess:`.
+"""Drafts the mapping of a register. What the file does not state is marked `# guess:` or `# doubt:`.
 
 Things are named as the draft for readings names sensors, `sensor/` and the ID, so that both drafts agree. Things that
 have IRIs in the file keep those.
@@ -12,15 +12,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from triplewire.clients.historic.doubts import DOUBT_MARK
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plain.terms import encode_template_value
 from triplewire.clients.historic.plan import PercentEncoding
 
 from .corrections import DraftCorrections
-from .date_order import choose_first_year
+from .draft_doubts import Doubt, DoubtMarker
 from .draft_text import (
     add_header_check,
-    draft_number_separators,
     draft_source_section,
     format_name_from_columns,
     format_placeholder,
@@ -30,6 +30,7 @@ from .draft_text import (
 from .drafted_times import DetectedTimeColumns, complete_time_columns, detect_format_of_columns
 from .home_assistant import is_home_assistant_export
 from .id_columns import ID_WORD_PATTERN, SENSOR_WORD_PATTERN, find_id_columns, has_iris
+from .number_settings import NumberSettings
 from .register_columns import (
     NUMERIC_ROLES,
     SINGLE_ROLES,
@@ -42,6 +43,7 @@ from .register_columns import (
 from .register_table import open_register_table
 from .roles import find_unit_suffix
 from .sheet import CsvSample
+from .time_settings import draft_constant_zone, draft_time_format
 from .transposed_tables import describe_times_in_header
 
 _SENSOR_PREFIX: Final = "sensor"
@@ -58,6 +60,7 @@ class RegisterDraft:
     class_name: str
     iri_prefix: str
     times: tuple[DetectedTimeColumns, ...]
+    doubts: tuple[Doubt, ...]
 
     @property
     def local_times(self) -> list[DetectedTimeColumns]:
@@ -109,11 +112,12 @@ def _build_draft(table: CsvSample, path: Path, corrections: DraftCorrections) ->
     kind_doubt = (
         "" if corrections.kind or not times else "the rows are things, and their dates are not those of readings"
     )
+    marker = DoubtMarker()
     lines = [
         'base = "http://example.org/"',
         mark_guess(f"register = {to_toml_string('register/' + _encode(register_name))}", kind_doubt),
         "",
-        *draft_source_section(table, path, corrections.sheets),
+        *draft_source_section(table, path, corrections, marker),
         *_draft_total_filter(columns[id_indexes[0]]),
         "",
         "[[description]]",
@@ -122,7 +126,7 @@ def _build_draft(table: CsvSample, path: Path, corrections: DraftCorrections) ->
         *(_draft_single_role(column) for role in SINGLE_ROLES for column in _select(columns, role)[:1]),
         "",
         "[description.properties]",
-        *_draft_properties(table, columns, times),
+        *_draft_properties(table, columns, times, corrections, marker),
         *_describe_omissions(table, columns),
     ]
     return RegisterDraft(
@@ -133,6 +137,7 @@ def _build_draft(table: CsvSample, path: Path, corrections: DraftCorrections) ->
         class_name,
         iri_prefix,
         tuple(times.values()),
+        marker.doubts,
     )
 
 
@@ -220,10 +225,15 @@ def _format_column(column: RegisterColumn, settings: Sequence[str]) -> str:
 
 
 def _draft_properties(
-    table: CsvSample, columns: Sequence[RegisterColumn], times: dict[int, DetectedTimeColumns]
+    table: CsvSample,
+    columns: Sequence[RegisterColumn],
+    times: dict[int, DetectedTimeColumns],
+    corrections: DraftCorrections,
+    marker: DoubtMarker,
 ) -> list[str]:
     lines = []
     used_names: set[str] = set()
+    numbers = NumberSettings(table, corrections, marker)
     for column in columns:
         if column.role == "ignored" or (column.role in SINGLE_ROLES and _select(columns, column.role)[0] is column):
             continue
@@ -231,47 +241,49 @@ def _draft_properties(
         while name in used_names:
             name += f"_{column.index + 1}"
         used_names.add(name)
-        value, doubts = _draft_property_value(table, column, times.get(column.index))
         key = name if name.isascii() else to_toml_string(name)
-        lines.append(mark_guess(f"{key} = {value}", "; ".join(filter(None, (column.doubt, *doubts)))))
+        if column.role == "link":
+            value, reason = _draft_link(column)
+            lines.append(mark_guess(f"{key} = {value}", "; ".join(filter(None, (column.doubt, reason)))))
+            continue
+        settings = [f'datatype = "{"string" if column.role in SINGLE_ROLES else column.role}"']
+        if (column_times := times.get(column.index)) is not None:
+            settings += draft_time_format(column_times, corrections, marker)
+            if column.role == "dateTime" and not column_times.values_include_time_zone:
+                settings.append(draft_constant_zone(table, column_times, marker))
+        elif column.role in NUMERIC_ROLES:
+            settings += _draft_number_settings(table, column, numbers)
+        lines.append(_join_settings(key, column, settings))
     return lines
 
 
-def _draft_property_value(
-    table: CsvSample, column: RegisterColumn, times: DetectedTimeColumns | None
-) -> tuple[str, list[str]]:
-    """Return the inline table of a property, and the reasons why its settings are only guesses."""
-    if column.role == "link" and has_iris(column.values):
-        return f"{{ thing = {{ iri = {to_toml_string(column.name)} }} }}", []
-    if column.role == "link":
-        noun = re.sub(rf" {ID_WORD_PATTERN}$", "", column.words).replace(" ", "_") or "thing"
-        prefix = _SENSOR_PREFIX if re.fullmatch(f"{SENSOR_WORD_PATTERN}|parent", noun) else noun
-        return f"{{ {_format_thing(prefix, [column.name])} }}", [f"the IRIs of the linked things start with {prefix}/"]
-    lines = [f'datatype = "{"string" if column.role in SINGLE_ROLES else column.role}"']
-    if times is not None:
-        lines += _draft_time_settings(times, has_clock=column.role == "dateTime")
-    elif column.role in NUMERIC_ROLES:
-        suffix = find_unit_suffix(column.values)
-        lines += [f"suffix = {to_toml_string(suffix)}"] if suffix else []
-        lines += draft_number_separators(table, [cell.removesuffix(suffix).strip() for cell in column.values])
-        if 'decimal = ","' in lines and table.delimiter == ",":
-            lines.remove('decimal = ","')
-            lines.append(mark_guess('decimal = ","', "the commas are decimal marks, and do not separate a list"))
-    settings, _, doubts = zip(*(line.partition("  # guess: ") for line in lines), strict=True)
-    return _format_column(column, settings), list(doubts)
+def _draft_link(column: RegisterColumn) -> tuple[str, str]:
+    """Return the inline table of a link, and the reason why it is only a guess."""
+    if has_iris(column.values):
+        return f"{{ thing = {{ iri = {to_toml_string(column.name)} }} }}", ""
+    noun = re.sub(rf" {ID_WORD_PATTERN}$", "", column.words).replace(" ", "_") or "thing"
+    prefix = _SENSOR_PREFIX if re.fullmatch(f"{SENSOR_WORD_PATTERN}|parent", noun) else noun
+    return f"{{ {_format_thing(prefix, [column.name])} }}", f"the IRIs of the linked things start with {prefix}/"
 
 
-def _draft_time_settings(times: DetectedTimeColumns, *, has_clock: bool) -> list[str]:
-    lines = []
-    if times.format:
-        lines.append(mark_guess(f"formats = [{to_toml_string(times.format)}]", times.format_doubt))
-    if times.format.count("y") == 2:
-        year = choose_first_year()
-        lines.append(mark_guess(f"first_year = {year}", f"the two-digit years are between {year} and {year + 99}"))
-    if has_clock and not times.values_include_time_zone:
-        doubt = "" if times.zone else "the file does not state the zone"
-        lines.append(mark_guess(f"zone = {to_toml_string(times.zone or 'UTC')}", doubt))
+def _draft_number_settings(table: CsvSample, column: RegisterColumn, numbers: NumberSettings) -> list[str]:
+    suffix = find_unit_suffix(column.values)
+    lines = [f"suffix = {to_toml_string(suffix)}"] if suffix else []
+    lines += numbers.draft_separators([cell.removesuffix(suffix).strip() for cell in column.values])
+    if 'decimal = ","' in lines and table.delimiter == ",":
+        lines.remove('decimal = ","')
+        lines.append(mark_guess('decimal = ","', "the commas are decimal marks, and do not separate a list"))
     return lines
+
+
+def _join_settings(key: str, column: RegisterColumn, lines: Sequence[str]) -> str:
+    """Join the lines of a property into an inline table, followed by their doubts, or else by their guesses."""
+    doubt_mark, guess_mark = f"  {DOUBT_MARK} ", "  # guess: "
+    settings = [line.partition(doubt_mark)[0].partition(guess_mark)[0] for line in lines]
+    text = f"{key} = {_format_column(column, settings)}"
+    if doubts := "; ".join(filter(None, (line.partition(doubt_mark)[2] for line in lines))):
+        return text + doubt_mark + doubts
+    return mark_guess(text, "; ".join(filter(None, (column.doubt, *(line.partition(guess_mark)[2] for line in lines)))))
 
 
 def _describe_omissions(table: CsvSample, columns: Sequence[RegisterColumn]) -> list[str]:

@@ -16,7 +16,8 @@ from triplewire.broker.values.missing import (
 )
 from triplewire.clients.historic.plan import TITLE_FIELD
 
-from .drafted_times import is_time_of_day
+from .cell_kinds import NUMBER_REGEX, NUMBER_WITH_SUFFIX_REGEX, split_unit_suffix
+from .drafted_times import is_time_of_day, is_time_of_day_header
 from .id_columns import (
     find_sensor_column,
     has_constant_device_id,
@@ -26,7 +27,7 @@ from .id_columns import (
     is_sensor_or_place_header,
     split_header,
 )
-from .sheet import NUMBER_REGEX, NUMBER_WITH_SUFFIX_REGEX, CsvSample, split_unit_suffix
+from .sheet import CsvSample
 
 _PROPERTY_HEADER_REGEX: Final = re.compile(
     r"(?i)_?(?:property|parameter(?: name)?|param|field|variable|measure|measurement|kind|type|metric|quantity"
@@ -215,6 +216,8 @@ def has_times_of_day(sheet: CsvSample, index: int) -> bool:
     if is_sensor_or_place_header(sheet.column_names[index]):
         return False
     cells = list(filter(None, sheet.column_cells(index)))
+    if is_time_of_day_header(sheet.column_names[index]) and all(map(str.isdigit, cells)):
+        return bool(cells)
     return 2 * sum(map(is_time_of_day, cells)) > len(cells)
 
 
@@ -360,6 +363,8 @@ def _is_measurement_column(sheet: CsvSample, index: int) -> bool:
         return True
     if _NON_MEASUREMENT_HEADER_REGEX.fullmatch(name) or has_ids(name, cells) or not cells or has_row_numbers(cells):
         return False
+    if name == "column 1" and sheet.has_header and all(map(str.isdigit, cells)):
+        return False  # pandas writes no name above its index.
     if any(map(_NUMERIC_IDENTIFIER_REGEX.fullmatch, cells)):
         return False
     if has_constant_device_id(sheet, index) or has_constant_long_number(sheet, index):
@@ -391,7 +396,7 @@ def find_missing_value_markers(cells: Sequence[str], file_codes: Sequence[Decima
         and not is_missing_value_marker(cell)
     }
     numbers = _parse_numbers(cells)
-    codes = set(_parse_numbers(filter(_MISSING_VALUE_CODE_REGEX.fullmatch, cells)))
+    codes = {number for number in numbers if _MISSING_VALUE_CODE_REGEX.fullmatch(str(number))}
     readings = [number for number in numbers if number not in codes and number not in file_codes]
     markers = {code for code in codes if _is_far_from_readings(code, readings)}
     markers |= {code for code in file_codes if all(code < 3 * number for number in readings)}

@@ -21,7 +21,14 @@ from triplewire.clients.historic.conflicts import (
 )
 
 from .corrections import DraftCorrections
-from .drafted_times import DetectedTimeColumns, complete_time_columns, detect_format_of_columns, list_time_candidates
+from .drafted_times import (
+    DetectedTimeColumns,
+    complete_time_columns,
+    detect_format_of_columns,
+    is_rival_time,
+    is_time_of_day_header,
+    list_time_candidates,
+)
 from .id_columns import is_sensor_or_place_header
 from .record_sample import RecordSample
 from .roles import ColumnRoles, detect_column_roles, has_times_of_day, is_missing_value_marker
@@ -83,9 +90,14 @@ def search_row_key(sheet: CsvSample, corrections: DraftCorrections) -> RowKey:
     )
     if not others:
         return best
-    return replace(
-        best, times=replace(best.times, column_doubt=f"there are also times in {', '.join(map(repr, others))}")
-    )
+    other_times = (times for times in candidates[:_MAX_TIME_CANDIDATES] if times.indexes[-1] not in best.times.indexes)
+    rivals = {
+        times.indexes[-1]: times.indexes
+        for times in reversed([complete_time_columns(times, sheet, corrections) for times in other_times])
+        if is_rival_time(sheet, best.times, times)
+    }
+    guess = f"there are also times in {', '.join(map(repr, others))}"
+    return replace(best, times=replace(best.times, column_guess=guess, rivals=tuple(sorted(rivals.values()))))
 
 
 def _detect_corrected_roles(
@@ -142,6 +154,8 @@ def _may_name_sensors(sheet: CsvSample, index: int, cells: list[str], roles: Col
     """Return whether a column may have the names or numbers of sensors, which recur and are never empty."""
     names = set(cells)
     if "" in names or _REMARK_HEADER_REGEX.fullmatch(sheet.column_names[index]) or has_times_of_day(sheet, index):
+        return False
+    if is_time_of_day_header(sheet.column_names[index]):
         return False
     if index in roles.unused_columns:
         return len(names) <= max(largest_group, 0.75 * len(cells))

@@ -1,4 +1,9 @@
-"""Detects the delimiter, encoding, header and rows of an unknown CSV file from its first rows."""
+"""Finds the table in an unknown CSV file: its encoding, delimiter, header and rows.
+
+`find_table` makes that choice for all drafts, of readings and of registers, in the command and in the web interface. A
+draft writes the choice into its mapping. The engines then guess nothing: they take the line that has the mapping's
+names, by the same `locate_header` (`sources/csv_layout.py`).
+"""
 
 from __future__ import annotations
 
@@ -9,7 +14,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import chain, filterfalse, islice, pairwise
+from io import StringIO
+from itertools import chain, dropwhile, islice, pairwise
 from pathlib import Path
 from typing import Final
 
@@ -23,36 +29,27 @@ from triplewire.clients.historic.sources.csv_layout import (
     count_header_matches,
     create_csv_reader,
     drop_final_separator,
+    locate_header,
     make_unique_column_names,
     parse_filled_records,
 )
 from triplewire.clients.historic.sources.csv_text import decode_sample, read_csv_lines
-from triplewire.clients.historic.sources.header_lines import TIME_NAME_REGEX, Header
+from triplewire.clients.historic.sources.header_lines import Header
 from triplewire.clients.historic.sources.spreadsheets import UNCALCULATED_FORMULA
 from triplewire.clients.historic.sources.stacked_tables import find_labeled_sensor_name
 from triplewire.clients.historic.sources.unpacked import open_source_file
-from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL, is_unit_line, measure_unit_fraction
+from triplewire.clients.historic.units import is_unit_line
 
-GROUPING_CHARACTERS: Final = " \u00a0\u202f'\u2019"
-"""The thousands separators that cannot be decimal separators."""
-NUMBER_REGEX: Final = re.compile(
-    r"(?![+-][0-9]{4},[0-9]$)[+\u2212-]?(?:[0-9]+(?:[.,][0-9]*)?|[.,][0-9]+)(?:[eE][+-]?[0-9]+)?"
-    r"|[+-]?[0-9]{1,3}(?:(?:,[0-9]{3})+(?:\.[0-9]+)?|(?:\.[0-9]{3})+,[0-9]+)"
-    rf"|[+-]?[0-9]{{1,3}}(?:[{GROUPING_CHARACTERS}][0-9]{{3}})+(?:[.,][0-9]+)?"
-)
-"""A number with a decimal point or comma and optional grouping, but not NOAA's value with a code (`+0093,1`)."""
-NUMBER_WITH_SUFFIX_REGEX: Final = re.compile(r"([+\u2212-]?[0-9]+(?:[.,][0-9]+)?) ?([^0-9.,:/\s-][^0-9]{0,9})")
-"""Matches a number and the text that follows it, as in `21.5 kW`."""
+from .cell_kinds import count_numeric_cells, find_time_cells, has_time_and_number, may_be_data_row
+from .corrections import DraftCorrections
+from .header_choice import choose_header, find_first_data_row, may_be_header
+
 # Enough for a year of 15-minute values, including the repeated autumn hour.
 _MAX_SAMPLE_BYTES: Final = 4 << 20
 _MAX_ROWS_FOR_LAYOUT_DETECTION: Final = 1000
-_STARTS_WITH_TIMESTAMP_REGEX: Final = re.compile(
-    r"\s*(?:[0-9]{1,4}[-./][0-9]{1,2}[-./][0-9]{1,4}|[0-9]{8}:[0-9]{4}|[0-9]{8,19}\s*$"
-    r"|[12][0-9]{3}-[01][0-9]\s*$|[12][0-9]{9}\.[0-9]+\s*$|[0-9]{1,2}[\s/-][A-Za-z]{3}[\s/-][0-9]{2})"
-)
+_MAX_REGISTER_ROWS: Final = 20_000
 _INFLUXDB_HEADER_REGEX: Final = re.compile(r"^,result,table,[^\r\n]*", re.MULTILINE)
 _INFLUXDB_ANNOTATION_REGEX: Final = re.compile(r"^#datatype,", re.MULTILINE)
-_YEAR_MONTH_DAY_CELLS_REGEX: Final = re.compile(r"(?:18|19|20)[0-9]{2} [01]?[0-9] [0-3]?[0-9]")
 
 
 @dataclass(frozen=True)
@@ -97,7 +94,7 @@ class CsvSample:
         names = (
             name
             for index, name in enumerate(self.column_names)
-            if find_labeled_sensor_name((name, name)) or _may_be_data_row(self.column_cells(index))
+            if find_labeled_sensor_name((name, name)) or may_be_data_row(self.column_cells(index))
         )
         return ExpectedColumns(frozenset(names))
 
@@ -111,7 +108,7 @@ class CsvSample:
         """Yield the data rows that fit the columns `names`, from the record `start` on. Raises `csv.Error`."""
         for cells in islice(create_csv_reader(lines, self.delimiter), start, None):
             record = self.fit_row(cells, names)
-            if len(record) == len(names) and _may_be_data_row(record):
+            if len(record) == len(names) and may_be_data_row(record):
                 yield record
 
     @property
@@ -167,7 +164,10 @@ class CsvSample:
                 return self.column_names if path == self.files[0] else names
         records = self.split_lines(self.read_lines_above_data(path))
         index = self.find_header_index(records)
-        return self.column_names if index is None else make_unique_column_names(records[index], self.column_names)
+        if index is None:
+            return self.column_names
+        header = drop_final_separator(records[index], len(self.column_names))
+        return make_unique_column_names(header, self.column_names)
 
     def read_lines_above_data(self, path: Path) -> Sequence[str]:
         """Return the lines of one of `files` that precede its rows, or for a later file, that end with its header."""
@@ -184,8 +184,10 @@ class CsvSample:
 
     def find_header_index(self, records: Sequence[Sequence[str]]) -> int | None:
         """Return the index of the first line that has the most column names, or None if no line has any."""
-        counts = [count_header_matches(record, self.column_names) for record in records]
-        return counts.index(max(counts)) if self.has_header and any(counts) else None
+        if not self.has_header or not records:
+            return None
+        index = locate_header(records, self.column_names)
+        return index if count_header_matches(records[index], self.column_names) else None
 
     def add_empty_columns(self, names: Sequence[str]) -> CsvSample:
         """Return the sample with further columns, which have no values in its rows."""
@@ -214,22 +216,79 @@ class CsvSample:
         return list(dict.fromkeys((*(row[index].strip() for row in self.all_rows), *self.late_cells.get(index, ()))))
 
 
-def read_csv_sample(path: Path, named_columns: Sequence[str] = (), *, max_lines: int | None = None) -> CsvSample:
-    """Read the start of a CSV file, and detect its encoding, delimiter, header and data rows.
+def read_csv_sample(
+    path: Path, corrections: DraftCorrections | None = None, *, max_lines: int | None = None
+) -> CsvSample:
+    """Return the table of readings at the start of a CSV file.
 
     Raises:
-        SourceError: The file cannot be read, or contains no table.
+        SourceError: The file cannot be read, or contains no such table.
+    """
+    sheet = find_table(path, corrections or DraftCorrections(), has_times=True, max_lines=max_lines)
+    if not sheet.first_data_rows:
+        raise SourceError(f"{path}: no table was found: no row has two numbers, or a time and a number")
+    return sheet
+
+
+def find_table(
+    path: Path, corrections: DraftCorrections, *, has_times: bool, max_lines: int | None = None
+) -> CsvSample:
+    """Find a file's encoding, delimiter, header and rows, unless the user states them. The result may have no rows.
+
+    If the table `has_times`, its rows are the lines with a time and a number, and the header is above the first of
+    those. Otherwise the header is the first line of names, and the rows follow it.
+
+    Raises:
+        SourceError: The file cannot be read, or is not CSV.
     """
     with open_source_file(path) as (content, _):
         data = content.read(_MAX_SAMPLE_BYTES)
     is_complete = len(data) < _MAX_SAMPLE_BYTES
-    text, encoding = decode_sample(data)
-    if "\0" in text and "\N{REPLACEMENT CHARACTER}" in text:
-        raise SourceError(f"{path}: {NOT_TEXT_PROBLEM}")
+    text, encoding = decode_sample(data, corrections.encoding)
     if not is_complete:
         text = text.rpartition("\n")[0] or text
-    lines = text.splitlines(keepends=True)[:max_lines]
+    lines = list(islice(StringIO(text, newline=""), max_lines))
     text = "".join(lines)
+    if has_times:
+        _check_text(text, path)
+
+    def parse(delimiter: str) -> CsvSample:
+        table_lines, names = _apply_header_line(lines, delimiter, corrections)
+        return (_parse_around_times if has_times else _parse_below_names)(table_lines, delimiter, encoding, names)
+
+    delimiters = [corrections.delimiter] if corrections.delimiter else CANDIDATE_DELIMITERS
+    sheet = max(map(parse, delimiters), key=_score_table_with_times if has_times else _score_table_without_times)
+    if not sheet.first_data_rows and has_times and not corrections.delimiter:
+        sheet = parse(WHITESPACE_DELIMITER)
+    sheet = replace(sheet, files=(path,), covers_whole_file=is_complete)
+    if not sheet.first_data_rows:
+        return sheet
+    table_lines, names = _apply_header_line(lines, sheet.delimiter, corrections)
+    if not has_times:
+        _, *rows = _list_rows_below_names(table_lines, sheet.delimiter, names, _MAX_REGISTER_ROWS)
+        is_complete &= len(lines) <= _MAX_REGISTER_ROWS
+        count = _MAX_ROWS_FOR_LAYOUT_DETECTION
+        return replace(
+            sheet,
+            first_data_rows=tuple(rows[:count]),
+            remaining_data_rows=tuple(rows[count:]),
+            covers_whole_file=is_complete,
+        )
+    _check_for_second_table(text, path)
+    rows = []
+    with suppress(csv.Error):
+        rows.extend(sheet.parse_rows(table_lines, sheet.column_names, _MAX_ROWS_FOR_LAYOUT_DETECTION))
+    return replace(
+        _rebuild_header(replace(sheet, lines_above_data=_find_lines_above_data(lines, sheet))),
+        remaining_data_rows=tuple(rows),
+        has_annotations_between_rows=len(_INFLUXDB_ANNOTATION_REGEX.findall(text)) > 1,
+    )
+
+
+def _check_text(text: str, path: Path) -> None:
+    """Raise a SourceError if a text is binary or JSON, or has a formula in place of a value."""
+    if "\0" in text and "\N{REPLACEMENT CHARACTER}" in text:
+        raise SourceError(f"{path}: {NOT_TEXT_PROBLEM}")
     if re.match(r'\s*(?:\[\s*)?\{\s*"', text):
         raise SourceError(f"{path}: the file is JSON: all files of a source need the same format")
     if UNCALCULATED_FORMULA in text:
@@ -238,29 +297,59 @@ def read_csv_sample(path: Path, named_columns: Sequence[str] = (), *, max_lines:
             f"{path}: row {row} has a formula without a stored result: open the file in a spreadsheet program, "
             "and save it again"
         )
-    candidates = [_parse_with_delimiter(lines, each, encoding, named_columns) for each in CANDIDATE_DELIMITERS]
-    sheet = max(
-        candidates,
-        key=lambda candidate: (
-            len(candidate.first_data_rows) * (len(candidate.column_names) - 1),
-            candidate.has_header,
-        ),
+
+
+def _apply_header_line(
+    lines: list[str], delimiter: str, corrections: DraftCorrections
+) -> tuple[list[str], Sequence[str]]:
+    """Return the lines in which to look for the table, and the names by which the user has identified its header."""
+    if corrections.header_line is None:
+        return lines, corrections.named_columns
+    if corrections.header_line < 1:
+        return list(
+            dropwhile(lambda line: not any(map(has_time_and_number, parse_filled_records([line], delimiter))), lines)
+        ), ()
+    lines = lines[corrections.header_line - 1 :]
+    return lines, make_unique_column_names(list(chain(*parse_filled_records(lines[:1], delimiter))))
+
+
+def _score_table_with_times(table: CsvSample) -> tuple[bool, int, bool]:
+    """Rank the delimiters by their cells. A comma has split `08:00;1,5` wrongly if another delimiter follows a time."""
+    times = (row[index] for row in table.first_data_rows[:1] for index in find_time_cells(row))
+    is_split_wrongly = table.delimiter == "," and any(re.search(r"[;\t|]\s*[+-]?[0-9]", time) for time in times)
+    cell_count = len(table.first_data_rows) * (len(table.column_names) - 1)
+    return cell_count > 0 and not is_split_wrongly, cell_count, table.has_header
+
+
+def _score_table_without_times(table: CsvSample) -> tuple[bool, int, int]:
+    return table.has_header, len(table.first_data_rows), len(table.column_names)
+
+
+def _parse_below_names(lines: list[str], delimiter: str, encoding: str, named_columns: Sequence[str]) -> CsvSample:
+    """Parse the first lines of a table without times with one candidate delimiter."""
+    header, *rows = _list_rows_below_names(lines, delimiter, named_columns, MAX_PREAMBLE_LINES)
+    return CsvSample(
+        delimiter, encoding, make_unique_column_names(header), first_data_rows=tuple(rows), has_header=bool(rows)
     )
-    if not sheet.first_data_rows:
-        sheet = _parse_with_delimiter(lines, WHITESPACE_DELIMITER, encoding, named_columns)
-    if not sheet.first_data_rows:
-        raise SourceError(f"{path}: no table was found: no row has two numbers, or a time and a number")
-    _check_for_second_table(text, path)
-    rows: list[tuple[str, ...]] = []
-    with suppress(csv.Error):
-        rows.extend(sheet.parse_rows(lines, sheet.column_names, _MAX_ROWS_FOR_LAYOUT_DETECTION))
-    return replace(
-        _rebuild_header(replace(sheet, lines_above_data=_find_lines_above_data(lines, sheet))),
-        files=(path,),
-        remaining_data_rows=tuple(rows),
-        covers_whole_file=is_complete,
-        has_annotations_between_rows=len(_INFLUXDB_ANNOTATION_REGEX.findall(text)) > 1,
-    )
+
+
+def _list_rows_below_names(
+    lines: list[str], delimiter: str, named_columns: Sequence[str], limit: int
+) -> list[tuple[str, ...]]:
+    """Return a header, which is empty if there is none, and then the lines below it that have as many cells."""
+    first_records = parse_filled_records(lines[:MAX_PREAMBLE_LINES], delimiter, skipinitialspace=True)
+    widths = Counter(len(record) for record in first_records if len(record) > 1)
+    width = max(widths, key=lambda width: (widths[width], width), default=0)
+    records = [
+        record
+        for record in parse_filled_records(lines[:limit], delimiter, skipinitialspace=True)
+        if len(record) == width
+    ]
+    candidates = list(filter(may_be_header, records[:MAX_PREAMBLE_LINES]))
+    if not candidates:
+        return [()]
+    header = candidates[locate_header(candidates, named_columns)]
+    return [header, *(row for row in records[records.index(header) :] if row != header)]
 
 
 def _check_for_second_table(text: str, path: Path) -> None:
@@ -296,7 +385,7 @@ def _rebuild_header(sheet: CsvSample) -> CsvSample:
         if (
             not all(map(str.isdigit, first_cells))
             or len(set(first_cells)) < len(first_cells)
-            or _find_time_cells(first_cells[:1])
+            or find_time_cells(first_cells[:1])
         ):
             return sheet
         names.insert(0, "row")  # R writes no name above the row names.
@@ -323,31 +412,32 @@ def _rebuild_header(sheet: CsvSample) -> CsvSample:
     return replace(sheet, column_names=make_unique_column_names(names), has_header=False, has_rebuilt_header=True)
 
 
-def _parse_with_delimiter(lines: list[str], delimiter: str, encoding: str, named_columns: Sequence[str]) -> CsvSample:
+def _parse_around_times(lines: list[str], delimiter: str, encoding: str, named_columns: Sequence[str]) -> CsvSample:
     """Parse CSV text with one candidate delimiter, and find its header and data rows.
 
     The data rows are those with the most common number of cells, after short rows have been padded. The header is the
     line above them with the most `named_columns`, or else with the most filled cells.
     """
     records = parse_filled_records(lines, delimiter, limit=_MAX_ROWS_FOR_LAYOUT_DETECTION)
-    data_row_widths = Counter(map(len, filter(_has_time_and_number, records)))
+    data_row_widths = Counter(map(len, filter(has_time_and_number, records)))
     if len(data_row_widths) > 1:
         records = _pad_rows_below_header(records, delimiter)
-        data_row_widths = Counter(map(len, filter(_has_time_and_number, records)))
-    widths = data_row_widths or Counter(len(record) for record in records if _count_numeric_cells(record) > 1)
+        data_row_widths = Counter(map(len, filter(has_time_and_number, records)))
+    widths = data_row_widths or Counter(len(record) for record in records if count_numeric_cells(record) > 1)
     # An export of Home Assistant can start with a long series of states such as `on`.
-    widths = widths or Counter(len(record) for record in records if _find_time_cells(record))
+    widths = widths or Counter(len(record) for record in records if find_time_cells(record))
     width = max(widths, key=lambda width: (widths[width], width), default=0)
     if width < 2:
         return CsvSample(delimiter, encoding)
     same_width = [record for record in records if len(record) == width]
-    first_row = _find_first_data_row(same_width)
-    last_row = max(index for index, record in enumerate(same_width) if _may_be_data_row(record))
+    first_row = find_first_data_row(same_width)
+    last_row = max(index for index, record in enumerate(same_width) if may_be_data_row(record))
     preamble, rows = same_width[:first_row], tuple(same_width[first_row : last_row + 1])  # Omits any footer.
     if not preamble:
         return CsvSample(delimiter, encoding, make_unique_column_names(("",) * width), (), rows, has_header=False)
     # The guess comes first, so that it wins a tie.
-    header = max([_choose_header(preamble), *preamble], key=lambda line: count_header_matches(line, named_columns))
+    candidates = [choose_header(preamble), *preamble]
+    header = candidates[locate_header(candidates, named_columns)]
     repeated = set(preamble)  # Joined files repeat their headers.
     rows = tuple(row for row in rows if row not in repeated and row[0] != "#datatype")
     above, below = records[: records.index(header)], tuple(preamble[preamble.index(header) + 1 :])
@@ -367,8 +457,8 @@ def _parse_with_delimiter(lines: list[str], delimiter: str, encoding: str, named
 
 def _build_full_names(header: Header, row: Sequence[str]) -> dict[int, str]:
     """Return by index the unique full names of the columns of values, if the main line does not tell those apart."""
-    indexes = {index for index, cell in enumerate(row) if not cell.strip() or _count_numeric_cells([cell])}
-    indexes.difference_update(_find_time_cells(row))
+    indexes = {index for index, cell in enumerate(row) if not cell.strip() or count_numeric_cells([cell])}
+    indexes.difference_update(find_time_cells(row))
     if len({header.columns[index][header.main] for index in indexes}) == len(indexes):
         return {}
     lines = sorted(header.select_needed_lines(indexes, header.main))
@@ -390,83 +480,17 @@ def _pad_rows_below_header(records: list[tuple[str, ...]], delimiter: str) -> li
     The header is assumed to be the last line that is not data, is directly above a data row, and has as many cells as
     some data row below it.
     """
-    is_row = list(map(_has_time_and_number, records))
+    is_row = list(map(has_time_and_number, records))
     last_index_by_width = {len(record): index for index, record in enumerate(records) if is_row[index]}
     for start in reversed(range(1, min(len(records), MAX_PREAMBLE_LINES))):
         header = records[start - 1]
-        if is_row[start] and last_index_by_width.get(len(header), 0) >= start and not _may_be_data_row(header):
+        if is_row[start] and last_index_by_width.get(len(header), 0) >= start and not may_be_data_row(header):
             break
     else:
         return records
     names, rows = make_unique_column_names(header), records[start:]
-    table = CsvSample(delimiter, "", names, first_data_rows=tuple(filter(_has_time_and_number, rows)))
-    return records[:start] + [table.fit_row(row, names) if _find_time_cells(row) else row for row in rows]
-
-
-def _has_time_and_number(record: Sequence[str]) -> bool:
-    return bool(_find_time_cells(record) and _count_numeric_cells(record))
-
-
-def _find_first_data_row(records: Sequence[Sequence[str]]) -> int:
-    """Return the index of the first data row, which has a time in the column with the most distinct times.
-
-    The column matters, because a meter number above the table can resemble a time.
-    """
-    time_columns_by_row = {
-        index: _find_time_cells(record) for index, record in enumerate(records) if _count_numeric_cells(record)
-    } or {index: columns for index, record in enumerate(records) if (columns := _find_time_cells(record))}
-    distinct_times = {
-        (column, records[index][column]) for index, columns in time_columns_by_row.items() for column in columns
-    }
-    counts = Counter(column for column, _ in distinct_times)
-    column = max(sorted(counts), key=counts.__getitem__, default=None)
-    first = next(index for index, columns in time_columns_by_row.items() if column is None or column in columns)
-    while first > 1 and column in _find_time_cells(records[first - 1]):  # These rows have no value, or an error.
-        first -= 1
-    return first
-
-
-def _choose_header(lines: Sequence[tuple[str, ...]]) -> tuple[str, ...]:
-    """Choose the header among the lines above the data. A line of units yields to a line of names above or below it."""
-    # The header may be the last comment, or the last but one if a comment with units follows.
-    ends_with_units = is_unit_line(lines[-1]) or sum(cell.strip() in UNIT_IRI_BY_SYMBOL for cell in lines[-1]) > 1
-    last_comments = lines[-2 if ends_with_units else -1 :]
-    lines = [line for line in lines if len(line[0]) < 2 or not line[0].startswith("#")] or last_comments
-    # Station metadata may form a separate table above the header. Numbers below the name of the time are totals.
-    end = max((at for at, line in enumerate(lines) if TIME_NAME_REGEX.match(line[0])), default=None)
-    start = max((at + 1 for at, line in enumerate(lines[:end]) if _count_numeric_cells(line)), default=0)
-    candidates = [*filterfalse(_is_name_and_value, (lines[start:] or lines)[:-1]), lines[-1]]
-    best = max(candidates, key=_score_header_candidate)
-    if measure_unit_fraction(best) <= 0.75:  # Names such as `pH` and `count` are units too.
-        return best
-    unit_indexes = [index for index, cell in enumerate(best) if index and cell.strip()]
-    position = candidates.index(best)
-    name_lines = [
-        line
-        for line in candidates[: position + 2]
-        if all(line[index].strip(" \t-=_*") for index in unit_indexes) and measure_unit_fraction(line) <= 0.75
-    ]
-    upper_lines = [line for line in name_lines if line in candidates[:position]]
-    return max(upper_lines or name_lines, key=_score_header_candidate, default=best)
-
-
-def _is_name_and_value(record: Sequence[str]) -> bool:
-    """Return whether a line states a sensor or a time, and so is not the header of a table with two columns."""
-    return bool(find_labeled_sensor_name(record)) or (not any(record[2:]) and has_time_cell(record))
-
-
-def _score_header_candidate(record: Sequence[str]) -> tuple[bool, int, bool]:
-    """Return a sort key by which the CSV line that is most likely the header ranks highest.
-
-    More filled cells rank higher. A rule of dashes, or one device name above every column, ranks below any other
-    line. So does a caption with one status for all columns, among lines of equal length.
-    """
-    filled = [cell.strip() for cell in record if cell.strip(" \t-=_*")]
-    return (
-        len(set(filled)) > 1 or len(filled) == 1,
-        len(filled),
-        len(set(filled)) > 2 or bool(TIME_NAME_REGEX.match(record[0])),
-    )
+    table = CsvSample(delimiter, "", names, first_data_rows=tuple(filter(has_time_and_number, rows)))
+    return records[:start] + [table.fit_row(row, names) if find_time_cells(row) else row for row in rows]
 
 
 def _parse_metadata_above_header(records: Sequence[Sequence[str]]) -> tuple[tuple[str, str], ...]:
@@ -478,36 +502,3 @@ def _parse_metadata_above_header(records: Sequence[Sequence[str]]) -> tuple[tupl
         elif len(record) == len(following) > 1:
             pairs += zip(record, following, strict=True)
     return tuple((name.strip(), value.strip()) for name, value in pairs)
-
-
-def _may_be_data_row(record: Sequence[str]) -> bool:
-    """Return whether a line has a number or a time."""
-    return any(map(NUMBER_REGEX.fullmatch, record)) or bool(_count_numeric_cells(record) or _find_time_cells(record))
-
-
-def _count_numeric_cells(record: Sequence[str]) -> int:
-    return sum(bool(NUMBER_REGEX.fullmatch(split_unit_suffix(cell.strip())[0])) for cell in record)
-
-
-def split_unit_suffix(cell: str) -> tuple[str, str]:
-    """Split a cell such as `21.5 kW` into the number and the known unit. Any other cell has an empty unit."""
-    match = NUMBER_WITH_SUFFIX_REGEX.fullmatch(cell)
-    # Without a space, a single letter is more often a flag or a format code, as in `20d`.
-    if match and match[2] in UNIT_IRI_BY_SYMBOL and (" " in cell or len(match[2]) > 1 or not match[2].isalpha()):
-        return match[1], match[2]
-    return cell, ""
-
-
-def has_time_cell(record: Sequence[str]) -> bool:
-    """Return whether a time starts at any cell of a line."""
-    return any(map(_STARTS_WITH_TIMESTAMP_REGEX.match, record)) or bool(_find_time_cells(record))
-
-
-def _find_time_cells(record: Sequence[str]) -> list[int]:
-    """Return the indexes of the cells at which a time may start."""
-    return [
-        index
-        for index, cell in enumerate(record)
-        if _STARTS_WITH_TIMESTAMP_REGEX.match(cell)
-        or _YEAR_MONTH_DAY_CELLS_REGEX.fullmatch(" ".join(map(str.strip, record[index : index + 3])))
-    ]

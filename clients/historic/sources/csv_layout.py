@@ -165,7 +165,7 @@ def _list_layouts(
         rejected_lines = {list(records)[index] for index in rejected}
         numbered_lines = enumerate(lines[: list(records)[end - 1]], start=1)
         preamble = (
-            line.rstrip("\n") for number, line in numbered_lines if line.strip() and number not in rejected_lines
+            line.rstrip("\n") for number, line in numbered_lines if line.strip(" \n") and number not in rejected_lines
         )
         preamble_cells = tuple(record for index, record in enumerate(table[:end]) if index not in rejected)
         stray_rows = table[min(rejected, default=end) : end]
@@ -173,14 +173,13 @@ def _list_layouts(
             columns, delimiter, tuple(dict.fromkeys(preamble)), preamble_cells, rows, header, labels, end, stray_rows
         )
 
-    ranks = [(count_header_matches(cells, names), any(map(str.strip, cells))) for cells in table]
-    main = ranks.index(max(ranks))
+    main = locate_header(table, names)
     layout = build_layout(main, main + 1, {})
     yield layout
     if missing := names.difference(layout.columns):
         span, full_names = find_full_names(table, missing)
         if span:
-            yield build_layout(max(span, key=ranks.__getitem__), span.stop, full_names)
+            yield build_layout(span.start + locate_header(table[span.start : span.stop], names), span.stop, full_names)
         if len(full_names) < len(missing) and not may_select_by_position(missing):
             ordered = [name for name in expected.ordered_names if name not in expected.key_names - missing]
             outdated = layout.header.find_outdated_names(ordered, layout.columns[: len(table[main])])
@@ -281,7 +280,7 @@ def _has_many_control_characters(text: str) -> bool:
 
 
 def parse_filled_records(lines: Sequence[str], delimiter: str, **options: Any) -> list[tuple[str, ...]]:
-    """Return the cells of each line that is not blank, without a final separator that only the rows or the header have."""
+    """Return the cells of each line that is not blank, without a final separator that the header or rows lack."""
     records = [cells for cells in _parse_records(lines, delimiter, **options).values() if any(map(str.strip, cells))]
     width = max(map(len, records[len(records) // 2 :]), default=0)
     later_rows = records[len(records) // 2 :]
@@ -363,6 +362,12 @@ def make_unique_column_names(cells: Sequence[str], names: Collection[str] = ()) 
         seen[name] += 1
         columns.append(name if counts[name] == 1 else f"{name} ({seen[name]})")
     return tuple(columns)
+
+
+def locate_header(records: Sequence[Sequence[str]], names: Collection[str]) -> int:
+    """Return the index of the first line that has the most of `names`. A blank line is the last choice."""
+    ranks = [(count_header_matches(cells, names), any(map(str.strip, cells))) for cells in records]
+    return ranks.index(max(ranks))
 
 
 def count_header_matches(cells: Sequence[str], names: Collection[str]) -> int:

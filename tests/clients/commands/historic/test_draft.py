@@ -1,4 +1,4 @@
-"""Tests of the questions, options and warnings of `triplewire import draft`, and of the warnings about zones."""
+"""Tests of the questions, options and warnings of `triplewire import draft`, and of the doubts about zones."""
 
 import os
 import pty
@@ -244,7 +244,7 @@ def test_backfill_in_two_units_needs_a_confirmation_on_a_terminal(site, site_bro
 
 
 @pytest.mark.slow
-def test_contradicted_zone_needs_a_confirmation_on_a_terminal_and_warns_elsewhere(empty_broker, capsys):
+def test_contradicted_zone_needs_a_confirmation_on_a_terminal_and_stops_elsewhere(empty_broker, capsys):
     Path("lab.csv").write_text(STATED)
     Path("next.csv").write_text(STATED.replace("+01:00", "+02:00"))
     assert cli.run(["import", "draft", "lab.csv", "--out", "m.toml"]) == 0
@@ -254,9 +254,11 @@ def test_contradicted_zone_needs_a_confirmation_on_a_terminal_and_warns_elsewher
     with SparqlClient(empty_broker.http) as client:
         assert run_on_terminal(arguments, [""]) == 1
         assert not client.ask("ASK { ?s ?p ?o }")
-        assert cli.run(["import", *arguments]) == 0  # This run reuses the parts.
+        assert cli.run(["import", *arguments]) == 1
+        assert not client.ask("ASK { ?s ?p ?o }")
+        assert run_on_terminal(arguments, ["y"]) == 0
         assert client.ask("ASK { ?s ?p ?o }")
-    assert capsys.readouterr().err.count("WARNING") == 1
+    assert capsys.readouterr().err.count("doubt:") == 1
 
 
 @pytest.mark.parametrize("sample", ["logs/a.csv", "logs", "logs/*.csv"])
@@ -333,3 +335,13 @@ def test_failed_draft_of_readings_does_not_point_back_to_a_register(capsys):
     assert "--as readings" in capsys.readouterr().err
     cli.run(["import", "draft", "things.csv", "--as", "readings"])
     assert "--as register" not in capsys.readouterr().err
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_terminal_asks_about_each_doubt():
+    Path("lab.csv").write_text("Zeit;kWh\n03/04/2025;998\n04/04/2025;1.012\n")
+    mapping = tomllib.loads(draft_on_terminal(["3", "1", "2"], "--zone", "UTC", "--sensor", "meter"))
+    assert mapping["time"]["formats"] == ["dd/MM/yyyy"]
+    assert mapping["observation"][0]["grouping"] == "."
+    assert "# doubt:" not in Path("m.toml").read_text()

@@ -80,9 +80,7 @@ INFLUX_FILE = "#group,false,true\n,result,_time,_value,_field,host\n,,2024-01-01
 def test_mapping_drafted_from_csv_is_valid_and_has_the_detected_columns_and_formats(tmp_path, text, lines):
     (tmp_path / "data.csv").write_text(text, encoding="utf-8")
     result = draft_mapping_from_csv(tmp_path / "data.csv")
-    assert [
-        line for line in lines if line not in [each.partition("  # guess")[0] for each in result.splitlines()]
-    ] == []
+    assert [line for line in lines if line not in [each.partition("  # ")[0] for each in result.splitlines()]] == []
     (tmp_path / "m.toml").write_text(result, encoding="utf-8")
     assert read_mapping(tmp_path / "m.toml").rules
 
@@ -90,7 +88,10 @@ def test_mapping_drafted_from_csv_is_valid_and_has_the_detected_columns_and_form
 @pytest.mark.parametrize(
     ("data", "line"),
     [
-        (HOBO_FILE.encode("windows-1252"), 'encoding = "windows-1252"  # guess: the file is not UTF-8'),
+        (
+            HOBO_FILE.encode("windows-1252"),
+            "encoding = \"windows-1252\"  # guess: the file is not UTF-8, and then has the word '\u00b0F'",
+        ),
         (METER_FILE.encode("utf-16"), 'delimiter = ";"'),
         (gzip.compress(METER_FILE.encode()), 'delimiter = ";"'),
     ],
@@ -224,7 +225,7 @@ def test_missing_value_code_is_recognized_with_a_unit_and_a_typographic_minus(tm
 def test_columns_that_may_be_flags_are_marked_as_guesses(tmp_path, header, doubted):
     rows = "".join(f"2024-01-01 00:{minute:02},{minute * 3},{minute % 2},0\n" for minute in range(60))
     (tmp_path / "a.csv").write_text(header + rows)
-    assert re.findall('value = "(.*)"  # guess:', draft_mapping_from_csv(tmp_path / "a.csv")) == doubted
+    assert re.findall('value = "(.*)"  # (?:guess|doubt):', draft_mapping_from_csv(tmp_path / "a.csv")) == doubted
 
 
 def test_guesses_are_reported_until_their_marks_are_removed(tmp_path):
@@ -233,7 +234,7 @@ def test_guesses_are_reported_until_their_marks_are_removed(tmp_path):
     assert "above the table" in draft
     mapping.write_text(draft)
     (note,) = describe_unchecked_guesses(mapping)
-    assert "sensor, time.zone" in note
+    assert "guesses sensor:" in note
     mapping.write_text(re.sub("# guess:.*", "", draft))
     assert describe_unchecked_guesses(mapping) == ()
 

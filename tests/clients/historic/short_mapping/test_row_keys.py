@@ -142,8 +142,6 @@ def test_draft_gives_the_right_readings(write_csv, name):
     [
         ("InfluxDB, the range of the query", "column"),
         ("the sensor's column has an unknown name", "sensor"),
-        ("month first with dots", "formats"),
-        ("monthly with dots", "formats"),
         ("an error cell", "nulls"),
     ],
 )

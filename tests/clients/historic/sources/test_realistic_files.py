@@ -170,11 +170,10 @@ def test_preview_shows_first_quads_and_rejections_without_writing(spark, tmp_pat
     assert sorted(path.name for path in tmp_path.iterdir()) == ["data.csv", "m.toml"]
 
 
-def test_preview_notes_repeated_daylight_saving_hour_as_ambiguous_but_not_skipped_hour(spark, tmp_path):
+def test_preview_doubts_repeated_daylight_saving_hour_as_ambiguous_but_not_skipped_hour(spark, tmp_path):
     """A logger that ignores daylight saving time also writes the skipped spring hour."""
     text = short_mapping_text('column = "when"\nformats = ["yyyy-MM-dd HH:mm"]\n' + BERLIN, "v")
     rows, preview = map_files(spark, tmp_path, text, a__csv="when,v\n2024-03-31 02:30,1\n2024-10-27 02:30,2\n")
     assert rows == [("p0", "2024-10-27T00:30:00Z", 2)]
-    (note,) = preview.warnings
-    assert note.startswith("1 time is in the hour that repeats")
-    assert "2024-10-27 02:30" in note
+    (doubt,) = preview.doubts
+    assert "2024-10-27 02:30" in doubt

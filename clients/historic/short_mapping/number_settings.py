@@ -1,0 +1,166 @@
+"""Drafts the settings that say how to read a column of numbers: its separators, and its codes for missing values."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from decimal import Decimal
+from functools import cached_property
+from typing import Final
+
+from triplewire.broker.values.missing import parse_finite_number
+
+from .cell_kinds import GROUPING_CHARACTERS, NUMBER_REGEX, split_unit_suffix
+from .corrections import DraftCorrections
+from .draft_doubts import Answer, Doubt, DoubtMarker
+from .draft_text import mark_guess, to_toml_string
+from .record_sample import RecordSample
+from .roles import find_extreme_codes, find_missing_value_markers, guess_missing_value_code
+from .sheet import CsvSample
+
+_OTHER_MARK: Final = {".": ",", ",": "."}
+_MARK_NAMES: Final = {".": "point", ",": "comma"}
+# The one mark of such a number can be its decimal mark, or separate thousands.
+_AMBIGUOUS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}[.,][0-9]{3}")
+_GROUPED_NUMBER_REGEX_BY_MARK: Final = {
+    ",": re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?"),
+    ".": re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-9]{3})+(?:,[0-9]+)?"),
+}
+
+
+class NumberSettings:
+    """A drafter of the settings for the columns of numbers in one file."""
+
+    def __init__(self, sheet: CsvSample, corrections: DraftCorrections, marker: DoubtMarker) -> None:
+        self._sheet = sheet
+        self._corrections = corrections
+        self._marker = marker
+
+    @cached_property
+    def _numbers_with_marks(self) -> list[str]:
+        cells = {cell for row in self._sheet.all_rows for cell in row if "." in cell or "," in cell}
+        return list(filter(NUMBER_REGEX.fullmatch, (split_unit_suffix(cell.strip())[0] for cell in cells)))
+
+    @cached_property
+    def file_decimal(self) -> str:
+        """The decimal mark that the user has chosen, or that all columns agree on, or else an empty string."""
+        marks = _count_proved_marks(self._numbers_with_marks)
+        return self._corrections.decimal or ("".join(marks) if len(marks) == 1 else "")
+
+    def draft_separators(self, cells: Sequence[str]) -> list[str]:
+        """Draft `decimal` and `grouping`. A column's own numbers decide first, and then the user or other columns."""
+        numbers = list(filter(NUMBER_REGEX.fullmatch, cells))
+        marks = _count_proved_marks(numbers)
+        ambiguous = list(filter(_AMBIGUOUS_NUMBER_REGEX.fullmatch, numbers))
+        groupings = Counter(mark for number in numbers for mark in GROUPING_CHARACTERS if mark in number)
+        if groupings:
+            has_commas = sum("," in number for number in numbers) > sum("." in number for number in numbers)
+            return [
+                *(['decimal = ","'] if has_commas else []),
+                f"grouping = {json.dumps(groupings.most_common(1)[0][0])}",
+            ]
+        if len(marks) > 1:
+            decimal = "," if marks[","] >= marks["."] else "."
+            other = next(number for number in numbers if _find_proved_mark(number) == _OTHER_MARK[decimal])
+            return [mark_guess(f'decimal = "{decimal}"', f"most numbers have it, and {other} is rejected")]
+        if marks or not ambiguous:
+            return _format_separators("".join(marks) or ".", numbers)
+        if decimal := self._find_decimal(numbers, ambiguous):
+            return _format_separators(decimal, numbers)
+        example = ambiguous[0]
+        decimal = "." if self._sheet.delimiter == "," else example[-4]
+        answers = tuple(
+            Answer(
+                f"{example.replace(_OTHER_MARK[mark], '').replace(',', '.')}, with a decimal {_MARK_NAMES[mark]}",
+                {"decimal": mark},
+                ("--decimal", _MARK_NAMES[mark]),
+            )
+            for mark in (decimal, _OTHER_MARK[decimal])
+        )
+        *lines, last = _format_separators(decimal, numbers) or ['decimal = "."']
+        return [*lines, self._marker.mark(last, Doubt("decimal mark", f"the number {example} can be", answers))]
+
+    def _find_decimal(self, numbers: Sequence[str], ambiguous: Sequence[str]) -> str:
+        """Return the decimal mark of a column whose marks could all separate thousands, or "" if that is unknown."""
+        marks = {number[-4] for number in ambiguous}
+        digit_counts = {len(digits) for number in numbers if (digits := number.lstrip("+-")).isdigit()}
+        if self._corrections.decimal:
+            return self._corrections.decimal
+        if len(marks) == 1 and max(digit_counts, default=0) > 3:
+            return marks.pop()  # The column does not separate thousands.
+        if marks == {"."} and isinstance(self._sheet, RecordSample):
+            return "."
+        if 3 in digit_counts and self.file_decimal in marks:
+            return ""  # Beside 998, even the decimal mark of the other columns may separate thousands.
+        if self.file_decimal:
+            return self.file_decimal
+        # Programs that write decimal commas use another delimiter, or quote such numbers.
+        has_commas = any("," in number for number in self._numbers_with_marks)
+        return "." if self._sheet.delimiter == "," and not has_commas and 3 not in digit_counts else ""
+
+    def draft_missing_values(self, cells: Sequence[str], file_codes: Sequence[Decimal]) -> list[str]:
+        """Draft `nulls`. A number that looks like a code is a doubt, unless the file or the user says what it means."""
+        corrections = self._corrections
+        suspects = find_missing_value_markers(cells, file_codes)
+        words = [code for code in suspects if code.startswith('"')]
+        if corrections.missing_values is not None:
+            stated = (
+                to_toml_string(text) if (number := parse_finite_number(text)) is None else str(number)
+                for text in corrections.missing_values
+            )
+            codes = list(dict.fromkeys((*words, *stated)))
+            return [f"nulls = [{', '.join(codes)}]"] if codes else []
+        codes = [code for code in suspects if corrections.is_code_missing.get(code, True)]
+        lines = []
+        if codes:
+            setting = f"nulls = [{', '.join(codes)}]"
+            numbers = {parse_finite_number(cell.replace(",", ".")) for cell in cells}
+            open_codes = [code for code in codes if code in words or not self._is_explained(code)]
+            doubts = [self._doubt_code(code) for code in open_codes if code not in words and Decimal(code) in numbers]
+            reason = "these look like codes for missing values" if open_codes else ""
+            lines.append(self._marker.mark(setting, *doubts) if doubts else mark_guess(setting, reason))
+        lines += [
+            f"# guess: {extreme} is a reading; add it to `nulls` if it means no value"
+            for extreme in find_extreme_codes(cells)
+            if extreme not in suspects
+        ]
+        if (code := guess_missing_value_code(cells)) and code not in suspects:
+            lines.append(
+                f"# nulls = [{', '.join([*codes, code])}], if {code} means no value: it is the only negative number"
+            )
+        return lines
+
+    def _is_explained(self, code: str) -> bool:
+        """Return whether the user has said what a code means, or the file names that code above its table."""
+        texts = re.findall(r"-?[0-9]+(?:\.[0-9]+)?", " ".join(self._sheet.lines_above_data))
+        return code in self._corrections.is_code_missing or Decimal(code) in map(Decimal, texts)
+
+    def _doubt_code(self, code: str) -> Doubt:
+        answered = self._corrections.is_code_missing
+        answers = (
+            Answer("a code for a missing value", {"is_code_missing": {**answered, code: True}}, (f"--missing={code}",)),
+            Answer("a reading", {"is_code_missing": {**answered, code: False}}, ("--missing=none",)),
+        )
+        return Doubt(f"missing value {Decimal(code).normalize():f}", f"the value {code} can be", answers)
+
+
+def _find_proved_mark(number: str) -> str:
+    """Return the decimal mark that a number shows, or an empty string."""
+    marks = re.findall("[.,]", number)
+    if not marks or _AMBIGUOUS_NUMBER_REGEX.fullmatch(number):
+        return ""
+    return _OTHER_MARK[marks[-1]] if marks.count(marks[-1]) > 1 else str(marks[-1])
+
+
+def _count_proved_marks(numbers: Iterable[str]) -> Counter[str]:
+    return Counter(filter(None, map(_find_proved_mark, numbers)))
+
+
+def _format_separators(decimal: str, numbers: Sequence[str]) -> list[str]:
+    grouping = _OTHER_MARK[decimal]
+    lines = ['decimal = ","'] if decimal == "," else []
+    if any(map(_GROUPED_NUMBER_REGEX_BY_MARK[grouping].fullmatch, numbers)):
+        lines.append(f'grouping = "{grouping}"')
+    return lines

@@ -1,0 +1,325 @@
+"""An import stores what the file says, or stops with a doubt. Settling that doubt gives the right readings."""
+
+import re
+from pathlib import Path
+
+import pytest
+from support.drafts import list_readings
+
+from triplewire.clients import cli
+from triplewire.clients.historic.mappings import read_mapping
+from triplewire.clients.historic.part_files import MANIFEST_FILE
+from triplewire.clients.historic.plain.preview import preview_files
+
+UTC = ("--zone", "UTC")
+LEVELS = "time,Level\n2025-05-04T09:00Z,1.3\n2025-05-04T10:00Z,1.4\n"
+ROOM = "room,time,t\nB\u00fcro,2025-05-04T09:00Z,21.5\n"
+
+
+@pytest.fixture(autouse=True)
+def working_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+
+
+def draft(content, *options):
+    Path("a.csv").write_bytes(content if isinstance(content, bytes) else content.encode())
+    assert cli.run(["import", "draft", "a.csv", "--out", "m.toml", "--force", *options]) == 0
+
+
+def edit_mapping(pattern, replacement):
+    Path("m.toml").write_text(re.sub(pattern, replacement, Path("m.toml").read_text("utf-8")), "utf-8")
+
+
+def is_imported(*arguments):
+    """Run the import up to its parts, which can be loaded only if they have a manifest."""
+    code = cli.run(["import", "--mapping", "m.toml", "--no-spark", "--out", "parts", "--restart", *arguments])
+    assert Path("parts", MANIFEST_FILE).exists() == (code == 0)
+    Path("parts", MANIFEST_FILE).unlink(missing_ok=True)
+    return code == 0
+
+
+def read_last():
+    return list_readings(preview_files(read_mapping(Path("m.toml"))))[-1]
+
+
+@pytest.mark.parametrize(
+    ("content", "options", "answer", "both_readings", "last"),
+    [
+        (
+            "time,t\n2025-05-04 08:00,9\n",
+            (),
+            ("--zone", "Europe/Oslo"),
+            ("08:00 UTC", "06:00 UTC"),
+            ("2025-05-04T06:00:00Z", 9),
+        ),
+        (
+            "time,t\n03/04/2025 08:00,1.3\n03/04/2025 09:00,1.4\n",
+            UTC,
+            ("--date-order", "mdy"),
+            ("3 April", "4 March"),
+            ("2025-03-04T09:00:00Z", 1.4),
+        ),
+        (
+            "time,t\n05.01.2026,1\n05.02.2026,2\n",
+            UTC,
+            ("--date-order", "dmy"),
+            ("5 January", "1 May"),
+            ("2026-02-05T00:00:00Z", 2),
+        ),
+        (
+            "Zeit;Z\u00e4hlerstand (kWh)\n13.01.2026;998\n14.01.2026;1.012\n15.01.2026;1.030\n",
+            UTC,
+            ("--decimal", "comma"),
+            ("1.012,", "1012,"),
+            ("2026-01-15T00:00:00Z", 1030),
+        ),
+        (
+            "Zeit;a;kWh\n13.01.2026;1,5;998\n14.01.2026;2,5;1,012\n",
+            UTC,
+            ("--decimal", "point"),
+            ("1.012,", "1012,"),
+            ("2026-01-14T00:00:00Z", 1012),
+        ),
+        (
+            "Zeit;kWh;p (hPa)\n13.01.2026;1,234;1.013\n",
+            UTC,
+            ("--decimal", "comma"),
+            ("1.013,", "1013,"),
+            ("2026-01-13T00:00:00Z", 1013),
+        ),
+        (
+            LEVELS + "2025-05-04T11:00Z,9999\n",
+            (),
+            ("--missing=none",),
+            ("missing value", "a reading"),
+            ("2025-05-04T11:00:00Z", 9999),
+        ),
+        (
+            LEVELS + "2025-05-04T11:00Z,-999\n",
+            (),
+            ("--missing=-999",),
+            ("missing value", "a reading"),
+            ("2025-05-04T10:00:00Z", 1.4),
+        ),
+        (
+            "from,to,e\n2025-05-04T09:00Z,2025-05-04T10:00Z,3\n",
+            (),
+            ("--time-column", "to"),
+            ("09:00", "10:00"),
+            ("2025-05-04T10:00:00Z", 3),
+        ),
+        (
+            "2025-05-04T09:00Z,1.5,4711\n",
+            (),
+            ("--column", "column 2"),
+            ("all readings", "only in"),
+            ("2025-05-04T09:00:00Z", 1.5),
+        ),
+        (
+            "Axis,3,red\n2025-05-04T09:00Z,1.5,\n",
+            (),
+            ("--header-line", "0"),
+            ("line 1", "none"),
+            ("2025-05-04T09:00:00Z", 1.5),
+        ),
+        (
+            "device,Phone\nserial number,46D\n" + LEVELS,
+            ("--as", "readings"),
+            ("--sensor", "46D"),
+            ("Phone", "46D"),
+            ("2025-05-04T10:00:00Z", 1.4),
+        ),
+    ],
+    ids=[
+        "zone",
+        "slashes",
+        "points",
+        "thousands",
+        "mixed locales",
+        "two marks",
+        "reading",
+        "code",
+        "two times",
+        "no names",
+        "header",
+        "device",
+    ],
+)
+def test_what_a_file_does_not_prove_stops_the_import_until_it_is_stated(
+    capsys, *, content, options, answer, both_readings, last
+):
+    draft(content, *options)
+    capsys.readouterr()
+    assert not is_imported()
+    message = capsys.readouterr().err
+    assert all(text in message for text in (*both_readings, answer[0]))
+    assert is_imported("--force")
+    edit_mapping("# doubt:.*", "")
+    assert is_imported()
+    draft(content, *options, *answer)
+    assert is_imported()
+    assert read_last()[2:4] == last
+
+
+@pytest.mark.parametrize(
+    ("content", "last"),
+    [
+        ("Zeit;kWh\n05.01.2026;1,5\n05.02.2026;2,5\n", ("kWh", "2026-02-05T00:00:00Z", 2.5)),
+        ("Zeit;a;b\n13.01.2026;1,5;1.012\n", ("b", "2026-01-13T00:00:00Z", 1012)),
+        ("time,U\n2026-01-13,3.301\n2026-01-14,3.298\n", ("U", "2026-01-14T00:00:00Z", 3.298)),
+        ("time,t\n03/04/2025 22:00,5\n03/04/2025 23:00,2\n03/05/2025 00:00,3\n", ("t", "2025-03-05T00:00:00Z", 3)),
+        ("time,t\n30/03/21,5\n31/03/21,2\n01/04/21,3\n", ("t", "2021-04-01T00:00:00Z", 3)),
+        ("Missing value: -999\n" + LEVELS + "2025-05-04T11:00Z,-999\n", ("Level", "2025-05-04T10:00:00Z", 1.4)),
+        ("13.07.2026 08:00;1,5\n13.07.2026 09:00;2,5\n", ("column%202", "2026-07-13T09:00:00Z", 2.5)),
+        (
+            "Date:,2024-11-02,,,\nWell,Owner,Easting,Northing,Elevation\nW7,Council,219000,600000,104\n,,,,\nWell,Date,Level,,\nW7,2024-01-01,70,,\nW7,2024-01-02,71,,\n",
+            ("Level", "2024-01-02T00:00:00Z", 71),
+        ),
+        (
+            "Period:,2024-01-01,to:,2024-01-12\nGauge,Date,Level,Remark\nG1,2024-01-01,70,,\nG1,2024-01-02,71,,\n",
+            ("Level", "2024-01-02T00:00:00Z", 71),
+        ),
+        (
+            "Period:,2024-01-01,to:,2024-01-12\nGauge,Date,Level,Remark\nG1,2024-01-01,70,\nG1,2024-01-02,71,\n",
+            ("Level", "2024-01-02T00:00:00Z", 71),
+        ),
+        ("Date,Time,Temp\n20240705,110000,16.0\n20240705,110100,16.1\n", ("Temp", "2024-07-05T11:01:00Z", 16.1)),
+        ("Time,Level,Temperature,\n2023-09-19 10:00,10.0,4.5\n", ("Temperature", "2023-09-19T10:00:00Z", 4.5)),
+    ],
+    ids=[
+        "monthly",
+        "other column",
+        "volts",
+        "midnight",
+        "sorted",
+        "legend",
+        "no header",
+        "site",
+        "period and comma",
+        "period",
+        "six digits",
+        "last comma",
+    ],
+)
+def test_what_a_file_proves_needs_no_question(content, last):
+    draft(content, *UTC)
+    assert is_imported("--max-rejected", "0")
+    assert read_last()[:4] == ("a", *last)
+
+
+def test_column_named_time_is_never_the_sensor():
+    draft(
+        "Date,Time,Temp\n20240705,90000,16.0\n20240705,100100,16.1\n20240706,90000,16.2\n20240706,100100,16.3\n", *UTC
+    )
+    assert not is_imported()
+    assert 'sensor = "sensor/a"' in Path("m.toml").read_text()
+
+
+def test_damaged_byte_does_not_garble_the_names(capsys):
+    draft(ROOM.encode() + b"B\xc3")
+    assert read_last()[0] == "B\u00fcro"
+    content = ROOM.encode() + b"B\xc3,2025-05-04T10:00Z,22.5\n"
+    draft(content)
+    assert not is_imported()
+    assert "'B\u00fcro'" in capsys.readouterr().err
+    draft(content, "--encoding", "UTF-8")
+    assert is_imported("--max-rejected", "1")
+    assert read_last()[0] == "B\u00fcro"
+
+
+def test_mapping_has_no_default_zone(capsys):
+    draft("time,t\n2025-05-04 08:00,9\n", *UTC)
+    edit_mapping("zone = .*", "")
+    assert not is_imported("--force")
+    assert "zone =" in capsys.readouterr().err
+    Path("a.csv").write_text("time,t\n2025-05-04 08:00+02:00,9\n")
+    assert is_imported()
+
+
+def test_zone_that_an_earlier_release_has_guessed_stops_the_import():
+    draft("time,t\n2025-05-04 08:00,9\n", *UTC)
+    edit_mapping(
+        'zone = "UTC"', 'zone = "UTC"  # guess: the zone of the clock, such as "Europe/Berlin": the file does not say'
+    )
+    assert not is_imported()
+
+
+@pytest.mark.parametrize(
+    ("first", "options", "second", "both_readings"),
+    [
+        ("Date/time UTC,t\n2025-05-04 08:00,9\n", ("--zone", "Europe/Oslo"), None, ("08:00 UTC", "06:00")),
+        (
+            "time,Level\n,m\n2025-05-04T08:00Z,1.2\n",
+            (),
+            "time,Level\n,cm\n2025-06-04T08:00Z,120\n",
+            ("120 cm", "120 m"),
+        ),
+        (
+            "time,Temp,Temp\nHeight,2,10\n2025-05-04T08:00Z,12.2,9.1\n",
+            (),
+            "time,Temp,Temp\nHeight,5,20\n2025-06-04T08:00Z,9.1,12.2\n",
+            ("Temp 5", "Temp 2"),
+        ),
+        (LEVELS, (), LEVELS + "2025-05-04T10:00Z,7.4\n", ("1 observation",)),
+        ("time,t\n1746345600,9\n", ("--time-format", "epoch_ms"), None, ("1970-01-21", "2025-05-04")),
+        ("time,t\n2024-10-27 01:30,1\n2024-10-27 02:30,2\n", ("--zone", "Europe/Oslo"), None, ("repeated_hour",)),
+    ],
+    ids=["zone", "unit", "heights", "two values", "seconds", "repeated hour"],
+)
+def test_file_that_contradicts_its_mapping_stops_the_import(capsys, first, options, second, both_readings):
+    draft(first, *options)
+    Path("b.csv").write_text(second or first)
+    capsys.readouterr()
+    assert cli.run(["import", "b.csv", "--mapping", "m.toml", "--dry-run", "--out", "parts"]) == 0
+    assert "doubt:" in capsys.readouterr().err
+    assert not is_imported("b.csv")
+    message = capsys.readouterr().err.partition("doubt:")[2]
+    assert all(text in message for text in both_readings)
+    assert is_imported("b.csv", "--force")
+
+
+@pytest.mark.parametrize(("choice", "time"), [("first", "2024-10-27T00:30:00Z"), ("second", "2024-10-27T01:30:00Z")])
+def test_mapping_settles_the_repeated_hour(choice, time):
+    draft("time,t\n2024-10-27 02:30,2\n", "--zone", "Europe/Oslo")
+    edit_mapping("zone =", f'repeated_hour = "{choice}"\nzone =')
+    assert is_imported()
+    assert read_last()[2] == time
+
+
+def test_later_file_may_correct_an_earlier_one_but_hides_no_conflict_within_a_file():
+    draft(LEVELS)
+    Path("b.csv").write_text(LEVELS.replace("1.3", "7.3"))
+    assert is_imported("a.csv", "b.csv")
+    Path("c.csv").write_text("time,Level\n2025-06-01T00:00Z,1\n2025-06-01T00:00Z,2\n")
+    assert not is_imported("a.csv", "b.csv", "c.csv")
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        "time,Level\n####,1.1\n####,1.15\n2025-05-04T09:00Z,1.3\n2025-05-04T10:00Z,1.4\n",
+        f"Site: A\n{LEVELS}\nSite: B\ntime,Level\n####,1.1\n####,1.15\n2025-05-04T09:00Z,1.3\n",
+    ],
+)
+def test_skipped_rows_count_as_rejected(content):
+    draft(re.sub("####.*\n", "", content))
+    Path("a.csv").write_text(content)
+    assert not is_imported("--max-rejected", "1")
+    assert is_imported("--max-rejected", "2")
+
+
+@pytest.mark.parametrize(
+    ("above", "time", "value"),
+    [("Well,Owner,Easting\nW7,Council,219000", "Owner", "Easting"), ("Period:,2024-01-01,to:", "2024-01-01", "to:")],
+)
+def test_line_of_names_below_the_mapped_header_stops_the_import(capsys, above, time, value):
+    Path("a.csv").write_text(f"{above}\nWell,Date,Level\nW7,2024-01-01,70\n")
+    Path("m.toml").write_text(f"""
+        base = "http://example.org/"
+        sensor = "s"
+        source.path = "a.csv"
+        time = {{ column = "{time}", zone = "UTC" }}
+        observation = [{{ property = "p", value = "{value}" }}]""")
+    assert not is_imported("--max-rejected", "100%")
+    assert "Well, Date, Level" in capsys.readouterr().err.partition("doubt:")[2]
