@@ -11,10 +11,8 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import sys
 import tomllib
-from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -24,50 +22,45 @@ from pydantic import TypeAdapter, ValidationError
 from triplewire.clients.historic.loading.corrections import build_removal
 from triplewire.clients.historic.plain.preview import ImportPreview, preview_files
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
-from triplewire.clients.historic.short_mapping.drafting import MappingDraft, draft_mapping
+from triplewire.clients.historic.short_mapping.drafting import draft_mapping
 from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft, draft_register
 from triplewire.clients.historic.sources.spreadsheets import list_filled_sheets
-from triplewire.clients.historic.units import SYMBOL_BY_UNIT_IRI
 
 from .errors import HistoryError
 from .reading_table import build_reading_table, describe_reading_count
 from .register import Register
+from .upload_form import describe_draft
 from .upload_updates import build_insertion, build_replacement_queries, split_into_batches
 
 MAX_IMPORTED_READINGS: Final = 50_000
 _MAX_CHECKED_VALUES: Final = 2 * MAX_IMPORTED_READINGS  # Some cells are empty.
 _MAX_UPDATES_CHARS: Final = 62 << 20  # The page refuses a response of more than 64 MiB.
+_MAX_REJECTED_FRACTION: Final = 0.01  # As in the command.
 _MAX_LISTED_REJECTIONS: Final = 5
 _MAX_LISTED_IRIS: Final = 101  # The page's query filters by at most 100.
 _MAX_MEMORY_BYTES: Final = 2 << 30
 _MAX_WRITTEN_FILE_BYTES: Final = 128 << 20
 _MAX_CPU_S: Final = 120  # Ends the process if the broker was killed first.
-_LABEL_BY_KEY: Final = {"column": "time", "template": "time", "formats": "time format", "nulls": "missing values"}
-_GUESS_REGEX: Final = re.compile(
-    r'"?(?P<key>\w+)"? = (?:\{ \w+ = )?(?P<value>.*?)(?: \})?  # guess: (?P<reason>.*)'
-    r"|# (?P<remark>(?:guess|left out).*)"
-)
 
 
 def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: bool = False) -> dict[str, Any]:
     """Draft a mapping for a file and evaluate it. Return the JSON object that `/import/preview` sends.
 
-    If the draft cannot be evaluated, the object says why in `problem`, so that the user can correct it.
+    If the draft cannot be evaluated, the object says why in `problem`, so that the user can correct it. While
+    the draft has `doubts`, the object has no updates.
 
     Raises:
         HistoryError: The file has no table.
     """
     if (register_draft := draft_register(path, corrections)) is not None:
-        return _preview_register(register_draft, path, with_updates=with_updates)
+        return _preview_register(register_draft, path, corrections, with_updates=with_updates)
     draft = draft_mapping(path, corrections)
     values = tomllib.loads(draft.text)
     response: dict[str, Any] = {
         "kind": "readings",
         "sheets": list_filled_sheets(path),
-        "mapping": draft.text,
-        "settings": _describe_settings(draft, values) | {"sensor_per_column": corrections.sensor_per_column},
-        "guesses": list(dict.fromkeys(_list_guesses(draft.text))),
+        **describe_draft(draft, corrections),
     }
     if draft.key.times is None and not corrections.kind:
         return response | {"problem": f"{draft.failure}, or draft the file as a register of things"}
@@ -86,7 +79,7 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
     queries = build_replacement_queries(preview.quads)
     if sum(map(len, queries)) > _MAX_UPDATES_CHARS:
         return response | {"is_too_large": True}
-    if with_updates:
+    if with_updates and not draft.doubts:
         batches = list(split_into_batches(preview.quads))
         updates = list(map(build_insertion, batches))
         removals = list(map(build_removal, batches))
@@ -96,13 +89,13 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
     return response | {"replacement_queries": queries}
 
 
-def _preview_register(draft: RegisterDraft, path: Path, *, with_updates: bool) -> dict[str, Any]:
+def _preview_register(
+    draft: RegisterDraft, path: Path, corrections: DraftCorrections, *, with_updates: bool
+) -> dict[str, Any]:
     response: dict[str, Any] = {
         "kind": "register",
         "sheets": list_filled_sheets(path),
-        "mapping": draft.text,
-        "settings": _describe_register_settings(draft),
-        "guesses": list(dict.fromkeys(_list_guesses(draft.text))),
+        **describe_draft(draft, corrections),
     }
     try:
         mapping = parse_toml_mapping(tomllib.loads(draft.text), path)
@@ -124,22 +117,7 @@ def _preview_register(draft: RegisterDraft, path: Path, *, with_updates: bool) -
         "view_query": register.build_view_query(),
         "has_points": any(quad[2].startswith('"POINT(') for quad in preview.quads),
     }
-    return response | {"updates": list(register.build_updates())} if with_updates else response
-
-
-def _describe_register_settings(draft: RegisterDraft) -> dict[str, Any]:
-    """Return the choices of a register's draft, under the names by which `DraftCorrections` changes them."""
-    return {
-        "columns": [column.name for column in draft.columns],
-        "column_roles": {column.name: column.role for column in draft.columns},
-        "sensor_columns": draft.sensor_columns,
-        "register_name": draft.register_name,
-        "class_name": draft.class_name,
-        "iri_prefix": draft.iri_prefix,
-        "date_order": next((times.date_order for times in draft.times if times.date_order), ""),
-        "zone": next((times.zone for times in draft.local_times if times.zone), "UTC"),
-        "has_offsets": not draft.local_times,
-    }
+    return response | {"updates": list(register.build_updates())} if with_updates and not draft.doubts else response
 
 
 def _describe_rejections(preview: ImportPreview) -> dict[str, Any]:
@@ -147,36 +125,18 @@ def _describe_rejections(preview: ImportPreview) -> dict[str, Any]:
         "rejected": len(preview.rejections),
         "rejections": preview.rejections[:_MAX_LISTED_REJECTIONS],
         "notes": preview.notes,
+        "warning": _describe_contradictions(preview),
     }
 
 
-def _describe_settings(draft: MappingDraft, values: dict[str, Any]) -> dict[str, Any]:
-    """Return the choices of a draft, under the names by which `DraftCorrections` changes them."""
-    names, times, roles = draft.column_names, draft.key.times, draft.key.roles
-    zone, sensor = values["time"].get("zone"), values.get("sensor")
-    units = {observation["value"]: observation.get("unit", "") for observation in values.get("observation", ())}
-    return {
-        "columns": names,
-        "time_columns": [names[index] for index in times.indexes] if times else [],
-        "time_format": times.format if times else "",
-        "date_order": times.date_order if times else "",
-        "zone": zone if isinstance(zone, str) else "",
-        "has_offsets": times is not None and times.values_include_time_zone,
-        "sensor_columns": [names[index] for index in roles.sensor_columns],
-        "sensor_name": sensor.removeprefix("sensor/") if isinstance(sensor, str) else "",
-        "value_columns": [names[index] for index in roles.measurement_columns],
-        "units": {name: unit for name, unit in units.items() if isinstance(unit, str)},
-        "series_names": draft.series_names,
-        "known_units": list(SYMBOL_BY_UNIT_IRI.values()),
-    }
-
-
-def _list_guesses(mapping_text: str) -> Iterator[str]:
-    for match in filter(None, map(_GUESS_REGEX.fullmatch, mapping_text.splitlines())):
-        yield (
-            match["remark"]
-            or f"{_LABEL_BY_KEY.get(match['key'], match['key'])} {match['value']:.100}: {match['reason']}"
-        )
+def _describe_contradictions(preview: ImportPreview) -> str | None:
+    """Return what would stop the command. The page imports such a file only with the user's consent."""
+    texts = list(preview.doubts)
+    if preview.conflicts is not None and not preview.conflicts.is_within_one_file:
+        texts.append(preview.conflicts.describe())
+    if len(preview.rejections) > _MAX_REJECTED_FRACTION * preview.checked_rows:
+        texts.append(f"{len(preview.rejections):,} of {preview.checked_rows:,} rows have invalid values")
+    return ". ".join(texts) or None
 
 
 def _describe_result(preview: ImportPreview, base_iri: str) -> dict[str, Any]:
@@ -185,7 +145,6 @@ def _describe_result(preview: ImportPreview, base_iri: str) -> dict[str, Any]:
         "readings": preview.total_readings,
         "summary": describe_reading_count(preview),
         **_describe_rejections(preview),
-        "warning": preview.conflicts and preview.conflicts.describe(),
         "sensors": list(dict.fromkeys(reading.sensor for reading in preview.readings))[:_MAX_LISTED_IRIS],
         "properties": list(dict.fromkeys(reading.property for reading in preview.readings))[:_MAX_LISTED_IRIS],
     }

@@ -62,8 +62,10 @@ def test_import_creates_observations_and_skips_invalid_rows(page, encoding):
     form = open_file(page, "rooms.csv", f"{ROOMS}soon;attic;30;\r\n".encode(encoding))
     expect(first_reading(form)).to_have_text(["K\u00fcche", "temp", "2026-05-01T06:00:00Z", "16.5", ""])
     expect(form).to_contain_text("rooms.csv:14: when: 'soon' is not a time")
+    click_button(form, "06:00 UTC")
+    expect(form.get_by_label("Question")).to_have_count(0)
     for effect in ("60 new triples", "no new triples"):
-        click_button(form, "Import 12 readings")
+        click_button(form, "Import 12 readings anyway")
         expect(form.locator("output")).to_have_text(f"12 readings imported: {effect}.")
     click_button(form, "View chart")
     expect(row_count(page)).to_have_text("12 rows")
@@ -99,6 +101,7 @@ def test_all_sheets_are_imported_with_a_sensor_for_each_column(page, tmp_path):
     expect(form).to_contain_text("Import 8 readings")
     enter(form, "Each column is a sensor of", "PM10")
     expect(first_reading(form)).to_have_text(["north", "PM10", "2026-01-01T10:00:00Z", "1.5", ""])
+    enter(form, "Time zone", "UTC")
     click_button(form, "Import 8 readings")
     expect(form.locator("output")).to_contain_text("8 readings imported")
 
@@ -125,6 +128,39 @@ def test_corrected_import_gives_the_same_quads_as_spark_with_the_saved_mapping(
     parts = b"".join(gzip.decompress(part.read_bytes()) for part in tmp_path.glob("out/*/kind=quads/part-*"))
     stored = httpx.get(f"{broker.http}/rdf-graph-store?default", headers={"Accept": "application/n-triples"})
     assert parse_triples(stored.content) == parse_triples(parts)
+
+
+@pytest.mark.promise
+def test_nothing_is_imported_until_the_questions_are_answered(page, broker):
+    form = open_file(page, "meter.csv", "Zeit;kWh\n13.01.2026 08:00;998\n14.01.2026 08:00;1.012\n")
+    expect(form.get_by_label("Question")).to_have_count(2)
+    click_button(form, "Import 2 readings")
+    expect(form.locator("output")).to_contain_text("questions")
+    assert not httpx.get(f"{broker.http}/query", params={"query": "ASK { ?s ?p ?o }"}).json()["boolean"]
+    click_button(form, "1012, with a decimal comma")
+    expect(form.get_by_label("Question")).to_have_count(1)
+    click_button(form, "in Pacific/Auckland, as on this device")
+    expect(first_reading(form).nth(2)).to_have_text("2026-01-12T19:00:00Z")
+    form.get_by_label("Missing values").fill("998")  # The click on the button ends this edit.
+    click_button(form, "Import 2 readings")
+    expect(form.locator("output")).to_contain_text("1 reading imported")
+    query = "SELECT ?v { ?o <http://www.w3.org/ns/sosa/hasSimpleResult> ?v }"
+    rows = httpx.get(f"{broker.http}/query", params={"query": query}).json()["results"]["bindings"]
+    assert [float(row["v"]["value"]) for row in rows] == [1012]
+
+
+def test_form_sets_how_the_file_is_written(page):
+    text = "time;Kan\u0105\ntime;W\n2026-05-01T06:00Z;9999\n2026-05-01T07:00Z;5\n"
+    form = open_file(page, "a.csv", text.encode("cp1250"))
+    expect(first_reading(form).nth(3)).to_have_text("5")
+    enter(form, "Missing values", "")
+    expect(first_reading(form).nth(3)).to_have_text("9999")
+    enter(form, "Encoding", "windows-1250")
+    expect(first_reading(form).nth(1)).to_have_text("Kan\u0105")
+    enter(form, "Header line", "2")
+    expect(first_reading(form).nth(1)).to_have_text("W")
+    form.get_by_label("Separator").select_option("|")
+    expect(form.get_by_role("button", name="Import")).to_be_disabled()
 
 
 def test_wrong_sensor_gives_a_warning_that_names_the_right_column(page):

@@ -83,6 +83,7 @@ def test_load_a_loggers_csv_and_see_it_drawn(page, empty_broker):
     lines = [f"23.12.2026 {hour}:00;{room};{hour},5" for room in ("Küche", "Keller") for hour in range(10, 16)]
     open_data_overview(page)
     choose_file(page, "data-file", "logger.csv", "\r\n".join(["Zeit;Sensor;Temperatur", *lines]))
+    page.get_by_role("button", name="as on this device").click()
     click_button(page, "Import 12 readings")
     page.locator(".table-import").get_by_role("button", name="chart").click()
     expect_chart(page.locator(PANEL), r"2 series.*12 points.*10\.5.*15\.5")

@@ -10,6 +10,8 @@ import { button, el, pluralize, preventOverlap, statusLine } from "../ui/dom.js"
 import { downloadFile } from "../ui/download.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
 import { navigate } from "../ui/router.js";
+import { createFileFields } from "./file_settings.js";
+import { createDoubtNotice } from "./import_doubts.js";
 import { compareWithBroker, createRegisterForm, createReplacementNotices } from "./register_import.js";
 import { countReplacedReadings, createReplacedReadingsNotice } from "./replaced_readings.js";
 import { createSettingsForm } from "./table_settings.js";
@@ -43,6 +45,7 @@ export class TableImport {
     this.onImported = onImported;
     this.corrections = {};
     this.request = null; // aborts the preview that is on its way
+    this.pendingPreview = null;
     this.status = statusLine();
     this.kindDropdown = dropdown(KINDS, preview.kind, { on: { change: () => this.changeKind() } });
     this.settingsForm = el("div");
@@ -90,18 +93,24 @@ export class TableImport {
   }
 
   /** Add corrections, and show the preview that results. */
-  async correct(changes) {
+  correct(changes) {
     Object.assign(this.corrections, changes);
+    this.pendingPreview = this.refreshPreview();
+  }
+
+  async refreshPreview() {
     this.request?.abort();
     const { signal } = (this.request = new AbortController());
     this.element.setAttribute("aria-busy", "true");
-    this.importButton.disabled = true;
+    // A click on the button first ends the edit of a field, and a disabled button would lose that click.
+    this.importButton.disabled = false;
     this.status.show("Reading…");
     try {
       this.showPreview(await loadPreview(this.file, this.corrections, false, signal));
       this.status.show("");
     } catch (error) {
       if (signal.aborted) return;
+      this.importButton.disabled = true;
       this.status.show(error.message, true);
     }
     this.element.removeAttribute("aria-busy");
@@ -113,12 +122,16 @@ export class TableImport {
     const createForm = isRegister ? createRegisterForm : createSettingsForm;
     this.corrections.kind = preview.kind; // a corrected column must not change the kind
     this.kindDropdown.value = preview.kind;
-    this.replaceSettingsForm(createForm(preview.settings, this.corrections, changes => this.correct(changes)));
+    const correct = changes => this.correct(changes);
+    const form = createForm(preview.settings, this.corrections, correct);
+    form.append(createFileFields(preview, this.corrections, correct));
+    this.replaceSettingsForm(form);
     const advice = `This file has too many values for the page. ${LIMITS} Save the mapping in the file's folder, and run this command there.`;
     this.result.replaceChildren(
       ...[
         preview.problem && el("p", { class: "notice error", role: "alert" }, preview.problem),
         preview.warning && el("p", { class: "notice error", role: "alert" }, el("b", {}, "Warning: "), preview.warning),
+        ...preview.doubts.map(doubt => createDoubtNotice(doubt, correct)),
         ...(preview.comparison ? createReplacementNotices(preview.comparison, preview.settings.register_name) : []),
         createReplacedReadingsNotice(preview.replacedCount),
         preview.table?.length > 0 &&
@@ -157,7 +170,24 @@ export class TableImport {
     successor?.focus();
   }
 
+  /** Wait for the preview of the last correction. Return whether the user's click still applies to that preview. */
+  async mayImport() {
+    const consentedEffect = describeSideEffect(this.preview);
+    for (let awaited = null; awaited !== this.pendingPreview; ) {
+      awaited = this.pendingPreview;
+      await awaited;
+    }
+    if (this.importButton.disabled) return false;
+    if (this.preview.doubts.length) {
+      this.status.show("Answer the questions first.", true);
+      this.result.querySelector(".import-doubt button").focus();
+      return false;
+    }
+    return ["", consentedEffect].includes(describeSideEffect(this.preview));
+  }
+
   async importFile() {
+    if (!(await this.mayImport())) return;
     let addedCount = 0;
     let removedCount = 0;
     let mayDelete = true;
@@ -206,7 +236,10 @@ export class TableImport {
 
   setImported(isImported) {
     this.viewButton.hidden = !isImported;
-    this.importButton.classList.toggle("primary", !isImported && !isDoubtful(this.preview));
+    this.importButton.classList.toggle(
+      "primary",
+      !isImported && !isDoubtful(this.preview) && !this.preview.doubts.length,
+    );
   }
 
   /** Open a live query for the imported readings or things. */

@@ -2,6 +2,7 @@
 
 import { dropdown, field } from "../ui/controls.js";
 import { el } from "../ui/dom.js";
+import { LOCAL_TIME_ZONE } from "../ui/format.js";
 
 const DATE_ORDERS = [
   ["dmy", "Day first"],
@@ -68,13 +69,18 @@ export function createDateOrderField(settings, correct) {
 
 /** Create the field for the time zone, and its list of suggestions. */
 export function createZoneField(settings, correct) {
-  const zones = suggestions(["UTC", ...Intl.supportedValuesOf("timeZone")]);
-  const input = textInput("zone", settings.zone, zone => correct({ zone }), {
+  const zones = suggestions([...new Set([LOCAL_TIME_ZONE, "UTC", ...Intl.supportedValuesOf("timeZone")])]);
+  const input = textInput("zone", settings.zone ?? "", zone => correct({ zone }), {
     list: zones.id,
     disabled: settings.has_offsets,
-    placeholder: settings.has_offsets ? "Given by the times" : "Given by a column",
+    placeholder: describeEmptyZone(settings),
   });
   return [field("Time zone", input), zones];
+}
+
+function describeEmptyZone({ zone, has_offsets }) {
+  if (has_offsets) return "Given by the times";
+  return zone === null ? `Such as ${LOCAL_TIME_ZONE}` : "Given by a column";
 }
 
 function createSensorFields(settings, correct) {
