@@ -219,7 +219,7 @@ def test_patterns_of_an_input():
 @pytest.mark.promise_cases(1)
 def test_patterns_of_an_import(run_import):
     def read_time(case):
-        (quads,) = run_import([(case[1], "")], time_settings=f'formats = ["{case[0]}"]')
+        (quads,) = run_import([(case[1], "")], time_settings=f'formats = ["{case[0]}"]\nzone = "UTC"')
         return find_result_time(quads)
 
     assert_meanings(read_time, {case: find_time(time) for case, time in IMPORT_PATTERNS.items()})

@@ -23,6 +23,7 @@ path = "a.csv"
 
 [time]
 column = "time"
+zone = "UTC"
 
 [[observation]]
 property = "temperature"
