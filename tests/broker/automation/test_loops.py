@@ -134,8 +134,10 @@ def test_due_time_is_caught_up_however_many_steps_that_takes():
 
 
 @pytest.mark.parametrize(("delay", "is_loop"), [("PT0.001S", True), ("PT0.05S", False)])
-def test_trigger_that_the_clock_causes_again_at_once_is_stopped_but_a_timer_is_not(delay, is_loop):
-    with AutomatedBroker(triggers=shallow(TIMER % ("NOW()", delay))) as broker:
+@pytest.mark.parametrize("time", ["?t", "COALESCE(?t)"], ids=["stored", "computed"])
+def test_trigger_that_the_clock_causes_again_at_once_is_stopped_but_a_timer_is_not(delay, is_loop, time):
+    timer = TIMER.replace("?t <=", f"{time} <=")
+    with AutomatedBroker(triggers=shallow(timer % ("NOW()", delay))) as broker:
         broker.update(f"INSERT DATA {{ :a :due {time_literal(0)} }}")
         for _ in range(30):
             broker.advance(0.05)

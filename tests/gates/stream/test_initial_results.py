@@ -18,6 +18,7 @@ from triplewire.broker.config import Config, LimitsConfig, StreamConfig, StreamG
 from triplewire.broker.model import Update
 from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.wire.subscribe import decode_broker_message
+from triplewire.clients.streams import StreamConsumer
 from triplewire.gates.stream.hub import StreamHub
 from triplewire.gates.stream.port.server import StreamServer
 from triplewire.gates.stream.workers.workers import StreamWorkerPool
@@ -131,6 +132,21 @@ async def test_consumer_resumes_after_its_initial_results_and_gets_new_ones_afte
             await broker.put_and_wait("busy", value)
         (first,), _ = await broker.poll(position)
         assert (first["Event-Type"], list_values(read_change(first).delta.added)) == ("first", [0, 11])
+
+
+async def test_python_consumer_resumes_after_its_initial_results(tmp_path):
+    def read_event_type():
+        url = f"{broker.client.base_url}/values?initial-results=1"
+        with StreamConsumer(url, state=tmp_path / "seen") as consumer:
+            event = next(iter(consumer))
+            consumer.done()
+        return event.event_type
+
+    async with serve() as broker:
+        await broker.put_and_wait("a", 1)
+        assert await asyncio.to_thread(read_event_type) == "first"
+        await broker.put_and_wait("a", 2)
+        assert await asyncio.to_thread(read_event_type) == "changed"
 
 
 async def test_initial_results_of_a_graph_are_turtle():

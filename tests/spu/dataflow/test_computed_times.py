@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from random import Random
+from unittest.mock import patch
 
 import pytest
+from support.background_evaluation import CoreWithFakeClock
 from support.clocked import PROLOGUE, SECOND, START, ManualClockCore, time_literal
 from support.timed_queries import time
 
-from triplewire.broker.model import Query
+from triplewire.broker.engine.background import core_retries
+from triplewire.broker.model import Query, Update
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.explanation import explain_query
 from triplewire.spu.units.unit import EvaluationStrategy
@@ -112,6 +116,25 @@ def test_results_equal_a_fresh_evaluation_at_any_moment(seed):
         else:
             clocked.pass_to(clocked.now - 100 * SECOND, set_back=True)
         check(clocked)
+
+
+@pytest.mark.slow
+@pytest.mark.promise_cases(4)
+@pytest.mark.parametrize("seed", range(20))
+def test_results_stay_correct_if_queries_load_in_the_background_and_move_there_at_random(seed):
+    rng = Random(seed)
+    with closing(CoreWithFakeClock(seed)) as broker, patch.object(core_retries, "_FIRST_DELAY_S", 0.0):
+        for step in range(25):
+            if step % 5 == 1:
+                broker.subscribe(Query(PROLOGUE + rng.choice(QUERIES)))
+            broker.take(Update(PROLOGUE + " ; ".join(random_update(rng, broker.now) for _ in range(6))))
+            # In the background, such a query is evaluated every ten seconds.
+            broker.pass_to(broker.now + rng.randrange(10, 40) * SECOND)
+            broker.work()
+            if rng.random() < 0.4:
+                broker.run_until_idle()
+                broker.store.now_ns = broker.now
+                broker.check()
 
 
 @pytest.mark.parametrize("operator", ["?t <= NOW() - ?d", "?t - ?d >= NOW() - ?d - ?d", "NOW() - ?t > ?d"])

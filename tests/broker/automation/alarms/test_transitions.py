@@ -184,6 +184,25 @@ def test_alarm_ends_with_the_last_row_of_its_key_if_missing_is_clear(graph):
         assert (broker.counts, broker.problem) == ((3, 1), "")
 
 
+@pytest.mark.parametrize(("delay", "delay_s"), [("", 0), ("7s", 7)])
+def test_alarm_is_raised_at_the_computed_deadline_of_each_key(delay, delay_s):
+    query = "SELECT * { ?s :placed ?placed ; :minutes ?minutes }"
+    when = '?placed + ?minutes * "PT1M"^^xsd:duration <= NOW()'
+    with start({"query": query, "key": "s", "when": when, "for": delay, "missing": "clear"}) as broker:
+        placed = time_literal(3)
+        broker.update(f"INSERT DATA {{ :a :placed {placed} ; :minutes 1 . :b :placed {placed} ; :minutes 2 }}")
+        for seconds, keys in [(62, []), (1, ["a"]), (59 - delay_s, ["a"]), (1, ["a", "b"])]:
+            broker.advance(seconds)
+            if seconds == 1 and delay_s:
+                assert broker.open_keys == keys[:-1]
+                broker.advance(delay_s)
+            assert broker.open_keys == keys
+        broker.update(
+            "DELETE WHERE { :a :placed ?placed } ; DELETE DATA { :b :minutes 2 } ; INSERT DATA { :b :minutes 9 }"
+        )
+        assert (broker.counts, broker.problem) == ((2, 2), "")
+
+
 def test_condition_may_be_in_the_query_if_missing_is_clear():
     rule = {"query": "SELECT * { ?s :t ?t FILTER(?t > 30) }", "key": "s", "when": "?t > 30", "missing": "clear"}
     with start(rule) as broker:

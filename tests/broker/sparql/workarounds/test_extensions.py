@@ -6,8 +6,11 @@ from datetime import datetime
 
 import pytest
 from support.clocked import PROLOGUE, SECOND, ManualClockCore
+from support.running import RunningBroker
+from support.waiting import wait_until
 
 from triplewire.broker.model import Query
+from triplewire.clients import connect
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.explanation import explain_query
 
@@ -131,3 +134,21 @@ def test_parts_of_the_local_time_equal_a_fresh_evaluation(where, start):
     for _ in range(4 * 48):
         clocked.pass_to(clocked.now + 900 * SECOND)
         assert view.bag == clocked.fresh(view.query)
+
+
+@pytest.mark.slow
+@pytest.mark.promise_cases(1)
+@pytest.mark.parametrize("engine", ["disk", "memory"])
+def test_functions_work_in_updates_queries_and_subscriptions_of_a_running_broker(request, tmp_path, engine):
+    broker = RunningBroker.start(f"--data={tmp_path}/data", f"--set=store.engine={engine}", memory=False)
+    request.addfinalizer(broker.kill)
+    select = f"""SELECT (SUM(?minutes * 'PT1M'^^xsd:duration) / 'PT1S'^^xsd:duration AS ?seconds)
+        (MAX({WEEKDAY}(ADJUST(?time, 'Europe/Rome'))) AS ?weekday) (MAX(STRLEN({NORMALIZE}(?name, 'NFD'))) AS ?length)
+        {{ ?s <urn:minutes> ?minutes ; <urn:time> ?time ; <urn:name> ?name FILTER REGEX(?name, 'H') }}"""
+    facts = "<urn:time> '2027-01-10T23:30:00Z'^^xsd:dateTime ; <urn:name> 'Hôtel'"
+    with connect(broker.http) as client, client.live(select) as live:
+        client.update(f"INSERT DATA {{ <urn:a> <urn:minutes> 1 ; {facts} . <urn:b> <urn:minutes> 2 ; {facts} }}")
+        client.update(f"INSERT {{ <urn:all> <urn:has> ?seconds, ?weekday, ?length }} WHERE {{ {select} }}")
+        assert [tuple(row) for row in client.query(select)] == [(180, 1, 6)]
+        assert sorted(row.value for row in client.query("SELECT ?value { <urn:all> ?p ?value }")) == [1, 6, 180]
+        wait_until(lambda: [tuple(row) for row in live.rows] == [(180, 1, 6)])
