@@ -149,6 +149,6 @@ def test_functions_work_in_updates_queries_and_subscriptions_of_a_running_broker
     with connect(broker.http) as client, client.live(select) as live:
         client.update(f"INSERT DATA {{ <urn:a> <urn:minutes> 1 ; {facts} . <urn:b> <urn:minutes> 2 ; {facts} }}")
         client.update(f"INSERT {{ <urn:all> <urn:has> ?seconds, ?weekday, ?length }} WHERE {{ {select} }}")
-        assert [tuple(row) for row in client.query(select)] == [(180, 1, 6)]
+        assert [tuple(row.values()) for row in client.query(select)] == [(180, 1, 6)]
         assert sorted(row.value for row in client.query("SELECT ?value { <urn:all> ?p ?value }")) == [1, 6, 180]
-        wait_until(lambda: [tuple(row) for row in live.rows] == [(180, 1, 6)])
+        wait_until(lambda: [tuple(row.values()) for row in live.rows] == [(180, 1, 6)])
