@@ -55,7 +55,7 @@ from .roles import (
 )
 from .row_keys import RowKey, search_row_key
 from .sheet import CsvSample
-from .table_doubts import doubt_device_name, doubt_header, doubt_unnamed_columns
+from .table_doubts import doubt_device_name, doubt_header, doubt_unnamed_columns, doubt_unnamed_sensor
 from .time_settings import draft_time_section
 from .transposed_tables import describe_times_in_header
 
@@ -292,7 +292,7 @@ def _format_draft(
     numbers = NumberSettings(sheet, corrections, marker)
     lines = [
         'base = "http://example.org/"',
-        *_draft_sensor_setting(sheet, roles, path, corrections, marker),
+        *_draft_sensor_setting(sheet, key, path, corrections, marker),
         "",
         *draft_source_section(sheet, path, corrections, marker),
         *_draft_row_filter(sheet, roles, corrections, marker),
@@ -384,13 +384,16 @@ def _draft_row_filter(
 
 
 def _draft_sensor_setting(
-    sheet: CsvSample, roles: ColumnRoles, path: Path, corrections: DraftCorrections, marker: DoubtMarker
+    sheet: CsvSample, key: RowKey, path: Path, corrections: DraftCorrections, marker: DoubtMarker
 ) -> list[str]:
     """Draft the `sensor` setting. Without a recognized column, use the file's name and suggest an unused column."""
+    roles = key.roles
     if corrections.sensor_per_column:
         return []
     if roles.sensor_columns:
         value = format_name_from_columns("sensor", sheet, roles.sensor_columns, corrections.sensor_separator)
+        if doubt := doubt_unnamed_sensor(sheet, key, corrections):
+            return [marker.mark(f"sensor = {value}", doubt)]
         return [mark_guess(f"sensor = {value}", roles.sensor_doubt)]
     if sensor_name := corrections.sensor_name:
         name = encode_template_value(sensor_name, PercentEncoding.IRI)

@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from io import StringIO
-from itertools import chain, dropwhile, islice, pairwise
+from itertools import chain, islice, pairwise
 from pathlib import Path
 from typing import Final
 
@@ -254,7 +254,11 @@ def find_table(
 
     def parse(delimiter: str) -> CsvSample:
         table_lines, names = _apply_header_line(lines, delimiter, corrections)
-        return (_parse_around_times if has_times else _parse_below_names)(table_lines, delimiter, encoding, names)
+        table = (_parse_around_times if has_times else _parse_below_names)(table_lines, delimiter, encoding, names)
+        if corrections.header_line != 0 or not has_times:
+            return table
+        unnamed = make_unique_column_names(("",) * len(table.column_names))
+        return CsvSample(delimiter, encoding, unnamed, first_data_rows=table.first_data_rows, has_header=False)
 
     delimiters = [corrections.delimiter] if corrections.delimiter else CANDIDATE_DELIMITERS
     sheet = max(map(parse, delimiters), key=_score_table_with_times if has_times else _score_table_without_times)
@@ -278,8 +282,9 @@ def find_table(
     rows = []
     with suppress(csv.Error):
         rows.extend(sheet.parse_rows(table_lines, sheet.column_names, _MAX_ROWS_FOR_LAYOUT_DETECTION))
+    sheet = replace(sheet, lines_above_data=_find_lines_above_data(lines, sheet))
     return replace(
-        _rebuild_header(replace(sheet, lines_above_data=_find_lines_above_data(lines, sheet))),
+        sheet if corrections.header_line == 0 else _rebuild_header(sheet),
         remaining_data_rows=tuple(rows),
         has_annotations_between_rows=len(_INFLUXDB_ANNOTATION_REGEX.findall(text)) > 1,
     )
@@ -306,9 +311,7 @@ def _apply_header_line(
     if corrections.header_line is None:
         return lines, corrections.named_columns
     if corrections.header_line < 1:
-        return list(
-            dropwhile(lambda line: not any(map(has_time_and_number, parse_filled_records([line], delimiter))), lines)
-        ), ()
+        return lines, ()
     lines = lines[corrections.header_line - 1 :]
     return lines, make_unique_column_names(list(chain(*parse_filled_records(lines[:1], delimiter))))
 

@@ -11,6 +11,7 @@ from triplewire.clients.historic.sources.header_lines import TIME_NAME_REGEX
 from .cell_kinds import NUMBER_REGEX, has_time_cell
 from .corrections import DraftCorrections
 from .draft_doubts import HEADER_SUBJECT, VALUES_SUBJECT, Answer, Doubt
+from .drafted_times import has_only_dates
 from .header_choice import may_be_header
 from .row_keys import RowKey
 from .sheet import CsvSample
@@ -33,7 +34,7 @@ def doubt_header(sheet: CsvSample, key: RowKey, corrections: DraftCorrections) -
     other_indexes = [other for other, record in enumerate(records) if other != index and may_be_header(record)]
     answers = [
         Answer(
-            f"line {each + 1}, {', '.join(filter(None, records[each]))!r:.60}",
+            f"line {each + 1}, {', '.join(filter(None, records[each]))[:60]!r}",
             {"header_line": each + 1},
             ("--header-line", str(each + 1)),
         )
@@ -59,6 +60,24 @@ def doubt_unnamed_columns(
         ),
     )
     return Doubt(VALUES_SUBJECT, f"the columns have no names, so the numbers {numbers:.80} can be", answers)
+
+
+def doubt_unnamed_sensor(sheet: CsvSample, key: RowKey, corrections: DraftCorrections) -> Doubt | None:
+    """Return a doubt if the rows of a date differ in numbers without a name, which may be their times of day."""
+    times, index = key.times, key.roles.sensor_columns[0]
+    name, example = sheet.column_names[index], sheet.column_cells(index)[0]
+    if times is None or corrections.sensor_columns or corrections.time_columns or len(times.indexes) > 1:
+        return None
+    if not name.startswith("column ") or not example.isdigit() or not has_only_dates(sheet, times):
+        return None
+    date_name = sheet.column_names[times.indexes[0]]
+    answers = (
+        Answer("a sensor", {"sensor_columns": (name,)}, ("--sensor-column", name)),
+        Answer(
+            "a time of day", {"time_columns": (date_name, name)}, ("--time-column", date_name, "--time-column", name)
+        ),
+    )
+    return Doubt("sensor", f"the rows of a date differ in {name!r}, so {example} can be", answers)
 
 
 def doubt_device_name(sheet: CsvSample, name: str) -> Doubt | None:

@@ -169,7 +169,7 @@ def test_what_a_file_does_not_prove_stops_the_import_until_it_is_stated(
         ("Zeit;a;b\n13.01.2026;1,5;1.012\n", ("b", "2026-01-13T00:00:00Z", 1012)),
         ("time,U\n2026-01-13,3.301\n2026-01-14,3.298\n", ("U", "2026-01-14T00:00:00Z", 3.298)),
         ("time,t\n03/04/2025 22:00,5\n03/04/2025 23:00,2\n03/05/2025 00:00,3\n", ("t", "2025-03-05T00:00:00Z", 3)),
-        ("time,t\n30/03/21,5\n31/03/21,2\n01/04/21,3\n", ("t", "2021-04-01T00:00:00Z", 3)),
+        ("time,t\n20/03/21,5\n21/03/21,2\n01/04/21,3\n", ("t", "2021-04-01T00:00:00Z", 3)),
         ("Missing value: -999\n" + LEVELS + "2025-05-04T11:00Z,-999\n", ("Level", "2025-05-04T10:00:00Z", 1.4)),
         ("13.07.2026 08:00;1,5\n13.07.2026 09:00;2,5\n", ("column%202", "2026-07-13T09:00:00Z", 2.5)),
         (
@@ -214,6 +214,15 @@ def test_column_named_time_is_never_the_sensor():
     )
     assert not is_imported()
     assert 'sensor = "sensor/a"' in Path("m.toml").read_text()
+
+
+def test_numbers_without_a_name_are_not_taken_for_the_sensor_unasked():
+    content = "20240705,0700,16.0\n20240705,0705,16.5\n20240705,0810,17.5\n"
+    draft(content, *UTC, "--column", "column 3")
+    assert not is_imported()
+    draft(content, *UTC, "--time-column", "column 1", "--time-column", "column 2")
+    assert is_imported()
+    assert read_last()[2:4] == ("2024-07-05T08:10:00Z", 17.5)
 
 
 def test_damaged_byte_does_not_garble_the_names(capsys):
