@@ -14,7 +14,7 @@ from .values import ValueReader
 
 class _Conversion(NamedTuple):
     values: dict[str, object]
-    update: Update | None
+    update: Update
     long_chars: int
 
 
@@ -54,5 +54,5 @@ class KnownElements:
         """Keep the conversions of the elements that `restore` has returned, unless they are left out."""
         for element, key in keys_by_element.items():
             values = element.values
-            if key and values is not None and element.outcome is None:
+            if key and values is not None and element.update is not None and element.outcome is None:
                 self._conversions[key] = _Conversion(values, element.update, count_long_chars(values.values()))

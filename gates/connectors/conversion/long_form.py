@@ -93,11 +93,7 @@ class LongForm:
     def convert(
         self, contexts: Sequence[MessagePathContext], json_error: str, budget: RepetitionBudget, *, may_skip: bool
     ) -> tuple[list[Element], int]:
-        """Return the elements, and the number of gaps, which have nothing to write without their optional values.
-
-        Raises:
-            RequestTooLarge: The values exceed the `budget`.
-        """
+        """Return an element for each context, and no gaps. Raise `RequestTooLarge` if values exceed the `budget`."""
         elements = list(map(Element, contexts))
         new_elements = elements
         keys = None
@@ -111,10 +107,7 @@ class LongForm:
         self._bind_values(new_elements, json_error, may_skip=may_skip)
         if keys:
             self._known_elements.remember(keys)
-        if not self._optional_names:
-            return elements, 0
-        kept = [element for element in elements if element.update is not None or element.outcome is not None]
-        return kept, len(elements) - len(kept)
+        return elements, 0
 
     def _read_values(self, elements: Iterable[Element], json_error: str, budget: RepetitionBudget) -> None:
         for element in elements:
@@ -125,7 +118,7 @@ class LongForm:
                 element.leave_out(ElementOutcome.REFUSED, f"{error}{json_error}")
 
     def _bind_values(self, elements: Iterable[Element], json_error: str, *, may_skip: bool) -> None:
-        """Give each element that has values its update or its outcome. A gap gets neither."""
+        """Give each element that has values its update or its outcome."""
         for element in elements:
             if (values := element.values) is None:
                 continue
@@ -136,7 +129,9 @@ class LongForm:
                 continue
             try:
                 element.update = self._fill_update(values)
-                if self._time_name:
+                if element.update is None:  # It is intended, so it gets no reason, and is not set aside.
+                    element.outcome = ElementOutcome.SKIPPED
+                elif self._time_name:
                     element.time = self._parse_time(values[self._time_name])
             except ValueError as error:
                 element.leave_out(ElementOutcome.REFUSED, f"{error}{json_error}")

@@ -134,6 +134,19 @@ def test_only_changed_elements_are_planned_until_a_write_touches_what_they_read(
     assert broker.select("SELECT ?call { GRAPH :live { ?call :delay [] } }") == ["a0", "a2", "c0", "c1", "c2"]
 
 
+def test_inferred_triple_that_someone_else_asserts_is_only_inferred_after_the_next_poll():
+    converter = create_converter()
+    with AutomatedBroker(inference={"rules": ["rdfs-plus"], "graphs": [f"{EX}live"]}) as broker:
+        broker.update(f"INSERT DATA {{ {describe_call('a', 0)} :Running rdfs:subClassOf :Trip }}")
+        for _ in range(2):
+            apply(broker, convert(converter, {"a": [(0, 0)]}))
+        expected = broker.quads
+        broker.update("INSERT DATA { GRAPH :live { :a a :Trip } }")
+        assert broker.quads != expected
+        apply(broker, convert(converter, {"a": [(0, 0)]}))
+        assert broker.quads == expected
+
+
 def test_unchanged_element_keeps_its_update():
     converter = create_converter()
     first = convert(converter, {"a": [(0, 0), (1, 0)]}).updates

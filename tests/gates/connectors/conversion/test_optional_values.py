@@ -6,6 +6,7 @@ import json
 from datetime import UTC, datetime
 
 import pytest
+from support.feeds import read_health, serve
 
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import ConfigError
@@ -13,6 +14,7 @@ from triplewire.broker.model import ElementOutcome
 from triplewire.broker.update.combined import combine_updates
 from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
 from triplewire.gates.connectors.message import InputMessage
+from triplewire.gates.connectors.state.set_aside import ALL_NUMBERS
 
 LINES = "$.orders[*].lines[*]"
 
@@ -103,3 +105,23 @@ def test_short_form_reads_its_sensor_from_the_parent():
 def test_parent_path_that_can_never_match_is_refused(each, path):
     with pytest.raises(ConfigError, match=r"inputs\.a\.bindings\.v"):
         create_converter(each=each, update="INSERT DATA { <urn:a> <urn:v> ?v }", bindings={"v": path})
+
+
+async def test_retry_ends_a_set_aside_element_whose_value_has_become_optional(poll, feed, engine):
+    settings = {"update": "INSERT { ?id <urn:n> ?n } WHERE {}", "bindings": {}}
+    async with poll(**settings, types={"id": "urn:{}", "n": "xsd:integer"}) as connectors:
+        await serve(feed, b'{"readings": [{"id": "a", "n": 1}, {"id": "b"}]}')
+        await serve(feed, b'{"readings": [{"id": "c"}]}')
+        assert read_health(connectors)["set_aside"] == 2
+    feed.respond = lambda _: (204, {}, b"")
+    async with poll(**settings, types={"id": "urn:{}", "n": "xsd:integer?"}) as connectors:
+        await connectors.get_retrier("a").retry_page(ALL_NUMBERS)
+        assert read_health(connectors)["set_aside"] == 0
+    assert len(await engine.whole("SELECT * { ?s <urn:n> ?n }")) == 1
+
+
+def test_element_with_nothing_to_write_is_skipped_but_not_set_aside():
+    converter = create_converter(update="INSERT { ?id <urn:n> ?n } WHERE {}", types={"id": "urn:{}", "n": "xsd:int?"})
+    converted = converter.convert(encode({"id": "a"}))
+    converted.raise_if_refused()
+    assert (converted.count(ElementOutcome.SKIPPED), converted.dropped) == (1, [])
