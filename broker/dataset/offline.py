@@ -82,12 +82,19 @@ class OfflineRdfLoader:
         return self._quad_count
 
     def load(
-        self, source: IO[bytes], format_: RdfFormat, base_iri: str, graph: str | None, *, may_have_markers: bool = True
+        self,
+        source: IO[bytes],
+        format_: RdfFormat,
+        base_iri: str,
+        graph: str | None,
+        *,
+        may_have_markers: bool = True,
+        is_plain: bool = False,
     ) -> None:
         """Load one RDF file. Triples without a graph go into `graph`, or into the default graph if that is None.
 
         Loading can be faster if the caller knows that the file has no derived graphs, and says so with
-        `may_have_markers`.
+        `may_have_markers`. Likewise `is_plain` passes on the result of `is_plain_document`.
 
         Raises:
             SyntaxError: The file can't be parsed. None of it was loaded.
@@ -104,26 +111,28 @@ class OfflineRdfLoader:
             if (is_first_file and to_graph is None) or not (may_have_markers or _has_markers(store)):
                 if is_first_file and self.is_on_disk:
                     self._first_snapshot = FirstSnapshot(self._directory)
-                self._bulk_load(source, format_, base_iri, to_graph)
+                self._bulk_load(source, format_, base_iri, to_graph, is_plain=is_plain)
                 self._needs_snapshot = True
                 return
         with self._open_temporary_store() as staging:
             # Markers apply to the file's default graph, so that graph must stay apart until they have been read.
             staged_graph = None if may_have_markers and format_.supports_datasets else to_graph
-            staging.bulk_load(source, format_, base_iri=base_iri, to_graph=staged_graph, lenient=False)
+            staging.bulk_load(source, format_, base_iri=base_iri, to_graph=staged_graph, is_plain=is_plain)
             self._write_new_quads(staging, to_graph)
 
-    def _bulk_load(self, source: IO[bytes], format_: RdfFormat, base_iri: str, to_graph: NamedNode | None) -> None:
+    def _bulk_load(
+        self, source: IO[bytes], format_: RdfFormat, base_iri: str, to_graph: NamedNode | None, *, is_plain: bool
+    ) -> None:
         self._quad_count = None
         store = self._dataset.store
         if self._first_snapshot is None:
-            store.bulk_load(source, format_, base_iri=base_iri, to_graph=to_graph, lenient=False)
+            store.bulk_load(source, format_, base_iri=base_iri, to_graph=to_graph, is_plain=is_plain)
             return
         try:
             quads: Iterator[Quad] = pyoxigraph.parse(source, format_, base_iri=base_iri, rename_blank_nodes=True)
             if to_graph is not None:
                 quads = move_default_graph(quads, to_graph)
-            store.bulk_extend(self._first_snapshot.record(quads))
+            store.bulk_extend(self._first_snapshot.record(quads), is_plain=is_plain)
         except BaseException:
             self._discard_first_snapshot()
             raise

@@ -260,14 +260,18 @@ def load_into_directory(
     """Load files, each in its format, into a data directory that no broker uses. Return the dataset's size in quads."""
     # Imported here, so that loading into a running broker does not import the store.
     from triplewire.broker.dataset.offline import OfflineRdfLoader
+    from triplewire.broker.sparql.oxigraph.texts import is_plain_document
 
     with OfflineRdfLoader(data, engine) as loader:
         for file, format_ in formats.items():
             try:
                 # The loader needs no hint for a single file, unless its triples go into another graph.
                 may_have_markers = (len(formats) == 1 and graph is None) or may_be_dump(file, format_)
+                is_plain = is_plain_document(file.open, format_)
                 with file.open_for_parser(format_, advance) as source:
-                    loader.load(source, format_, file.base_iri, graph, may_have_markers=may_have_markers)
+                    loader.load(
+                        source, format_, file.base_iri, graph, may_have_markers=may_have_markers, is_plain=is_plain
+                    )
             except READ_ERRORS as error:
                 reason = describe_parse_error(error) + suggest_skipping(error, file, format_)
                 raise click.ClickException(f"{file.name}: {reason}") from error

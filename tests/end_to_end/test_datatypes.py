@@ -17,6 +17,7 @@ from support.running import RunningBroker
 from support.stub_endpoint import StubEndpoint
 
 from triplewire.broker.values.namespaces import XSD
+from triplewire.clients import cli
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
@@ -97,3 +98,20 @@ def test_a_service_gets_its_constants_as_they_were_written():
         assert f'"5"^^<{XSD}int>' in query
         assert f'"6"^^<{XSD}byte>' in query
         assert "triplewire" not in query
+
+
+@pytest.mark.parametrize("engine", ["memory", "disk", "served"])
+def test_loaded_and_served_files_keep_their_datatypes(engine, tmp_path):
+    file = tmp_path / "readings.ttl"
+    file.write_text(READINGS)
+    if engine == "served":
+        broker = RunningBroker.start(str(file))
+    else:
+        assert cli.run(["load", str(file), f"--data={tmp_path / 'data'}", f"--engine={engine}"]) == 0
+        broker = RunningBroker.start(f"--data={tmp_path / 'data'}", memory=False)
+    try:
+        response = httpx.get(f"{broker.http}/rdf-graph-store?default", headers={"Accept": "text/turtle"})
+        assert set(parse(response.content, RdfFormat.TURTLE)) == set(parse(READINGS, RdfFormat.TURTLE))
+        assert len(rows(broker, VALUES_ABOVE_FOUR)) == 4
+    finally:
+        broker.kill()

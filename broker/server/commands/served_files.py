@@ -20,6 +20,7 @@ from triplewire.broker.rdf_files.parse_errors import describe_parse_error
 from triplewire.broker.rdf_files.prefixes import read_prefixes
 from triplewire.broker.rdf_files.relative_iris import find_base_warnings
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
+from triplewire.broker.sparql.oxigraph.texts import is_plain_document
 from triplewire.broker.sparql.prologue import is_valid_prefix_name
 from triplewire.broker.values.graph_names import is_absolute_iri
 from triplewire.clients.commands.dump_files import may_be_dump
@@ -63,13 +64,14 @@ class ServedFiles:
     def _load(self, file: RdfFile, format_: RdfFormat) -> None:
         try:
             is_dump = may_be_dump(file, format_)
+            is_plain = is_plain_document(file.open, format_)
             with file.open_for_parser(format_) as source:
                 if is_dump:
                     # The same label means different blank nodes in different files.
                     quads = list(parse(source, format_, base_iri=file.base_iri, rename_blank_nodes=True))
                     self._store.bulk_extend(DumpMarkers(quads).select_asserted(quads))
                 else:
-                    self._store.bulk_load(source, format_, base_iri=file.base_iri)
+                    self._store.bulk_load(source, format_, base_iri=file.base_iri, is_plain=is_plain)
         except READ_ERRORS as error:
             reason = describe_parse_error(error) + suggest_skipping(error, file, format_)
             raise click.ClickException(f"{file.name}: {reason}") from error

@@ -70,6 +70,14 @@ def unwrap_term(term: Any) -> Any:
     return term
 
 
+def wrap_quad(quad: Quad) -> Quad:
+    """Return a quad as Oxigraph must get it. That is the same object unless it has a literal to wrap."""
+    written = quad.object
+    if type(written) is NamedNode or (object_ := wrap_term(written)) is written:
+        return quad
+    return Quad(quad.subject, quad.predicate, object_, quad.graph_name)
+
+
 def unwrap_quad(quad: Quad) -> Quad:
     """Return a quad from Oxigraph as it was written."""
     stored = quad.object

@@ -14,7 +14,7 @@ from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES
 
 from .expressions import MARKER_GRAPHS, rewrite_expressions
 from .functions import AGGREGATE_FUNCTIONS, FUNCTIONS
-from .literals import LiteralKinds, find_literal_kinds, unwrap_quad, unwrap_term, wrap_term
+from .literals import LiteralKinds, find_literal_kinds, unwrap_quad, unwrap_term, wrap_quad, wrap_term
 from .results import QueryResults, unwrap_results, write_unwrapped
 from .texts import SCANNED_FORMATS, may_need_care, wrap_constants
 
@@ -65,11 +65,10 @@ class OxigraphStore:
         return self.quads_for_pattern(None, None, None)
 
     def __contains__(self, quad: Any) -> bool:
-        object_ = quad.object
-        if type(object_) is NamedNode or (wrapped := wrap_term(object_)) is object_:
-            return quad in self._store
-        # If a kill has kept a write from saving its kinds, the quad counts as missing, and so is written again.
-        return self._has_wrapped and Quad(quad.subject, quad.predicate, wrapped, quad.graph_name) in self._store
+        # If a kill has kept a write from saving its kinds, a wrapped quad counts as missing, and so is written again.
+        if not self._has_wrapped:
+            return quad in self._store and wrap_quad(quad) is quad
+        return wrap_quad(quad) in self._store
 
     def quads_for_pattern(self, subject: Any, predicate: Any, object_: Any, graph: Any = None) -> Iterator[Quad]:
         """Return the quads that have these terms. None matches any term."""
@@ -115,21 +114,21 @@ class OxigraphStore:
 
     def extend(self, quads: Iterable[Quad]) -> None:
         """Insert quads in one transaction."""
-        wrapped_quads = list(self._admit_quads(quads))
-        self._save_kinds()
-        self._store.extend(wrapped_quads)
 
-    def bulk_extend(self, quads: Iterable[Quad]) -> None:
-        """Insert any number of quads."""
-        self._store.bulk_extend(self._admit_quads(quads))
+        def admit_and_save_kinds() -> Iterator[Quad]:
+            yield from self._admit_quads(quads)
+            self._save_kinds()  # Oxigraph reads all quads before it begins the transaction
+
+        self._store.extend(admit_and_save_kinds())
+
+    def bulk_extend(self, quads: Iterable[Quad], *, is_plain: bool = False) -> None:
+        """Insert any number of quads. That is faster if they come from a document that `is_plain_document`."""
+        self._store.bulk_extend(quads if is_plain else self._admit_quads(quads))
         self._save_kinds()
 
     def remove(self, quad: Quad) -> None:
         """Delete a quad."""
-        object_ = quad.object
-        if type(object_) is not NamedNode and (wrapped := wrap_term(object_)) is not object_:
-            quad = Quad(quad.subject, quad.predicate, wrapped, quad.graph_name)
-        self._store.remove(quad)
+        self._store.remove(wrap_quad(quad))
 
     def update(
         self, text: str, *, custom_functions: Mapping[NamedNode, Callable[..., Any]] | None = None, **options: Any
@@ -152,9 +151,16 @@ class OxigraphStore:
         else:
             self.extend(_parse(document, format, **options))
 
-    def bulk_load(self, document: bytes | IO[bytes], format: RdfFormat, **options: Any) -> None:  # noqa: A002 - Oxigraph's name
-        """Insert the quads of a document of any size like `load`. If that fails, none of them is inserted."""
-        if isinstance(document, bytes) and format in SCANNED_FORMATS and not may_need_care(document):
+    def bulk_load(
+        self,
+        document: bytes | IO[bytes],
+        format: RdfFormat,  # noqa: A002 - Oxigraph's name
+        *,
+        is_plain: bool = False,
+        **options: Any,
+    ) -> None:
+        """Insert all quads of a document of any size like `load`, or none. See `bulk_extend` for `is_plain`."""
+        if is_plain or (isinstance(document, bytes) and format in SCANNED_FORMATS and not may_need_care(document)):
             self._store.bulk_load(document, format, **options)
         else:
             self.bulk_extend(_parse(document, format, **options))
@@ -174,7 +180,7 @@ class OxigraphStore:
                 yield quad
             else:
                 self._note_kinds(kinds)
-                yield Quad(quad.subject, quad.predicate, wrap_term(object_), quad.graph_name)
+                yield wrap_quad(quad)
 
     def _admit_result(self, function: Callable[..., Any], *arguments: object) -> Any:
         term = function(*arguments)

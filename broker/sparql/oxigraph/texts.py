@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from typing import IO
 
 from pyoxigraph import Literal, NamedNode, RdfFormat, parse
 
@@ -34,6 +37,8 @@ _NEXT_LITERAL_PATTERN = re.compile(
     rf"(?:(?P<string>{STRING_REGEX})\s*+\^\^\s*+(?P<datatype>{IRI_REGEX}|{PREFIXED_NAME_REGEX})|(?P<digits>[0-9]++))",
     re.DOTALL,
 )
+_BLOCK_BYTES = 1024 * 1024
+_OVERLAP_BYTES = 64  # for a number in a very long line
 
 
 def may_need_care(data: bytes) -> bool:
@@ -43,6 +48,19 @@ def may_need_care(data: bytes) -> bool:
         or _LONG_RUN_OF_ZEROS in data.translate(_DIGITS_TO_ZEROS)
         or _WRAPPER_PREFIX_BYTES in data
     )
+
+
+def is_plain_document(open_document: Callable[[], AbstractContextManager[IO[bytes]]], format_: RdfFormat) -> bool:
+    """Return True if a quick scan proves that a document has no derived literal and no long number."""
+    if format_ not in SCANNED_FORMATS:
+        return False
+    with open_document() as source:
+        block = b""
+        while new_bytes := source.read(_BLOCK_BYTES) + source.readline(_BLOCK_BYTES):
+            block = block[-_OVERLAP_BYTES:] + new_bytes
+            if may_need_care(block):
+                return False
+    return True
 
 
 def wrap_constants(sparql: str) -> tuple[str, LiteralKinds]:

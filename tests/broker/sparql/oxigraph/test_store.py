@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import subprocess
 import sys
+from functools import partial
 
 import pyoxigraph
 import pytest
@@ -22,6 +23,7 @@ from pyoxigraph import (
     serialize,
 )
 
+from triplewire.broker.sparql.oxigraph import texts
 from triplewire.broker.sparql.oxigraph.literals import WRAPPER_PREFIX
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import XSD
@@ -151,6 +153,14 @@ def test_a_value_gets_its_canonical_spelling():
     store = OxigraphStore()
     store.add(Quad(P, P, typed("2027-01-05T10:00:00.50+00:00", "dateTimeStamp")))
     assert [quad.object for quad in store] == [typed("2027-01-05T10:00:00.5Z", "dateTimeStamp")]
+
+
+@pytest.mark.parametrize("term", [FIVE, LONG_DECIMAL, "5.5"])
+def test_a_scan_finds_a_literal_wherever_its_blocks_end(term, monkeypatch):
+    monkeypatch.setattr(texts, "_BLOCK_BYTES", 100)
+    for padding in range(200):
+        document = f'<urn:p> <urn:p> "{"x" * padding}", {term} .'.encode()
+        assert texts.is_plain_document(partial(io.BytesIO, document), RdfFormat.TURTLE) == (term == "5.5")
 
 
 @pytest.mark.parametrize("format_", [QueryResultsFormat.JSON, QueryResultsFormat.XML, QueryResultsFormat.TSV])
