@@ -7,7 +7,7 @@ from support.subscriber import Subscriber, values
 
 from triplewire.clients import cli
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 MAPPING = """
 prefixes: {t: "urn:t:"}
 mappings:
@@ -40,7 +40,7 @@ def read_calls(site):
     return {str(row["s"])[-1:]: row["minute"] for row in site.client.rows(CALLS)}
 
 
-@pytest.mark.parametrize("engine", ["plain", "spark"])
+@pytest.mark.parametrize("engine", [pytest.param("plain", marks=pytest.mark.promise), "spark"])
 def test_parts_go_into_the_graph_that_was_given_with_out(site, engine, tmp_path_factory, monkeypatch):
     if engine == "spark":
         site.use_spark(tmp_path_factory, monkeypatch)
@@ -52,6 +52,7 @@ def test_parts_go_into_the_graph_that_was_given_with_out(site, engine, tmp_path_
     assert {quad[3] for quad in site.read_all() if isinstance(quad, tuple)} == {"<urn:t:plan>", "<urn:t:notes>"}
 
 
+@pytest.mark.promise
 def test_new_version_is_one_write_of_its_difference(site, site_broker):
     site.client.update("INSERT DATA { <urn:t:a> <urn:t:minute> 9 GRAPH <urn:t:old> { <urn:t:a> <urn:t:minute> 9 } }")
     others = site.read_all()
@@ -70,6 +71,7 @@ def test_new_version_is_one_write_of_its_difference(site, site_broker):
     assert others <= site.read_all()
 
 
+@pytest.mark.promise
 def test_parts_replace_a_graph_and_a_much_smaller_version_needs_force(site):
     write_calls(a=1, b=2, c=3)
     assert site.run(*OPTIONS, "--no-spark") == 0
@@ -81,6 +83,7 @@ def test_parts_replace_a_graph_and_a_much_smaller_version_needs_force(site):
     assert read_calls(site) == {"a": 2}
 
 
+@pytest.mark.promise
 def test_replacement_that_cannot_be_exact_changes_nothing(site):
     write_calls(a=1)
     assert site.run("--mapping=calls.yml", "--no-spark", "--replace") == 2
@@ -91,6 +94,7 @@ def test_replacement_that_cannot_be_exact_changes_nothing(site):
     assert read_calls(site) == {}
 
 
+@pytest.mark.promise
 def test_imports_into_a_replaced_graph_are_no_longer_offered_for_an_undo(site):
     site.import_file("a", "utc", "--graph=urn:t:plan")
     site.import_file("a", "utc")
