@@ -155,7 +155,7 @@ def test_subscriber_outlasts_a_restart_of_the_broker_and_a_late_start_of_fuseki(
             stack.close()
 
 
-def test_steps_of_the_manual_move_the_dataset_to_the_embedded_store(fuseki, tmp_path):
+def test_steps_of_the_manual_move_the_dataset_to_the_embedded_store(fuseki, tmp_path, monkeypatch):
     fuseki.update("INSERT DATA { _:b :p 'é'@fr , 1 . GRAPH :g { _:b :q :a } }")
     section = STORES_PAGE.read_text().partition("## Move from Fuseki")[2].partition("\n## ")[0]
     dump, load, serve, compare = (block.text for block in parse_fenced_blocks(section))
@@ -166,8 +166,8 @@ def test_steps_of_the_manual_move_the_dataset_to_the_embedded_store(fuseki, tmp_
         return subprocess.check_output(["bash", "-ec", script], cwd=tmp_path, env=environment, text=True)
 
     run(f"touch broker.toml\n{dump}{load}")
-    arguments = [str(tmp_path / word) if word in {"data", "broker.toml"} else word for word in serve.split()[2:]]
-    broker = RunningBroker.start(*arguments, memory=False)
+    monkeypatch.chdir(tmp_path)
+    broker = RunningBroker.start(*serve.split()[2:], memory=False)
     try:
         assert run(compare.replace("http://localhost:8000", broker.http)).split() == ["quads", "3"] * 2
         shared_node = f"{PREFIXES} SELECT ?x {{ ?b :p 'é'@fr GRAPH :g {{ ?b :q ?x }} }}"

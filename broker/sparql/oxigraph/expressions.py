@@ -57,7 +57,7 @@ _KEPT_IRI_PREFIXES = ("^^", f"<{XSD}", f"<{WRAPPER_PREFIX}")
 _VALUE_FUNCTIONS = frozenset(
     """ABS ADJUST CEIL DAY FLOOR HOURS ISNUMERIC MINUTES MONTH ROUND SECONDS SUBSTR TIMEZONE TZ YEAR""".split()  # noqa: SIM905
 )
-_TERM_RETURNING_FUNCTIONS = frozenset({"MIN", "MAX", "SAMPLE", "OBJECT", "STRDT"})
+_TERM_RETURNING_FUNCTIONS = frozenset({"MIN", "MAX", "SAMPLE", "OBJECT", "STRDT", "TRIPLE"})
 _WRAPPED_SUFFIX = f"^^<{WRAPPER_PREFIX}"
 _IS_WRAPPED = f'STRSTARTS(STR(DATATYPE({{0}})), "{WRAPPER_PREFIX}{XSD}")'
 _UNWRAPPED = f"COALESCE(<{XSD}integer>(STR({{0}})), <{XSD}dateTime>(STR({{0}})))"
@@ -66,7 +66,7 @@ _DATATYPE = (
     f'IF(STRSTARTS(STR(DATATYPE({{0}})), "{WRAPPER_PREFIX}"), '
     f'IRI(STRAFTER(STR(DATATYPE({{0}})), "{WRAPPER_PREFIX}")), DATATYPE({{0}}))'
 )
-# Terms that lose against every literal.
+# Terms that lose against every literal. The function that chooses for MIN ignores a triple term.
 _LOSERS = {"MAX": "<urn:x>", "MIN": "TRIPLE(<urn:x>, <urn:x>, 0)"}
 _MARKERS_TEXT = ", ".join(f'BNODE("{graph.value}")' for graph in MARKER_GRAPHS.values())
 
@@ -231,12 +231,13 @@ class _Rewriter:
             value = f"IF({_IS_LONG.format(variable)}, {function}({variable}), {value})"
         if self._has_wrapped:
             value = f"IF({_IS_WRAPPED.format(variable)}, {_UNWRAPPED.format(variable)}, {value})"
-        return f"COALESCE({value}, {variable})"  # DATATYPE fails for an IRI
+        # DATATYPE fails for any term but a literal.
+        return f"COALESCE({value}, IF(ISTRIPLE({variable}), {function}({variable}), {variable}))"
 
     def _format_extreme(self, name: str, variable: str) -> str:
         """Write MIN or MAX so that Python sees only the literals that Oxigraph cannot order."""
         tests = [_IS_WRAPPED] * self._has_wrapped + [_IS_LONG] * self._has_long
-        needs_care = f"COALESCE({' || '.join(tests).format(variable)}, false)"
+        needs_care = f"COALESCE({' || '.join(tests).format(variable)}, ISTRIPLE({variable}), false)"
         plain = f"{name}(IF({needs_care}, {_LOSERS[name]}, {variable}))"
         aggregate = functions.AGGREGATES_BY_NAME[name]
         other = f"{aggregate}(IF({needs_care}, {variable}, {functions.SKIPPED_VALUE}))"

@@ -8,13 +8,15 @@ from functools import partial
 from typing import Any
 
 import pyoxigraph
-from pyoxigraph import BlankNode, Literal, NamedNode, Quad, QuerySolutions
+from pyoxigraph import BlankNode, Literal, NamedNode, Quad, QuerySolutions, Triple
 
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.sort_keys import encode_term
 from triplewire.broker.values.long_numbers import convert_to_double_literal, is_long_number, round_long_number
 from triplewire.broker.values.namespaces import XSD_STRING
-from triplewire.broker.values.xsd import BASE_BY_DERIVED_DATATYPE
+from triplewire.broker.values.xsd import BASE_BY_DERIVED_DATATYPE, is_well_formed
+
+from .literals import convert_innermost_object
 
 _NAMESPACE = "urn:x-triplewire:literal:"
 BASE_FUNCTION = NamedNode(f"{_NAMESPACE}base")
@@ -35,13 +37,18 @@ _HAS_VALUE = NamedNode("urn:value")
 
 def convert_to_base(term: Term) -> Term:
     """Give a derived literal the datatype from which it is derived."""
-    if isinstance(term, Literal) and (base := BASE_BY_DERIVED_DATATYPE.get(term.datatype.value)):
+    if isinstance(term, Triple):
+        return convert_innermost_object(term, convert_to_base)
+    base = BASE_BY_DERIVED_DATATYPE.get(term.datatype.value) if isinstance(term, Literal) else None
+    if base and is_well_formed(term.value, base):
         return Literal(term.value, datatype=NamedNode(base))
     return term
 
 
 def _convert_to_value(term: Term) -> Term:
     """Return the literal with which Oxigraph computes in place of a term."""
+    if isinstance(term, Triple):
+        return convert_innermost_object(term, _convert_to_value)
     if isinstance(term, Literal) and is_long_number(term):
         return round_long_number(term)
     return convert_to_base(term)
@@ -55,6 +62,8 @@ def _convert_to_summand(term: Term) -> Term:
 
 def _convert_to_identity(term: Term) -> Term:
     """Return an operand for `=`. Long numbers are often IDs, so rounding must not make two of them equal."""
+    if isinstance(term, Triple):
+        return convert_innermost_object(term, _convert_to_identity)
     value = _convert_to_value(term)
     if isinstance(term, Literal) and is_long_number(term) and encode_term(value) != encode_term(term):
         return NamedNode(f"{_NAMESPACE}number:{encode_term(term).hex()}")
@@ -119,7 +128,9 @@ FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     EXACT_KEY_FUNCTION: _build_exact_key,
     DATATYPE_FUNCTION: lambda term: term.datatype if isinstance(term, Literal) else None,
     STRDT_FUNCTION: _build_typed_literal,
-    CHOICE_FUNCTIONS["MIN"]: partial(min, key=encode_term),
+    CHOICE_FUNCTIONS["MIN"]: lambda other, plain: (
+        other if isinstance(plain, Triple) else min(other, plain, key=encode_term)
+    ),
     CHOICE_FUNCTIONS["MAX"]: partial(max, key=encode_term),
 }
 AGGREGATE_FUNCTIONS: dict[NamedNode, Callable[[], Any]] = {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from enum import IntFlag
 from functools import lru_cache
 from typing import Any
@@ -50,9 +51,7 @@ def wrap_term(term: Any) -> Any:
         elif datatype.startswith(WRAPPER_PREFIX):
             return Literal(term.value, datatype=NamedNode(WRAPPER_PREFIX + datatype))
     elif type(term) is Triple:
-        innermost = _find_innermost_object(term)
-        if (wrapped := wrap_term(innermost)) is not innermost:
-            return _replace_innermost_object(term, wrapped)
+        return convert_innermost_object(term, wrap_term)
     return term
 
 
@@ -64,9 +63,7 @@ def unwrap_term(term: Any) -> Any:
             datatype = _DATATYPES_BY_WRAPPER.get(wrapper) or NamedNode(wrapper.removeprefix(WRAPPER_PREFIX))
             return Literal(term.value, datatype=datatype)
     elif type(term) is Triple:
-        innermost = _find_innermost_object(term)
-        if (unwrapped := unwrap_term(innermost)) is not innermost:
-            return _replace_innermost_object(term, unwrapped)
+        return convert_innermost_object(term, unwrap_term)
     return term
 
 
@@ -118,14 +115,15 @@ def _find_innermost_object(triple: Triple) -> object:
     return term
 
 
-def _replace_innermost_object(triple: Triple, literal: object) -> Triple:
-    assert isinstance(literal, Literal)
-    levels = []
-    term: object = triple
-    while isinstance(term, Triple):
-        levels.append((term.subject, term.predicate))
-        term = term.object
-    result = Triple(*levels.pop(), literal)
-    while levels:
-        result = Triple(*levels.pop(), result)
-    return result
+def convert_innermost_object(triple: Triple, convert: Callable[[Any], Any]) -> Triple:
+    """Apply a function to the only place in a triple term that can be a literal. Return `triple` if that stays."""
+    innermost = _find_innermost_object(triple)
+    result = convert(innermost)
+    if result is innermost:
+        return triple
+    levels = [triple]
+    while isinstance(inner := levels[-1].object, Triple):
+        levels.append(inner)
+    for level in reversed(levels):
+        triple = result = Triple(level.subject, level.predicate, result)
+    return triple

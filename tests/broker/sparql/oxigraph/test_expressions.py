@@ -96,6 +96,8 @@ def test_derived_literals_compute_like_their_base(expression, has_long_number):
         ('"5"^^xsd:int', "MAX(?none)", ""),
         ('"5"^^xsd:int, "5"^^xsd:int, 5', "SUM(DISTINCT ?v)", "10"),
         ('"5"^^xsd:int, 5', "COUNT(DISTINCT ?v)", "2"),
+        ('<<( :s :p "5"^^xsd:int )>>', "?v = TRIPLE(:s, :p, 5)", "true"),
+        ('<<( :z :p "9"^^xsd:int )>>, <<( :z :p 10 )>>', "MIN(?v)", '<<( :z :p "9"^^xsd:int )>>'),
         (LATITUDE, "?v > 51", "true"),
         (LATITUDE, "?v < 51.5073509", "true"),
         (LATITUDE, "?v = 51.5073509", "false"),
