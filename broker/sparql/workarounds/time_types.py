@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, Term
+from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, Term, TermKind
 from triplewire.broker.values.namespaces import XSD
 
 # The datatypes, casts and functions that give a time, or a duration.
@@ -45,6 +45,8 @@ def _may_give_type(expression: Expression, names: Collection[str]) -> bool:
         case FunctionCall(name):
             if name in _FUNCTIONS_OF_ANY_TYPE or expression.is_extension_function:
                 return True
+        case BinaryOperationChain(_, operands):  # only a number can be added to a number
+            return not any(isinstance(each, Term) and each.constant.kind is TermKind.NUMBER for each in operands)
         case _:
             return True
     return name in names or "\\" in name

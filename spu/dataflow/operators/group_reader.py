@@ -46,7 +46,11 @@ class GroupReader:
         self._plan = plan
         self._max_values_of_exact_sums = _MAX_VALUES_OF_EXACT_SUMS if reads_values_of_exact_sums else 0
         self._key_count = len(source.keys)
-        self._totals_query = self._build_query([*source.calls, *plan.list_totals_expressions(source.arguments)])
+        totals = plan.list_totals_expressions(source.arguments)
+        self._totals_query = self._build_query([*source.numeric_calls, *totals])
+        self._general_totals_query = self._build_query([*source.calls, *totals])
+        # The positions of the totals that have no value if a group has a summand which is no number.
+        self._sum_positions = [at - len(totals) for at, text in enumerate(totals) if text.startswith("SUM(")]
         analysis = analyze(self._build_query(source.calls or ["COUNT(*)"]))
         # The keys by whose values the store can select groups, with their positions.
         self._selectable_keys = {
@@ -69,6 +73,8 @@ class GroupReader:
         key_count, width = self._key_count, self._key_count + len(self._source.calls)
         dataset = inputs.dataset
         rows = self._evaluate(self._totals_query, keys, dataset)
+        if any(row[position] is None for row in rows for position in self._sum_positions):  # they may be durations
+            rows = self._evaluate(self._general_totals_query, keys, dataset)
         groups = {row[:key_count]: self._plan.build_group(row[:width], row[width:]) for row in rows}
         is_changing = keys is not None
         min_size = 0 if self._plan.needs_values or with_optional_values or is_changing else MAX_FLOATS_SUMMED_BY_STORE

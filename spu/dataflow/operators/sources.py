@@ -83,6 +83,7 @@ class GroupedSource:
         keys: The variables of the keys.
         arguments: The variables of the arguments.
         calls: The text of each aggregate. COUNT(*) stands in for those whose values the operator chooses itself.
+        numeric_calls: The same aggregates in a form that is cheaper, and that has no value for sums of durations.
         used_names: All names of variables in the query.
     """
 
@@ -90,6 +91,7 @@ class GroupedSource:
     keys: tuple[str, ...]
     arguments: tuple[str, ...]
     calls: tuple[str, ...]
+    numeric_calls: tuple[str, ...]
     used_names: frozenset[str]
 
 
@@ -145,10 +147,16 @@ class SelectSource:
             else "COUNT(*)"
             for call in self.grouping.calls
         )
+        numeric_calls = tuple(
+            f"{call.name}(0 + ({_format_expression(call.arguments[0], rewriter)}))"
+            if call.name in {"SUM", "AVG"} and not call.distinct
+            else text
+            for call, text in zip(self.grouping.calls, calls, strict=True)
+        )
         where = self._format_where(rewriter, *graph)
         solutions = self._create_query("", f"{{ {where} {' '.join(binds)} }}" if binds else where)
         used_names = frozenset((*self.parsed.variable_names(), *graph, *keys, *arguments))
-        return GroupedSource(solutions, (*graph, *keys), arguments, calls, used_names)
+        return GroupedSource(solutions, (*graph, *keys), arguments, calls, numeric_calls, used_names)
 
     def build_rows(self, new_names: Iterator[str], *, with_sort_keys: bool = False) -> tuple[SourceQuery, list[str]]:
         """Return a query for the rows before DISTINCT and ORDER BY, and the columns that it has for the sort keys."""

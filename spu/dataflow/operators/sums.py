@@ -4,6 +4,8 @@ Integers and decimals are added with exactly Oxigraph's arithmetic. A sum of dou
 value, because its last digits depend on the order of the additions. A running sum adds them without rounding, so errors
 do not accumulate, and rounds only the result. Short sums, in which a different last digit is conspicuous and which cost
 little, are still added one by one: by the store, or by `add_doubles_in_order` if the group's values are in memory.
+
+The queries for the store add 0 to each value. That shows it to be a number, which spares the workaround for durations.
 """
 
 from __future__ import annotations
@@ -61,7 +63,7 @@ class RunningSum:
     @staticmethod
     def exact_expressions(name: str) -> list[str]:
         """Return the aggregates from which `from_columns` creates the sum of a variable's integers and decimals."""
-        return [f"SUM(COALESCE(?{name}, 0))", _count_datatype(name, DECIMAL)]
+        return [f"SUM(0 + COALESCE(?{name}, 0))", _count_datatype(name, DECIMAL)]
 
     @staticmethod
     def floating_expressions(name: str) -> list[str]:
@@ -69,7 +71,7 @@ class RunningSum:
         is_floating = f"COALESCE(DATATYPE(+?{name}) IN ({DOUBLE}, {FLOAT}), false)"
         floating_value = f"IF({is_floating}, {DOUBLE}(?{name}), 0e0)"
         return [
-            f"SUM(IF({is_floating}, 0, COALESCE(?{name}, 0)))",
+            f"SUM(IF({is_floating}, 0, 0 + COALESCE(?{name}, 0)))",
             *(_count_datatype(name, datatype) for datatype in (DECIMAL, DOUBLE, FLOAT)),
             f"SUM({floating_value})",
             f"SUM(ABS({floating_value}))",
