@@ -25,6 +25,7 @@ from support.stores import PROLOGUE, embedded
 
 from triplewire.broker.model import ElementOutcome, Elements, GraphStoreOperation, GraphStoreWrite, Update
 from triplewire.broker.rights import ALL_RIGHTS, Rights
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.combined import build_element_update
 
 G = f"{EX}g"
@@ -246,7 +247,7 @@ def test_graph_is_isomorphic_to_each_random_document_and_a_repeat_is_no_change(s
         new = [triple for triple in old if rng.random() < 0.9] + make_document(rng, 1)
         put(store, old)
         put(store, shuffle(rng, new))
-        expected = pyoxigraph.Store()
+        expected = OxigraphStore()
         expected.extend(Quad(*triple, NamedNode(G)) for triple in new)
         assert are_isomorphic(store.dataset.store, expected), seed
         assert not put(store, shuffle(rng, new)), seed
