@@ -209,6 +209,7 @@ def test_daily_totals_of_rooms_span_the_backfill_and_the_live_readings(site, tmp
     write_export(tmp_path / "past.csv")
     site.run("import", "draft", "past.csv", "--history=readings", "--out=past.toml")
     assert len(tomllib.loads((tmp_path / "past.toml").read_text())["entities"]["names"]) == 2 * len(DEVICES)
+    (tmp_path / "past.toml").write_text(re.sub("# doubt:.*", "", (tmp_path / "past.toml").read_text()))
     assert "WARNING" not in site.run("import", "--mapping=past.toml", "--history=readings", "--no-spark").output
 
     energy, hours = compute_totals()
@@ -219,7 +220,7 @@ def test_daily_totals_of_rooms_span_the_backfill_and_the_live_readings(site, tmp
 
 def test_mistakes_with_units_states_times_and_ids_get_warnings(site, tmp_path):
     def backfill(rows, observation):
-        (tmp_path / "a.csv").write_text("id,time,value\n" + "".join(f"{id_},2026-01-01,1\n" for id_ in rows))
+        (tmp_path / "a.csv").write_text("id,time,value\n" + "".join(f"{id_},2026-01-01T00:00Z,1\n" for id_ in rows))
         (tmp_path / "a.toml").write_text(
             f"""base = "http://example.org/"
             sensor = {{ column = "id" }}
@@ -227,8 +228,8 @@ def test_mistakes_with_units_states_times_and_ids_get_warnings(site, tmp_path):
             time.column = "time"
             observation = [{{ value = "value", {observation} }}]"""
         )
-        output = site.run("import", "--mapping=a.toml", "--history=readings", "--no-spark").output
-        return "\n".join(re.findall("WARNING: .*", output))
+        output = site.run("import", "--mapping=a.toml", "--history=readings", "--no-spark", "--force").output
+        return "\n".join(re.findall("(?:WARNING|doubt): .*", output))
 
     site.publish([("zigbee2mqtt/freezer", '{"energy": 4}', 1)])
     assert "last_seen" in wait_until(lambda: site.read_input("zigbee")["warning"])

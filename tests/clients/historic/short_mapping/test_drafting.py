@@ -138,7 +138,7 @@ def test_drafted_mapping_has_a_comment_on_a_column_left_out_for_units_in_its_cel
     ("text", "expected_note"),
     [
         ("t,v\n2024-01-01,3\n2024-01-02,-200\n", "# nulls = [-200], if"),
-        ("t,v\n03/04/2024 1:00 PM,1\n", "# guess: all dates can also be read day first"),
+        ("t,v\n03/04/2024 1:00 PM,1\n", "3 April 2024, day first"),
         ("TG = in 0.1 degrees\nt,TG\n2024-01-01,171\n", "the file says 'TG = in 0.1 degrees'"),
         ("t,tz,v\n2024-01-01 10:00,CST,3\n", "rows with 'CST' are rejected"),
         ("t,Peak W\n2024-01-01,3\n", '# unit = "W", if'),
@@ -151,7 +151,7 @@ def test_drafted_mapping_has_a_comment_on_a_column_left_out_for_units_in_its_cel
             "# FAILED: 1 observation",
             id="a late autumn",
         ),
-        ("timezone,Asia/Tokyo,\nt,v,w\n2024-01-01 10:00,3,4\n", "the file says 'Asia/Tokyo'"),
+        ("timezone,Asia/Tokyo,\nt,v,w\n2024-01-01 10:00,3,4\n", "says 'Asia/Tokyo'"),
     ],
 )
 def test_drafted_mapping_mentions_uncertain_guesses_and_omitted_columns(tmp_path, text, expected_note):

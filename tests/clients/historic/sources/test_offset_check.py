@@ -11,7 +11,7 @@ MAPPING = """
 base = "http://example.org/"
 sensor = {{ column = "$file" }}
 source = {{ path = "data", format = "csv" }}
-time = {{ column = "time", {time} }}
+time = {{ column = "time", repeated_hour = "first", {time} }}
 observation = [{{ property = "t", value = "t" }}]
 """
 TABLE = "time,t\n2024-01-10T02:00,1\n"
