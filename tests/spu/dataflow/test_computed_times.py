@@ -161,6 +161,18 @@ def test_row_leaves_at_its_computed_time_without_any_other_wakeup():
     assert clocked.core.next_clock_tick_at_ns is None
 
 
+@pytest.mark.parametrize("condition", ["?t + ?n * SECOND > NOW()", "NOW() - ?t < ?n * SECOND"])
+def test_derived_datatypes_count_as_their_base_types(condition):
+    clocked = ManualClockCore()
+    clocked.update("INSERT DATA { :c :at '2027-01-15T08:01:00Z'^^xsd:dateTimeStamp ; :delay '45'^^xsd:int }")
+    condition = condition.replace("SECOND", "'PT1S'^^xsd:duration")
+    view = clocked.subscribe(f"SELECT ?c {{ ?c :at ?t ; :delay ?n FILTER({condition}) }}")
+    clocked.pass_to(START + 105 * SECOND - 1)
+    assert view.bag
+    clocked.pass_to(START + 105 * SECOND)
+    assert not view.bag
+
+
 def test_replaced_and_past_times_take_no_memory():
     clocked = ManualClockCore()
     clocked.update(f"INSERT DATA {{ :past :at {time_literal(-99)} ; :delay {ZERO} . :c :delay {MINUTE} }}")
