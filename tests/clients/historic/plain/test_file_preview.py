@@ -13,7 +13,7 @@ from support.spreadsheets import write_spreadsheet
 
 from triplewire.clients import cli
 from triplewire.clients.historic import map_to_quads
-from triplewire.clients.historic.errors import SourceError, SparkRequired
+from triplewire.clients.historic.errors import HistoryError, SourceError, SparkRequired
 from triplewire.clients.historic.mapping_run import run_mapping
 from triplewire.clients.historic.plain.evaluation import format_quad
 from triplewire.clients.historic.plain.preview import preview_files
@@ -56,7 +56,7 @@ def write_mapping(folder, name="data.csv", sensor='"s"', source="", time='zone =
             {
                 "sensor": '{ column = "$file" }',
                 "source": 'delimiter = "whitespace"\nencoding = "windows-1252"',
-                "time": 'formats = ["dd.MM.yy"]',
+                "time": 'formats = ["dd.MM.yy"]\nzone = "UTC"',
             },
         ),
         (
@@ -90,6 +90,17 @@ def test_preview_has_the_same_quads_and_rejected_lines_as_spark(spark, tmp_path,
     assert [int(rejection.split(":")[1]) for rejection in preview.rejections] == [row["line"] for row in rejected]
 
 
+@pytest.mark.promise
+def test_spark_needs_a_zone_and_stops_at_a_doubt(spark, tmp_path):
+    (tmp_path / "data.csv").write_text("t,v\n2024-10-27 02:30,1\n2024-01-01T00:00+01:00,2\n")
+    with map_to_quads(spark, write_mapping(tmp_path, time="")) as mapped:
+        assert [row["line"] for row in mapped.rejected.collect()] == [2]
+    with pytest.raises(HistoryError, match="repeated_hour"):
+        map_to_quads(spark, write_mapping(tmp_path, time='zone = "Europe/Oslo"'))
+    with map_to_quads(spark, write_mapping(tmp_path, time='zone = "Europe/Oslo"\nrepeated_hour = "second"')) as mapped:
+        assert any("2024-10-27T01:30:00Z" in row["object"] for row in mapped.quads.collect())
+
+
 def test_document_whose_row_repeats_a_name_is_rejected_with_and_without_spark(spark, tmp_path):
     (tmp_path / "a.json").write_text('{"r": [{"t": "2024-01-01", "v": 1}, {"t": "2024-01-02", "v": 1, "v": 2}]}')
     mapping = write_mapping(tmp_path, "a.json", source='iterator = "$.r[*]"')
@@ -118,7 +129,7 @@ def test_import_names_the_column_that_separates_conflicting_rows_and_ranges_cove
     report = run_mapping(spark, write_mapping(tmp_path), {}, str(tmp_path / "out"))
     assert (report.conflicts.observations, report.conflicts.separating_columns) == (1, ("room",))
     assert (report.properties[0].minimum, report.properties[0].maximum) == (5, 98)
-    assert "WARNING" in report.to_text()
+    assert len(report.doubts) == 1
     assert (tmp_path / "out/manifest.json").exists()
 
 
@@ -146,7 +157,7 @@ def test_dry_run_shows_readings_and_warns_of_conflicts_without_spark(tmp_path):
         ["s", "p", "2024-01-01T00:00:00Z", "98", "kW"],
     ]
     assert "2 readings" in result.stderr
-    assert "'room'" in result.stderr.partition("WARNING")[2]
+    assert "'room'" in result.stderr.partition("doubt:")[2]
     assert "hasSimpleResult" in result.stdout
 
 
