@@ -47,10 +47,10 @@ def _encode_value(value: object) -> str:
             return encode_term(NamedNode(value))
         case Text():
             return encode_term(Literal(str(value), language=value.language))
-        case None | str() | int() | dict():
-            return json.dumps(value)
         case ValueWithOriginalLiteral():
             text, datatype = value.lexical(None)
+        case None | str() | int() | dict():
+            return json.dumps(value)
         case _:
             text, datatype = to_lexical_form(value, None)
     return encode_term(Literal(text, datatype=NamedNode(datatype)))

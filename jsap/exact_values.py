@@ -14,6 +14,7 @@ from typing import Any, ClassVar, Self, SupportsIndex
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import INTEGER_DATATYPES
 
 from .lexical import to_lexical_form
 
@@ -58,7 +59,7 @@ class ValueWithOriginalLiteral:
 
 
 class ExactDateTime(ValueWithOriginalLiteral, datetime):
-    """A datetime that remembers its RDF literal, because the literal is more precise than a microsecond."""
+    """A datetime that remembers its RDF literal, which is more precise than a microsecond or an xsd:dateTimeStamp."""
 
     DATATYPES = frozenset({XSD + "dateTime", XSD + "dateTimeStamp"})
 
@@ -79,6 +80,12 @@ class ExactDuration(ValueWithOriginalLiteral, timedelta):
     """A timedelta that remembers its RDF literal, which is more precise than a microsecond or is an xsd:duration."""
 
     DATATYPES = frozenset({XSD + "dayTimeDuration", XSD + "duration"})
+
+
+class ExactInteger(ValueWithOriginalLiteral, int):
+    """An int read from a derived datatype, such as xsd:int, whereas a plain int is bound as an xsd:integer."""
+
+    DATATYPES = INTEGER_DATATYPES
 
 
 class ExactDecimal(ValueWithOriginalLiteral, Decimal):

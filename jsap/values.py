@@ -16,9 +16,9 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
 from triplewire.broker.values.long_numbers import is_long_number
 from triplewire.broker.values.namespaces import XSD, XSD_STRING
-from triplewire.broker.values.xsd import INTEGER_DATATYPES
+from triplewire.broker.values.xsd import RANGE_BY_DATATYPE
 
-from .exact_values import ExactDate, ExactDateTime, ExactDecimal, ExactDuration, ExactFloat, ExactTime
+from .exact_values import ExactDate, ExactDateTime, ExactDecimal, ExactDuration, ExactFloat, ExactInteger, ExactTime
 from .lexical import format_day_time_duration, validate_lexical_form
 
 
@@ -139,10 +139,10 @@ def _read_decimal(text: str, term: Literal) -> Decimal:
 
 
 def _read_datetime(text: str, term: Literal) -> datetime:
-    if _SUB_MICROSECOND_DIGITS_PATTERN.search(text):
-        return ExactDateTime.fromisoformat(text).with_term(term)
     if "T24" in text:  # Python 3.14 reads it, earlier versions do not
         raise ValueError("Python cannot represent the time 24:00:00")
+    if _SUB_MICROSECOND_DIGITS_PATTERN.search(text) or term.datatype.value == XSD + "dateTimeStamp":
+        return ExactDateTime.fromisoformat(text).with_term(term)
     return datetime.fromisoformat(text)
 
 
@@ -178,7 +178,8 @@ _TIME_ZONE_SUFFIX: Final = re.compile(r"(?:Z|[+-]\d\d:\d\d)$")
 _DAY_TIME_DURATION_PATTERN: Final = re.compile(r"(-?)P(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)(?:\.(\d+))?S)?)?")
 # Each reader takes a valid lexical form, and the literal that it belongs to.
 _LITERAL_PARSER_BY_DATATYPE: Final[dict[str, Callable[[str, Literal], Value]]] = {
-    **dict.fromkeys(INTEGER_DATATYPES, lambda text, _: int(text)),
+    XSD + "integer": lambda text, _: int(text),
+    **dict.fromkeys(RANGE_BY_DATATYPE, lambda text, term: ExactInteger(text).with_term(term)),
     XSD + "decimal": _read_decimal,
     XSD + "double": lambda text, _: float(text),
     XSD + "float": lambda text, term: ExactFloat(text).with_term(term),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import json
 import pickle
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
@@ -13,6 +14,7 @@ import pyoxigraph as ox
 import pytest
 
 from triplewire.broker.values.namespaces import XSD
+from triplewire.jsap.call_values import encode_call_values
 from triplewire.jsap.terms import ForcedBinding, format_term
 from triplewire.jsap.values import to_python_value
 
@@ -43,6 +45,9 @@ def format_value(value, datatype=None):
         ("-P1DT1M0.123456789S", "dayTimeDuration", -timedelta(days=1, seconds=60, microseconds=123456)),
         ("P1DT2H", "duration", timedelta(days=1, hours=2)),
         (THIRD, "decimal", Decimal(THIRD)),
+        ("5", "int", 5),
+        ("18446744073709551615", "unsignedLong", 2**64 - 1),
+        ("2026-12-24T10:00:00Z", "dateTimeStamp", datetime(2026, 12, 24, 10, tzinfo=UTC)),
     ],
 )
 def test_value_read_from_a_literal_equals_plain_python_value_and_serializes_losslessly(text, datatype, expected):
@@ -52,6 +57,7 @@ def test_value_read_from_a_literal_equals_plain_python_value_and_serializes_loss
         assert isinstance(each, type(expected))
         assert (each, hash(each)) == (expected, hash(expected))
         assert format_value(each) == format_value(each, datatype) == str(original)
+        assert json.loads(encode_call_values({"v": each}))["v"]["datatype"] == original.datatype.value
         assert (each.value, each.datatype) == (original.value, original.datatype)
 
 
@@ -68,6 +74,14 @@ def test_value_derived_from_a_parsed_time_is_not_serialized_as_the_original_lite
         (to_python_value(literal("PT1H", "duration")) * 2, "P0DT7200S", "dayTimeDuration"),
     ]:
         assert format_value(value) == format_value(copy.copy(value)) == str(literal(text, datatype))
+
+
+def test_integer_of_a_derived_datatype_takes_a_declared_datatype_and_computes_as_an_int():
+    count = to_python_value(literal("5", "int"))
+    assert format_value(count, "long") == str(literal("5", "long"))
+    assert format_value(count, "double") == str(literal("5.0", "double"))
+    assert format_value(count + 1) == str(literal("6", "integer"))
+    assert (str(count), json.dumps(count), pd.Series([count]).dtype) == ("5", "5", np.int64)
 
 
 def test_nanosecond_datetime_is_serialized_as_the_datatype_that_the_binding_declares():

@@ -14,7 +14,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from triplewire.broker.values.namespaces import XSD
-from triplewire.jsap.exact_values import ExactFloat
+from triplewire.jsap.exact_values import ExactFloat, ExactInteger
 from triplewire.jsap.lexical import to_lexical_form
 from triplewire.jsap.values import Iri, Text, convert_rdflib_or_numpy_value, to_python_value
 
@@ -27,7 +27,8 @@ def literal(text, datatype):
     ("term", "value"),
     [
         (literal("21.50", "decimal"), Decimal("21.50")),
-        (literal("5", "unsignedByte"), 5),
+        (literal("5", "integer"), 5),
+        (literal("5", "unsignedByte"), ExactInteger(5)),
         (literal("1.5", "float"), ExactFloat(1.5)),
         (literal("1", "boolean"), True),
         (literal("2026-12-24T10:00:00", "dateTime"), datetime(2026, 12, 24, 10)),  # noqa: DTZ001
