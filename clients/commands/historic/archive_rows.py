@@ -13,7 +13,7 @@ from typing import IO, Any
 import pyoxigraph
 from pyoxigraph import Literal, NamedNode, RdfFormat
 
-from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES, FLOAT_DATATYPES
+from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES, FLOAT_DATATYPES, INTEGER_DATATYPES
 from triplewire.clients.prefixes import escape_control_characters
 
 OUTPUT_FORMATS = ("table", "csv", "json")
@@ -59,7 +59,7 @@ def _to_json_number(literal: Literal) -> Any:
     It stays a string if it is not finite, or has too many digits for a double.
     """
     try:
-        if literal.datatype.value.endswith("integer"):
+        if literal.datatype.value in INTEGER_DATATYPES:
             return int(literal.value)
         number = float(literal.value)
     except ValueError:

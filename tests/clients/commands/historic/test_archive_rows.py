@@ -42,6 +42,12 @@ def test_json_output_has_exact_numbers_and_omits_nulls():
     assert "property" not in rows[1]
 
 
+@pytest.mark.parametrize(("text", "datatype"), [("5", "int"), ("1767607200000000001", "long")])
+def test_json_output_has_an_integer_for_a_derived_datatype(text, datatype):
+    line = render_rows("json", [(NOON, "_:b", f'"{text}"^^<{XSD}{datatype}>', 1)])
+    assert repr(json.loads(line)["value"]) == text
+
+
 def test_table_output_aligns_columns_and_escapes_line_feeds():
     lines = render_rows("table").splitlines()
     assert len(lines) == 1 + len(ROWS)
