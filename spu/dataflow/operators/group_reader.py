@@ -23,7 +23,7 @@ from triplewire.spu.numbers import parse_count
 from .groups import AggregatePlan, StoredAggregateGroup
 from .operator import OperatorInputs, StoreEvaluationRequired
 from .sources import GroupedSource, format_variables
-from .sums import MAX_FLOATS_SUMMED_BY_STORE, RunningSum
+from .sums import MAX_FLOATS_SUMMED_BY_STORE, RunningSum, needs_general_query
 from .totals import RunningTotals, count_successors
 
 Groups: TypeAlias = dict[Row, StoredAggregateGroup]  # by their keys
@@ -73,7 +73,7 @@ class GroupReader:
         key_count, width = self._key_count, self._key_count + len(self._source.calls)
         dataset = inputs.dataset
         rows = self._evaluate(self._totals_query, keys, dataset)
-        if any(row[position] is None for row in rows for position in self._sum_positions):  # they may be durations
+        if any(needs_general_query(row[position]) for row in rows for position in self._sum_positions):
             rows = self._evaluate(self._general_totals_query, keys, dataset)
         groups = {row[:key_count]: self._plan.build_group(row[:width], row[width:]) for row in rows}
         is_changing = keys is not None

@@ -305,3 +305,10 @@ def test_change_of_an_overall_mean_costs_each_group_and_not_each_solution():
     assert core.get_label(results) == "grouped"
     assert results.rows == {(NamedNode("http://example.org/s2"),): 1}
     core.close()
+
+
+@pytest.mark.parametrize("function", ["SUM", "AVG"])
+def test_total_of_a_number_beyond_64_bits_is_the_same_as_in_a_query(function):
+    query = f"{PROLOGUE} SELECT ?s ({function}(?v) AS ?n) {{ ?s :value ?v }} GROUP BY ?s"
+    updates = [f"{verb} DATA {{ :b :value {2**64 - 2}, 5 }}" for verb in ("INSERT", "DELETE")]
+    assert_changes_match_results(ANALYSE, f":a :value {2**64 - 1}, 1 . :b :value 2", [query], updates)
