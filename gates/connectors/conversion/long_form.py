@@ -100,6 +100,8 @@ class LongForm:
         if self.before is not None:
             keys = self._known_elements.restore(elements, self._value_reader, budget)
             new_elements = list(keys)
+            # The members of a server's error document look like elements to skip, and `before` would remove everything.
+            may_skip = may_skip and any(map(self._value_reader.has_json_value, contexts))
         self._read_values(new_elements, json_error, budget)
         if self._config.zone and _has_repeated_time(new_elements):
             resolve_repeated_hour([element.values for element in elements if element.values is not None])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -15,7 +14,7 @@ from triplewire.jsap.profile import Profile
 
 from .configured_update import check_update_syntax
 
-_ERROR_PATTERN = re.compile("error|exception|^fault|^fail|^message$|^detail$", re.IGNORECASE)
+_GTFS_VERSION_NAMES = frozenset({"gtfsRealtimeVersion", "gtfs_realtime_version"})
 
 
 def load_before_update(setting: str, text: str, namespaces: Mapping[str, str], config: Config) -> Update:
@@ -35,21 +34,15 @@ def load_before_update(setting: str, text: str, namespaces: Mapping[str, str], c
     return update
 
 
-def is_empty_state(document: Any) -> bool:
-    """Return whether a document that lacks its list can be a feed's way to say that the list is empty.
+def is_empty_gtfs_realtime_feed(document: Any) -> bool:
+    """Return whether a document has the header of GTFS-Realtime, and nothing else.
 
-    The JSON form of Protocol Buffers omits an empty list. A list under another name instead shows a wrong `each`, and
-    some servers report an error with the status 200.
+    That format omits an empty list. No other document without its list can be told from an error that a server reports
+    with the status 200, such as `{"status": "maintenance"}`.
     """
-    if not isinstance(document, dict):
+    if not isinstance(document, dict) or not isinstance(header := document.get("header"), dict):
         return False
-    for name, value in document.items():
-        if not value:
-            continue
-        if isinstance(value, list) or _ERROR_PATTERN.search(name):
-            return False
-        if isinstance(value, str) and _ERROR_PATTERN.search(value):
-            return False
-        if isinstance(value, dict) and not is_empty_state(value):
-            return False
-    return True
+    if any(value not in (None, []) for name, value in document.items() if name != "header"):
+        return False
+    # The header can have extensions, but only its version then shows that it is not another format's header.
+    return not _GTFS_VERSION_NAMES.isdisjoint(header) or header.keys() <= {"timestamp"}

@@ -25,7 +25,7 @@ from .long_form import LongForm
 from .paths import MessagePathContext, MissingListError, compile_json_elements_path
 from .repetition import RepetitionBudget
 from .short_form import ShortForm
-from .snapshot import is_empty_state
+from .snapshot import is_empty_gtfs_realtime_feed
 
 _MIN_EXCERPT_BODY_BYTES = 4096
 
@@ -160,7 +160,7 @@ class MessageToUpdateConverter:
         if not self._config.filters:
             return False
         if self._config.before:
-            return is_empty_state(whole.json_document)
+            return is_empty_gtfs_realtime_feed(whole.json_document)
         return not (isinstance(self._form, ShortForm) and self._form.has_listed_values(whole))
 
     def _is_deletion_marker(self, message: InputMessage) -> bool:

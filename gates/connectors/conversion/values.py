@@ -70,6 +70,12 @@ class ValueReader:
         """Return a text that two elements share only if they spell all values alike. Raises `ValueError`."""
         return repr([path.extract_value(context) for path in self._paths.values()])
 
+    def has_json_value(self, context: MessagePathContext) -> bool:
+        """Return whether the JSON of a message has a value for any variable of an element."""
+        return any(
+            path.needs_parsed_json_body and path.extract_or_none(context) is not None for path in self._paths.values()
+        )
+
     def read(self, context: MessagePathContext) -> dict[str, object]:
         """Return the value of each variable, or None for a variable that has no value in the message.
 

@@ -142,6 +142,8 @@ async def test_with_filters_an_omitted_list_is_empty_but_a_faulty_document_is_no
     faulty_documents = [
         *(b"", b"null", b"[]", b'{"entity": 5}', b'{"entities": [{}]}', b'{"data": {"entity": [{}]}}'),
         *(b'{"error": "busy"}', b'{"status": "FAILED"}', b'{"message": "Too many requests"}'),
+        *(b"{}", b'{"status": "maintenance"}', b'{"success": false}', b'{"meta": {"code": 429}}', b'{"data": null}'),
+        *(b'{"header": {"resultCode": "99"}}', b'{"header": {}, "ok": false}'),
         encode_trips(b=[delay(1, "soon")]),
     ]
     async with poll(**TRIPS | {"each": each}, filters=True) as connectors:
@@ -152,6 +154,37 @@ async def test_with_filters_an_omitted_list_is_empty_but_a_faulty_document_is_no
             assert read_health(connectors)["trouble"]
         await serve(feed, b'{"header": {"timestamp": "2"}, "errors": []}')
         assert await predictions() == []
+
+
+@pytest.mark.parametrize(
+    ("each", "document"),
+    [
+        (TRIPS["each"], b'{"header": {"gtfsRealtimeVersion": "2.0", "[nyct_feed_header]": {"periods": [1]}}}'),
+        (TRIPS["each"], b'{"header": {"gtfs_realtime_version": "2.0", "incrementality": 0}}'),
+        ("$..stopTimeUpdate[*]", b"{}"),
+    ],
+)
+async def test_omitted_list_is_empty_after_a_known_header_or_with_two_dots(poll, feed, predictions, each, document):
+    async with poll(**TRIPS | {"each": each}, filters=True) as connectors:
+        await serve(feed, encode_trips(a=[delay(1, 60)]))
+        assert await predictions() == ["A/a/1 60"]
+        await serve(feed, document)
+        assert await predictions() == []
+        assert not read_health(connectors)["trouble"]
+
+
+@pytest.mark.parametrize("each", ["$body", "$[*]"])
+async def test_members_of_an_error_are_not_skipped_like_elements(poll, feed, alerts, each):
+    update = "INSERT DATA { GRAPH <urn:alerts> { <urn:feed> ?kind ?n } }"
+    settings = SNAPSHOT | {"update": update, "types": {"n": "xsd:integer", "kind": "urn:{}"}}
+    async with poll(**settings, each=each, filters=True) as connectors:
+        await serve(feed, b'[{"kind": "a", "n": 1}, {"other": 2}]')
+        for document in b'{"status": "maintenance"}', b'[{"error": {"type": 1}}]':
+            await serve(feed, document)
+            assert await alerts() == [1], document
+            assert read_health(connectors)["trouble"]
+        await serve(feed, b'[{"kind": "a"}]')
+        assert await alerts() == []
 
 
 async def test_without_filters_an_omitted_list_removes_nothing(poll, feed, predictions):
