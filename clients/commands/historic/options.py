@@ -208,7 +208,9 @@ def _option_group(
 def _build_destination(
     url: str, data: Path | None, engine: str | None, graph: str | None, access: CredentialAndTlsOptions
 ) -> LoadDestination:
-    needs_no_broker = any(map(is_option_given, ("out", "dry_run"))) and not any(map(is_option_given, ("url", "data")))
+    # The dry run of a replacement counts the triples of the broker's graph.
+    is_offline = is_option_given("out") or (is_option_given("dry_run") and not is_option_given("replaces_graph"))
+    needs_no_broker = is_offline and not any(map(is_option_given, ("url", "data")))
     if data is None and not needs_no_broker:
         data = find_default_directory(may_be_stopped=True)
     url, access, data = choose_load_target(url, access, data, engine)

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from support.running import RunningBroker
 from support.subscriber import Subscriber, values
 
 from triplewire.clients import cli
@@ -100,3 +101,17 @@ def test_imports_into_a_replaced_graph_are_no_longer_offered_for_an_undo(site):
     site.import_file("a", "utc")
     site.import_file("b", "utc", "--graph=urn:t:plan", "--replace")
     assert len(site.list_ids()) == 1
+
+
+def test_dry_run_counts_the_graph_that_the_brokers_prefix_names(monkeypatch, capsys):
+    Path("broker.toml").write_text('[sparql.prefixes]\nt = "urn:t:"\n')
+    broker = RunningBroker.start(f"--config={Path('broker.toml').resolve()}")
+    try:
+        monkeypatch.setenv("TRIPLEWIRE_URL", broker.http)
+        write_calls(a=1, b=2)
+        command = ["import", "--mapping=calls.yml", "--graph=t:plan", "--no-spark", "--replace"]
+        assert cli.run(command) == 0
+        assert cli.run([*command, "--dry-run"]) == 0
+    finally:
+        broker.stop()
+    assert "the 2 triples of <urn:t:plan>" in capsys.readouterr().err
