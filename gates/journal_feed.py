@@ -40,6 +40,7 @@ log = logging.getLogger("triplewire.broker.replication")
 METHODS = ("GET", "OPTIONS")
 JOURNAL_EPOCH_ID_HEADER = "Triplewire-Epoch"
 OXIGRAPH_VERSION_HEADER = "Triplewire-Writer"
+DERIVED_LITERALS_HEADER = "Triplewire-Derived-Literals"
 # The error code which tells a follower that the leader has all of its records, and only lacks the next one.
 PRUNED_ERROR_CODE = "records_pruned"
 _RESPONSE_CHUNK_BYTES = 128 * 1024
@@ -147,6 +148,7 @@ class JournalReplicationGate:
             [
                 (JOURNAL_EPOCH_ID_HEADER, persistence.journal_epochs.current_epoch_id),
                 (OXIGRAPH_VERSION_HEADER, WRITER_VERSION),
+                (DERIVED_LITERALS_HEADER, "true" if self._dataset.store.has_had_derived_literals else "false"),
                 ("Cache-Control", "no-store"),
                 ("X-Accel-Buffering", "no"),
             ],

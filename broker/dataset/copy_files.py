@@ -108,6 +108,13 @@ class CopyMark(NamedTuple):
         """Whether the mark says which of its records were confirmed."""
         return self.confirmed_sequence != _NO_SEQUENCE
 
+    @property
+    def last_possibly_confirmed(self) -> tuple[str, int]:
+        """The witness and the number of the last record that may have been confirmed."""
+        if self.knows_confirmed_record:
+            return self.confirmed_witness, self.confirmed_sequence
+        return self.witness, self.sequence
+
     def encode(self) -> bytes:
         """Encode the mark with a checksum."""
         revision, sequence, witness, confirmed_sequence, confirmed_witness = self
@@ -164,6 +171,7 @@ class SavedCopy(StoreDraft):
 
     Attributes:
         is_mark_reliable: False if the system went down, so that the store may also have records after the mark.
+        may_lack_datatypes: Whether version 1.2.0 wrote the store, and so changed derived datatypes such as `xsd:int`.
         write_error: Why the store was opened read-only, or an empty string.
     """
 
@@ -175,12 +183,14 @@ class SavedCopy(StoreDraft):
         mark: CopyMark,
         *,
         is_mark_reliable: bool,
+        may_lack_datatypes: bool,
         write_error: str = "",
     ) -> None:
         super().__init__(store)
         self.checkpoint = checkpoint
         self.mark = mark
         self.is_mark_reliable = is_mark_reliable
+        self.may_lack_datatypes = may_lack_datatypes
         self.write_error = write_error
         if write_error:
             self.last_wanted_sequence = mark.sequence
@@ -349,7 +359,13 @@ class CopyFiles:
         self._mark = mark
         self._inventory = inventory
         return SavedCopy(
-            store, self.store_path, checkpoint, mark, is_mark_reliable=is_mark_reliable, write_error=write_error
+            store,
+            self.store_path,
+            checkpoint,
+            mark,
+            is_mark_reliable=is_mark_reliable,
+            may_lack_datatypes=not position.knows_long_numbers,
+            write_error=write_error,
         )
 
     def note_writing(self) -> None:

@@ -43,7 +43,12 @@ from triplewire.broker.journal.record import JournalRecord, RecordFrame
 from triplewire.broker.model import JournalReplayRequest, UpdateResult
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.values.redaction import redact_url_credentials
-from triplewire.gates.journal_feed import JOURNAL_EPOCH_ID_HEADER, OXIGRAPH_VERSION_HEADER, PRUNED_ERROR_CODE
+from triplewire.gates.journal_feed import (
+    DERIVED_LITERALS_HEADER,
+    JOURNAL_EPOCH_ID_HEADER,
+    OXIGRAPH_VERSION_HEADER,
+    PRUNED_ERROR_CODE,
+)
 
 from .copy_keeper import CopyKeeper, CopyProgress
 from .forwarder import AppliedRecordTracker
@@ -181,9 +186,7 @@ class Follower:
             if fetched is None:
                 fetched = await self._fetch_dataset(await stack.enter_async_context(self.copy_keeper.open_draft()))
                 mark = (await self.copy_keeper.read_evidence()).mark
-                supersedes_files = mark is not None and await self._supersedes(
-                    fetched, mark.confirmed_witness, mark.confirmed_sequence
-                )
+                supersedes_files = mark is not None and await self._supersedes(fetched, *mark.last_possibly_confirmed)
             sequence = fetched.last_sequence_number
             quad_count = await self.copy_keeper.install(
                 fetched.draft, sequence, fetched.journal_epoch_id, supersedes_files=supersedes_files
@@ -213,6 +216,8 @@ class Follower:
                 async with self._open_record_feed(epoch, marked_sequence) as response:
                     epoch = _read_epoch(response)
             async with self._open_record_feed(epoch, checkpoint.sequence) as response:
+                if saved.may_lack_datatypes and response.headers.get(DERIVED_LITERALS_HEADER) == "true":
+                    raise UnprovenCopy("an earlier version has written the files, and may have changed datatypes")
                 # Within one epoch, the journal has lost no record, however far the files have got.
                 if _read_epoch(response) != epoch and not saved.is_mark_reliable:
                     raise UnprovenCopy("the system went down, and the leader has restarted too")

@@ -58,6 +58,11 @@ class OxigraphStore:
 
     # --- reading ----------------------------------------------------------------------------------------------------
 
+    @property
+    def has_had_derived_literals(self) -> bool:
+        """Whether the store has ever had a literal of a derived datatype, such as `xsd:int`."""
+        return self._has_wrapped
+
     def __len__(self) -> int:
         return len(self._store)
 

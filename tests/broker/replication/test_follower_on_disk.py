@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import secrets
 import shutil
 import time
+import zlib
 
 import httpx
 import pytest
@@ -69,6 +71,25 @@ def test_follower_fetches_only_the_records_that_it_lacks(pair, copy, end):
     assert_continued(follower)
     assert dataset(follower) == dataset(pair.leader)
     assert read_health(follower)["dataset"]["quads"] == read_health(pair.leader)["dataset"]["quads"]
+
+
+@pytest.mark.promise
+def test_files_of_an_earlier_version_are_rebuilt_once_if_the_leader_has_derived_literals(pair, copy):
+    update(pair.leader, "INSERT DATA { :a :p '5'^^<http://www.w3.org/2001/XMLSchema#int> }")
+    pair.follow(*list_disk_options(copy)).stop()
+    position_file = copy / "journal-copy/store.json"
+    position = json.loads(position_file.read_text())
+    del position["knows_long_numbers"]
+    position_file.write_text(json.dumps(position))
+    mark_file = copy / "journal-copy/mark"
+    short_mark = mark_file.read_bytes()[:88]  # Version 1.2.0 had no fields for the confirmed record either.
+    mark_file.write_bytes(short_mark + zlib.crc32(short_mark).to_bytes(4, "little"))
+
+    follower = pair.follow(*list_disk_options(copy))
+
+    assert_rebuilt(follower, "an earlier version", pair.leader)
+    follower.stop()
+    assert_continued(pair.follow(*list_disk_options(copy)))
 
 
 @pytest.mark.promise
