@@ -13,6 +13,7 @@ from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.guard import check_update_limits
 from triplewire.broker.sparql.network_access import restrict_remote_access
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update import plan
 from triplewire.broker.update.general_planner import GeneralUpdatePlanner
 from triplewire.broker.update.plain_data import InsertOrDeleteDataPlanner
@@ -75,7 +76,7 @@ class TimedStore:
     """Oxigraph store that measures the time spent in its methods."""
 
     def __init__(self):
-        self.store = pyoxigraph.Store()
+        self.store = OxigraphStore()
         self.seconds = 0.0
 
     def __getattr__(self, name):
@@ -99,7 +100,7 @@ class UpdateApplier:
     """The embedded store's steps from an update text to a written delta."""
 
     def __init__(self, store=None):
-        self.store = store or pyoxigraph.Store()
+        self.store = store or OxigraphStore()
         self.sparql, self.limits = SparqlConfig(), LimitsConfig()
         self.planner = GeneralUpdatePlanner(self.sparql.base_iri, self.sparql.prefixes, lambda _: [])
         self.plain_planner = InsertOrDeleteDataPlanner(self.sparql, self.limits)
@@ -181,7 +182,7 @@ def test_reports_time_of_inserting_10000_triples_compared_with_oxigraph(kind):
         text, applier, reference = (
             f"INSERT DATA {{ {' '.join(triples)} }}",
             UpdateApplier(),
-            pyoxigraph.Store(),
+            OxigraphStore(),
         )
         started = time.perf_counter()
         delta = applier.apply(text)

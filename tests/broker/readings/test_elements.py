@@ -6,13 +6,13 @@ import random
 import zlib
 from datetime import UTC, datetime, timedelta
 
-import pyoxigraph
 import pytest
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.journal.record import RECORD_HEADER, JournalRecord, RecordFrame, decode_record, encode_record
 from triplewire.broker.model import ElementOutcome, Elements, Update
 from triplewire.broker.readings.elements import plan_elements
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.combined import build_element_update
 from triplewire.broker.update.planners import build_update_planners
 
@@ -27,7 +27,7 @@ PREPARED, GENERAL = -2, -1
 
 
 def create_store():
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     store.update('INSERT DATA { <urn:a> <urn:id> "a" . <urn:b> <urn:id> "b" }')
     return store
 
@@ -52,7 +52,7 @@ def plan_readings(store, readings, template=ONE_OPERATION, planner_index=PREPARE
 def apply_to_copy(store, delta):
     assert delta.deleted <= set(store)
     assert delta.inserted.isdisjoint(store)
-    copy = pyoxigraph.Store()
+    copy = OxigraphStore()
     copy.extend(set(store) - delta.deleted | delta.inserted)
     return copy
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from random import Random
 
-import pyoxigraph
 import pytest
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import Update
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.operations import parse_operations
 from triplewire.broker.update.plan import UpdateDeltaBuilder
 from triplewire.broker.update.planners import build_update_planners
@@ -62,7 +62,7 @@ def summarize_delta(delta):
 
 @pytest.mark.parametrize("seed", range(3))
 def test_every_fast_update_planner_computes_the_same_changes_as_unoptimized_planning(seed):
-    rng, store = Random(seed), pyoxigraph.Store()
+    rng, store = Random(seed), OxigraphStore()
     planners = build_update_planners(CONFIG, LimitsConfig())
     used_planners = set()
     for _ in range(UPDATES_PER_SEED):

@@ -10,7 +10,6 @@ from itertools import permutations, product
 from random import Random
 from types import SimpleNamespace
 
-import pyoxigraph
 import pytest
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 
@@ -18,6 +17,7 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Update
 from triplewire.broker.rights import ALL_RIGHTS, Rights
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.store.cached_view import CachedStoreView
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.prepared import PreparedUpdatePlanner
@@ -172,7 +172,7 @@ QUADS = [
 
 
 def generate_store(rng):
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     quads = rng.sample(QUADS, rng.choice([3, 40, 80]))
     store.extend(quads)
     return StoreWithInferredQuads(store, set(quads[::3] if rng.random() < 0.2 else ()))
@@ -236,7 +236,7 @@ def test_delta_with_using_parameters_equals_that_of_the_general_planner(seed):
 
 
 def test_one_shape_reads_the_graphs_of_each_request():
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     store.update("PREFIX e: <urn:> INSERT DATA { e:a e:p 0 GRAPH e:g { e:a e:p 1 } GRAPH e:h { e:a e:p 2 } }")
     planner = PreparedUpdatePlanner(CONFIG, LimitsConfig())
 
@@ -259,7 +259,7 @@ def test_one_shape_reads_the_graphs_of_each_request():
     ],
 )
 def test_bind_inside_graph_is_prepared_only_at_the_start_of_the_clause(where, count):
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     store.update("INSERT DATA { GRAPH <urn:g> { <urn:a> <urn:p> 1, 2 } }")
     delta = plan(f"INSERT {{ ?id e:p ?x }} WHERE {{ {where} }}", store)
     assert (delta and len(delta.inserted)) == count
@@ -274,7 +274,7 @@ def test_sums_and_comparisons_equal_those_of_the_general_planner():
     for template, symbols, terms in cases:
         for parts in product(terms, symbols, terms):
             text = template.replace("#", " ".join(parts))
-            expected = general.compute_delta(pyoxigraph.Store(), Update(text))
+            expected = general.compute_delta(OxigraphStore(), Update(text))
             assert summarize_delta(plan(text)) == summarize_delta(expected), text
 
 
@@ -287,7 +287,7 @@ def test_shared_parts_of_templates_have_the_same_delta_in_both_planners(monkeypa
 
 
 def test_long_template_with_many_solutions_stays_within_the_budget():
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     store.extend(Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(number)) for number in range(900))
     objects = " , ".join(map(str, range(100)))
     text = f"DELETE {{ ?s e:p {objects} }} INSERT {{ e:s e:q ?o , {objects} }} WHERE {{ BIND(e:s AS ?s) ?s e:p ?o }}"
@@ -297,14 +297,14 @@ def test_long_template_with_many_solutions_stays_within_the_budget():
 
 def plan(text, store=None, limits=None, evaluator=None):
     planner = PreparedUpdatePlanner(CONFIG, limits or LimitsConfig(), evaluator)
-    return planner.compute_delta(pyoxigraph.Store() if store is None else store, Update(text))
+    return planner.compute_delta(OxigraphStore() if store is None else store, Update(text))
 
 
 @pytest.mark.quick_cases(17)
 @pytest.mark.parametrize("operation", OPERATIONS)
 @pytest.mark.parametrize("count", [1, 300])
 def test_typical_operations_are_accepted(operation, count):
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     store.add_graph(NamedNode("urn:g"))
     text = re.sub(r"\b[SPGTCNO]\b", lambda match: TERMS[match[0]][0][0], operation).replace("_:n", "[]")
     assert plan(" ; ".join(text.replace("$s", f"e:s{number % 200}") for number in range(count)), store) is not None
@@ -323,7 +323,7 @@ def test_now_is_one_canonical_time_and_uuids_differ():
         "INSERT { ?id e:at ?now ; e:name ?name } "
         "WHERE { VALUES ?n { 1 2 } BIND(UUID() AS ?id) BIND(STRUUID() AS ?name) BIND(NOW() AS ?now) }"
     )
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     store.extend(delta.inserted)
     assert set(store) == delta.inserted
     (now,) = {quad.object for quad in store if quad.predicate.value == "urn:at"}
@@ -345,19 +345,19 @@ def test_now_is_one_canonical_time_and_uuids_differ():
     ids=["product", "doubled string", "rows"],
 )
 def test_unbounded_work_is_declined(text):
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     store.extend(Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(number)) for number in range(900))
     assert plan(text, store) is None
 
 
 def test_sum_ignores_the_decimal_precision_of_the_application():
     with decimal.localcontext(prec=3):
-        (quad,) = plan("INSERT { e:s e:p ?sum } WHERE { BIND(123456 + 1 AS ?sum) }", pyoxigraph.Store()).inserted
+        (quad,) = plan("INSERT { e:s e:p ?sum } WHERE { BIND(123456 + 1 AS ?sum) }", OxigraphStore()).inserted
     assert quad.object == Literal(123457)
 
 
 def test_event_loop_gets_less_work_than_the_core_thread():
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     store.extend(Quad(NamedNode("urn:s"), NamedNode("urn:p"), Literal(number)) for number in range(60))
     text = "INSERT { e:s e:q ?a } WHERE { e:s e:p ?a , ?b }"
     assert plan(text, store, evaluator=SimpleNamespace(is_on_event_loop=True)) is None
@@ -365,7 +365,7 @@ def test_event_loop_gets_less_work_than_the_core_thread():
 
 
 def create_sensors(count):
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     sensors = (f"e:s{number} a e:Sensor ; e:kind 'meter' ; e:id {number} ; e:value 0 ." for number in range(count))
     store.update(f"PREFIX e: <urn:> INSERT DATA {{ {' '.join(sensors)} }}")
     return store

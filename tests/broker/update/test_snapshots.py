@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from random import Random
 
-import pyoxigraph
 import pytest
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.model import Update
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.combined import combine_updates
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.snapshots import plan_snapshot
@@ -38,7 +38,7 @@ ELEMENTS = [
 def test_snapshot_equals_the_general_plan(before):
     random = Random(before)
     *_, prepared, general = build_update_planners(SparqlConfig(prefixes=PREFIXES), LimitsConfig())
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
 
     def plan(update):
         effects = []

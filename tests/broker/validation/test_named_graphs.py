@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from unittest import mock
 
 import pytest
-from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, Store, parse, serialize
+from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, parse, serialize
 from support.automation import compute_naive_closure
 from support.examples import examples
 from support.requirements import ASHRAE_DATA
@@ -29,6 +29,7 @@ from triplewire.broker.config import LimitsConfig, ValidationConfig
 from triplewire.broker.errors import ValidationFailed
 from triplewire.broker.model import GraphStoreOperation, GraphStoreWrite
 from triplewire.broker.model.derived_graphs import REPORT_GRAPH, DerivedKind
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.validation.data_graph import DataGraph, GraphChanges, StoreReader
 from triplewire.broker.validation.interpreter import Interpreter
 from triplewire.broker.validation.paths import Step
@@ -144,7 +145,7 @@ def test_223p_building_has_the_same_results_in_a_named_graph_as_in_the_default_g
 
 def run_every_check(shapes, triples):
     """Return the results of each constraint for each term, with the triples in the default graph of a new store."""
-    store = Store()
+    store = OxigraphStore()
     store.extend(Quad(*triple) for triple in triples)
     reader = StoreReader(SimpleNamespace(match_quads=store.quads_for_pattern), lambda _: None)
     nodes = {node for triple in triples for node in (triple.subject, triple.object)}

@@ -6,13 +6,13 @@ from datetime import UTC, datetime
 from decimal import Decimal
 from random import Random
 
-import pyoxigraph
 import pytest
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Update
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.combined import combine_updates
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.prepared import PreparedUpdatePlanner
@@ -50,7 +50,7 @@ def create_profile(sparql, **members):
 @pytest.mark.promise
 @pytest.mark.parametrize("sparql", UPDATES)
 def test_filled_template_equals_the_update_of_the_profile(sparql):
-    rng, profile, store = Random(1), create_profile(sparql), pyoxigraph.Store()
+    rng, profile, store = Random(1), create_profile(sparql), OxigraphStore()
     store.update("INSERT DATA { <urn:a> <urn:v> 1 , 'a' }")
     template = PreparedTemplate(profile, "u")
     prepared = PreparedUpdatePlanner(SparqlConfig(), LimitsConfig())
@@ -84,7 +84,7 @@ def test_each_combined_update_has_its_own_blank_nodes_and_keeps_its_strings():
     update = combine_updates([Update(template.fill({"s": "e:a", "v": value, "n": 1})) for value in ("a", "_:b", "a")])
     *_, prepared, general = build_update_planners(SparqlConfig(), LimitsConfig())
     for planner in (prepared, general):
-        quads = planner.compute_delta(pyoxigraph.Store(), update).inserted
+        quads = planner.compute_delta(OxigraphStore(), update).inserted
         assert len({quad.subject for quad in quads}) == 3
         assert sorted(quad.object.value for quad in quads if quad.predicate.value == "urn:v") == ["_:b", "a", "a"]
 
@@ -93,7 +93,7 @@ def test_combination_with_a_plain_text_is_a_plain_text():
     profile = create_profile(UPDATES[0])
     split = Update(PreparedTemplate(profile, "u").fill({"s": "urn:a", "v": "a", "n": 1}))
     update = combine_updates([split, profile.update("u", s="urn:b", v="b")])
-    delta = PreparedUpdatePlanner(SparqlConfig(), LimitsConfig()).compute_delta(pyoxigraph.Store(), update)
+    delta = PreparedUpdatePlanner(SparqlConfig(), LimitsConfig()).compute_delta(OxigraphStore(), update)
     assert {quad.subject.value for quad in delta.inserted} == {"urn:a", "urn:b"}
 
 
