@@ -23,8 +23,10 @@ from .errors import HistoryError
 from .plan import MappingPlan, TimeFormat
 
 DOUBT_MARK: Final = "# doubt:"
-# Releases before 2.0 marked the same doubts as guesses, and their drafts are still in use.
+# Releases before 2.0 marked the same doubts as guesses, and their drafts are still in use. They always guessed UTC, so
+# any other zone was stated by the user.
 _MARKED_LINE_REGEX: Final = re.compile(
+    r"(?!zone = \"(?!UTC\")[^#]*# guess:)"
     r"(?P<setting>[^#\s].*?)\s+(?P<mark># doubt:|# guess:(?= (?:the zone of the clock|the file does not state the zone"
     r"|all dates can also be read|or decimal|or grouping|or neither))) *(?P<question>.*)"
 )

@@ -10,12 +10,14 @@ from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL
 
 GROUPING_CHARACTERS: Final = " \u00a0\u202f'\u2019"
 """The thousands separators that cannot be decimal separators."""
+_IP_ADDRESS_PATTERN: Final = r"[0-9]{1,3}(?:\.[12][0-9]{2}){3}$"
 NUMBER_REGEX: Final = re.compile(
     r"(?![+-][0-9]{4},[0-9]$)[+\u2212-]?(?:[0-9]+(?:[.,][0-9]*)?|[.,][0-9]+)(?:[eE][+-]?[0-9]+)?"
-    r"|[+-]?[0-9]{1,3}(?:(?:,[0-9]{3})+(?:\.[0-9]+)?|(?:\.[0-9]{3})+,[0-9]+|(?:\.[0-9]{3}){2,3})"
+    r"|[+-]?[0-9]{1,3}(?:(?:,[0-9]{3})+(?:\.[0-9]+)?|(?:\.[0-9]{3})+,[0-9]+)"
+    rf"|(?!{_IP_ADDRESS_PATTERN})[+-]?[0-9]{{1,3}}(?:\.[0-9]{{3}}){{2,3}}"
     rf"|[+-]?[0-9]{{1,3}}(?:[{GROUPING_CHARACTERS}][0-9]{{3}})+(?:[.,][0-9]+)?"
 )
-"""A number with a decimal point or comma and optional grouping, but not NOAA's value with a code (`+0093,1`)."""
+"""A number with any decimal mark and grouping, but not an IP address or NOAA's value with a code (`+0093,1`)."""
 NUMBER_WITH_SUFFIX_REGEX: Final = re.compile(r"([+\u2212-]?[0-9]+(?:[.,][0-9]+)?) ?([^0-9.,:/\s-][^0-9]{0,9})")
 """Matches a number and the text that follows it, as in `21.5 kW`."""
 _STARTS_WITH_TIMESTAMP_REGEX: Final = re.compile(

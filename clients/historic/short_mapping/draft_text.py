@@ -75,9 +75,7 @@ def draft_source_section(sheet: CsvSample, path: Path, corrections: DraftCorrect
         lines.append(f"delimiter = {to_toml_string(sheet.delimiter)}")
     if corrections.multiline or (corrections.multiline is None and sheet.has_line_breaks_in_cells):
         lines.append(marker.mark("multiline = true", None if corrections.multiline else _doubt_line_breaks(sheet)))
-    encoding = sheet.original_encoding or sheet.encoding
-    if corrections.encoding or encoding == WINDOWS_1252:  # The import recognizes UTF-16 by itself.
-        lines.append(_draft_encoding(sheet, encoding, corrections, marker))
+    lines += _draft_csv_encoding(sheet, corrections, marker)
     if not sheet.has_header:
         names = ", ".join(map(to_toml_string, sheet.column_names))
         reason = (
@@ -104,13 +102,23 @@ def _doubt_line_breaks(sheet: CsvSample) -> Doubt | None:
     return None
 
 
+def _draft_csv_encoding(sheet: CsvSample, corrections: DraftCorrections, marker: DoubtMarker) -> list[str]:
+    """Draft `encoding`, unless the file is valid Unicode, which the import recognizes by itself."""
+    encoding = sheet.original_encoding or sheet.encoding
+    if corrections.encoding or encoding == WINDOWS_1252:
+        return [_draft_encoding(sheet, encoding, corrections, marker)]
+    for word in _list_non_ascii_words(sheet):
+        if encoding == "UTF-8" and "\N{REPLACEMENT CHARACTER}" in word:
+            return [mark_guess('encoding = "UTF-8"', f"the word {word!r:.60} is damaged, or in another encoding")]
+    return []
+
+
 def _draft_encoding(sheet: CsvSample, encoding: str, corrections: DraftCorrections, marker: DoubtMarker) -> str:
     """Draft `encoding` with a decoded word. One damaged byte makes UTF-8 look like Windows-1252, which is a doubt."""
     setting = f"encoding = {to_toml_string(encoding)}"
     if corrections.encoding or encoding != WINDOWS_1252:
         return setting
-    cells = chain(sheet.column_names, *sheet.all_rows, sheet.lines_above_data)
-    words = dict.fromkeys(word for cell in cells if not cell.isascii() for word in _NON_ASCII_WORD_REGEX.findall(cell))
+    words = _list_non_ascii_words(sheet)
     for word in words:
         with suppress(UnicodeError):
             answers = tuple(
@@ -120,8 +128,14 @@ def _draft_encoding(sheet: CsvSample, encoding: str, corrections: DraftCorrectio
             return marker.mark(
                 setting, Doubt(ENCODING_SUBJECT, "the file is only partly UTF-8, so a word can be", answers)
             )
-    example = f", and then has the word {next(iter(words))!r:.60}" if words else ""
+    example = f", and then has the word {words[0]!r:.60}" if words else ""
     return mark_guess(setting, f"the file is not UTF-8{example}")
+
+
+def _list_non_ascii_words(sheet: CsvSample) -> list[str]:
+    cells = chain(sheet.column_names, *sheet.all_rows, sheet.lines_above_data)
+    words = (word for cell in cells if not cell.isascii() for word in _NON_ASCII_WORD_REGEX.findall(cell))
+    return list(dict.fromkeys(words))
 
 
 def add_header_check(text: str, sheet: CsvSample, path: Path) -> str:

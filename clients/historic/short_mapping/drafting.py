@@ -289,7 +289,7 @@ def _format_draft(
     marker: DoubtMarker,
 ) -> str:
     roles = key.roles
-    numbers = NumberSettings(sheet, corrections, marker)
+    numbers = NumberSettings(sheet, (*roles.measurement_columns, *roles.unmapped_numeric_columns), corrections, marker)
     lines = [
         'base = "http://example.org/"',
         *_draft_sensor_setting(sheet, key, path, corrections, marker),

@@ -33,20 +33,26 @@ _GROUPED_NUMBER_REGEX_BY_MARK: Final = {
 class NumberSettings:
     """A drafter of the settings for the columns of numbers in one file."""
 
-    def __init__(self, sheet: CsvSample, corrections: DraftCorrections, marker: DoubtMarker) -> None:
+    def __init__(
+        self, sheet: CsvSample, number_columns: Sequence[int], corrections: DraftCorrections, marker: DoubtMarker
+    ) -> None:
         self._sheet = sheet
+        self._number_columns = number_columns
         self._corrections = corrections
         self._marker = marker
 
     @cached_property
     def _numbers_with_marks(self) -> list[str]:
-        cells = {cell for row in self._sheet.all_rows for cell in row if "." in cell or "," in cell}
-        return list(filter(NUMBER_REGEX.fullmatch, (split_unit_suffix(cell.strip())[0] for cell in cells)))
+        """The numbers in the file's columns of numbers. In any other column, `1,2` can be a list."""
+        cells = {row[index] for row in self._sheet.all_rows for index in self._number_columns}
+        texts = (split_unit_suffix(cell.strip())[0] for cell in cells if "." in cell or "," in cell)
+        return list(filter(NUMBER_REGEX.fullmatch, texts))
 
     @cached_property
     def file_decimal(self) -> str:
         """The decimal mark that the user has chosen, or that all columns agree on, or else an empty string."""
-        marks = _count_proved_marks(self._numbers_with_marks)
+        # A text such as 1.100.200 can be a version or an ID, so it says nothing about other columns.
+        marks = _count_proved_marks(text for text in self._numbers_with_marks if _find_proved_mark(text) in text)
         return self._corrections.decimal or ("".join(marks) if len(marks) == 1 else "")
 
     def draft_separators(self, cells: Sequence[str]) -> list[str]:

@@ -233,7 +233,8 @@ def _draft_properties(
 ) -> list[str]:
     lines = []
     used_names: set[str] = set()
-    numbers = NumberSettings(table, corrections, marker)
+    number_columns = [column.index for column in columns if column.role in NUMERIC_ROLES]
+    numbers = NumberSettings(table, number_columns, corrections, marker)
     for column in columns:
         if column.role == "ignored" or (column.role in SINGLE_ROLES and _select(columns, column.role)[0] is column):
             continue

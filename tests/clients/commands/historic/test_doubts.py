@@ -208,6 +208,23 @@ def test_what_a_file_proves_needs_no_question(content, last):
     assert read_last()[:4] == ("a", *last)
 
 
+@pytest.mark.parametrize("cells", [("192.168.178.101",) * 2, ("1.100.200", "1.100.201"), ('"1,2"', '"1,2,3"')])
+def test_address_version_or_list_does_not_prove_a_decimal_comma(cells):
+    draft("time,other,volts\n2025-05-04T09:00Z,{},1.012\n2025-05-04T10:00Z,{},1.034\n".format(*cells))
+    assert is_imported()
+    assert read_last()[1:4] == ("volts", "2025-05-04T10:00:00Z", 1.034)
+
+
+def test_ip_address_is_no_reading():
+    draft("time,ip,amps\n2025-05-04T09:00Z,192.168.178.101,1.5\n2025-05-04T10:00Z,192.168.178.101,2.5\n")
+    assert read_last()[1] == "amps"
+
+
+def test_column_that_is_left_out_still_proves_the_decimal_mark():
+    draft('time,t,kWh\n2025-05-04T09:00Z,"21,5",1.012\n2025-05-04T10:00Z,"22,5",1.034\n', "--column", "kWh")
+    assert read_last()[3] == 1034
+
+
 def test_column_named_time_is_never_the_sensor():
     draft(
         "Date,Time,Temp\n20240705,90000,16.0\n20240705,100100,16.1\n20240706,90000,16.2\n20240706,100100,16.3\n", *UTC
@@ -237,6 +254,15 @@ def test_damaged_byte_does_not_garble_the_names(capsys):
     assert read_last()[0] == "B\u00fcro"
 
 
+def test_draft_marks_an_encoding_that_is_neither_unicode_nor_windows_1252():
+    draft(ROOM.encode("cp850"))
+    assert re.search("encoding = .*# guess:.*B\ufffdro", Path("m.toml").read_text("utf-8"))
+    assert not is_imported()
+    draft(ROOM.encode("cp850"), "--encoding", "cp850")
+    assert is_imported()
+    assert read_last()[0] == "B\u00fcro"
+
+
 def test_mapping_has_no_default_zone(capsys):
     draft("time,t\n2025-05-04 08:00,9\n", *UTC)
     edit_mapping("zone = .*", "")
@@ -252,6 +278,8 @@ def test_zone_that_an_earlier_release_has_guessed_stops_the_import():
         'zone = "UTC"', 'zone = "UTC"  # guess: the zone of the clock, such as "Europe/Berlin": the file does not say'
     )
     assert not is_imported()
+    edit_mapping('zone = "UTC"', 'zone = "Europe/Oslo"')
+    assert is_imported()
 
 
 @pytest.mark.parametrize(
