@@ -223,8 +223,11 @@ def print_expected_corrections(
 
     `read_origin` hashes the files, and so is called only if there are such results.
     """
-    if destination.data is not None and not next(destination.data.glob("*"), None):
-        return
+    if destination.data is not None:
+        from triplewire.broker.server.backup.directory import is_data_directory
+
+        if not is_data_directory(destination.data):
+            return  # Opening the folder would make it one.
     lines = sorted(f"{format_quad(quad)}\n".encode() for quad in preview.quads)
     quads = ImportedQuads(lambda: [b"".join(lines)], destination.graph)
     try:

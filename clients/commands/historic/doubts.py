@@ -36,7 +36,8 @@ def require_consent(doubts: Sequence[str], *, force: bool) -> None:
         return
     if not is_interactive() or not click.confirm("Is the mapping right as it is?", err=True):
         raise click.ClickException(
-            f"nothing was loaded, because {_name_doubts(doubts)} open. If the mapping is right as it is, add --force"
+            f"nothing was loaded, because {_name_doubts(doubts)} open. If the mapping is right as it is, add --force. "
+            "That also overwrites stored data without asking, so first see with --dry-run what would be replaced"
         )
 
 

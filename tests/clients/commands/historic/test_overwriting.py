@@ -84,6 +84,9 @@ def test_stopped_broker_is_compared_too(site):
     write_readings("a.csv", 1, 2)
     write_readings("b.csv", 1, 3)
     assert (run("a.csv", "--dry-run"), Path("stopped").exists()) == (0, False)
+    Path("stopped").mkdir()
+    Path("stopped/notes.txt").touch()
+    assert (run("a.csv", "--dry-run"), len(list(Path("stopped").iterdir()))) == (0, 1)
     assert run("a.csv") == 0
     site.capsys.readouterr()
     assert run("b.csv", "--dry-run") == 0
