@@ -16,6 +16,8 @@ from support.large_writes import EX, VALUES, are_isomorphic, shuffle, to_ntriple
 from support.running import RunningBroker
 from support.subscriber import AccumulatedResults, Subscriber, bag
 
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
+
 pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
 G, H = NamedNode(f"{EX}g"), NamedNode(f"{EX}h")
@@ -52,8 +54,8 @@ def send_write(broker, write):
 
 
 def apply_to_model(quads, write):
-    """Return the quads after a write, as Oxigraph alone computes them."""
-    store = pyoxigraph.Store()
+    """Return the quads after a write, as the store alone computes them."""
+    store = OxigraphStore()
     store.extend(quads)
     if isinstance(write, str):
         store.update(write)
