@@ -6,7 +6,7 @@ import io
 from random import Random
 
 import pytest
-from pyoxigraph import CanonicalizationAlgorithm, Dataset, NamedNode, RdfFormat, Store
+from pyoxigraph import CanonicalizationAlgorithm, Dataset, NamedNode, RdfFormat
 
 from triplewire.broker.dataset import current_store, first_snapshot
 from triplewire.broker.dataset.offline import OfflineRdfLoader
@@ -68,7 +68,7 @@ def load(directory, documents, graph=None):
 def assert_snapshot_equals_store(directory):
     """Compare the snapshot with the store, and return the quads."""
     snapshot = Snapshot.open_verified(directory, 0)
-    store = Store.read_only(str(directory / "store"))
+    store = OxigraphStore.read_only(str(directory / "store"))
     lines = sorted(b"".join(snapshot.nquads_chunks()).split(b"\n"))
     assert lines == sorted(store.dump(format=RdfFormat.N_QUADS).split(b"\n"))
     assert snapshot.manifest.quads == len(store)

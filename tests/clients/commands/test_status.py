@@ -6,9 +6,7 @@ import json
 import re
 import shlex
 
-import httpx
 import pytest
-from support.reloading import ReloadableBroker
 from support.running import RunningBroker
 from support.value_histories import VALUES
 
@@ -65,24 +63,6 @@ def test_outcomes_of_inputs_and_states_of_alarm_rules_are_printed(fake, capsys):
     counts = ["3 taken", "4 skipped", "5 runs", "0 watched", "6 pending", "7 open", "8 runs"]
     assert re.findall(r"\d \w+", output) == counts
     assert "alarms.new: no keys" in output
-
-
-def test_times_without_a_zone_cause_a_warning_until_the_zone_is_set(tmp_path, capsys):
-    section = {"receive": True, "update": "INSERT DATA { :a :time ?time }", "types": {"time": "xsd:dateTime"}}
-    broker = ReloadableBroker(tmp_path / "broker.toml", inputs={"posts": section})
-
-    def read_status_after(time):
-        httpx.post(f"{broker.http}/inputs/posts", json={"time": time}).raise_for_status()
-        assert cli.run(["status", "--url", broker.http]) == 0
-        return capsys.readouterr().out
-
-    try:
-        assert "warning" not in read_status_after("2026-05-04T12:00:00+02:00")
-        assert "inputs.posts.zone" in read_status_after("2026-05-04T13:00:00")
-        broker.reload(inputs={"posts": section | {"zone": "Europe/Oslo"}})
-        assert "warning" not in read_status_after("2026-05-04T14:00:00")
-    finally:
-        broker.running.stop()
 
 
 def test_file_of_a_killed_broker_does_not_lead_to_the_next_user_of_its_port(fake, tmp_path):

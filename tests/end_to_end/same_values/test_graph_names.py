@@ -205,7 +205,7 @@ def test_graph_option_of_import(site, tmp_path, monkeypatch):
 
 def test_graph_of_a_mapping(run_import):
     def map_into(name):
-        (quads,) = run_import([("2026-05-04", "")], f'graph = "{name}"')
+        (quads,) = run_import([("2026-05-04T00:00:00Z", "")], f'graph = "{name}"')
         return {quad.split()[-2].strip("<>") for quad in quads}
 
     assert_meanings(map_into, DECLARED_ONLY)
