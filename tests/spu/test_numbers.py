@@ -7,10 +7,11 @@ import math
 import pytest
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
-from pyoxigraph import BlankNode, Literal, NamedNode, Quad, Store
+from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 from support.examples import examples
 from support.stores import embedded
 
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.tree import MIRRORED_OPERATORS
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.dataflow.functions import get_comparison
@@ -37,7 +38,7 @@ written = st.one_of(
 
 def canonicalize(term):
     """Return a term in the store's canonical form."""
-    store = Store()
+    store = OxigraphStore()
     node = NamedNode("urn:x")
     store.add(Quad(node, node, term))
     return next(iter(store)).object
@@ -45,7 +46,7 @@ def canonicalize(term):
 
 def compare_in_store(term, operator, text):
     """Let Oxigraph compare a stored term with a number in query syntax."""
-    store = Store()
+    store = OxigraphStore()
     node = NamedNode("urn:x")
     store.add(Quad(node, node, term))
     return bool(store.query(f"ASK {{ ?s ?p ?o FILTER(?o {operator} {text}) }}"))
@@ -58,7 +59,7 @@ def compare_number(term, operator, number):
 
 def parse_query_number(text):
     """Return the canonical term for a number in query syntax, or None if it is out of range."""
-    (row,) = Store().query(f"SELECT ({text} AS ?n) {{}}")
+    (row,) = OxigraphStore().query(f"SELECT ({text} AS ?n) {{}}")
     return None if row["n"] is None else canonicalize(row["n"])
 
 
@@ -66,6 +67,7 @@ def parse_query_number(text):
 @pytest.mark.promise
 @settings(max_examples=examples(1500), deadline=None)
 @given(literals, st.sampled_from(list(MIRRORED_OPERATORS)), written)
+@example(Literal("0", datatype=NamedNode(XSD + "integer")), "<", "0.12345678901234567890")
 @example(Literal("0.1", datatype=NamedNode(XSD + "double")), "=", "0.1")
 @example(Literal("0.1", datatype=NamedNode(XSD + "float")), "=", "0.1")
 @example(Literal("9007199254740992", datatype=NamedNode(XSD + "double")), "<", "9007199254740993")

@@ -9,6 +9,7 @@ import pytest
 
 from triplewire.broker.errors import MalformedRequest, RequestTooLarge
 from triplewire.broker.history.points import encode_value
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import XSD
 from triplewire.gates.history.backfill_rows import MAX_BACKFILL_ROWS, BackfillParser
 
@@ -30,7 +31,7 @@ def test_numbers_become_the_terms_that_the_dataset_would_have():
         text += rng.choice(["", "", "e0", f"E{rng.randint(-25, 25)}", f"e{rng.randint(-400, 400):+}"])
         datatype = rng.choice(["", "integer", "decimal", "double", "float", "int"])
         cells.append(f'"{text}"^^<{XSD}{datatype}>' if datatype else text)
-    store = pyoxigraph.Store()
+    store = OxigraphStore()
     store.load("".join(f"<urn:{n}> <urn:v> {cell} ." for n, cell in enumerate(cells)), pyoxigraph.RdfFormat.TURTLE)
     values = parse(HEADER + "".join(f"<urn:{n}>\t1970-01-01\t{cell}\n" for n, cell in enumerate(cells)))
     assert values == {str(quad.subject): {0: encode_value(quad.object)} for quad in store}
