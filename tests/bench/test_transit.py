@@ -129,9 +129,8 @@ def test_poll(tmp_path, shape):
                 broker.load_turtle(build_timetable())
                 polls.measure_ms(broker, LIVE_TRIPS)
                 table.add(name, 0, None, None, None, *measure_polls(broker, polls))
-                if name == "current" or shape == "by trip":
-                    pattern = STORED_TIME if shape == "by trip" else NATURAL_TIME
-                    table.add(name, BOARDS, *measure_with_boards(broker, polls, pattern))
+                pattern = STORED_TIME if shape == "by trip" else NATURAL_TIME
+                table.add(name, BOARDS, *measure_with_boards(broker, polls, pattern))
                 assert not json.loads(broker.get("/health"))["inputs"]["of"]["trips"]["set_aside"]
     table.print()
 
