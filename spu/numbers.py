@@ -39,7 +39,7 @@ def parse_number(term: Term | None) -> NumericValue | None:
     """Return the numeric value that a term has for Oxigraph, or None if the term is not a number.
 
     Raises:
-        ValueError: The number has so many digits that only the store can interpret it.
+        ValueError: The number exceeds the range or the precision of Oxigraph's integers and decimals.
     """
     if not isinstance(term, Literal):
         return None

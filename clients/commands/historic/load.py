@@ -90,7 +90,7 @@ class _MappingJob:
 
     @property
     def plan(self) -> MappingPlan | PointMapping:
-        """What an engine runs."""
+        """The mapping to execute, with `graph` applied to each rule that names no graph."""
         if self.graph is None:
             return self.points or self.mapping
         graph = TermMap(ConstantTerm(self.graph), TermType.IRI)
