@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from pyoxigraph import Literal, NamedNode
 
+from .long_numbers import DECIMAL_PLACES
 from .namespaces import XSD
 from .xsd import is_well_formed
 
@@ -18,7 +19,6 @@ YEAR_MONTH_DURATION = NamedNode(f"{XSD}yearMonthDuration")
 _DATATYPES = frozenset({DURATION, DAY_TIME_DURATION, YEAR_MONTH_DURATION})
 _FIELDS_PATTERN = re.compile(r"(-?)P(?:(\d+)Y)?(?:(\d+)M)?(?:(\d+)D)?T?(?:(\d+)H)?(?:(\d+)M)?(?:([\d.]+)S)?")
 _MAX_CHARS = 200
-_DECIMAL_PLACES = 18
 
 
 class XsdDuration(NamedTuple):
@@ -46,15 +46,15 @@ def read_duration(term: object) -> XsdDuration | None:
 
 def format_duration(duration: XsdDuration) -> Literal | None:
     """Write a duration in its canonical form, rounded to Oxigraph's precision. Return None if it is too long."""
-    scaled_seconds = round(abs(duration.seconds) * 10**_DECIMAL_PLACES)
+    scaled_seconds = round(abs(duration.seconds) * 10**DECIMAL_PLACES)
     if scaled_seconds >= 2**127 or abs(duration.months) >= 2**63:
         return None
     years, months = divmod(abs(duration.months), 12)
-    minutes, scaled_rest = divmod(scaled_seconds, 60 * 10**_DECIMAL_PLACES)
+    minutes, scaled_rest = divmod(scaled_seconds, 60 * 10**DECIMAL_PLACES)
     hours, minutes = divmod(minutes, 60)
     days, hours = divmod(hours, 24)
-    whole_seconds, fraction = divmod(scaled_rest, 10**_DECIMAL_PLACES)
-    seconds = f"{whole_seconds}.{fraction:0{_DECIMAL_PLACES}}".rstrip("0").rstrip(".") if scaled_rest else 0
+    whole_seconds, fraction = divmod(scaled_rest, 10**DECIMAL_PLACES)
+    seconds = f"{whole_seconds}.{fraction:0{DECIMAL_PLACES}}".rstrip("0").rstrip(".") if scaled_rest else 0
     date_part = "".join(f"{count}{unit}" for count, unit in zip((years, months, days), "YMD", strict=True) if count)
     time_part = "".join(f"{count}{unit}" for count, unit in zip((hours, minutes, seconds), "HMS", strict=True) if count)
     if not date_part and not time_part:
