@@ -51,7 +51,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
             EndpointTimedOut               the request itself may take too long
           EndpointRefusedUpdate            it takes other updates
         SubscriptionEvaluationFailed  500
-      CannotRunOnCore                      internal: evaluate in the background; formerly TimeBudgetExceeded
+      CannotRunOnCore                      internal: evaluate in the background
         EvaluationTooSlow
         TooManyRowsForCore
         BackgroundPreferred                the core has not tried
@@ -449,9 +449,6 @@ class CannotRunOnCore(BrokerError):
 
     Each subclass names a reason. The dataflow (`spu/`) has further ones. Clients never see these errors.
     """
-
-
-TimeBudgetExceeded = CannotRunOnCore  # the name in earlier releases
 
 
 class EvaluationTooSlow(CannotRunOnCore):

@@ -173,7 +173,7 @@ class AsyncSubscriber(AsyncClosing):
         if isinstance(self._session_runner.socket, ClientWebSocket):
             self._session_runner.socket.check()
 
-    def reconnect_soon(self) -> None:
+    def _reconnect_soon(self) -> None:
         """Shorten the delay before the next attempt to connect, because another connection has reached the broker."""
         self._reconnect_delay.interrupt()
 

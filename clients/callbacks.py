@@ -146,10 +146,6 @@ class Callbacks:
     def on_reconnect(self, _: None) -> object:
         """React to a restored connection. The changes missed meanwhile follow as one notification."""
 
-    def told(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
-        """Call `select_callbacks`, of which this is the older name. Subclasses may override either."""
-        return self.select_callbacks(event)
-
     def select_callbacks(self, event: SubscriptionEvent) -> Iterator[CallbackWithArgument]:
         """Yield the `on_` methods to call for a subscription event, in order, each with its argument."""
         match event:

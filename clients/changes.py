@@ -81,8 +81,6 @@ class Change:
         """Mark this change as superseded by the next one, so that reading `rows` raises `RuntimeError` from now on."""
         self._current_results = None
 
-    is_past = mark_superseded  # older name
-
     def _pair_old_and_new_rows_by_key(self, key: tuple[str, ...]) -> None:
         removed_by_key: dict[tuple[object, ...], deque[Row]] = {}
         for row in self.removed:

@@ -105,12 +105,6 @@ COMMANDS_BY_HELP_SECTION = {
     },
 }
 
-# Superseded commands. They keep working, and the help names their successors at its end.
-LEGACY_COMMANDS = {
-    "history": LazyCommand(".historic.history", "Use archive and import instead"),
-    "token": LazyCommand(".login", "Use register and login --show instead"),
-}
-
 
 def installed_version() -> str:
     """Return the package's version from its dist-info folder.
@@ -126,7 +120,6 @@ def installed_version() -> str:
 @click.command(
     cls=LazyGroup,
     commands_by_section=COMMANDS_BY_HELP_SECTION,
-    legacy_commands=LEGACY_COMMANDS,
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 @click.version_option(installed_version(), prog_name="triplewire")

@@ -73,6 +73,9 @@ class SubscriptionHandler(Protocol):
         """Yield the callbacks to call for a subscription event, such as changed results, each with its argument."""
         ...
 
+    def on_status_changed(self, status: SubscriptionStatus) -> object:
+        """React to a new `LiveQuery.status`."""
+
     def on_error(self, error: Exception) -> object:
         """Receive the error that ended the subscription, or an exception that another callback raised."""
 

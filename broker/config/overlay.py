@@ -11,7 +11,6 @@ _NODE_NAME_CONSTRAINT = SettingConstraint(
     "be up to 64 letters, digits, '_', '-' and '.'",
     lambda name: bool(re.fullmatch(r"[A-Za-z0-9_.-]{0,64}", name)),
 )
-_DEFAULT_LINGER_S = 10.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -34,7 +33,7 @@ class RelayConfig:
     capacity: int = 10_000
     links: PositiveInt = 1_000
     on_demand: bool = False
-    linger_s: float = _DEFAULT_LINGER_S
+    linger_s: float = 10.0
     batch_s: float = 0.005
     batch_bytes: PositiveInt = 64 * 1024
     kept_s: float = 60.0
@@ -54,11 +53,6 @@ class RelayConfig:
     identity: str = ""
     credentials: SecretFileName = ""
     ca: FileName = ""
-
-    @property
-    def joins_on_demand(self) -> bool:
-        """Whether the relay is in a stream only while that is used. Older settings ask for this with `linger_s`."""
-        return self.on_demand or self.linger_s != _DEFAULT_LINGER_S
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -79,7 +79,6 @@ class SecurityConfig:
     key_s: float = 90 * 24 * 3600.0
     token_s: float = 3600.0
     token_while_valid: Annotated[str, one_of("new", "same", "refuse")] = "new"  # noqa: S105 - no password
-    old_sessions: bool = False
     renew_s: float = 60.0
     unauthenticated_timeout_s: float = 30.0
     token_cache_size: int = 10_000

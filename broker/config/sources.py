@@ -9,8 +9,6 @@ from typing import Any
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.runtime.text_files import parse_toml
 
-from .old_names import translate_old_names
-
 _ENVIRONMENT_PREFIX = "TRIPLEWIRE_"
 
 
@@ -56,10 +54,10 @@ def _set_nested(table: dict[str, Any], path: list[str], value: str) -> None:
 
 
 def merge_settings_sources(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
-    """Merge tables of settings, with later ones overriding earlier ones, and translate old setting names."""
+    """Merge tables of settings, with later ones overriding earlier ones."""
     settings: dict[str, Any] = {}
     for layer in layers:
-        settings = _merge_tables(settings, translate_old_names(layer))
+        settings = _merge_tables(settings, layer)
     return settings
 
 

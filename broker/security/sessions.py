@@ -32,8 +32,6 @@ _log = logging.getLogger("triplewire.broker.security")
 
 # Each use extends a session by this time. It must not outlast the revocation of all tokens of a client.
 SESSION_IDLE_S = MIN_REVOCATION_RETENTION_S
-# Version 0.3.0 used this public value as the session key (`security.old_sessions`).
-OLD_SESSION_KEY = b"triplewire session"
 _SESSION_KEY_PATH = Path("keys", "session.key")
 _SESSION_KEY_BYTES = 32
 _ALGORITHM = "HS256"
@@ -81,7 +79,7 @@ def verify_session(text: str, session_key: bytes, clients: ClientRegistry, now: 
         claims = jwt.decode(text, key, [_ALGORITHM], options={"verify_exp": False, "verify_iat": False})
     except (jwt.InvalidTokenError, RecursionError):
         return None
-    generation = claims[GENERATION_CLAIM if GENERATION_CLAIM in claims else "iat"]  # version 0.3.0 wrote only the time
+    generation = claims[GENERATION_CLAIM]
     if claims["exp"] <= now or clients.is_revoked(client_id, claims["jti"], generation):
         return None
     return Session(client, claims["jti"], min(generation, clients.get_token_generation(client_id)), claims["exp"])
@@ -162,9 +160,7 @@ def _warn_of_ended_sessions(path: Path, clients: ClientRegistry) -> None:
         if Invitation.parse(client.secret_hash) is not None and not _is_open_invitation(client)
     ]
     _log.warning(
-        "there was no %s, so earlier logins in the web interface end. People who need a new link: %.1000s. After an "
-        "upgrade from 0.3.0, `security.old_sessions = true` keeps their logins instead, but do not set it if others "
-        "may have a copy of clients.db",
+        "there was no %s, so earlier logins in the web interface end. People who need a new link: %.1000s",
         path,
         ", ".join(invited_names) or "none",
     )

@@ -9,7 +9,6 @@ from typing import Any, NamedTuple
 import click
 
 OWN_OPTIONS_SECTION = "Options"
-_LEGACY_SECTION = "Older names"
 
 
 class LazyCommand(NamedTuple):
@@ -33,16 +32,12 @@ class LazyGroup(click.Group):
         self,
         *,
         commands_by_section: Mapping[str, Mapping[str, LazyCommand]],
-        legacy_commands: Mapping[str, LazyCommand],
         **attributes: object,
     ) -> None:
         super().__init__(**attributes)  # type: ignore[arg-type]  # click types them individually
         self._commands_by_section = commands_by_section
-        self._legacy_commands = legacy_commands
         self._commands_by_name = {
-            name: lazy
-            for commands in (*commands_by_section.values(), legacy_commands)
-            for name, lazy in commands.items()
+            name: lazy for commands in commands_by_section.values() for name, lazy in commands.items()
         }
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -65,33 +60,16 @@ class LazyGroup(click.Group):
         if args and args[0] not in self._commands_by_name and not args[0].startswith("-"):
             import difflib
 
-            current_names = [name for commands in self._commands_by_section.values() for name in commands]
-            similar = difflib.get_close_matches(args[0], current_names, 1)
+            similar = difflib.get_close_matches(args[0], self._commands_by_name, 1)
             ctx.fail(f"No such command {args[0]!r}." + (f" Did you mean {similar[0]!r}?" if similar else ""))
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the list of commands, grouped by section."""
         width = max(map(len, self._commands_by_name))
-        for heading, commands in (*self._commands_by_section.items(), (_LEGACY_SECTION, self._legacy_commands)):
+        for heading, commands in self._commands_by_section.items():
             with formatter.section(heading):
                 formatter.write_dl([(name.ljust(width), lazy.help) for name, lazy in commands.items()])
-
-
-class GroupWithLegacyCommands(click.Group):
-    """A click group whose hidden commands are superseded. The help names their successors after the current ones."""
-
-    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the list of the current commands, and then the older names."""
-        super().format_commands(ctx, formatter)
-        with formatter.section(_LEGACY_SECTION):
-            formatter.write_dl(
-                [
-                    (name, command.get_short_help_str())
-                    for name, command in import_group_commands(self)
-                    if command.hidden
-                ]
-            )
 
 
 class SectionOption(click.Option):
@@ -99,14 +77,11 @@ class SectionOption(click.Option):
 
     Args:
         section: The heading under which the reference describes the option.
-        legacy_name: A former name of the option, which is listed after the current one.
     """
 
-    def __init__(self, *args: Any, section: str, legacy_name: str | None = None, **attributes: Any) -> None:
+    def __init__(self, *args: Any, section: str, **attributes: Any) -> None:
         super().__init__(*args, **attributes)
         self.section = section
-        if legacy_name is not None:
-            self.opts.append(legacy_name)
 
 
 class SectionedCommand(click.Command):

@@ -80,22 +80,6 @@ def login(url: str, access: CredentialAndTlsOptions, *, show: bool) -> None:
         print(token.text)
 
 
-@click.group(hidden=True)
-def token() -> None:
-    """Older names of `triplewire register` and `triplewire login --show`."""
-
-
-token.add_command(register)
-
-
-@token.command(cls=SectionedCommand, epilog=format_examples("triplewire token get --identity ann"))
-@url_option
-@login_options
-def get(url: str, access: CredentialAndTlsOptions) -> None:
-    """Print a valid token; `triplewire login --show` does the same."""
-    print(access.create_oauth_credentials(url).token().text)
-
-
 @click.command(cls=SectionedCommand, epilog=format_examples("triplewire logout --identity ann"))
 @url_option
 @login_options

@@ -163,7 +163,7 @@ class AsyncConnection(AsyncClosing):
         self._on_disconnect = on_disconnect
         self._on_reconnect = on_reconnect
         self._subscription_change_queues: set[SubscriptionChangeQueue] = set()
-        self._live_queries = LiveQueries(lambda: self.is_inherited)
+        self._live_queries = LiveQueries(lambda: self._is_inherited)
 
     @property
     def profile(self) -> Profile:
@@ -176,13 +176,13 @@ class AsyncConnection(AsyncClosing):
         return self._update_sender.unsaved_count
 
     @property
-    def is_inherited(self) -> bool:
+    def _is_inherited(self) -> bool:
         """Whether this process is a forked child of the process that opened the connection."""
         return os.getpid() != self._owner_pid
 
-    def check_process(self) -> None:
+    def _check_process(self) -> None:
         """Raise ClientError in a forked child, which must not use the sockets and the outbox of its parent."""
-        if self.is_inherited:
+        if self._is_inherited:
             raise ClientError(
                 f"this connection belongs to process {self._owner_pid} and can't be used after a fork; "
                 "call connect() in "
@@ -198,7 +198,7 @@ class AsyncConnection(AsyncClosing):
         return expect_boolean(await self._fetch_results(query, {**(values or {}), **bindings}))
 
     async def _fetch_results(self, query: str, values: Mapping[str, object]) -> QueryResults:
-        self.check_process()
+        self._check_process()
         request = self._request_builder.build_query(query, values)
         return await self._read_with_retries(
             request.url, lambda url: self._flows.query(url, request.operation, request.http_method)
@@ -206,17 +206,17 @@ class AsyncConnection(AsyncClosing):
 
     async def whoami(self) -> Identity:
         """Return the client's own name and IRI. See `Connection.whoami`."""
-        self.check_process()
+        self._check_process()
         return await self._read_with_retries(self._require_query_url(), partial(fetch_identity, self._flows))
 
     async def histories(self) -> list[History]:
         """Return the histories that the broker records. See `Connection.histories`."""
-        self.check_process()
+        self._check_process()
         return await self._read_with_retries(self._require_query_url(), partial(list_histories, self._flows))
 
     async def points(self, name: str, **options: Unpack[PointOptions]) -> list[Row]:
         """Read points of a history. See `Connection.points`."""
-        self.check_process()
+        self._check_process()
         create_flow = partial(read_points, self._flows, name=name, options=options)
         return results_to_rows(await self._read_with_retries(self._require_query_url(), create_flow))
 
@@ -226,7 +226,7 @@ class AsyncConnection(AsyncClosing):
 
     async def run_history_edit(self, name: str, create_flow: Callable[[HistoryEditFlows], HttpFlow[T]]) -> T:
         """Run one request of an editor. It is not repeated, but a failure moves the connection to the next broker."""
-        self.check_process()
+        self._check_process()
         url = locate_history(self._failover.url_at_current_broker(self._require_query_url()), name)
         flows = SparqlRequestFlows(self._settings, self._authorization)
         try:
@@ -246,7 +246,7 @@ class AsyncConnection(AsyncClosing):
         **bindings: object,
     ) -> AsyncGenerator[Change]:
         """Subscribe to a query, and yield each change of its results. See `Connection.follow`."""
-        self.check_process()
+        self._check_process()
         if not isinstance(key, Iterable):
             raise TypeError(f"key names the variables that identify a row; to bind ?key, pass {{'key': {key!r}}}")
         request = self._request_builder.build_subscription(query, {**(values or {}), **bindings})
@@ -269,7 +269,7 @@ class AsyncConnection(AsyncClosing):
 
         If the call is cancelled before the update has left, the update is never applied.
         """
-        self.check_process()
+        self._check_process()
         if timeout_s is not None and self._has_timeout_variable(update):
             bindings["timeout_s"] = timeout_s
             timeout_s = None
@@ -278,7 +278,7 @@ class AsyncConnection(AsyncClosing):
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
         """Queue an update to be sent in the background, without waiting for the broker. See `Connection.send`."""
-        self.check_process()
+        self._check_process()
         self._update_sender.enqueue_update(self._request_builder.build_update(update, {**(values or {}), **bindings}))
 
     async def run(
@@ -292,7 +292,7 @@ class AsyncConnection(AsyncClosing):
         **bindings: object,
     ) -> QuadCounts | None:
         """Run a named update of the broker. See `Connection.run`."""
-        self.check_process()
+        self._check_process()
         request = self._request_builder.build_call(name, {**(values or {}), **bindings})
         if wait:
             return await self._apply_update(request, timeout_s)
@@ -302,32 +302,28 @@ class AsyncConnection(AsyncClosing):
     @asynccontextmanager
     async def batch(self) -> AsyncIterator[Batch]:
         """Collect updates, and apply them atomically at the end of the block. See `Connection.batch`."""
-        batch = self.new_batch()
+        batch = self._new_batch()
         yield batch
-        await self.apply_batch(batch)
+        await self._apply_batch(batch)
 
-    def new_batch(self) -> Batch:
-        """Return an empty `Batch` for collecting updates, which `apply_batch` then sends as one request."""
+    def _new_batch(self) -> Batch:
+        """Return an empty `Batch` for collecting updates, which `_apply_batch` then sends as one request."""
         return Batch(self._request_builder)
 
-    async def apply_batch(self, batch: Batch) -> None:
+    async def _apply_batch(self, batch: Batch) -> None:
         """Send the updates of a batch as one request, and wait until the broker has applied them."""
-        self.check_process()
+        self._check_process()
         if (combined := batch.whole()) is not None:
             batch.counts = await self._apply_update(combined)
 
     async def flush(self) -> None:
         """Wait until no queued update is left to send to the broker."""
-        self.check_process()
+        self._check_process()
         await self._update_sender.wait_until_empty()
-
-    # Older names.
-    carry_out = apply_batch
-    sent = flush
 
     async def close(self) -> None:
         """End the subscriptions, and close the connections to the broker. See `Connection.close`."""
-        if self.is_inherited:
+        if self._is_inherited:
             return
         for change_queue in self._subscription_change_queues:
             change_queue.mark_ended()
@@ -339,7 +335,7 @@ class AsyncConnection(AsyncClosing):
             await self._driver.close()
 
     async def __aenter__(self) -> Self:
-        self.check_process()
+        self._check_process()
         self._update_sender.start()  # send the updates that an earlier run left in the outbox file
         return self
 
@@ -404,7 +400,7 @@ class AsyncConnection(AsyncClosing):
         return receipt.counts
 
     def _use_live_query(self, query: str, values: Mapping[str, object]) -> AbstractAsyncContextManager[LiveQuery]:
-        self.check_process()
+        self._check_process()
         request = self._request_builder.build_subscription(query, values)
         return self._live_queries.use(self._get_or_create_subscriber(request.url), request.operation)
 
@@ -439,7 +435,7 @@ class AsyncConnection(AsyncClosing):
             subscription = await subscriber.follow(request.operation, None, change_queue)
             while (change := await change_queue.next_change()) is not None:
                 yield change
-                self.check_process()
+                self._check_process()
         except ConnectionLost:
             if not change_queue.is_ended:  # otherwise the program itself closed the connection
                 raise
@@ -448,7 +444,7 @@ class AsyncConnection(AsyncClosing):
             await self._unsubscribe(subscriber, subscription)
 
     async def _unsubscribe(self, subscriber: AsyncSubscriber, subscription: LiveQuery | None) -> None:
-        if subscription is not None and not self.is_inherited:
+        if subscription is not None and not self._is_inherited:
             with suppress(ConnectionLost):
                 await subscriber.unsubscribe(subscription, wait=False)
 

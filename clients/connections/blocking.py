@@ -1,5 +1,7 @@
 """`connect`, and the blocking `Connection`, which runs an `AsyncConnection` on the shared event loop."""
 
+# ruff: noqa: SLF001 - `Connection` is the blocking side of `AsyncConnection`, and shares its private members
+
 from __future__ import annotations
 
 import asyncio
@@ -146,7 +148,7 @@ class Connection(Closing):
             BrokerRefused: The broker refused or ended the subscription.
         """
         changes = self._async_connection.follow(query, values, key=key, **bindings)
-        return SHARED_EVENT_LOOP_THREAD.iterate(changes, self._async_connection.check_process)
+        return SHARED_EVENT_LOOP_THREAD.iterate(changes, self._async_connection._check_process)
 
     def live(self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> LiveBlock:
         """Keep the results of a query current during a `with` block or a `for` loop. Waits and raises like `follow`.
@@ -161,7 +163,7 @@ class Connection(Closing):
             **bindings: More values, which override those in `values`.
         """
         connection = self._async_connection
-        return LiveBlock(connection.live(query, values, **bindings), connection.check_process)
+        return LiveBlock(connection.live(query, values, **bindings), connection._check_process)
 
     def update(
         self,
@@ -247,15 +249,13 @@ class Connection(Closing):
         Raises:
             BrokerRefused: The broker refused the batch, and nothing has changed.
         """
-        batch = self._async_connection.new_batch()
+        batch = self._async_connection._new_batch()
         yield batch
-        SHARED_EVENT_LOOP_THREAD.run(self._async_connection.apply_batch(batch))
+        SHARED_EVENT_LOOP_THREAD.run(self._async_connection._apply_batch(batch))
 
     def flush(self) -> None:
         """Wait until no queued update is left to send to the broker."""
         SHARED_EVENT_LOOP_THREAD.run(self._async_connection.flush())
-
-    sent = flush  # older name
 
     def close(self) -> None:
         """Close all connections.
@@ -277,7 +277,7 @@ class Connection(Closing):
 def _send_queued_updates() -> None:
     """Close the connections that the program has left open with queued updates, which would be lost otherwise."""
     for connection in list(_connections_without_outbox_file):
-        if not connection.is_inherited and connection.unsaved_count:
+        if not connection._is_inherited and connection.unsaved_count:
             try:
                 SHARED_EVENT_LOOP_THREAD.run(connection.close())
             except ClientError as error:

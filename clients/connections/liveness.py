@@ -88,7 +88,7 @@ class LivenessMonitor:
     def handle_update_applied(self) -> None:
         """Make the subscribers that are offline reconnect soon, because the broker is evidently back."""
         for subscriber in self._subscribers:
-            subscriber.reconnect_soon()
+            subscriber._reconnect_soon()  # noqa: SLF001 - not for programs
 
     def handle_disconnect(self, error: ConnectionLost) -> None:
         """Doubt the waiting requests if a WebSocket has fallen silent."""

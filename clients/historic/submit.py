@@ -1,6 +1,6 @@
-"""Script for spark-submit that runs `triplewire history` with the arguments that follow the file name.
+"""Script for spark-submit that runs `triplewire` with the arguments that follow the file name.
 
-    spark-submit --master yarn .../submit.py load --mapping M.toml --out hdfs://.../parts 'hdfs://.../2015/*.csv'
+    spark-submit --master yarn .../submit.py import --mapping M.toml --out hdfs://.../parts 'hdfs://.../2015/*.csv'
 
 The command uses spark-submit's master. `python -m triplewire.clients.historic.submit --path` prints this file's path.
 """
@@ -14,13 +14,13 @@ PACKAGE_FOLDER = Path(__file__).resolve().parent
 
 
 def main(arguments: list[str]) -> int:
-    """Run `triplewire history` with the arguments, and return its exit code."""
+    """Run `triplewire` with the arguments, and return its exit code."""
     if arguments == ["--path"]:
         print(Path(__file__).resolve())  # noqa: T201 - the command's output
         return 0
     from triplewire.clients.cli import run
 
-    return run(["history", *arguments])
+    return run(arguments)
 
 
 if __name__ == "__main__":

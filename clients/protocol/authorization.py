@@ -20,9 +20,7 @@ __all__ = [
     "BearerToken",
     "FetchTokenAction",
     "FunctionTokenSource",
-    "FunctionTokens",
     "SessionTokenState",
-    "Token",
     "TokenSource",
     "as_token_source",
     "obtain_token",
@@ -53,11 +51,6 @@ class FunctionTokenSource:
     async def token_async(self, refused: str | None = None) -> BearerToken:
         """Call the user's function directly on the event loop, and return its result as a `BearerToken`."""
         return BearerToken(self._function())
-
-
-# Earlier names, which programs with their own token sources import.
-Token = BearerToken
-FunctionTokens = FunctionTokenSource
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ class Identity:
     Attributes:
         name: The name of the login, or None without a login.
         caller: The IRI that named updates get as their `caller`, and the name of the user's own graph. None if the
-            client has none, or if the broker has version 0.6 or earlier.
+            client has none.
         groups: The groups in an identity provider's token.
         scopes: The operations that the client may perform.
     """

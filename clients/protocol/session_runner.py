@@ -188,17 +188,14 @@ class SubscriberSessionRunner:
                 continue  # an earlier callback of this step has unsubscribed
             # An exception in `on_error` is not passed to `on_error` again.
             on_error = None if isinstance(event, SubscriptionFailed) else subscription.callbacks.on_error
-            # An application's handler may implement or override the method under its older name.
-            select_callbacks = getattr(subscription.callbacks, "told", None) or subscription.callbacks.select_callbacks
-            for callback, argument in select_callbacks(event):
+            for callback, argument in subscription.callbacks.select_callbacks(event):
                 await self._call_callback_logging_errors(callback, argument, on_error)
             subscription.settle()
 
     async def _report_status_changes(self) -> None:
         for subscription, status in self._session.publisher.pop_status_changes():
-            # A handler that was written for an earlier version lacks the method.
-            if (callback := getattr(subscription.callbacks, "on_status_changed", None)) is not None:
-                await self._call_callback_logging_errors(callback, status, subscription.callbacks.on_error)
+            callbacks = subscription.callbacks
+            await self._call_callback_logging_errors(callbacks.on_status_changed, status, callbacks.on_error)
 
     async def _call_callback_logging_errors(
         self, callback: Callback, argument: Any, on_error: Callback | None = None

@@ -67,10 +67,8 @@ def command_line_page() -> str:
 
 
 def _walk_commands(group: click.Group, path: str) -> Iterator[tuple[click.Command, str]]:
-    """Yield each command with its full name, in help order, skipping deprecated aliases."""
+    """Yield each command with its full name, in help order."""
     for name, command in import_group_commands(group):
-        if command.hidden:
-            continue
         yield command, f"{path} {name}"
         if isinstance(command, click.Group):
             yield from _walk_commands(command, f"{path} {name}")

@@ -41,16 +41,7 @@ _COMMON_DESCRIPTIONS = {
     "More values, which take precedence over `values`.",
 }
 
-_OLDER_NAMES = """## Older names
-
-These methods still work under their older names:
-
-| older name | present name |
-|---|---|
-| `Connection.sent()`, `AsyncConnection.sent()` | `flush()` |
-| `AsyncConnection.carry_out()` | `apply_batch()` |
-| `Change.is_past()` | `mark_superseded()` |
-| `Callbacks.told()` | `select_callbacks()` |
+_OTHER_TERMS = """## Other terms
 
 Three names differ from the manual's terms. An `Item` is an event, `on_first_results` receives the initial results, and
 to `follow` is to subscribe or to keep reading."""
@@ -126,7 +117,7 @@ NAMES_BY_SECTION = {
     ),
 }
 _INTERNAL_METHODS = (  # Only the library calls them.
-    *("mark_superseded", "select_callbacks", "settle", "told", "whole"),
+    *("mark_superseded", "select_callbacks", "settle", "whole"),
     *("query_endpoint", "update_endpoint", "query_url", "update_url", "subscribe_url"),
     *("at", "known", "store_addresses", "describe_omissions"),
 )
@@ -150,7 +141,7 @@ def python_page() -> str:
         blocks.append(f"## {section}")
         for path in paths:
             blocks += _render_name(f"triplewire.{path}")
-    blocks.append(_OLDER_NAMES)
+    blocks.append(_OTHER_TERMS)
     return "\n\n".join(blocks) + "\n"
 
 

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 from markup import escape_markdown, render_table
 
 from triplewire.broker.config import Config
-from triplewire.broker.config.old_names import RENAMED_SETTINGS
 from triplewire.broker.config.schema import BoolOrAuto, get_setting_name
 from triplewire.broker.server.parts.table import PARTS
 
@@ -22,13 +21,13 @@ if TYPE_CHECKING:
 _SECTION_LINE = re.compile(r"^\[([\w.]+)\]\s*(?:#\s*(.*))?$")
 _SETTING_LINE = re.compile(r"""^(\w+) = ("[^"]*"|\[[^\]]*\]|\{[^}]*\}|[^\s#]+)\s*(?:#\s*(.*))?$""")
 _GROUP_PREFIX = "## "  # starts a heading within a section
-_ALIAS_COMMENT_PREFIX = "older name of "  # such lines appear only in the table of older names
 _RELOADABLE_SECTIONS = {field for part in PARTS for field in part.config_fields}
 _TYPE_NAMES = {bool: "true or false", int: "whole number", float: "number", str: "string"}
 
 _INTRODUCTION = """# Settings
 
-`triplewire config` prints this list as a file. A setting can be given in several places; later ones take precedence:
+`triplewire config` prints a file with the common settings, and with `--complete` this whole list.
+A setting can be given in several places; later ones take precedence:
 
 1. its default
 2. SEPA's `engine.jpar` and `endpoint.jpar`
@@ -56,17 +55,14 @@ history's `every` takes months and years (`P1M`, `1y`), because they have no fix
 A graph is named by its IRI or with a prefix from `[sparql.prefixes]`, as in `ex:site`. See
 [Names, values and times](values.md)."""
 
-_OLDER_NAMES = """## Older names
+_OTHER_TERMS = """## Other terms
 
-These names still work in the settings file, in environment variables and with `--set`. Messages use the present
-names."""
-
-_OTHER_TERMS = """Some settings, metrics and routes have a word that differs from the manual's term:
+Some settings and metrics have a word that differs from the manual's term:
 
 | word | term |
 |---|---|
 | item | An event of a stream. |
-| unit, as in `/units` | An SPU: the object that computes the changes of a subscribed query. |
+| unit, as in `triplewire_units` | An SPU: the object that computes the changes of a subscribed query. |
 | renewal of the dataset | Compaction. |
 | away | Disconnected, but still able to resume a subscription. |
 | kept, keep | Persistent, or not yet deleted. |
@@ -100,16 +96,8 @@ def settings_page(root: Path) -> str:
             if group:
                 blocks.append(f"### {group}")
             blocks.append(render_table(("setting", "default", "type", "meaning"), map(_render_cells, members)))
-    blocks += [_OLDER_NAMES, _render_older_names(), _OTHER_TERMS]
+    blocks.append(_OTHER_TERMS)
     return "\n\n".join(blocks) + "\n"
-
-
-def _render_older_names() -> str:
-    rows = []
-    for (section, older_name), name in RENAMED_SETTINGS.items():
-        path = "streams.NAME" if section == "streams" else section
-        rows.append((f"`{path}.{older_name}`", f"`{path}.{name}`"))
-    return render_table(("older name", "present name"), rows)
 
 
 def _parse_sections(text: str) -> list[tuple[str, str, list[DocumentedSetting]]]:
@@ -125,8 +113,6 @@ def _parse_sections(text: str) -> list[tuple[str, str, list[DocumentedSetting]]]
             group = ""
         elif match := _SETTING_LINE.match(line):
             key, default, comment = match.groups()
-            if (comment or "").startswith(_ALIAS_COMMENT_PREFIX):
-                continue
             sections[-1][2].append(DocumentedSetting(sections[-1][0], key, default, comment or "", group))
         else:
             raise ValueError(f"conf/broker.toml, line {number}: {line}")

@@ -6,8 +6,7 @@ ignores the cookie if a request has two of that name. The cookie then has no Pat
 below the folder of the URL that set it (RFC 6265, 5.1.4), which also works behind a proxy that adds a prefix.
 
 The ports of a host share their cookies (RFC 6265, 8.5), and so do brokers below different paths. The name therefore
-depends on the origin and on the broker's session key. With `OLD_SESSION_KEY`, the name depends only on the origin, and
-its prefix with TLS is `__Secure-`.
+depends on the origin and on the broker's session key.
 """
 
 from __future__ import annotations
@@ -18,7 +17,6 @@ from dataclasses import dataclass
 from fastapi import Request, Response
 
 from triplewire.broker.rights import hash_token
-from triplewire.broker.security.sessions import OLD_SESSION_KEY
 
 _NAME_PREFIX = "triplewire-session-"
 _NAME_DIGITS = 8
@@ -37,9 +35,6 @@ class SessionCookie:
         """Return the cookie for the sessions that `session_key` signs."""
         origin = request.headers.get("origin", "")
         is_secure = origin.startswith("https:") or request.scope["scheme"] == "https"  # a proxy may have ended TLS
-        if session_key == OLD_SESSION_KEY:
-            name = _NAME_PREFIX + hash_token(origin).hex()[:_NAME_DIGITS]
-            return cls(f"__Secure-{name}" if is_secure else name, None, is_secure)
         name = _NAME_PREFIX + hmac.digest(session_key, hash_token(origin), "sha256").hex()[:_NAME_DIGITS]
         return cls(f"__Host-{name}", "/", is_secure) if is_secure else cls(name, None, is_secure)
 

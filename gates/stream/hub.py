@@ -55,7 +55,7 @@ _SHUTDOWN_DRAIN_TIMEOUT_S = 5.0  # at shutdown, without any progress in forwardi
 _STORING_POLL_INTERVAL_S = 0.01
 # Not allowed at run time: these access the broker's machine, or would have to survive a restart.
 _SETTINGS_FORBIDDEN_AT_RUNTIME = ("keep", "jsap", "python", "credentials", "ca")
-_STORE_SINK_METRIC_NAMES = ("stored", "store_failed", "store_missed", "store_behind")
+_STORE_SINK_METRIC_NAMES = ("stored", "store_failed", "store_behind")
 
 
 @dataclass(slots=True)
@@ -429,7 +429,6 @@ def _build_stream_health_metrics(managed: _ManagedStream) -> dict[str, Any]:
         health |= {
             "stored": managed.store_sink.stored_event_count,
             "store_failed": managed.store_sink.failed_event_count,
-            "store_missed": managed.store_sink.failed_event_count,  # for the older of the two metrics
             "store_behind": managed.store_sink.unstored_event_count,
         }
     if managed.relay_replicated_feed is not None:

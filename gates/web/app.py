@@ -107,11 +107,6 @@ def create_application(
         ]
         return JSONResponse({"subscriptions": subscriptions})
 
-    @app.api_route("/units", methods=["GET", "HEAD"], dependencies=[Depends(_refuse_parameters)])
-    async def list_units() -> JSONResponse:
-        """List the active subscriptions with the older field names."""
-        return JSONResponse({"units": units()})
-
     @app.api_route("/metrics", methods=["GET", "HEAD"])
     async def get_metrics(request: Request) -> Response:
         """Return the broker's Prometheus metrics."""

@@ -110,7 +110,6 @@ _BROKER_METRIC_DEFINITIONS: tuple[tuple[str, str, str], ...] = (
     ("streams.skipped", "stream_skips_total", "Times that a consumer was skipped for too much unread data"),
     ("streams.stored", "stream_items_stored_total", "Events whose RDF was written to the store"),
     ("streams.store_failed", "stream_items_not_stored_total", "Events whose RDF could not be stored"),
-    ("streams.store_missed", "stream_items_never_stored_total", "Same as stream_items_not_stored_total"),
     ("streams.not_kept", "stream_histories_failing", "Persistent streams that reject events, as writes fail"),
     ("streams.store_behind", "stream_items_to_store", "Events waiting to be stored"),
     ("journal.last_sequence", "journal_sequence", "Sequence number of the newest journal record"),

@@ -459,11 +459,6 @@ def _describe_get_and_head_routes() -> OpenApiObject:
             "The queries of active subscriptions, and how their results are kept up to date",
             _JSON_OBJECT_CONTENT,
         ),
-        (
-            "/units",
-            "The contents of /subscriptions with the older field names",
-            _JSON_OBJECT_CONTENT,
-        ),
         ("/openapi.json", "This description", _JSON_OBJECT_CONTENT),
         ("/metrics", "The broker's Prometheus metrics", _describe_content(_STRING_SCHEMA, "text/plain")),
     ]

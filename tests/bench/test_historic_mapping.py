@@ -158,8 +158,7 @@ def measure_import(program, mapping, folder, *options):
     """Return the CPU seconds of a whole import command."""
     command = [
         program,
-        "history",
-        "load",
+        "import",
         "--mapping",
         mapping,
         "--out",

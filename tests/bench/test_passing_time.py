@@ -120,7 +120,7 @@ def test_reports_latency_that_a_subscription_using_now_adds_to_unrelated_updates
         for first in range(0, UPDATES, TURN):
             for connection, each in durations.items():
                 each.extend(time_updates(connection, range(first, first + TURN)))
-        assert httpx.get(f"{brokers[0].http}/units").json()["units"], "the subscription has ended"
+        assert httpx.get(f"{brokers[0].http}/subscriptions").json()["subscriptions"], "the subscription has ended"
     results = BenchmarkTable(
         f"an update, {MANY_SENSORS:,} sensors, us", "median of", "with one", "without", "ratio", "noise"
     )

@@ -38,8 +38,8 @@ def test_triplewire_commands_are_found_in_pipes_and_continued_lines_but_not_in_c
     "text",
     [
         "triplewire serve --dta data",
-        "triplewire journal restore a b --when 1",
-        "triplewire history load --lod",
+        "triplewire journal export a b --when 1",
+        "triplewire import --lod",
         "if true; then",
     ],
 )
@@ -49,7 +49,7 @@ def test_shell_example_check_rejects_unknown_options_and_invalid_shell_syntax(te
 
 
 def test_shell_example_check_accepts_valid_subcommand_options():
-    check_shell_block("sudo triplewire history load --mapping m.toml --max-rejected=2% a.csv && systemctl restart x")
+    check_shell_block("sudo triplewire import --mapping m.toml --max-rejected=2% a.csv && systemctl restart x")
 
 
 @pytest.mark.parametrize(

@@ -57,7 +57,7 @@ def find_types_without_thermometers(broker):
 def test_wrong_update_is_undone_by_loading_the_restored_state(reasoning, data, tmp_path):
     before = dataset(reasoning)
     sequence = int(update(reasoning, "DELETE DATA { :t a :Thermo }").headers["Triplewire-Sequence"])
-    assert cli.run(["journal", "restore", str(data), str(tmp_path / "before.nq"), "--at", str(sequence - 1)]) == 0
+    assert cli.run(["journal", "export", str(data), str(tmp_path / "before.nq"), "--at", str(sequence - 1)]) == 0
     assert load(reasoning, tmp_path / "before.nq") == 0
     assert dataset(reasoning) == before
     assert find_types_without_thermometers(reasoning) == []
@@ -154,7 +154,7 @@ def test_triple_that_one_of_several_files_asserts_is_asserted_in_a_new_directory
         b"".join(line for line in download(reasoning).splitlines() if b"Sensor> ." in line and b"#type" in line)
     )
     assert cli.run(["load", "--data", str(tmp_path / "new"), *(str(tmp_path / name) for name in names)]) == 0
-    assert cli.run(["journal", "restore", str(tmp_path / "new"), str(tmp_path / "new.nq")]) == 0
+    assert cli.run(["journal", "export", str(tmp_path / "new"), str(tmp_path / "new.nq")]) == 0
     restored = (tmp_path / "new.nq").read_text()
     assert restored.count("\n") == 3
     assert "inferred" not in restored

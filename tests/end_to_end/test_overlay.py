@@ -27,7 +27,7 @@ from triplewire.clients.streams import AsyncStreamConsumer, StreamPublisher, Str
 pytestmark = pytest.mark.slow
 
 # Relays leave a stream soon after its last consumer, and wait for a busy tracker or neighbor.
-RELAY_OPTIONS = ("--set", "relay.linger_s=0.5", "--set", "relay.dial_s=30")
+RELAY_OPTIONS = ("--set", "relay.on_demand=true", "--set", "relay.linger_s=0.5", "--set", "relay.dial_s=30")
 
 
 @pytest.fixture(scope="module")

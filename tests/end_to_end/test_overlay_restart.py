@@ -20,7 +20,9 @@ from triplewire.clients.streams import StreamPublisher, new_item
 
 pytestmark = pytest.mark.slow
 
-RELAY_OPTIONS = ("--set", "relay.backfill_s=0.5", "--set", "relay.linger_s=300", "--set", "relay.dial_s=30")
+RELAY_OPTIONS = [
+    f"--set=relay.{setting}" for setting in ("backfill_s=0.5", "on_demand=true", "linger_s=300", "dial_s=30")
+]
 
 
 def read_history(broker):

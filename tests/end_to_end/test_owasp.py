@@ -88,7 +88,7 @@ def test_api2_token_in_url_cookie_or_form_is_ignored(broker):
 @pytest.mark.slow
 @pytest.mark.promise
 def test_api2_secret_guesses_are_rate_limited(tmp_path):
-    with SecuredBroker(tmp_path, "security.attempts=5") as secured:
+    with SecuredBroker(tmp_path, "security.attempts_per_minute=5") as secured:
         secured.token("reader")
         responses = [
             secured.http.post("/oauth/token", data={"grant_type": "client_credentials"}, auth=("all", f"guess{n}"))
@@ -137,11 +137,10 @@ def test_api4_request_rate_and_size_are_limited(tmp_path):
         ("DELETE", "/oauth/clients/reader"),
         ("POST", "/oauth/jwks/rotate"),
         ("GET", "/subscriptions"),
-        ("GET", "/units"),
         ("GET", "/metrics"),
         ("GET", "/openapi.json"),
         ("GET", "/journal"),
-        ("GET", "/secure/units"),
+        ("GET", "/secure/subscriptions"),
         ("GET", "/secure/journal/snapshot"),
     ],
 )
@@ -155,7 +154,7 @@ def test_api5_admin_routes_require_the_admin_scope(broker, method, path):
 @pytest.mark.promise
 def test_api6_registration_attempts_are_rate_limited(tmp_path):
     """Unrestricted access to sensitive business flows."""
-    with SecuredBroker(tmp_path, "security.attempts=5") as secured:
+    with SecuredBroker(tmp_path, "security.attempts_per_minute=5") as secured:
         statuses = [
             secured.http.post(
                 "/oauth/register",
@@ -242,7 +241,7 @@ def test_api8_cors_does_not_allow_credentials(broker):
 def test_api9_every_documented_private_route_requires_a_token(broker):
     """Improper inventory management."""
     paths = broker.http.get("/openapi.json", headers=broker.headers("admin")).json()["paths"]
-    assert {"/query", "/update", "/subscribe", "/rdf-graph-store", "/units"} <= set(paths)
+    assert {"/query", "/update", "/subscribe", "/rdf-graph-store", "/subscriptions"} <= set(paths)
     for path, operations in paths.items():
         if path in PUBLIC_PATHS or path.startswith("/.well-known/"):
             continue

@@ -22,7 +22,7 @@ PROTECTED_PATHS = (
     *SERVICE_PATHS,
     *(f"/secure{path}" for path in SERVICE_PATHS),
     "/journal/snapshot",
-    "/units",
+    "/subscriptions",
     "/metrics",
     "/openapi.json",
     "/oauth/clients",
@@ -145,14 +145,14 @@ OPERATIONS = {
     "subscribe": ("GET", "/subscribe", {"params": {"query": "ASK {}"}}),
     "journal": ("GET", "/journal", {"params": {"epoch": "x", "after": "1"}}),
     "snapshot": ("GET", "/journal/snapshot", {}),
-    "units": ("GET", "/units", {}),
+    "subscriptions": ("GET", "/subscriptions", {}),
     "metrics": ("GET", "/metrics", {}),
     "clients": ("GET", "/oauth/clients", {}),
     "what is not there": ("GET", "/nowhere", {}),
 }
 ALLOWED_OPERATIONS = {
     "reader": {"query", "sparql query", "description", "read"},
-    "all": set(OPERATIONS) - {"journal", "snapshot", "units", "metrics", "clients", "what is not there"},
+    "all": set(OPERATIONS) - {"journal", "snapshot", "subscriptions", "metrics", "clients", "what is not there"},
     "admin": set(OPERATIONS),
 }
 

@@ -96,7 +96,7 @@ def next_event_ids(ztreamy: DriverProcess, name: str, count: int) -> list[str]:
 @pytest.mark.parametrize("path", ["stream", "compressed", "priority"])
 def test_ztreamy_consumers_get_every_event_in_order(ztreamy: DriverProcess, path: str, plain: bool, kind: str) -> None:
     window = [f"streams.events.{name}=0.1" for name in ("window_s", "max_window_s")]
-    with run_broker(*window, "stream.silence_s=0.4") as (broker, url), StreamPublisher(url) as publisher:
+    with run_broker(*window, "stream.heartbeat_s=0.4") as (broker, url), StreamPublisher(url) as publisher:
         ztreamy.do("follow", name="one", url=f"{url}/{path}", kind=kind, disable_compression=plain)
         await_consumers(broker, 1)
         extra = {

@@ -33,7 +33,7 @@ TEXT_MEDIA_TYPES = (
     "application/n-triples",
 )
 TEXT_MEDIA_TYPES += ("application/rdf+xml", "text/n3", "application/trig", "application/n-quads")
-SECURE = ("security.enabled=true", "security.attempts=0", "security.secret_kib=64")
+SECURE = ("security.enabled=true", "security.attempts_per_minute=0", "security.secret_kib=64")
 PERMISSIONS = """
 [clients.fuzzer]
 scopes = ["query", "update", "subscribe", "publish", "admin"]

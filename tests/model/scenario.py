@@ -219,7 +219,7 @@ class Scenario:
             return
         sequence, asserted = self._rng.choice(list(self._asserted_by_sequence.items()))
         path = self._name_path("restored.nq")
-        _run_command("journal", "restore", self._data, path, "--at", sequence)
+        _run_command("journal", "export", self._data, path, "--at", sequence)
         self._dumps.append(RdfFile(path.read_text(), asserted))
 
     @step(4)
@@ -378,7 +378,7 @@ class Scenario:
             path = self._name_path("backup")
             if max(self._asserted_by_sequence) > 0:
                 self._outrun_histories()
-                _run_command("journal", "backup", self._data, path)
+                _run_command("backup", "--without-secrets", "--data", self._data, path)
                 self._backups.append((path, model.asserted, dict(model.requests_by_key), self._histories.state))
             return
         path, asserted, requests_by_key, history_state = self._backups.pop()

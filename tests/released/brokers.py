@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from .intended import upgrade_settings_file
 from .user import format_settings, serve
 
 _PUBLISHED_STREAMS = ("numbers", "consumed", "ztreamy", "commands")
-_DELETED_SETTINGS = {"inference.hide_derived"}  # an upgrade step removes these from the file
 _PERMISSIONS = """
 [default]
 scopes = ["query", "update", "subscribe", "publish"]
@@ -27,8 +27,6 @@ def serve_with_settings(defaults: dict[str, object]):
     If the current directory has the plug-in `own_filter.py`, the stream `even` uses it.
     """
     settings = {name: value for name, value in defaults.items() if not name.startswith("streams.")}
-    for name in _DELETED_SETTINGS:
-        settings.pop(name, None)
     for stream in _PUBLISHED_STREAMS:
         settings[f"streams.{stream}.kind"] = "publish"
     environment = {}
@@ -38,6 +36,7 @@ def serve_with_settings(defaults: dict[str, object]):
         settings["streams.even.python"] = "own_filter:even"
         environment["PYTHONPATH"] = str(Path.cwd())
     Path("broker.toml").write_text(format_settings(settings), encoding="utf-8")
+    upgrade_settings_file("broker.toml")
     return serve("--config", "broker.toml", "--data", "data", env=environment)
 
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import subprocess
+import sys
 import tomllib
 from pathlib import Path
 
@@ -34,3 +36,10 @@ def apply_upgrade_steps(program: Path) -> str:
             assert step["old"] in source
             source = source.replace(step["old"], step["new"])
     return source
+
+
+def upgrade_settings_file(path: str | Path) -> None:
+    """Run the changelog's script that replaces the retired names in a settings file."""
+    section = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8").partition("### Update a settings file")[2]
+    script = section.partition("```python\n")[2].partition("```")[0]
+    subprocess.run([sys.executable, "-S", "-c", script, path], check=True)

@@ -17,15 +17,14 @@ from support.running import RunningBroker
 
 from .brokers import serve_with_open_registration, serve_with_settings
 from .intended import apply_upgrade_steps
-from .releases import Release
 
 # The folder with the `python` and the `triplewire` that the programs use.
 _SCRIPTS_FOLDER = Path(os.environ.get("TRIPLEWIRE_OLDER_CLIENTS") or sys.executable).absolute().parent
 
 
-def run_program(release: Release, program: Path) -> str:
-    """Run a program in the current directory against a new broker, assert its success, and return its output."""
-    with _serve_for(release, program) as broker, socket.socket() as closed:
+def run_program(program: Path, settings: dict[str, object]) -> str:
+    """Run a program in the current directory against a broker with `settings`, and return its output on success."""
+    with _serve_for(program, settings) as broker, socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))  # reserves a port that refuses connections
         ports = _map_default_ports(broker) | {21699: closed.getsockname()[1]}
         source = _replace_ports(apply_upgrade_steps(program), ports)
@@ -41,12 +40,12 @@ def locate_output(program: Path) -> Path:
     return program.with_name(f"{program.name}.out")
 
 
-def _serve_for(release: Release, program: Path):
+def _serve_for(program: Path, settings: dict[str, object]):
     if program.stem == "secured":
         return serve_with_open_registration()
     if program.stem == "own_filter":
         shutil.copy(program, ".")
-    return serve_with_settings(release.read_surface()["settings"])
+    return serve_with_settings(settings)
 
 
 def _map_default_ports(broker: RunningBroker) -> dict[int, int]:

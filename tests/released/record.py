@@ -40,8 +40,8 @@ def main() -> None:
     try:
         record_release(release, supplement or list(WRITERS))
     except BaseException:
-        # Otherwise the tests would take the incomplete folder for a release.
         (release.folder / "surface.json").unlink(missing_ok=True)
+        # Otherwise the tests would take the incomplete folder for a release.
         shutil.rmtree(release.folder / "stored")
         raise
     print(f"Recorded {release.folder}")
@@ -57,7 +57,7 @@ def record_release(release: Release, scenarios: list[str]) -> None:
     for program in release.list_programs():
         print(f"Running {program.name}", flush=True)
         with enter_temporary_home():
-            locate_output(program).write_text(run_program(release, program), encoding="utf-8")
+            locate_output(program).write_text(run_program(program, surface["settings"]), encoding="utf-8")
 
     for scenario in scenarios:
         print(f"Writing {scenario}", flush=True)

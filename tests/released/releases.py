@@ -45,10 +45,10 @@ class Release:
         return sorted(path for path in self.folder.glob("programs/*") if path.suffix in {".py", ".sh"})
 
 
-RELEASES = [Release(path.parent.name) for path in VERSIONS_FOLDER.glob("*/surface.json")]
+RELEASES = [Release(path.parent.name) for path in VERSIONS_FOLDER.glob("*/stored")]
 RELEASES.sort(key=lambda release: (release.number, release.version))
 OLDEST_RELEASE = Release("0.1.0-early")
-NEWEST_RELEASE = max(RELEASES, key=lambda release: release.number, default=None)
+NEWEST_RELEASE = max(RELEASES, key=lambda release: release.number, default=None)  # the only one with a surface
 
 
 def require_recordings() -> None:

@@ -37,10 +37,10 @@ def test_archive_keeps_its_values_and_continues_with_the_journal(stored, run_on_
     move_archive(Path.cwd())
     with serve("--data", "data") as broker:
         Client(broker.http).update(f"INSERT DATA {{ <{ROOM}> <{PROPERTY}> 1000 }}")
-    run_on_spark("history", "archive", "--data", "data", "--out", "archive", "--once")
+    run_on_spark("archive", "write", "--data", "data", "--out", "archive", "--once")
 
     selection = ["--subject", ROOM, "--predicate", PROPERTY, "--from", "2020-01-01", "--to", "2200-01-01"]
-    run_on_spark("history", "query", "--archive", "archive", *selection, "--format", "csv")
+    run_on_spark("archive", "query", "--archive", "archive", *selection, "--format", "csv")
     *old_rows, new_row = capsys.readouterr().out.splitlines()
     stored.check("archived values", old_rows)
     stored.check("new value", new_row.split(",")[3:])

@@ -1,6 +1,6 @@
 """The folders that releases left behind open, have the recorded contents, and accept further changes.
 
-`writers.py` shows what each folder holds. The commands are spelled as in the first release that had the scenario.
+`writers.py` shows what each folder holds.
 """
 
 from __future__ import annotations
@@ -24,6 +24,7 @@ from triplewire.clients import connect
 
 from . import relocation
 from .client import Client
+from .intended import upgrade_settings_file
 from .releases import with_stored
 from .user import CREDENTIALS_FILE, log_in, read_credentials, run, serve, serve_on_configured_ports, stopping
 from .writers import (
@@ -91,7 +92,7 @@ def test_default_engine_keeps_its_dataset_streams_and_journal(stored):
         check_extended_dataset(stored, Client(broker.http))
         stored.check("stream events", Client(broker.streams).read_events("events"))
 
-    run("journal", "restore", "data", "past.nq", "--at", "1500")
+    run("journal", "export", "data", "past.nq", "--at", "1500")
     stored.check("dataset at record 1500", sorted(Path("past.nq").read_text(encoding="utf-8").splitlines()))
     stored.check("journal records", dump_journal()[:-1])
 
@@ -132,7 +133,7 @@ def test_follower_continues_from_its_copy_and_the_report_stays_current(stored):
 
 @with_stored("torn")
 def test_journal_with_a_torn_last_record_is_recovered(stored):
-    run("journal", "verify", "data")
+    run("verify", "data")
     with serve("--data", "data") as broker:
         check_and_extend_dataset(stored, broker)
     with serve("--data", "data") as broker:
@@ -150,8 +151,7 @@ def use_stored_token(url, identity):
 @with_stored("secure")
 def test_tokens_secrets_and_permissions_stay_valid(stored):
     url = relocation.choose_secure_ports()
-    settings = Path("broker.toml")
-    settings.write_text(re.sub(r"(?m)^hide_derived = .*", "", settings.read_text()))  # a step of the upgrade to 2.0
+    upgrade_settings_file("broker.toml")
     relocation.redirect_file(CREDENTIALS_FILE, url)
     revoked = Client(url, read_credentials("gone")["access_token"])
 
@@ -194,7 +194,7 @@ def test_sepa_files_work_and_an_interrupted_load_resumes(stored):
         result = run("subscribe", "--jsap", "rooms.jsap", "--id", "TEMPERATURE", "--bind", binding, "--count", "0")
         assert result.stdout == '#\t?t\n+\t"21.5"^^<http://www.w3.org/2001/XMLSchema#decimal>\n'
 
-        result = run("history", "parts", "parts", "--url", f"{url}/sparql/")
+        result = run("import", "parts", "parts", "--url", f"{url}/sparql/")
         output = re.sub(r".* so far.*", "", result.stdout + result.stderr)  # a slow machine adds lines of progress
         stored.check("loaded quads", re.findall(r"[\d,]+ quads", output))
         stored.check("dataset", client.read_dataset())
@@ -296,7 +296,7 @@ def test_edited_history_remains_and_set_aside_messages_can_be_retried(stored, di
     # The messages were set aside because they have `kwh` instead of `total`.
     relocation.replace_in_file("broker.toml", 'total = "total"', 'total = "kwh"')
     if directory == "backup":
-        run("journal", "verify", "backup")
+        run("verify", "backup")
     with serve("--config", "broker.toml", "--data", directory) as broker:
         client = Client(broker.http)
         stored.check(f"{directory}: points", client.read_csv_points("energy"))
@@ -437,7 +437,7 @@ def test_streams_continue_into_their_graphs_without_storing_an_event_twice(store
 
 @with_stored("handled")
 def test_triggers_do_not_run_again_for_their_handled_solutions(stored):
-    run("journal", "restore", "data", "stored.nq")
+    run("journal", "export", "data", "stored.nq")
     stored_lines = Path("stored.nq").read_text(encoding="utf-8").splitlines()
     with serve("--config", "broker.toml") as broker:
         client = Client(broker.http)
@@ -450,7 +450,7 @@ def test_triggers_do_not_run_again_for_their_handled_solutions(stored):
 @with_stored("late")
 def test_late_alarm_remains_and_its_readings_raise_no_second_one(stored):
     # A broker deletes the marks of waiting readings soon after its start, so read them before starting one.
-    run("journal", "restore", "data", "stored.nq")
+    run("journal", "export", "data", "stored.nq")
     stored_lines = sorted(Path("stored.nq").read_text(encoding="utf-8").splitlines())
     stored.check("dataset", stored_lines)
 

@@ -10,7 +10,7 @@ import pytest
 from .compatibility import list_breaking_changes
 from .intended import check_differences
 from .package_surface import describe_object, describe_package, list_public_names
-from .releases import NEWEST_RELEASE, RELEASES, require_recordings
+from .releases import NEWEST_RELEASE, require_recordings
 from .server_surface import describe_broker, describe_complete_broker, describe_secure_broker, describe_tracker
 from .user import enter_home
 
@@ -44,10 +44,12 @@ def test_surface_has_each_metric_of_the_bundled_alerts(common_surface):
 
 
 @pytest.mark.parametrize("section", ["commands", "python", "settings", "http", "health", "metrics"])
-def test_return_to_the_first_release_would_be_a_breaking_change(section):
+def test_loss_of_an_entry_is_a_breaking_change(section):
     require_recordings()
-    later_entries = RELEASES[-1].read_surface()[section]
-    assert list_breaking_changes({section: later_entries}, RELEASES[0].read_surface())
+    entries = NEWEST_RELEASE.read_surface()[section]
+    remaining = dict(list(entries.items())[1:]) if isinstance(entries, dict) else entries[1:]
+    assert not list_breaking_changes({section: entries}, {section: entries})
+    assert list_breaking_changes({section: entries}, {section: remaining})
 
 
 @pytest.mark.parametrize(

@@ -248,7 +248,7 @@ def write_repaired():
         for day in (2, 3):
             message = {"meter": "east", "at": f"2026-05-0{day}T00:00:00Z", "kwh": 900 + day}
             client.post("/inputs/meters", json=message, status=400)
-        run("journal", "backup", "--complete", "--config", "broker.toml", "data", "backup")
+        run("backup", "--config", "broker.toml", "--data", "data", "backup")
         client.post("/inputs/meters", json={"meter": "west", "at": "2026-05-04T00:00:00Z", "total": 500})
     relocation.move_inputs(_NEUTRAL_FOLDER)
 

@@ -23,7 +23,7 @@ SETTINGS = (
     "limits.sockets=20000",
     "http.header_timeout_s=600",
     "http.body_timeout_s=600",
-    "security.attempts=0",
+    "security.attempts_per_minute=0",
 )
 
 

@@ -40,8 +40,8 @@ def archivers():
 
 
 def start_archiver(data, out, *arguments):
-    """Start `triplewire history archive` in a new process group, which also contains its JVM."""
-    command = [sys.executable, "-P", "-m", "triplewire.clients", "history", "archive"]
+    """Start `triplewire archive write` in a new process group, which also contains its JVM."""
+    command = [sys.executable, "-P", "-m", "triplewire.clients", "archive", "write"]
     command += ["--data", str(data), "--out", str(out), "--master", "local[2]", *QUICK]
     command += arguments
     return preloaded.Popen(

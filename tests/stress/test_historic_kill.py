@@ -18,7 +18,7 @@ from support.histories import (
     dump_default_graph,
     find_spark_executors,
     run,
-    run_history_in_background,
+    run_import_in_background,
 )
 from support.plain_mapping import map_rows
 from support.running import RunningBroker
@@ -58,7 +58,6 @@ def inputs(tmp_path_factory):
 
 def load_arguments(folder, broker, *extra_arguments):
     return (
-        "load",
         "--mapping",
         folder / "mapping.ttl",
         "--url",
@@ -83,13 +82,13 @@ def test_csv_import_completes_after_spark_driver_and_executor_are_killed_during_
     monkeypatch.setenv("SPARK_HOME", str(Path(pyspark.__file__).parent))
 
     with run_broker(tmp_path / "data") as broker:
-        with run_history_in_background(tmp_path, *load_arguments(folder, broker)) as process:
+        with run_import_in_background(tmp_path, *load_arguments(folder, broker)) as process:
             wait_for(lambda: list((tmp_path / "state").rglob("_temporary")) or process.poll() is not None)
             assert process.poll() is None
             process.kill()
             process.wait()
         assert not dump_default_graph(broker.http)
-        with run_history_in_background(
+        with run_import_in_background(
             tmp_path, *load_arguments(folder, broker, "--master", "local-cluster[2,1,1024]")
         ) as process:
             wait_for(lambda: find_spark_executors(process.pid) or process.poll() is not None)
@@ -118,7 +117,7 @@ def test_bulk_load_resumes_after_the_loader_is_killed_alone_or_together_with_the
             port = httpx.URL(broker.http).port
             # The driver saves its progress after the first chunk, before it sends the second.
             target = count_triples(broker) + CHUNK_LINES
-            with run_history_in_background(tmp_path, *parts_arguments(files, broker)) as process:
+            with run_import_in_background(tmp_path, *parts_arguments(files, broker)) as process:
                 wait_for(lambda target=target: count_triples(broker) > target or process.poll() is not None)
                 assert process.poll() is None
                 if victims == "both":
@@ -137,7 +136,7 @@ def test_load_continues_after_broker_is_killed_and_restarted(tmp_path):
     files = write_parts(tmp_path / "parts", lines, 4, gzipped=True)
     with run_broker(tmp_path / "data") as broker:
         port = httpx.URL(broker.http).port
-        with run_history_in_background(tmp_path, *parts_arguments(files, broker)) as process:
+        with run_import_in_background(tmp_path, *parts_arguments(files, broker)) as process:
             wait_for(lambda: count_triples(broker) or process.poll() is not None)
             assert process.poll() is None
             broker.kill()
@@ -149,7 +148,7 @@ def test_load_continues_after_broker_is_killed_and_restarted(tmp_path):
 
 def parts_arguments(files, broker):
     # Small chunks, so that the load is still running when the test sees its first triples.
-    return ("parts", files.directory, "--url", broker.http, "--chunk-most", CHUNK_LINES)
+    return ("parts", files.directory, "--url", broker.http, "--chunk-max", CHUNK_LINES)
 
 
 def count_triples(broker):

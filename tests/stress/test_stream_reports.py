@@ -202,7 +202,7 @@ async def test_clients_that_disconnect_before_the_response_leak_no_consumers_or_
 
 async def test_pings_leak_no_memory(start: Callable[..., RunningBroker]) -> None:
     """nchan#181, #675: each ping to each subscriber leaked memory."""
-    broker = start("stream.silence_s=0.05")
+    broker = start("stream.heartbeat_s=0.05")
     count = 300
     raise_open_file_limit(2 * count + 200)
     broker_process = BrokerProcess(broker)
@@ -296,7 +296,7 @@ async def test_idle_consumers_stay_connected_beyond_all_timeouts_and_get_the_nex
 ) -> None:
     """mercure#464, #526, uvicorn#1609, websockets#823: idle streams were closed after 40 s or 10 min."""
     broker = start(
-        "stream.keep_alive_s=3", "stream.header_timeout_s=3", "stream.body_timeout_s=3", "stream.silence_s=3.5",
+        "stream.keep_alive_s=3", "stream.header_timeout_s=3", "stream.body_timeout_s=3", "stream.heartbeat_s=3.5",
         "limits.send_s=3",
     )  # fmt: skip
     async with (
@@ -388,7 +388,7 @@ async def test_compression_does_not_delay_events(start: Callable[..., RunningBro
     """jersey#3309, jetty#4317, starlette PR#2753, actix#3032: the compressor held events until its buffer was full."""
     window = ("streams.events.window_s=0.2", "streams.events.max_window_s=0.2")
     for settings, count in (((), 30), (window, 5)):
-        broker = start("stream.silence_s=600", *settings)  # no ping pushes an item out of the compressor
+        broker = start("stream.heartbeat_s=600", *settings)  # no ping pushes an item out of the compressor
         async with Publisher(broker) as publisher, open_consumers(publisher.url, "compressed") as (reader,):
             for number in range(count):
                 await publisher.publish(make_event(number))

@@ -1,4 +1,4 @@
-"""Helpers that run `triplewire history` as a subprocess with real Spark, and small inputs for it."""
+"""Helpers that run `triplewire import` as a subprocess with real Spark, and small inputs for it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .processes import find_children
 from .spark import SMALL_JOBS
 
 ROOT = Path(__file__).resolve().parents[2]
-COMMAND = [sys.executable, "-P", "-m", "triplewire.clients", "history"]
+COMMAND = [sys.executable, "-P", "-m", "triplewire.clients", "import"]
 QUICK = [word for key, value in SMALL_JOBS.items() for word in ("--spark-conf", f"{key}={value}")]
 MAPPING = """
 @prefix rml: <http://w3id.org/rml/> .
@@ -46,7 +46,7 @@ def environment(folder):
 
 
 def run(folder, *arguments, **more):
-    """Run `triplewire history` to completion."""
+    """Run `triplewire import` to completion."""
     return preloaded.run(
         [*COMMAND, *map(str, arguments)],
         env=environment(folder),
@@ -59,8 +59,8 @@ def run(folder, *arguments, **more):
 
 
 @contextmanager
-def run_history_in_background(folder, *arguments):
-    """Run `triplewire history` during the block, and kill it afterwards if it is still running."""
+def run_import_in_background(folder, *arguments):
+    """Run `triplewire import` during the block, and kill it afterwards if it is still running."""
     with preloaded.Popen(
         [*COMMAND, *map(str, arguments)],
         env=environment(folder),

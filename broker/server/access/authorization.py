@@ -23,7 +23,7 @@ from triplewire.broker.security.provider import IdentityProvider
 from triplewire.broker.security.provider_kind import find_provider_kind, warn_of_unapplied_sections
 from triplewire.broker.security.registration import RegistrationPolicy
 from triplewire.broker.security.secrets import FailedAttemptLimiter, SecretHasher
-from triplewire.broker.security.sessions import OLD_SESSION_KEY, SessionKeyCheck, load_session_key
+from triplewire.broker.security.sessions import SessionKeyCheck, load_session_key
 from triplewire.broker.security.token_authority import TokenAuthority
 from triplewire.broker.security.tokens import ClusterTokenIssuer, TokenGranter, TokenIssuer
 from triplewire.broker.server.streams.broker_streams import list_query_graphs
@@ -153,13 +153,7 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
     # The default issuer names the HTTPS port, which does not listen without a certificate.
     base_url = "" if security.issuer or config.tls.certificate else f"http://localhost:{config.http.port}"
     routes = create_oauth_routes(server, config.paths, base_url)
-    public_session_keys = []
-    if security.old_sessions:
-        log.warning("security.old_sessions lets anyone with a copy of clients.db log in: remove it after the upgrade")
-        public_session_keys.append(OLD_SESSION_KEY)
-    sharing_routes = create_sharing_routes(
-        server, permissions, authority, lambda: [*list_session_keys(), *public_session_keys]
-    )
+    sharing_routes = create_sharing_routes(server, permissions, authority, list_session_keys)
     address_routes = create_address_routes(create_address_endpoints(config, list_session_keys))
     sharing_paths = {getattr(route, "path", "").removeprefix("/secure") for route in sharing_routes.routes}
     access_control = replace(

@@ -144,7 +144,7 @@ class BrokerFileCopier:
         if not self._is_complete:
             files = [file for file in list_side_files(self._directory, self._config) if file.kind not in _DATASET_KINDS]
             if files:
-                yield f"left out: {summarize_names(files)}; `triplewire backup` makes one that can replace the broker"
+                yield f"left out: {summarize_names(files)}; only a backup with secrets can replace the broker"
         elif self._config is None:
             yield _NO_SETTINGS_NOTE
         else:

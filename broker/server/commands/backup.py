@@ -8,7 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from importlib.util import find_spec
 from pathlib import Path
-from typing import TYPE_CHECKING, TextIO
+from typing import TYPE_CHECKING
 
 import click
 
@@ -65,9 +65,16 @@ at_option = click.option(
     type=_EXISTING_DIRECTORY,
     help="The broker's data directory, or with --config its security.directory.  [store.data, or triplewire-data]",
 )
+@click.option(
+    "--without-secrets",
+    is_flag=True,
+    help="Copy only the dataset and its histories, as for someone else. Such a copy cannot replace the broker.",
+)
 @config_option
 @config_override_option
-def backup(out: Path, data: Path | None, config_path: Path | None, settings: tuple[str, ...]) -> int:
+def backup(
+    out: Path, data: Path | None, config_path: Path | None, settings: tuple[str, ...], *, without_secrets: bool
+) -> int:
     """Copy all state of a broker to the new directory OUT. The broker can keep running.
 
     The backup has the dataset, the histories, the clients and keys, the streams and the state of the connectors, so it
@@ -81,7 +88,9 @@ def backup(out: Path, data: Path | None, config_path: Path | None, settings: tup
     loaded = load_settings(data, config_path, settings)
     config = loaded.config
     if _is_on_kafka(config, data):
-        check_kafka_settings(loaded)
+        if without_secrets:
+            raise click.UsageError("--without-secrets is only for a single broker: use `triplewire export` instead")
+        _check_kafka_settings(loaded)
         from triplewire.broker.server.backup.kafka import back_up_topics
 
         report = back_up_topics(config, out)
@@ -89,9 +98,10 @@ def backup(out: Path, data: Path | None, config_path: Path | None, settings: tup
         directory = _get_data_directory(loaded)
         if data is None and config_path is None and directory == Path(DEFAULT_DATA_DIRECTORY) and directory.exists():
             check_default_directory_is_meant(DEFAULT_BROKER_URL)
-        report = back_up_directory(directory, out, loaded.given_config, complete=True)
-        report.failures.extend(describe_overlooked_keys(config))
-    return print_backup_report(out, report, loaded, sys.stdout)
+        report = back_up_directory(directory, out, loaded.given_config, complete=not without_secrets)
+        if not without_secrets:
+            report.failures.extend(describe_overlooked_keys(config))
+    return _print_backup_report(out, report, loaded)
 
 
 @click.command(epilog=format_examples("triplewire verify monday"))
@@ -157,7 +167,7 @@ def restore(
     loaded = load_settings(data, config_path, settings)
     config = loaded.get_reliable_config()
     if _is_on_kafka(config, data):
-        check_kafka_settings(loaded)
+        _check_kafka_settings(loaded)
         from triplewire.broker.server.backup.moving import is_from_single_broker, move_to_topics
 
         if config.security.cluster_key:  # the logins go into the topics
@@ -249,7 +259,7 @@ def _get_data_directory(settings: BackupSettings) -> Path:
     raise click.UsageError("give the data directory with --data, or settings that have store.data or journal.kafka")
 
 
-def check_kafka_settings(settings: BackupSettings) -> None:
+def _check_kafka_settings(settings: BackupSettings) -> None:
     """Raise `ConfigError` unless the settings name Kafka topics, and the extra for Kafka is installed."""
     if not settings.get_reliable_config().journal.kafka:
         raise ConfigError("journal.kafka is not set: pass the broker's settings with --config or --set")
@@ -257,12 +267,12 @@ def check_kafka_settings(settings: BackupSettings) -> None:
         raise ConfigError(describe_missing_extra("journal.kafka", "kafka"))
 
 
-def print_backup_report(out: Path, report: BackupReport, settings: BackupSettings, file: TextIO) -> int:
-    """Print the outcome of a backup to `file` and its failures to standard error, and return the exit code."""
+def _print_backup_report(out: Path, report: BackupReport, settings: BackupSettings) -> int:
+    """Print the outcome of a backup, with its failures on standard error, and return the exit code."""
     summary = f"{out}: up to record {report.result.last_sequence_number}, {report.result.size_bytes} bytes"
-    print(summary, *report.notes, sep="\n", file=file)
+    print(summary, *report.notes, sep="\n")
     if names := settings.list_outside_files():
-        print(f"not in the backup, so save separately: {', '.join(names)}", file=file)
+        print(f"not in the backup, so save separately: {', '.join(names)}")
     doubts = [f"any state that an invalid setting places elsewhere: {error}" for error in settings.location_errors]
     for failure in (*report.failures, *doubts):
         print(f"missing from the backup: {failure}", file=sys.stderr)

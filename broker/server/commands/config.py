@@ -16,13 +16,30 @@ from .serve import build_config_overrides
 if TYPE_CHECKING:
     from triplewire.broker.config import Config
 
+_COMMON_SETTINGS = {
+    "[http]": ("host", "port", "trusted_proxies", "allowed_origins"),
+    "[websocket]": ("host", "port"),
+    "[tls]": ("certificate", "key", "host", "https_port"),
+    "[security]": ("enabled", "permissions"),
+    "[store]": ("data", "engine"),
+    "[sparql]": ("union_default_graph",),
+    "[limits]": ("query_s",),
+    "[inference]": ("rules",),
+    "[validation]": ("shapes",),
+    "[log]": ("level", "format"),
+}
+_SHORT_FILE_HEADER = """\
+# The common settings with their defaults. Uncomment what you change, and start with `triplewire serve --config FILE`.
+# `triplewire config --complete` prints all settings, also those of inputs, outputs, alarms, histories and streams.
+"""
+
 _data_option = click.option("--data", metavar="DIR", help="Also apply this data directory, as `serve --data` does.")
 _override_option = click.option(
     "--set", "settings", metavar="SECTION.KEY=VALUE", multiple=True, help="Also apply this setting."
 )
 
 
-@click.command(epilog=format_examples("triplewire config > defaults.toml", "triplewire config --config broker.toml"))
+@click.command(epilog=format_examples("triplewire config > broker.toml", "triplewire config --config broker.toml"))
 @click.option(
     "--config",
     "config_path",
@@ -38,6 +55,7 @@ _override_option = click.option(
 )
 @_override_option
 @click.option("--effective", is_flag=True, help="Print the effective settings, including the environment's.")
+@click.option("--complete", is_flag=True, help="Print every setting with its default and its meaning.")
 def config(
     config_path: Path | None,
     data: str | None,
@@ -46,17 +64,19 @@ def config(
     settings: tuple[str, ...],
     *,
     effective: bool,
+    complete: bool,
 ) -> None:
-    """Print every setting with its default and its meaning, as a file for `triplewire serve --config`.
+    """Print the common settings with their defaults, as a file for `triplewire serve --config`.
 
-    With any of the options, print the values that `triplewire serve` would use with the same options. Those that differ
-    from the default are marked. Values that may be secrets, such as a feed's path and headers, appear as ***. Invalid
-    settings are reported as by `triplewire check`.
+    With any option but --complete, print all values that `triplewire serve` would use with the same options. Those that
+    differ from the default are marked. Values that may be secrets, such as a feed's path and headers, appear as ***.
+    Invalid settings are reported as by `triplewire check`.
     """
     if data is not None:
         settings = (f"store.data={data}", *settings)
     if not (effective or config_path or engine_jpar or endpoint_jpar or settings):
-        print(files("triplewire.conf").joinpath("broker.toml").read_text(encoding="utf-8"), end="")
+        text = files("triplewire.conf").joinpath("broker.toml").read_text(encoding="utf-8")
+        print(text if complete else _select_common_settings(text), end="")
         return
     # Imported here, because printing the default file needs none of them.
     from triplewire.broker.config import Config
@@ -107,6 +127,21 @@ def check(
     _load_and_check(file, overrides)
     print(f"{file} is valid")
     return 0
+
+
+def _select_common_settings(complete_text: str) -> str:
+    """Shorten the complete file. The settings become comments, so that a saved copy follows later defaults."""
+    lines = [_SHORT_FILE_HEADER]
+    names: tuple[str, ...] = ()
+    for line in complete_text.splitlines(keepends=True):
+        first_word = line.partition(" ")[0]
+        if line.startswith("["):
+            names = _COMMON_SETTINGS.get(first_word, ())
+            if names:
+                lines.append(f"\n{first_word}\n")
+        elif first_word in names:
+            lines.append(f"# {line}")
+    return "".join(lines)
 
 
 def _load_and_check(

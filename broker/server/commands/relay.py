@@ -1,4 +1,4 @@
-"""The command `triplewire relay`, which runs a relay. With two URLs, it is the older name of `triplewire mirror`."""
+"""The command `triplewire relay`, which runs a relay."""
 
 from __future__ import annotations
 
@@ -13,11 +13,7 @@ import click
 from triplewire.broker.runtime.privacy import tighten_umask
 from triplewire.clients.commands.common import apply_click_options, require_one_broker
 from triplewire.clients.commands.help import SectionedCommand, format_examples
-from triplewire.clients.commands.streams.common import (
-    StreamAccessOptions,
-    stream_access_options,
-    validate_stream_url,
-)
+from triplewire.clients.commands.streams.common import StreamAccessOptions, stream_access_options
 
 from .serve import build_config_overrides, config_option, config_override_option, defer_sighup, explain_ports_in_use
 
@@ -110,39 +106,16 @@ _OVERLAY_OPTIONS = (
     epilog=format_examples("triplewire relay --tracker http://localhost:8003 --stream news"),
 )
 @functools.partial(stream_access_options, has_timeout=False)
-@click.option(
-    "--state",
-    type=click.Path(dir_okay=False, writable=True),
-    help="With FROM_URL: continue after the event whose ID is in this file, and keep it up to date.",
-)
 @overlay_options
-@click.argument("from_url", required=False, callback=validate_stream_url)
-@click.argument("to_url", required=False, callback=validate_stream_url)
-def relay(
-    from_url: str | None,
-    to_url: str | None,
-    *,
-    access: StreamAccessOptions,
-    state: str | None,
-    overlay: RelayCommandOptions,
-) -> None:
+def relay(*, access: StreamAccessOptions, overlay: RelayCommandOptions) -> None:
     """Run a relay, until Ctrl+C or SIGTERM: a server that shares streams with other relays and brokers.
 
     Events that are published at one of them reach the consumers of all. --stream names the streams, and --tracker the
     server that knows the other relays. The broker at --url registers the --identity, and the trackers check it.
-
-    With FROM_URL and TO_URL the command does the same as `triplewire mirror`.
     """
-    if from_url is None or to_url is None:
-        if from_url is not None or state is not None or not overlay:
-            raise click.UsageError("give FROM_URL and TO_URL, or --tracker and --stream")
-        _run_relay(overlay, access)
-    elif overlay:
-        raise click.UsageError("FROM_URL and TO_URL exclude the options of an overlay: --tracker and so on")
-    else:
-        from triplewire.clients.commands.streams.mirror import run_mirror
-
-        run_mirror(from_url, to_url, access, state)
+    if not overlay:
+        raise click.UsageError("give --tracker and --stream, or settings that have them")
+    _run_relay(overlay, access)
 
 
 @defer_sighup()
@@ -165,7 +138,7 @@ def _run_relay(overlay: RelayCommandOptions, access: StreamAccessOptions) -> Non
 def _build_relay_login_settings(access: StreamAccessOptions) -> dict[str, str | None]:
     options = access.credential_and_tls_options
     if options.token is not None or options.insecure:
-        raise click.UsageError("--token and --insecure are for FROM_URL and TO_URL; trackers know an --identity")
+        raise click.UsageError("a relay takes neither --token nor --insecure: trackers know an --identity")
     if options.client_id:
         require_one_broker(access.broker_url)
     return {

@@ -135,7 +135,7 @@ class SparkOptions:
                 raise
             raise click.ClickException(describe_missing_extra("this command", "spark")) from error
         owns_session = not is_spark_running()
-        session = spark_session(self.master, "triplewire history", dict(self.settings), value_count=value_count)
+        session = spark_session(self.master, "triplewire", dict(self.settings), value_count=value_count)
         if owns_session:
             click.get_current_context().call_on_close(session.stop)
         return session
@@ -278,7 +278,6 @@ load_pacing_options = _option_group(
     ),
     _pacing_option(
         "--chunk-min",
-        legacy_name="--chunk-least",
         metavar="N",
         type=click.IntRange(min=1),
         default=_DEFAULT_CHUNK_SETTINGS.min_lines,
@@ -287,7 +286,6 @@ load_pacing_options = _option_group(
     ),
     _pacing_option(
         "--chunk-max",
-        legacy_name="--chunk-most",
         metavar="N",
         type=click.IntRange(min=1),
         default=_DEFAULT_CHUNK_SETTINGS.max_lines,
@@ -304,7 +302,6 @@ load_pacing_options = _option_group(
     ),
     _pacing_option(
         "--restart/--resume",
-        legacy_name="--anew",
         default=False,
         help="Start from the beginning, or continue an interrupted load.  [--resume]",
     ),

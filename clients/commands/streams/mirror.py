@@ -41,15 +41,8 @@ def mirror(from_url: str, to_url: str, *, access: StreamAccessOptions, state: st
     """Copy the events of one stream to another as they arrive, until Ctrl+C or SIGTERM.
 
     Events keep their IDs, so a repeated event is dropped as a duplicate, and none is lost when a connection
-    breaks. The token is sent to both servers.
-    """
-    run_mirror(from_url, to_url, access, state)
-
-
-def run_mirror(from_url: str, to_url: str, access: StreamAccessOptions, state: str | None) -> None:
-    """Copy the events of the stream at `from_url` to the stream at `to_url`, until Ctrl+C or SIGTERM.
-
-    The position in the `state` file advances only after the target has accepted an event.
+    breaks. The token is sent to both servers. The position in --state advances only after the target has accepted an
+    event.
     """
     settings = access.settings
     consumer = AsyncStreamConsumer(

@@ -139,7 +139,7 @@ class RelayNode:
             config.chains,
         )
         self._tasks: list[asyncio.Task[None]] = []
-        self._stays_in_streams = not config.joins_on_demand
+        self._stays_in_streams = not config.on_demand
         self._is_closed = False
 
     async def start(self, streams_at: str = "") -> None:

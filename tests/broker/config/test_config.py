@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 
 from triplewire.broker.config import Config, build_section, load, load_with_keywords
-from triplewire.broker.config.old_names import RENAMED_SETTINGS
 from triplewire.broker.errors import ConfigError
 
 ROOT = Path(__file__).parents[3]
@@ -26,9 +25,6 @@ def listed(value):
 
 def test_shipped_broker_toml_lists_every_setting_with_its_default():
     shipped = tomllib.loads(SHIPPED.read_text(encoding="utf-8"))
-    for (section, older), name in RENAMED_SETTINGS.items():
-        table = shipped["streams"]["events"] if section == "streams" else shipped[section]
-        assert table.pop(older) == table[name]
     examples = {kind: {name: {} for name in shipped[kind]} for kind in NAMED_SECTION_KINDS}
     assert all(examples.values())
     assert shipped == listed(asdict(build_section(Config, examples)))

@@ -48,7 +48,7 @@ def test_restored_topics_continue_with_clients_connectors_and_histories(sharing,
         publish.multiple([("rooms", format_reading(number), 1) for number in numbers], "127.0.0.1", mosquitto.port)
 
     def run(command, directory):
-        return cli.run(["journal", command, str(directory), *sharing.settings])
+        return cli.run([command, str(directory), *sharing.settings])
 
     def count_once():
         text = "INSERT { <urn:room:999> <urn:seen> ?m } WHERE { OPTIONAL { <urn:room:999> <urn:seen> ?n } "
@@ -60,7 +60,7 @@ def test_restored_topics_continue_with_clients_connectors_and_histories(sharing,
     with LossyLink(mosquitto.port) as link:
         sharing.configure(*list_settings(tmp_path, link.port, pager.url), "journal.snapshot_bytes=9000")
         sharing.configure(f"security.cluster_key={tmp_path}/cluster.key", f"store.history_directory={histories}")
-        assert run("backup-kafka", tmp_path / "no-topic") == 1
+        assert run("backup", tmp_path / "no-topic") == 1
         broker = sharing.start()
         credentials = register(broker, "operator")
         operator = sharing.headers = log_in(broker, credentials)
@@ -68,7 +68,7 @@ def test_restored_topics_continue_with_clients_connectors_and_histories(sharing,
         wait_until(lambda: "SUBACK" in mosquitto.log.read_text())
         count_once()
         read_recorded_readings(broker, operator)  # reading a history commits its points
-        assert run("backup-kafka", tmp_path / "earlier") == 0
+        assert run("backup", tmp_path / "earlier") == 0
         link.drops_requests = True  # so that Mosquitto delivers every reading again
         send_readings(range(25))
         wait_until(lambda: list_pages(pager.came) == [0, 10, 20])
@@ -79,12 +79,12 @@ def test_restored_topics_continue_with_clients_connectors_and_histories(sharing,
         sharing.kill(broker)
         link.drops_requests = False
         send_readings(range(25, 45))
-        assert cli.run(["journal", "verify", str(backup)]) == 0
+        assert cli.run(["verify", str(backup)]) == 0
         assert stat.S_IMODE(backup.stat().st_mode) == 0o700
-        assert run("restore-kafka", backup) == 1  # the old topics stay as they are
+        assert run("restore", backup) == 1  # the old topics stay as they are
         sharing.configure(f"journal.topic={sharing.topic}-restored")
         truncated = copy_with_truncated_state(backup, tmp_path / "truncated")
-        assert [run("restore-kafka", truncated), cli.run(["journal", "verify", str(truncated)])] == [1, 1]
+        assert [run("restore", truncated), cli.run(["verify", str(truncated)])] == [1, 1]
         shutil.rmtree(histories)
         assert cli.run(["restore", str(backup), *sharing.settings]) == 0
 

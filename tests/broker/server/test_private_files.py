@@ -55,7 +55,7 @@ def test_state_and_copies_outside_the_data_directory_are_as_private_as_it_is(tmp
     wait_until((state / "outputs" / "hook.db").exists)
     assert broker.stop() == 0
 
-    assert cli.run(["journal", "backup", str(data), str(tmp_path / "copy")]) == 0
+    assert cli.run(["backup", "--without-secrets", "--data", str(data), str(tmp_path / "copy")]) == 0
     assert cli.run(["journal", "export", str(data), str(tmp_path / "all.nq")]) == 0
 
     assert [read_mode(tmp_path / name) for name in ("copy", "all.nq")] == [mode, file_mode]

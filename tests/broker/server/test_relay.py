@@ -240,7 +240,7 @@ async def test_startup_banner_lists_the_addresses_and_ends_with_ready(start_rela
 async def test_reconnecting_consumer_gets_each_missed_event_or_a_notice_that_it_was_lost(start_relay, kept_s):
     r1, r2 = (
         await start_relay("r1", f"relay.kept_s={kept_s}"),
-        await start_relay("r2", "relay.linger_s=0.1", "relay.gap_tries=1"),
+        await start_relay("r2", "relay.on_demand=true", "relay.linger_s=0.1", "relay.gap_tries=1"),
     )
     gaps = []
     async with (

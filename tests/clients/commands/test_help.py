@@ -34,13 +34,7 @@ def test_main_help_has_sections_and_no_truncated_lines(capsys):
 
 @pytest.mark.parametrize(
     "words",
-    [
-        words
-        for words, command in ALL.items()
-        if words[0] not in cli.LEGACY_COMMANDS
-        and not command.hidden
-        and (not isinstance(command, click.Group) or command.invoke_without_command)
-    ],
+    [words for words, command in ALL.items() if not isinstance(command, click.Group) or command.invoke_without_command],
 )
 def test_each_command_has_a_valid_example(words, capsys):
     assert cli.run([*words, "--help"]) == 0
@@ -61,19 +55,6 @@ def test_group_help_has_no_truncated_description(words, capsys):
     assert "..." not in below.partition("\n\n")[0]
 
 
-@pytest.mark.parametrize(("group", "name"), [([], "history"), (["journal"], "restore")])
-def test_superseded_command_is_listed_only_among_the_older_names(group, name, capsys):
-    assert cli.run([*group, "--help"]) == 0
-    current, _, older = capsys.readouterr().out.partition("Older names:")
-    assert f"\n  {name} " in older
-    assert f"\n  {name} " not in current
-
-
-def test_history_with_a_name_points_to_the_command_that_reads_it(capsys):
-    assert cli.run(["history", "temperatures"]) == 2
-    assert "triplewire points temperatures" in capsys.readouterr().err
-
-
 def test_mistyped_command_gets_a_suggestion(capsys):
     assert cli.run(["subscrbe"]) == 2
     assert "Did you mean 'subscribe'?" in capsys.readouterr().err
@@ -88,12 +69,6 @@ def test_help_and_version_options_import_no_heavy_dependencies():
     assert done.stdout.splitlines()[-1] == "[]"
 
 
-def test_import_and_history_load_are_the_same_command(capsys):
-    assert ALL["import",] is ALL["history", "load"]
-    assert cli.run(["import", "--help"]) == 0
-    assert capsys.readouterr().out.startswith("Usage: triplewire import ")
-
-
 def test_own_options_are_listed_before_shared_options(capsys):
     assert cli.run(["query", "--help"]) == 0
     text = capsys.readouterr().out
@@ -101,15 +76,6 @@ def test_own_options_are_listed_before_shared_options(capsys):
     for words, command in ALL.items():
         if any(isinstance(parameter, SectionOption) for parameter in command.params):
             assert isinstance(command, SectionedCommand), words
-
-
-def test_former_option_names_are_accepted_and_listed_after_the_current_ones():
-    command = ALL["history", "parts"]
-    context = command.make_context("parts", ["--anew", "--chunk-least", "3", "--chunk-most", "4", "folder"])
-    assert [context.params[name] for name in ("restart", "chunk_min", "chunk_max")] == [True, 3, 4]
-    text = command.get_help(context)
-    assert "--restart, --anew / --resume " in text
-    assert "--chunk-min, --chunk-least " in text
 
 
 def test_every_option_has_a_description():

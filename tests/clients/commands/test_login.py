@@ -55,13 +55,13 @@ def test_login_prints_expiry_and_shows_token_only_on_request(fake, run, capsys):
     assert len(fake.requests) == 2
 
 
-def test_token_get_prints_only_the_token(fake, run, capsys):
+def test_login_with_show_prints_only_the_token(fake, run, capsys):
     answer(fake, 201, MADE)
     answer(fake, 201, TOKEN)
     arguments = ["--url", fake.http, "--identity", "Ann"]
-    assert cli.run(["token", "register", *arguments]) == 0
+    assert cli.run(["register", *arguments]) == 0
     assert capsys.readouterr().out == ""
-    assert cli.run(["token", "get", *arguments]) == 0
+    assert cli.run(["login", "--show", *arguments]) == 0
     assert capsys.readouterr().out == "t0ken\n"
 
 

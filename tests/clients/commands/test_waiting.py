@@ -176,4 +176,4 @@ def test_every_command_that_logs_in_to_a_broker_has_a_timeout():
                 yield name
 
     # The servers and the archive's writer have limits of their own.
-    assert set(find_commands_without_timeout(cli.cli)) == {"mcp", "relay", "write", "archive"}
+    assert set(find_commands_without_timeout(cli.cli)) == {"mcp", "relay", "write"}

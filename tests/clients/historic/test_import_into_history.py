@@ -163,7 +163,7 @@ def test_import_that_is_resumed_after_retention_has_run_loses_nothing(tmp_path, 
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_import_into_a_new_data_directory_is_recorded_and_repeating_it_doubles_nothing(tmp_path, parts, engine):
     for _ in range(2):
-        assert cli.run(["history", "parts", parts, "--data", str(tmp_path / "data"), "--engine", engine]) == 0
+        assert cli.run(["import", "parts", parts, "--data", str(tmp_path / "data"), "--engine", engine]) == 0
         with run_broker(tmp_path, f"--set=store.engine={engine}") as (_, client):
             assert_all_readings_are_only_in_the_history(client)
 
@@ -172,6 +172,6 @@ def test_import_into_a_new_data_directory_is_recorded_and_repeating_it_doubles_n
 def test_import_into_the_directory_of_a_stopped_broker_is_recorded(tmp_path, parts, update):
     with run_broker(tmp_path) as (_, client):
         client.update(update)
-    assert cli.run(["history", "parts", parts, "--data", str(tmp_path / "data")]) == 0
+    assert cli.run(["import", "parts", parts, "--data", str(tmp_path / "data")]) == 0
     with run_broker(tmp_path) as (_, client):
         assert_all_readings_are_only_in_the_history(client)

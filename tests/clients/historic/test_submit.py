@@ -26,8 +26,8 @@ def test_path_option_prints_the_scripts_location(capsys):
     assert Path(capsys.readouterr().out.strip()).samefile(submit.__file__)
 
 
-def test_script_runs_history_commands_with_their_exit_codes(capsys):
-    assert submit.main(["generate", "--rows", "2", "-"]) == 0
+def test_script_runs_commands_with_their_exit_codes(capsys):
+    assert submit.main(["import", "generate", "--rows", "2", "-"]) == 0
     assert capsys.readouterr().out == "".join(generate_sensor_csv_rows(2))
     assert submit.main(["nonsense"]) == 2
 

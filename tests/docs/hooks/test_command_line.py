@@ -35,12 +35,6 @@ def test_each_command_has_a_section_with_its_options(sections):
                 assert parameter.opts[0] in sections[path], (path, parameter.opts)
 
 
-def test_deprecated_commands_are_not_documented_but_former_option_names_are(sections):
-    page = "".join(sections.values())
-    assert "triplewire token" not in page
-    assert "--chunk-min, --chunk-least" in page
-
-
 def test_example_is_rendered_as_a_code_block(sections):
     assert "```sh\ntriplewire connectors list sensors\n```" in sections["triplewire connectors list"]
 

@@ -31,7 +31,7 @@ def test_every_setting_is_documented(page):
 
 
 def test_every_setting_has_a_meaning(page):
-    settings = rows(page.partition("\n## Older names")[0])
+    settings = rows(page.partition("\n## Other terms")[0])
     assert [name for name, cells in settings.items() if len(cells) < 3 or not cells[2].strip("| ")] == []
 
 

@@ -17,8 +17,6 @@ from support.wrong_clock import WrongClock
 
 from .browsers import INSERT, Browser, bearer, query, revoke
 
-RESTORING_LINE = "security.old_sessions = true"
-
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
@@ -51,7 +49,7 @@ def test_stored_hash_signs_no_session(tmp_path):
         assert [renew(broker, {name: forged}) for name in (old_name, *browser.cookies)] == [204, 204]
         broker.http.post("/oauth/jwks/rotate", headers=bearer(Browser(broker, browser.cookies).post("renew")))
         assert renew(broker, browser.cookies) == 200
-        assert RESTORING_LINE not in broker.running.log
+        assert "session.key" not in broker.running.log
     assert stat.S_IMODE((broker.security_directory / "keys" / "session.key").stat().st_mode) == 0o600
 
 
@@ -83,22 +81,15 @@ def test_deleting_the_keys_locks_out_a_copy_of_the_directory(tmp_path):
 
 
 @pytest.mark.slow
-def test_session_of_the_previous_version_is_converted_only_on_request(tmp_path):
+def test_start_without_the_session_key_names_the_people_who_need_a_new_link(tmp_path):
     with SecuredBroker(tmp_path) as broker:
         for name in "wall", "gone":
             Browser(broker).accept(broker.invite(name))
         revoke(broker, "gone")
-    old_cookies, revoked_cookies = (sign_with_stored_hash(broker.security_directory, name) for name in ("wall", "gone"))
     (broker.security_directory / "keys" / "session.key").unlink()
     with SecuredBroker(tmp_path) as broker:
-        assert renew(broker, old_cookies) == 204
-        [warning] = (line for line in broker.running.log.splitlines() if RESTORING_LINE in line)
+        [warning] = (line for line in broker.running.log.splitlines() if "session.key" in line)
         assert ("'wall'" in warning, "'gone'" in warning) == (True, False)
-    with SecuredBroker(tmp_path, "security.old_sessions=true") as broker:
-        browser = Browser(broker, old_cookies)
-        assert (browser.post("renew").status_code, renew(broker, revoked_cookies)) == (200, 204)
-    with SecuredBroker(tmp_path) as broker:
-        assert renew(broker, browser.cookies) == 200
 
 
 def test_damaged_session_key_prevents_the_start(tmp_path):

@@ -48,7 +48,7 @@ class RestartableBroker:
             "security.directory": self.folder / "security",
             "security.permissions": self.folder / "permissions.toml",
             "security.issuer": "https://localhost:8443",
-            "security.attempts": 20,
+            "security.attempts_per_minute": 20,
             "tls.certificate": self.folder / "tls" / "server.pem",
             "tls.key": self.folder / "tls" / "server.key",
             "tls.https_port": 0,

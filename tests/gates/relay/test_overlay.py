@@ -112,7 +112,7 @@ async def test_dropped_last_event_is_recovered_without_any_later_event_being_pub
 
 
 async def test_new_and_returning_nodes_receive_recent_events():
-    async with tracker() as url, LocalOverlay(url, linger_s=0.2) as overlay:
+    async with tracker() as url, LocalOverlay(url, on_demand=True, linger_s=0.2) as overlay:
         await overlay.grow(5)
         some = items(60, "n00")
         await publish(overlay, "n00", some[:20])

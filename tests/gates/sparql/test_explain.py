@@ -42,8 +42,9 @@ def test_explain_reports_the_same_evaluation_strategy_as_a_running_subscription_
         "GET", "/subscribe", params={"query": text}, headers={"Accept": "text/event-stream"}
     ) as stream:
         assert next(stream.iter_lines())
-        (unit,) = [entry for entry in sparql.http.get("/units").json()["units"] if "urn:said" in entry["query"]]
-    assert followed.partition(";")[0] == unit["followed"]
+        subscriptions = sparql.http.get("/subscriptions").json()["subscriptions"]
+        (subscription,) = [entry for entry in subscriptions if "urn:said" in entry["query"]]
+    assert followed.partition(";")[0] == subscription["evaluation"]
 
 
 def test_explain_reports_the_earliest_time_at_which_now_may_change_the_results(sparql):

@@ -346,8 +346,8 @@ async def test_health_reports_event_id_conflicts_unstored_events_and_history_wri
     hub = hub_of(data=tmp_path, events=StreamConfig(keep=True, store_graph="urn:g"), more=StreamConfig())
     await hub.feeds_by_stream_name["events"].publish([item("e1"), item("e1", b"")], "us")
     health = hub.health()
-    assert (health["conflicts"], health["store_missed"], health["not_kept"]) == (1, 0, 0)
-    assert (health["of"]["events"]["store_missed"], "not_kept" in health["of"]["events"]) == (0, False)
+    assert (health["conflicts"], health["store_failed"], health["not_kept"]) == (1, 0, 0)
+    assert (health["of"]["events"]["store_failed"], "not_kept" in health["of"]["events"]) == (0, False)
     hub._streams_by_name["events"].stream.history._append_error = "the disk is full"
     health = hub.health()
     assert (health["not_kept"], health["of"]["events"]["not_kept"]) == (1, "the disk is full")

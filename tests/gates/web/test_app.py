@@ -81,12 +81,11 @@ def test_subscriptions_whose_queries_differ_only_in_constants_are_listed_as_one_
             )
             lines.append(stream.iter_lines())  # dropping the iterator would close the stream
             assert next(lines[-1])
-        (unit,) = [entry for entry in sparql.http.get("/units").json()["units"] if "urn:listed" in entry["query"]]
         subscriptions = sparql.http.get("/subscriptions").json()["subscriptions"]
-    assert unit["query"] in texts
-    assert unit["followed"]
-    assert unit["cases"] == 3
-    assert {"query": unit["query"], "evaluation": unit["followed"], "queries": 3} in subscriptions
+    (subscription,) = [entry for entry in subscriptions if "urn:listed" in entry["query"]]
+    assert subscription["query"] in texts
+    assert subscription["evaluation"]
+    assert subscription["queries"] == 3
 
 
 def test_health_counts_updates_queries_and_failures(sparql):

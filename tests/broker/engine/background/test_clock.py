@@ -13,7 +13,7 @@ from support.timed_queries import random_timed_query, random_timed_update
 
 from triplewire.broker.engine.background import core_retries
 from triplewire.broker.engine.result_cache import InitialResultCache
-from triplewire.broker.errors import TimeBudgetExceeded
+from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import ClockTick, Query, Update
 
 
@@ -71,7 +71,7 @@ def test_change_is_not_lost_if_reading_timestamps_is_too_slow_after_a_clock_setb
         (subscriber,) = broker.results_by_spuid.values()
         assert len(subscriber.rows) == 1
         group, _ = broker.subscriptions.find_or_create_query_group(query)
-        group.query_clock.read_dataset_timestamps = Mock(side_effect=TimeBudgetExceeded("too slow"))
+        group.query_clock.read_dataset_timestamps = Mock(side_effect=CannotRunOnCore("too slow"))
         broker.now = START
         broker.take(ClockTick(clock_moved_back=True))
         broker.run_until_idle()

@@ -243,7 +243,7 @@ def test_histories_of_leader_and_follower_equal_the_model(start, tmp_path, seed)
     trial.rng.shuffle(steps)
     for step in [*steps, "compare"]:
         getattr(trial, step)()
-    assert cli.run(["journal", "verify", str(tmp_path / "leader")]) == 0
+    assert cli.run(["verify", str(tmp_path / "leader")]) == 0
 
 
 @pytest.mark.slow
@@ -254,7 +254,7 @@ def test_follower_reports_the_period_of_an_edit_that_a_restored_leader_lacks(sta
     follower_arguments = [*OBSERVATIONS, "--follow", leader.http, f"--set=store.history_directory={tmp_path}/own"]
     follower = start(*follower_arguments)
     backfill(leader, "observations", [("a", format_day(day), day) for day in range(1, 6)])
-    assert cli.run(["journal", "backup", str(tmp_path / "data"), str(tmp_path / "backup")]) == 0
+    assert cli.run(["backup", "--without-secrets", "--data", str(tmp_path / "data"), str(tmp_path / "backup")]) == 0
     edit(follower, "delete", "observations", from_=format_day(4))
     if is_follower_restarted:
         follower.stop()

@@ -121,7 +121,7 @@ def test_restored_dataset_replaces_the_point_of_a_wrong_update(start, tmp_path):
     update(broker, f"INSERT DATA {{ :o :of :a ; {AT} ; :result 20 }}")
     update(broker, "DELETE DATA { :o :result 20 } ; INSERT DATA { :o :result 0 }")
     broker.stop()
-    assert cli.run(["journal", "restore", str(tmp_path / "data"), str(tmp_path / "before.nq"), "--at", "1"]) == 0
+    assert cli.run(["journal", "export", str(tmp_path / "data"), str(tmp_path / "before.nq"), "--at", "1"]) == 0
     assert cli.run(["load", str(tmp_path / "before.nq"), "--data", str(tmp_path / "earlier")]) == 0
     shutil.copytree(tmp_path / "data/history", tmp_path / "earlier/history")
     assert read_values(start("--data", tmp_path / "earlier", *OBSERVATIONS), "observations") == [("a", "20")]

@@ -178,7 +178,7 @@ def test_backup_has_exactly_the_points_of_its_dataset(start, tmp_path):
         while journal(broker)["snapshots"] < snapshot_count + 3:
             values.append(len(values))
             set_value(broker, "a", values[-1])
-        run_command("journal", "backup", data, tmp_path / "backup")
+        run_command("backup", "--without-secrets", "--data", data, tmp_path / "backup")
     set_value(broker, "a", -1)
     restored = start("--data", tmp_path / "backup", *VALUES)
     assert [int(value) for _, value in read_values(restored)] == values
@@ -192,7 +192,7 @@ def test_history_continues_with_a_dataset_that_was_restored_to_an_earlier_time(s
     set_value(broker, "a", 1)
     set_value(broker, "a", 2)
     broker.stop()
-    run_command("journal", "restore", tmp_path / "data", tmp_path / "before.nq", "--at", 1)
+    run_command("journal", "export", tmp_path / "data", tmp_path / "before.nq", "--at", 1)
     run_command("load", tmp_path / "before.nq", "--data", tmp_path / "earlier")
     shutil.copytree(tmp_path / "data/history", tmp_path / "earlier/history")
     broker = start("--data", tmp_path / "earlier", *VALUES)

@@ -94,7 +94,7 @@ def test_backup_under_load_replaces_a_killed_broker(start, mosquitto, pager, tmp
         wait_until(lambda: len(list_pages(pager.came)) > 15)
         paged_before = list_pages(pager.came)
         applied_before = read_counts(broker, operator)
-        command = ["journal", "backup", "--complete", str(tmp_path / "data"), str(tmp_path / "backup")]
+        command = ["backup", "--data", str(tmp_path / "data"), str(tmp_path / "backup")]
         assert cli.run([*command, *as_options(settings)]) == 0
         broker.kill()
     finally:
@@ -103,7 +103,7 @@ def test_backup_under_load_replaces_a_killed_broker(start, mosquitto, pager, tmp
     waiting = list(itertools.islice(numbers, 50))
     send_readings(mosquitto, waiting)
     shutil.rmtree(tmp_path / "data")
-    assert cli.run(["journal", "verify", str(tmp_path / "backup")]) == 0
+    assert cli.run(["verify", str(tmp_path / "backup")]) == 0
     shutil.copytree(tmp_path / "backup", tmp_path / "restored")
 
     broker = start(tmp_path / "restored", settings)
@@ -225,8 +225,8 @@ def test_complete_backup_has_every_file_of_a_broker_with_all_features(start, mos
     wait_until(lambda: read_counts(broker, operator) and read_health(broker, operator)["outputs"]["set_aside"])
     wait_until(lambda: list(data.glob("snapshots/*[0-9]/manifest.json")))
 
-    assert cli.run(["journal", "backup", "--complete", str(data), str(out)]) == 0
-    assert cli.run(["journal", "verify", str(data)]) == 0
+    assert cli.run(["backup", "--data", str(data), str(out)]) == 0
+    assert cli.run(["verify", str(data)]) == 0
 
     originals, copies = list_modes(data), list_modes(out)
     del copies[PurePath("BACKUP-MANIFEST.json")]

@@ -46,7 +46,7 @@ COMMON_FILES = [
 
 
 def run(*arguments):
-    return cli.run(["journal", *map(str, arguments)])
+    return cli.run(list(map(str, arguments)))
 
 
 def open_data(directory, engine="memory"):
@@ -95,18 +95,18 @@ def test_complete_backup_takes_unknown_files_and_verify_leaves_it_unchanged(data
     out = tmp_path / "backup"
     (data / "future").rename(tmp_path / "other-disk")
     (data / "future").symlink_to(tmp_path / "other-disk")
-    assert run("backup", "--complete", data, out) == 0
+    assert run("backup", "--data", data, out) == 0
     assert stat.S_IMODE((out / "future/secret").stat().st_mode) == 0o400
     files = list_files(out)
     assert run("verify", out) == 0
     assert list_files(out) == files
 
 
-def test_backup_without_the_flag_has_no_secrets_and_names_what_it_lacks(data, tmp_path, capsys):
-    assert run("backup", data, tmp_path / "backup") == 0
+def test_backup_without_secrets_names_what_it_lacks(data, tmp_path, capsys):
+    assert run("backup", "--without-secrets", "--data", data, tmp_path / "backup") == 0
     names = {path.name for path in (tmp_path / "backup").iterdir()}
     assert names == {"journal", "snapshots", "history", "repeats.json", "clock.json", "ages.json"}
-    report = capsys.readouterr().err
+    report = capsys.readouterr().out
     assert all(name in report for name in ("clients.db", "keys/", "inputs/", "outputs/", "streams/", "future/"))
 
 
@@ -114,12 +114,12 @@ def test_backup_without_the_flag_has_no_secrets_and_names_what_it_lacks(data, tm
 @pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("pattern", [*COMMON_FILES, "streams/a.items", "ages.json"])
 def test_damaged_file_is_named_and_does_not_prevent_a_backup_of_the_rest(data, tmp_path, capsys, pattern):
-    assert run("backup", "--complete", data, tmp_path / "whole") == 0
+    assert run("backup", "--data", data, tmp_path / "whole") == 0
     name = str(fill_with_zeros(data, pattern).relative_to(data))
     capsys.readouterr()
     assert run("verify", data) == 1
     assert [line.split()[1] for line in capsys.readouterr().out.splitlines() if "damaged" in line] == [f"{name}:"]
-    assert run("backup", "--complete", data, tmp_path / "rest") == 1
+    assert run("backup", "--data", data, tmp_path / "rest") == 1
     assert name in capsys.readouterr().err
     assert list_files(tmp_path / "rest") == list_files(tmp_path / "whole") - {name}
     assert run("verify", tmp_path / "rest") == 0
@@ -131,13 +131,13 @@ def test_truncated_history_or_one_damaged_page_is_found(data, tmp_path, size):
     content = path.read_bytes()
     path.write_bytes(content[:-8192] + b"x" * 4096 + content[-4096:] if size is None else content[:size])
     assert run("verify", data) == 1
-    assert run("backup", data, tmp_path / "backup") == 1
+    assert run("backup", "--without-secrets", "--data", data, tmp_path / "backup") == 1
     assert list_files(tmp_path / "backup/history") == {"b.sqlite"}
 
 
 def test_damaged_idempotency_keys_fail_the_backup_command_but_not_the_copy(data, tmp_path):
     fill_with_zeros(data, "repeats.json")
-    assert run("backup", data, tmp_path / "backup") == 1
+    assert run("backup", "--without-secrets", "--data", data, tmp_path / "backup") == 1
     with open_data(tmp_path / "backup") as dataset:
         assert frozenset(dataset.store) == replacement(10).inserted
 
@@ -145,7 +145,7 @@ def test_damaged_idempotency_keys_fail_the_backup_command_but_not_the_copy(data,
 def test_broken_link_is_reported(data, tmp_path):
     (data / "elsewhere").symlink_to(tmp_path / "unmounted")
     assert run("verify", data) == 1
-    assert run("backup", "--complete", data, tmp_path / "backup") == 1
+    assert run("backup", "--data", data, tmp_path / "backup") == 1
 
 
 @pytest.mark.slow
@@ -183,8 +183,8 @@ def test_state_outside_the_directory_is_copied_and_other_files_of_the_settings_a
         f"--set=outputs.c.directory={tmp_path}/queues",
     ]
     out = tmp_path / "backup"
-    assert run("backup", "--complete", data, out, *settings) == 0
-    report = capsys.readouterr().err
+    assert run("backup", "--data", data, out, *settings) == 0
+    report = capsys.readouterr().out
     assert all(text in report for text in ("security.directory", "outputs.c.directory", "permissions.toml"))
     assert list_files(out / "outputs") == {"a.db", "b.db"}
     assert list_files(out / "keys") == list_files(tmp_path / "security/keys") - {".lock"}
@@ -193,16 +193,16 @@ def test_state_outside_the_directory_is_copied_and_other_files_of_the_settings_a
     fill_with_zeros(tmp_path, "queues/outputs/b.db")
     assert [run("verify", data), run("verify", data, *settings)] == [0, 1]
     shutil.rmtree(tmp_path / "queues")
-    assert run("backup", "--complete", data, tmp_path / "second", *settings) == 1
+    assert run("backup", "--data", data, tmp_path / "second", *settings) == 1
 
 
 def test_complete_backup_into_the_data_directory_is_refused(data):
-    assert run("backup", "--complete", data, data / "backup") == 1
+    assert run("backup", "--data", data, data / "backup") == 1
     assert not (data / "backup").exists()
 
 
 def test_backup_without_the_flag_ignores_earlier_backups_in_the_data_directory(data):
-    assert [run("backup", data, data / name) for name in ("first", "second")] == [0, 0]
+    assert [run("backup", "--without-secrets", "--data", data, data / name) for name in ("first", "second")] == [0, 0]
     assert list_files(data / "second") == list_files(data / "first")
 
 
@@ -217,8 +217,8 @@ def test_interrupted_backup_is_refused_everywhere(data, tmp_path, engine):
         back_up(data, tmp_path / "interrupted", InterruptedCopier(data, None, complete=True))
     for out in (tmp_path / "interrupted", tmp_path / "killed"):
         assert run("verify", out) == 1
-        assert run("restore", out, tmp_path / "all.nq") == 1
-        assert run("backup", out, tmp_path / "again") == 1
+        assert run("journal", "export", out, tmp_path / "all.nq") == 1
+        assert run("backup", "--without-secrets", "--data", out, tmp_path / "again") == 1
         with pytest.raises(StoreError):
             open_data(out, engine)
 
@@ -242,23 +242,19 @@ def test_backup_starts_again_if_retention_deletes_the_records_that_it_needs(data
 
 def test_missing_start_of_the_journal_fails_verify_and_backup(data, tmp_path):
     segment_path(data, 1).unlink()
-    assert [run("verify", data), run("backup", data, tmp_path / "backup")] == [1, 1]
+    assert [run("verify", data), run("backup", "--without-secrets", "--data", data, tmp_path / "backup")] == [1, 1]
 
 
 def test_backup_fails_if_no_snapshot_is_intact(data, tmp_path):
     with open_data(data) as dataset:
         (snapshot_path(data, dataset.write_snapshot()) / MANIFEST_NAME).unlink()
     assert list_segment_start_sequences(data)[0] > 1
-    assert run("backup", data, tmp_path / "backup") == 1
-
-
-def triplewire(*arguments):
-    return cli.run(list(map(str, arguments)))
+    assert run("backup", "--without-secrets", "--data", data, tmp_path / "backup") == 1
 
 
 @pytest.fixture
 def backup(data, tmp_path):
-    assert triplewire("backup", tmp_path / "backup", "--data", data) == 0
+    assert run("backup", tmp_path / "backup", "--data", data) == 0
     return tmp_path / "backup"
 
 
@@ -267,31 +263,31 @@ def backup(data, tmp_path):
 def test_verify_notices_each_missing_file_of_a_backup(backup, tmp_path):
     for name in list_files(backup) - {MANIFEST_FILE_NAME}:
         (backup / name).rename(tmp_path / "away")
-        assert triplewire("verify", backup) == 1, name
+        assert run("verify", backup) == 1, name
         (tmp_path / "away").rename(backup / name)
-    assert triplewire("verify", backup) == 0
+    assert run("verify", backup) == 0
     last_segment = max(backup.glob("journal/*"))
     last_segment.write_bytes(last_segment.read_bytes()[:-1])
-    assert triplewire("verify", backup) == 1
+    assert run("verify", backup) == 1
 
 
 def test_manifest_ends_when_a_broker_runs_on_the_backup(backup):
     (backup / "history/a.sqlite").unlink()
     with open_data(backup) as dataset:
-        assert triplewire("verify", backup) == 0
+        assert run("verify", backup) == 0
         dataset.write_delta(replacement(11))
     for name in ("lock", "epochs.json"):  # as in a backup of this directory by version 0.4.0
         (backup / name).unlink()
-    assert triplewire("verify", backup) == 0
+    assert run("verify", backup) == 0
 
 
 def test_backup_without_a_manifest_is_whole_but_one_with_a_damaged_manifest_is_not(backup, tmp_path):
     path = fill_with_zeros(backup, MANIFEST_FILE_NAME)
-    assert triplewire("verify", backup) == 1
+    assert run("verify", backup) == 1
     path.unlink()
-    assert [triplewire("verify", backup), triplewire("restore", backup, "--data", tmp_path / "new")] == [0, 0]
+    assert [run("verify", backup), run("restore", backup, "--data", tmp_path / "new")] == [0, 0]
     assert list_files(tmp_path / "new") == list_files(backup)
-    assert triplewire("verify", backup / "history") == 1
+    assert run("verify", backup / "history") == 1
 
 
 def test_settings_can_name_a_data_directory_that_has_no_record_yet(tmp_path, capsys):
@@ -299,25 +295,25 @@ def test_settings_can_name_a_data_directory_that_has_no_record_yet(tmp_path, cap
         create_clients_and_keys(tmp_path / "data")
     path = tmp_path / "broker.toml"
     path.write_text(f"[store]\ndata = '{tmp_path}/data'")
-    assert [triplewire("check", path), triplewire("backup", tmp_path / "out", "--config", path)] == [0, 0]
+    assert [run("check", path), run("backup", tmp_path / "out", "--config", path)] == [0, 0]
     assert str(path) in capsys.readouterr().out.splitlines()[-1]  # the user must save that file
     shutil.rmtree(tmp_path / "data")
-    assert triplewire("restore", tmp_path / "out", "--config", path) == 0
+    assert run("restore", tmp_path / "out", "--config", path) == 0
     assert (tmp_path / "data/clients.db").exists()
 
 
 def test_backup_remembers_the_file_that_it_could_not_copy(data, tmp_path):
     fill_with_zeros(data, "history/a.sqlite")
-    assert triplewire("backup", tmp_path / "rest", "--data", data) == 1
-    assert triplewire("verify", tmp_path / "rest") == 1
+    assert run("backup", tmp_path / "rest", "--data", data) == 1
+    assert run("verify", tmp_path / "rest") == 1
 
 
 def test_restore_of_a_backup_that_lacks_a_file_needs_partial(backup, tmp_path):
     target = tmp_path / "new"
     (backup / "clients.db").unlink()
-    assert triplewire("restore", backup, "--data", target) == 1
+    assert run("restore", backup, "--data", target) == 1
     assert not target.exists()
-    assert triplewire("restore", backup, "--data", target, "--partial") == 0
+    assert run("restore", backup, "--data", target, "--partial") == 0
     assert not (target / "keys").exists()  # the revocations are gone
     assert (target / "history/a.sqlite").exists()
 
@@ -326,7 +322,7 @@ def test_restore_fills_an_outside_folder_only_if_it_has_no_state(backup, tmp_pat
     create_clients_and_keys(tmp_path / "used")
     for folder, expected_client in (("unused", "data"), ("used", "used")):
         settings = ("--set=security.enabled=true", f"--set=security.directory={tmp_path / folder}")
-        assert triplewire("restore", backup, "--data", tmp_path / f"for-{folder}", *settings) == 0
+        assert run("restore", backup, "--data", tmp_path / f"for-{folder}", *settings) == 0
         with closing(OAuthClientDatabase(tmp_path / folder)) as clients:
             assert [client.client_id for client in clients.list_clients()] == [expected_client]
     assert list_files(tmp_path / "unused/keys") == list_files(backup / "keys")
@@ -346,8 +342,8 @@ def test_mistake_in_the_settings_prevents_no_backup(data, tmp_path, mistake, exi
     create_clients_and_keys(tmp_path / "security")
     path = tmp_path / "broker.toml"
     path.write_text(f"[security]\ndirectory = '{tmp_path}/security'\n{mistake}")
-    assert triplewire("check", path) == 2
-    assert triplewire("backup", tmp_path / "out", "--data", data, "--config", path) == exit_code
+    assert run("check", path) == 2
+    assert run("backup", tmp_path / "out", "--data", data, "--config", path) == exit_code
     with closing(OAuthClientDatabase(tmp_path / "out")) as clients:
         assert [each.client_id for each in clients.list_clients()] == [client]
 

@@ -9,8 +9,18 @@ from triplewire.broker.config import Config, build_section, load
 from triplewire.clients import cli
 
 
-def test_config_command_prints_the_defaults_as_a_commented_loadable_toml_file(capsys, tmp_path):
+def test_short_file_sets_nothing_and_its_comments_are_the_defaults(capsys):
     assert cli.run(["config"]) == 0
+    text = capsys.readouterr().out
+    assert not any(tomllib.loads(text).values())
+    settings = tomllib.loads(re.sub(r"(?m)^# (?=\w+ = )", "", text))
+    assert all(settings.values())
+    assert settings["store"] == {"data": "", "engine": "auto"}
+    assert build_section(Config, settings) == Config()
+
+
+def test_complete_file_has_the_defaults_with_comments_and_can_be_loaded(capsys, tmp_path):
+    assert cli.run(["config", "--complete"]) == 0
     text = capsys.readouterr().out
     assert "# 0: any free port" in text
     file = tmp_path / "broker.toml"

@@ -34,7 +34,7 @@ def data(tmp_path):
 
 
 def test_verify_lists_snapshots_and_segments(data, capsys):
-    assert cli.run(["journal", "verify", str(data)]) == 0
+    assert cli.run(["verify", str(data)]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].startswith("snapshot 10: 1 quads")
     assert lines[-1].startswith("whole:")
@@ -47,7 +47,7 @@ def test_verify_reports_damage_and_exits_with_1(data, capsys):
     content = bytearray(path.read_bytes())
     content[200] ^= 4
     path.write_bytes(content)
-    assert cli.run(["journal", "verify", str(data)]) == 1
+    assert cli.run(["verify", str(data)]) == 1
     assert f"{path} is damaged at byte" in capsys.readouterr().out
 
 
@@ -72,45 +72,45 @@ def test_json_dump_prints_one_object_per_record(data, capsys):
 
 
 @pytest.mark.parametrize(("at", "value"), [(["--at", "5"], "5"), (["--at", "15"], "15"), ([], "20")])
-def test_restore_writes_the_dataset_as_it_was_at_the_given_sequence_number(data, tmp_path, capsys, at, value):
+def test_export_writes_the_dataset_as_it_was_at_the_given_sequence_number(data, tmp_path, capsys, at, value):
     out = tmp_path / "out.nq"
-    assert cli.run(["journal", "restore", str(data), str(out), *at]) == 0
+    assert cli.run(["journal", "export", str(data), str(out), *at]) == 0
     assert out.read_text().split()[2] == f'"{value}"'
     assert "1 quads" in capsys.readouterr().err
 
 
-def test_restore_accepts_a_time_with_or_without_zone(data, tmp_path):
+def test_export_accepts_a_time_with_or_without_zone(data, tmp_path):
     out = tmp_path / "out.nq"
     for now in (datetime.now(UTC), datetime.now().astimezone().replace(tzinfo=None)):
-        assert cli.run(["journal", "restore", str(data), str(out), "--at", now.isoformat()]) == 0
+        assert cli.run(["journal", "export", str(data), str(out), "--at", now.isoformat()]) == 0
         assert out.read_text().split()[2] == '"20"'
 
 
-def test_restore_refuses_an_unparsable_time_or_a_nonexistent_sequence_number(data, tmp_path, capsys):
+def test_export_refuses_an_unparsable_time_or_a_nonexistent_sequence_number(data, tmp_path, capsys):
     out = tmp_path / "out.nq"
-    assert cli.run(["journal", "restore", str(data), str(out), "--at", "noon"]) == 2
+    assert cli.run(["journal", "export", str(data), str(out), "--at", "noon"]) == 2
     assert "neither a time nor" in capsys.readouterr().err
-    assert cli.run(["journal", "restore", str(data), str(out), "--at", "400"]) == 1
+    assert cli.run(["journal", "export", str(data), str(out), "--at", "400"]) == 1
     assert "record 400" in capsys.readouterr().err
     assert not out.exists()
 
 
 def test_backup_of_running_broker_is_a_usable_data_directory(data, tmp_path, capsys):
     out = tmp_path / "backup"
-    assert cli.run(["journal", "backup", str(data), str(out)]) == 0
-    assert "up to record 21" in capsys.readouterr().err
+    assert cli.run(["backup", "--without-secrets", "--data", str(data), str(out)]) == 0
+    assert "up to record 21" in capsys.readouterr().out
     assert list_segment_start_sequences(out) == list_segment_start_sequences(data)
     dataset = opened(out)
     assert frozenset(dataset.store) == replacement(20).inserted
     dataset.write_delta(replacement(21))
     dataset.close()
-    assert cli.run(["journal", "backup", str(data), str(out)]) == 1
+    assert cli.run(["backup", "--without-secrets", "--data", str(data), str(out)]) == 1
     assert "not empty" in capsys.readouterr().err
 
 
 def test_backup_of_empty_directory_fails(tmp_path, capsys):
     (tmp_path / "data").mkdir()
-    assert cli.run(["journal", "backup", str(tmp_path / "data"), str(tmp_path / "out")]) == 1
+    assert cli.run(["backup", "--without-secrets", "--data", str(tmp_path / "data"), str(tmp_path / "out")]) == 1
     assert "neither a journal nor snapshots" in capsys.readouterr().err
 
 
@@ -119,6 +119,6 @@ def test_backup_fsyncs_every_file_and_folder(data, tmp_path, monkeypatch):
     monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(find_open_path(descriptor)))
     out = tmp_path / "backup"
 
-    assert cli.run(["journal", "backup", str(data), str(out)]) == 0
+    assert cli.run(["backup", "--without-secrets", "--data", str(data), str(out)]) == 0
 
     assert synced >= {tmp_path, out, *out.rglob("*")}

@@ -64,10 +64,7 @@ def test_relay_on_a_non_loopback_address_is_refused_until_authentication_and_tls
 @pytest.mark.parametrize(
     ("arguments", "why"),
     [
-        ([], "give FROM_URL and TO_URL, or --tracker and --stream"),
-        (["http://127.0.0.1:9/a"], "give FROM_URL and TO_URL"),
-        (["--state", "s", "--tracker", TRACKER, "--stream", "news"], "give FROM_URL and TO_URL"),
-        (["http://127.0.0.1:9/a", "http://127.0.0.1:9/b", "--tracker", TRACKER], "exclude"),
+        ([], "--tracker and --stream"),
         (["--tracker", TRACKER, "--stream", "news", "--token", "t"], "trackers know an --identity"),
         (["--tracker", TRACKER, "--stream", "news", "--insecure"], "trackers know an --identity"),
         (["--stream", "news"], "relay.trackers"),

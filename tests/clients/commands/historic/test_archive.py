@@ -28,8 +28,8 @@ def session(tmp_path_factory):
     shared_session(tmp_path_factory)
 
 
-def run_history(*arguments):
-    return run(["history", *map(str, arguments), "--master", "local[2]"])
+def run_archive(*arguments):
+    return run(["archive", *map(str, arguments), "--master", "local[2]"])
 
 
 def insert_observation(broker, number, time, value):
@@ -62,7 +62,7 @@ def archived_broker(tmp_path_factory):
         insert_four_observations(broker)
         replace_room_temperature(broker, 1)
         replace_room_temperature(broker, 2)
-        assert run_history("archive", "--data", data, "--out", archive, "--once") == 0
+        assert run_archive("write", "--data", data, "--out", archive, "--once") == 0
         shutil.copytree(archive, folder / "copy")
         yield broker, archive, folder / "copy"
 
@@ -71,31 +71,31 @@ def test_archive_reports_the_new_and_the_total_number_of_quads(tmp_path, capsys)
     with start_persistent_broker(tmp_path / "data") as broker:
         for value, counts in ((1, ["1", "1"]), (2, ["2", "3"])):
             replace_room_temperature(broker, value)
-            assert run_history("archive", "--data", tmp_path / "data", "--out", tmp_path / "out", "--once") == 0
+            assert run_archive("write", "--data", tmp_path / "data", "--out", tmp_path / "out", "--once") == 0
             assert [word for word in capsys.readouterr().err.split() if word.isdigit()] == counts
 
 
 def test_query_prints_observations_hourly_statistics_and_replaced_values(archived_broker, capsys):
     _, _, archive = archived_broker
     query = ["query", "--archive", archive, "--sensor", SENSOR, "--from", "2020-05-04T10:00:00Z"]
-    assert run_history(*query, "--to", "2020-05-04T11:00:00Z", "--format", "json") == 0
+    assert run_archive(*query, "--to", "2020-05-04T11:00:00Z", "--format", "json") == 0
     result = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     assert [(row["time"], row["value"]) for row in result] == [
         ("2020-05-04T10:00:00Z", 20.0),
         ("2020-05-04T10:20:00Z", 22.0),
         ("2020-05-04T10:59:00Z", 21.0),
     ]
-    assert run_history(*query, "--every", "hour", "--format", "csv") == 0
+    assert run_archive(*query, "--every", "hour", "--format", "csv") == 0
     table = list(csv.DictReader(io.StringIO(capsys.readouterr().out)))
     assert [(row["min"], row["max"], row["mean"], row["count"], row["last"]) for row in table] == [
         ("20.0", "22.0", "21.0", "3", "21.0"),
         ("30.5", "30.5", "30.5", "1", "30.5"),
     ]
     subject_options = ["--subject", "http://example.org/room", "--predicate", "http://example.org/heat"]
-    assert run_history("query", "--archive", archive, *subject_options, "--from", "2020-01-01", "--format", "csv") == 0
+    assert run_archive("query", "--archive", archive, *subject_options, "--from", "2020-01-01", "--format", "csv") == 0
     assert [row["value"] for row in csv.DictReader(io.StringIO(capsys.readouterr().out))] == ["1", "2"]
     assert (
-        run_history(
+        run_archive(
             "query",
             "--archive",
             archive,
@@ -116,7 +116,7 @@ def test_rollup_command_stores_hourly_statistics_and_changes_them_only_after_lat
     broker, archive, _ = archived_broker
     rollup = ["rollup", "--archive", archive, "--url", broker.http, "--from", "2020-05-04", "--grace", "0s"]
     rollup += ["--statistic", "mean", "--statistic", "count", "--base", "http://example.org/"]
-    assert run_history(*rollup) == 0
+    assert run_archive(*rollup) == 0
     query = (
         SOSA
         + PROV
@@ -140,24 +140,24 @@ def test_rollup_command_stores_hourly_statistics_and_changes_them_only_after_lat
         ]
     )
     before = journal(broker)["last_sequence"]
-    assert run_history(*rollup) == 0
+    assert run_archive(*rollup) == 0
     assert journal(broker)["last_sequence"] == before
 
     insert_observation(broker, 4, "2020-05-04T10:30:00Z", 41.0)
-    assert run_history("archive", "--url", broker.http, "--out", archive, "--once") == 0
-    assert run_history(*rollup) == 0
+    assert run_archive("write", "--url", broker.http, "--out", archive, "--once") == 0
+    assert run_archive(*rollup) == 0
     assert rows(broker, query)[:2] == sorted([f"2020-05-04T10:00:00Z,{mean},26", f"2020-05-04T10:00:00Z,{count},4"])
     assert len(rows(broker, query)) == 4
 
     update(broker, "DELETE WHERE { :o4 ?p ?o }")
-    assert run_history("archive", "--url", broker.http, "--out", archive, "--once") == 0
-    assert run_history(*rollup, "--as-of", "now") == 0
+    assert run_archive("write", "--url", broker.http, "--out", archive, "--once") == 0
+    assert run_archive(*rollup, "--as-of", "now") == 0
     assert rows(broker, query) == loaded
 
     parts = tmp_path / "parts"
     parts.mkdir()
     (parts / "manifest.json").write_bytes(PartsManifest(()).to_json())  # Earlier output is replaced.
-    assert run_history(*rollup, "--out", parts) == 0
+    assert run_archive(*rollup, "--out", parts) == 0
     assert json.loads((parts / "manifest.json").read_text())["parts"]
 
 
@@ -172,15 +172,15 @@ def test_rollup_command_stores_hourly_statistics_and_changes_them_only_after_lat
     ],
 )
 def test_query_rejects_contradictory_options_as_usage_error(tmp_path, capsys, arguments, wanted):
-    assert run_history("query", "--archive", tmp_path, *arguments) == EXIT_USAGE
+    assert run_archive("query", "--archive", tmp_path, *arguments) == EXIT_USAGE
     assert wanted in capsys.readouterr().err
 
 
 def test_missing_archive_and_unreachable_broker_are_reported(tmp_path, capsys):
-    assert run_history("query", "--archive", tmp_path, "--sensor", "urn:s", "--from", "2020-01-01") == EXIT_REFUSED
+    assert run_archive("query", "--archive", tmp_path, "--sensor", "urn:s", "--from", "2020-01-01") == EXIT_REFUSED
     assert "there is no archive" in capsys.readouterr().err
     out = tmp_path / "out"
-    assert run_history("archive", "--url", "http://127.0.0.1:9", "--out", out, "--once") == EXIT_REFUSED
+    assert run_archive("write", "--url", "http://127.0.0.1:9", "--out", out, "--once") == EXIT_REFUSED
     assert "127.0.0.1:9" in capsys.readouterr().err
     assert not list(out.glob("manifest/*"))
 
@@ -190,6 +190,6 @@ def test_new_archive_is_as_private_as_the_data_directory(tmp_path):
     data.mkdir(0o700)
     with start_persistent_broker(data) as broker:
         replace_room_temperature(broker, 20)
-        assert run_history("archive", "--data", data, "--out", archive, "--once") == 0
+        assert run_archive("write", "--data", data, "--out", archive, "--once") == 0
 
     assert not archive.stat().st_mode & 0o077

@@ -57,7 +57,7 @@ def form(tmp_path):
 
 
 def run_load(*arguments):
-    return cli.run(["history", "load", *map(str, arguments)])
+    return cli.run(["import", *map(str, arguments)])
 
 
 def read_stderr(capsys):
@@ -131,7 +131,7 @@ def test_retried_load_reuses_converted_files_and_successful_load_deletes_them(fa
     assert len(produced) == 3
 
 
-@pytest.mark.parametrize("change", ["a.csv", "mapping.toml", "--anew", "--max-rejected=5"])
+@pytest.mark.parametrize("change", ["a.csv", "mapping.toml", "--restart", "--max-rejected=5"])
 def test_load_reruns_the_mapping_if_inputs_change_or_restart_is_requested(mapped, change, tmp_path):
     arguments, produced = mapped
     if not change.startswith("-"):

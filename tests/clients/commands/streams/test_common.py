@@ -35,8 +35,8 @@ def consume(stream, *arguments):
         ["consume", "--filter", "ask=SELECT", "URL"],
         ["consume", "--count", "0", "URL"],
         ["consume", "--format", "xml", "URL"],
-        ["relay", "URL"],
-        ["relay", "URL", "ws://localhost/events"],
+        ["mirror", "URL"],
+        ["mirror", "URL", "ws://localhost/events"],
     ],
 )
 def test_invalid_stream_options_are_usage_errors(stream, capsys, arguments):
@@ -49,7 +49,7 @@ def test_refusal_exits_with_1_and_unreachable_server_with_3(stream, capsys):
     assert consume(stream) == 1
     assert "no such stream" in capsys.readouterr().err
     assert cli.run(["consume", "http://127.0.0.1:1/events"]) == 3
-    assert cli.run(["relay", "http://127.0.0.1:1/events", stream.url]) == 3
+    assert cli.run(["mirror", "http://127.0.0.1:1/events", stream.url]) == 3
 
 
 def test_consume_and_publish_commands_send_token_option_as_bearer_header(stream, tmp_path):

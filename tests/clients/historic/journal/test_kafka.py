@@ -79,7 +79,7 @@ def test_archive_from_kafka_includes_both_snapshot_data_and_later_topic_records(
     for value in (20, 45):
         observe(value)
         topic = f"{sharing.kafka.address}/{sharing.topic}"
-        assert run(["history", "archive", "--kafka", topic, "--out", archive, "--once"]) == 0
+        assert run(["archive", "write", "--kafka", topic, "--out", archive, "--once"]) == 0
     changes = Archive(spark, archive).read_changes().collect()
     assert len(changes) == 3 * 4 + 1
     assert {row.object.split('"')[1] for row in changes if "hasSimpleResult" in row.predicate} == {

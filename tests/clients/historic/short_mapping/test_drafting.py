@@ -181,7 +181,7 @@ def test_suffix_of_duplicate_column_name_is_not_taken_as_unit(tmp_path):
 
 def test_draft_command_prints_the_mapping_drafted_from_a_csv_file(tmp_path, capsys):
     (tmp_path / "data.csv").write_text(METER_FILE, encoding="utf-8")
-    assert cli.run(["history", "draft", str(tmp_path / "data.csv")]) == 0
+    assert cli.run(["import", "draft", str(tmp_path / "data.csv")]) == 0
     assert capsys.readouterr().out == draft_mapping_from_csv(tmp_path / "data.csv")
 
 

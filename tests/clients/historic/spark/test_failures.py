@@ -15,7 +15,7 @@ from triplewire.clients.historic.generator import generate_sensor_csv_rows
 def test_file_that_breaks_during_the_job_is_reported_in_one_line_with_the_cause(tmp_path):
     (tmp_path / "m.ttl").write_text(MAPPING)
     (tmp_path / "cut.csv.gz").write_bytes(gzip.compress("".join(generate_sensor_csv_rows(5000)).encode())[:-100])
-    process = run(tmp_path, "load", "--mapping=m.ttl", "--out=out", "cut.csv.gz")
+    process = run(tmp_path, "--mapping=m.ttl", "--out=out", "cut.csv.gz")
     *java_warnings, line = process.stderr.splitlines()
     assert process.returncode == 1
     assert all(warning.startswith("WARNING: ") for warning in java_warnings), process.stderr

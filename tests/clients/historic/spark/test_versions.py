@@ -34,7 +34,7 @@ PYTEST_PROGRAM = f"import pyspark, pytest; assert pyspark.__version__ == '{OLDES
 
 def test_older_spark_is_refused_in_one_line(monkeypatch, capsys, tmp_path):
     monkeypatch.setattr("pyspark.__version__", "3.5.2-amzn-1")
-    assert cli.run(["history", "archive", f"--data={tmp_path}", f"--out={tmp_path}/archive"]) == 1
+    assert cli.run(["archive", "write", f"--data={tmp_path}", f"--out={tmp_path}/archive"]) == 1
     (line,) = capsys.readouterr().err.splitlines()
     assert "3.5.2" in line
     with pytest.raises(HistoryError, match=r"4\.0"):

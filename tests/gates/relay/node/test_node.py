@@ -524,7 +524,7 @@ async def test_publishing_resumes_when_the_permission_returns(monkeypatch):
 
 async def test_publisher_waits_for_renewal_of_an_expired_certificate(overlay):
     """Without a tracker, the expired certificate stays in use."""
-    late = await overlay.add("late", follows=False, linger_s=1.0)
+    late = await overlay.add("late", follows=False, on_demand=True, linger_s=1.0)
     await late.wait_until_allowed_to_publish(STREAM)
     own, talk = (
         late._memberships_by_stream[STREAM].local_publisher_chain,
@@ -634,7 +634,7 @@ async def test_pending_events_are_sent_before_a_stream_is_removed(overlay):
 
 async def test_node_that_left_an_idle_stream_rejoins_it_to_deliver_a_late_publish(overlay):
     """A slow store can delay `publish` until the node has left the stream."""
-    late = await overlay.add("late", follows=False, linger_s=1.0)
+    late = await overlay.add("late", follows=False, on_demand=True, linger_s=1.0)
     await late.wait_until_allowed_to_publish(STREAM)
     await until(lambda: late.health()["members"] == 0)
     await late.publish_events(STREAM, items(1))

@@ -17,12 +17,12 @@ def item(number, **fields):
     return Item(f"e{number}", "s", "text/plain", f"body {number}".encode(), **fields)
 
 
-def test_relay_command_copies_each_event_to_the_target_once_despite_disconnects_and_restarts(stream, tmp_path):
+def test_mirror_copies_each_event_to_the_target_once_despite_disconnects_and_restarts(stream, tmp_path):
     state = str(tmp_path / "seen")
     with FakeStream() as target:
         target.replies.append((503, {"Retry-After": "0"}, b""))
         target.cuts_posts = 1
-        with run_cli_process("relay", "--state", state, stream.url, target.url) as process:
+        with run_cli_process("mirror", "--state", state, stream.url, target.url) as process:
             stream.until(lambda: stream.followers)
             stream.publish(item(1), item(2))
             stream.until(lambda: len(target.items) == 2)
@@ -31,7 +31,7 @@ def test_relay_command_copies_each_event_to_the_target_once_despite_disconnects_
             stream.until(lambda: len(target.items) == 3)
         assert process.returncode == 0
         stream.publish(item(4))
-        with run_cli_process("relay", "--state", state, stream.url, target.url):
+        with run_cli_process("mirror", "--state", state, stream.url, target.url):
             stream.until(lambda: len(target.items) == 4)
 
         assert list(target.items) == [item(number) for number in range(1, 5)]
