@@ -72,6 +72,14 @@ class JsapRequestBuilder:
         update = self._bind_values(profile.update, profile.updates[name], name, values)
         return OperationWithEndpoint(update, endpoint.url, Method(endpoint.method))
 
+    def bind_query(self, name: str, values: VariableValues) -> Query:
+        """Return the query of `build_query` for one of the profile's names. The profile needs no host for that."""
+        return self._bind_values(self.profile.query, self.profile.queries[name], name, values)
+
+    def bind_update(self, name: str, values: VariableValues) -> Update:
+        """Return the update of `build_update` for one of the profile's names. The profile needs no host for that."""
+        return self._bind_values(self.profile.update, self.profile.updates[name], name, values)
+
     def build_call(self, name: str, values: VariableValues) -> OperationWithEndpoint[Update]:
         """Return the request to run the broker's update `name` with `values`. Raises `ProfileError`."""
         key = name if name in self.profile.updates else "INSERT DATA {}"  # any text has the default endpoint

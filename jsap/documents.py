@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Hashable, Mapping
+from collections.abc import Hashable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeAlias
 from urllib.parse import unquote, urlsplit
@@ -30,6 +30,8 @@ GRAPH_URI_KEYS = ("default-graph-uri", "named-graph-uri", "using-graph-uri", "us
 _MAX_NESTING_DEPTH = 100
 # Include cycles are detected separately.
 _MAX_INCLUDE_DEPTH = 16
+# A few lines of YAML whose aliases refer to each other can stand for gigabytes.
+_MAX_ALIAS_CHARS = 1_000_000
 
 
 class MalformedProfile(ProfileError):
@@ -46,12 +48,39 @@ class MalformedProfile(ProfileError):
 class _JsonTypesYamlLoader(yaml.SafeLoader):
     """PyYAML's safe loader, restricted to the types of JSON."""
 
+    def construct_document(self, node: yaml.Node) -> Any:
+        """Construct the document, unless its aliases repeat too much text."""
+        _check_alias_expansion(node)
+        return super().construct_document(node)
+
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Hashable, Any]:
         """Construct a mapping whose keys are all read as strings."""
         for name, _ in node.value:
             if isinstance(name, yaml.ScalarNode) and name.tag != "tag:yaml.org,2002:merge":
                 name.tag = "tag:yaml.org,2002:str"
         return super().construct_mapping(node, deep)
+
+
+def _check_alias_expansion(root: yaml.Node) -> None:
+    """Raise ProfileError if the aliases of a YAML document stand for too much text."""
+    size_by_node: dict[yaml.Node, int] = {}
+    repeated_size = 0
+
+    def measure(node: yaml.Node) -> int:
+        nonlocal repeated_size
+        if node in size_by_node:
+            repeated_size += size_by_node[node]
+            if repeated_size > _MAX_ALIAS_CHARS:
+                raise ProfileError("", f"the profile's aliases repeat more than {_MAX_ALIAS_CHARS:,} characters")
+        elif isinstance(node, yaml.ScalarNode):
+            size_by_node[node] = 1 + len(node.value)
+        elif isinstance(node, yaml.MappingNode):
+            size_by_node[node] = 1 + sum(measure(key) + measure(value) for key, value in node.value)
+        else:
+            size_by_node[node] = 1 + sum(map(measure, node.value))
+        return size_by_node[node]
+
+    measure(root)
 
 
 _INTEGER_PATTERN = r"-?(?:0|[1-9][0-9]*)"
@@ -121,6 +150,8 @@ def _parse_json(content: str, name: str) -> Any:
     except json.JSONDecodeError as error:
         reason = f"{name} is not JSON: {error.msg}{explain_syntax_error(content, error.lineno, error.colno)}"
         raise MalformedProfile(reason, line=error.lineno, column=error.colno) from error
+    except ValueError as error:  # an integer with thousands of digits
+        raise MalformedProfile(f"{name} is not JSON: {error}") from error
 
 
 def _parse_yaml(content: str, name: str) -> Any:
@@ -141,23 +172,47 @@ def _describe_error(error: Exception) -> str:
 # --- includes ---------------------------------------------------------------------------------------------------------
 
 
-def load_document_with_includes(path: Path, include_chain: tuple[Path, ...] = ()) -> ProfileDocument:
+class ProfileFiles:
+    """The place where a profile and the files that it includes are found: this machine's file system."""
+
+    def identify(self, path: Path) -> Path:
+        """Return a path that is equal for all names of one file."""
+        return path.resolve()
+
+    def read(self, path: Path) -> dict[str, Any]:
+        """Parse a file, without resolving its includes."""
+        return read_document(path)
+
+    def find_included(self, candidates: Sequence[Path], member_path: str) -> Path:
+        """Return the first of the paths that an include can mean which is a file. Raise ProfileError if none is."""
+        for candidate in candidates:
+            if candidate.is_file():
+                return candidate
+        raise ProfileError(member_path, f"there is no file {candidates[-1]} to include")
+
+
+_LOCAL_FILES = ProfileFiles()
+
+
+def load_document_with_includes(
+    path: Path, include_chain: tuple[Path, ...] = (), files: ProfileFiles = _LOCAL_FILES
+) -> ProfileDocument:
     """Load a profile file and merge the files that it includes. `include_chain` lists the files that led to this one.
 
     Raises:
         ProfileError: A file is missing or malformed, or includes itself.
     """
-    real_path = path.resolve()
+    real_path = files.identify(path)
     if real_path in include_chain:
         cycle = " -> ".join(file.name for file in (*include_chain[include_chain.index(real_path) :], real_path))
         raise ProfileError("include", f"{path} includes itself: {cycle}")
     if len(include_chain) > _MAX_INCLUDE_DEPTH:
         raise ProfileError("include", f"{path} is included more than {_MAX_INCLUDE_DEPTH} files deep")
-    return resolve_includes(read_document(path), path.parent, (*include_chain, real_path))
+    return resolve_includes(files.read(path), path.parent, (*include_chain, real_path), files)
 
 
 def resolve_includes(
-    document: JsonMembers, folder: Path | None, include_chain: tuple[Path, ...] = ()
+    document: JsonMembers, folder: Path | None, include_chain: tuple[Path, ...] = (), files: ProfileFiles = _LOCAL_FILES
 ) -> ProfileDocument:
     """Convert a profile from any legacy JSON layout to the current one, and merge in the files that it includes.
 
@@ -165,8 +220,9 @@ def resolve_includes(
     """
     result = upgrade_legacy_profile_layout(document)
     for index, name in enumerate(result.pop("include", ())):
-        included_path = _find_included_file(name, folder, f"include[{index}]")
-        result = merge_documents(result, load_document_with_includes(included_path, include_chain))
+        member_path = f"include[{index}]"
+        included_path = files.find_included(list_include_candidates(name, folder, member_path), member_path)
+        result = merge_documents(result, load_document_with_includes(included_path, include_chain, files))
     return result
 
 
@@ -194,8 +250,8 @@ def deep_merge(parent: Any, child: Any, *, append: bool = False) -> Any:
     return child
 
 
-def _find_included_file(name: str, folder: Path | None, path: str) -> Path:
-    """Return the path of a file that a profile includes by path or file URI, relative to the profile's `folder`.
+def list_include_candidates(name: str, folder: Path | None, path: str) -> tuple[Path, ...]:
+    """Return the paths that an include by path or file URI can mean, given the profile's `folder`, the best first.
 
     `file:///queries.jsap` means a file in that folder unless the file exists at the root. SEPA's own profiles
     rely on this.
@@ -210,10 +266,7 @@ def _find_included_file(name: str, folder: Path | None, path: str) -> Path:
         raise ProfileError(path, f"{name!r} is not a file; only files are included")
     named_path = Path(unquote(parts.path) if parts.scheme == "file" else name)
     sibling_path = folder / named_path.relative_to(named_path.anchor) if parts.scheme == "file" else folder / named_path
-    for candidate in (named_path, sibling_path) if named_path.is_absolute() else (sibling_path,):
-        if candidate.is_file():
-            return candidate
-    raise ProfileError(path, f"there is no file {sibling_path} to include")
+    return (named_path, sibling_path) if named_path.is_absolute() else (sibling_path,)
 
 
 def _merge_top_level_value(name: str, parent: JsonMembers, child: Any) -> Any:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 from functools import cache
 from typing import Any
 
@@ -20,6 +21,21 @@ def raise_open_file_limit() -> None:
             with contextlib.suppress(OSError, ValueError):
                 resource.setrlimit(resource.RLIMIT_NOFILE, (limit, hard))
                 return
+
+
+def limit_own_resources(*, memory_bytes: int, file_bytes: int, cpu_s: int) -> None:
+    """Give this process a low priority, and limit its memory, files and processor time where the system allows that."""
+    with contextlib.suppress(ImportError):
+        import resource
+
+        os.nice(10)
+        for kind, limit in (
+            (resource.RLIMIT_AS, memory_bytes),
+            (resource.RLIMIT_FSIZE, file_bytes),
+            (resource.RLIMIT_CPU, cpu_s),
+        ):
+            with contextlib.suppress(ValueError, OSError):
+                resource.setrlimit(kind, (limit, limit))
 
 
 def measure_resident_bytes(pid: int) -> int:

@@ -27,7 +27,7 @@ from triplewire.gates.sparql import endpoint, explain, graph_store, named_update
 from triplewire.gates.sparql.conditional import DigestReader
 from triplewire.gates.sparql.linked_contexts import UploadContexts
 from triplewire.gates.sse import gate as sse
-from triplewire.gates.web import alarm_rules, file_import, whoami
+from triplewire.gates.web import alarm_rules, file_import, profile_forms, whoami
 from triplewire.gates.web.assets import public_paths
 from triplewire.gates.websocket.gate import WebSocketGate
 
@@ -165,6 +165,11 @@ def create_router(broker: Broker) -> Router:
         part.add_routes(router)
     _add_explain_routes(broker, router)
     router.add_route(file_import.PREVIEW_URL_PATH, file_import.FilePreviewGate(), file_import.METHODS, Scope.UPDATE)
+    if profile_forms.JSAP_URL_PATH not in astuple(paths):  # otherwise the operator has assigned it to another endpoint
+        forms_gate = profile_forms.ProfileFormsGate()
+        router.add_route(
+            profile_forms.JSAP_URL_PATH, forms_gate, profile_forms.METHODS, Scope.QUERY, also_admits=Caller.ANONYMOUS
+        )
     router.add_route(echo.ECHO_URL_PATH, echo.EchoGate(), echo.METHODS, None)
     router.add_route(paths.query, query_gate, query.METHODS, Scope.QUERY, also_admits=_ANY_CALLER)
     router.add_route(paths.update, wrap(update_gate), update.METHODS, None, also_admits=_ANY_CALLER)

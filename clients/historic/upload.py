@@ -13,12 +13,12 @@ import json
 import os
 import sys
 import tomllib
-from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
 from pydantic import TypeAdapter, ValidationError
 
+from triplewire.broker.runtime.system import limit_own_resources
 from triplewire.clients.historic.loading.corrections import build_removal
 from triplewire.clients.historic.plain.preview import ImportPreview, preview_files
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
@@ -150,22 +150,6 @@ def _describe_result(preview: ImportPreview, base_iri: str) -> dict[str, Any]:
     }
 
 
-def _limit_resources() -> None:
-    """Limit this process where the system allows that, because a small compressed file can be huge."""
-    with suppress(ImportError):
-        import resource
-
-        os.nice(10)
-        os.environ["ARROW_DEFAULT_MEMORY_POOL"] = "system"  # PyArrow's own allocator reserves gigabytes of addresses.
-        for kind, limit in (
-            (resource.RLIMIT_AS, _MAX_MEMORY_BYTES),
-            (resource.RLIMIT_FSIZE, _MAX_WRITTEN_FILE_BYTES),
-            (resource.RLIMIT_CPU, _MAX_CPU_S),
-        ):
-            with suppress(ValueError, OSError):
-                resource.setrlimit(kind, (limit, limit))
-
-
 def _answer_request(folder: Path) -> dict[str, Any]:
     request = json.loads((folder / "request.json").read_bytes())
     (path,) = (folder / "upload").iterdir()
@@ -182,6 +166,8 @@ def _answer_request(folder: Path) -> dict[str, Any]:
 
 
 if __name__ == "__main__":
-    _limit_resources()
+    os.environ["ARROW_DEFAULT_MEMORY_POOL"] = "system"  # PyArrow's own allocator reserves gigabytes of addresses.
+    # A small compressed file can be huge.
+    limit_own_resources(memory_bytes=_MAX_MEMORY_BYTES, file_bytes=_MAX_WRITTEN_FILE_BYTES, cpu_s=_MAX_CPU_S)
     _response = _answer_request(Path.cwd())
     Path("error.json" if "error" in _response else "response.json").write_text(json.dumps(_response), encoding="ascii")

@@ -37,6 +37,7 @@ from triplewire.gates.sparql.update import SPARQL_UPDATE
 
 from .alarm_rules import ALARMS_URL_PATH
 from .file_import import FILE_MEDIA_TYPE, PREVIEW_URL_PATH
+from .profile_forms import JSAP_URL_PATH
 from .whoami import WHOAMI_URL_PATH
 
 OpenApiObject: TypeAlias = dict[str, Any]
@@ -178,6 +179,13 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
                     _describe_parameter("updates", {"type": "boolean"}),
                 ],
                 body=_describe_content({"type": "string", "format": "binary"}, FILE_MEDIA_TYPE),
+            )
+        },
+        JSAP_URL_PATH: {
+            "post": _build_operation(
+                "List the queries and updates of an application profile, or bind values in one of them",
+                ok=_JSON_OBJECT_CONTENT,
+                body=_JSON_OBJECT_CONTENT,
             )
         },
         f"{NAMED_UPDATES_URL_PATH}/{{name}}": _describe_named_updates(),

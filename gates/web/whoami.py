@@ -41,6 +41,7 @@ class WhoamiGate:
             "caller": self._callers.find(access),
             "groups": access.groups,
             "scopes": sorted(scope.value for scope in access.scopes),
+            "readable_graphs": _sort_names(access.rights.readable_graphs),
             "writable_graphs": _sort_names(access.rights.writable_graphs),
             "runnable_updates": _sort_names(access.rights.runnable_updates),
             # The stream port does not know a host application's users.

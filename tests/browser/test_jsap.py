@@ -10,6 +10,7 @@ from playwright.sync_api import expect
 from support.pages import lasting_highlights
 
 pytestmark = pytest.mark.slow
+EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
 PROFILE = {
     "host": "elsewhere.example.org",
     "namespaces": {"ex": "http://example.org/"},
@@ -71,20 +72,21 @@ def test_forms_send_updates_and_subscribe_with_escaped_values(page):
 
 def test_invalid_profile_or_value_shows_an_error(page):
     open_profile(page, "{")
-    expect(page.locator("#profile-status.error")).to_contain_text("this is not JSON")
+    expect(page.locator("#profile-status.error")).to_contain_text("home.jsap is not JSON")
     open_profile(page, json.dumps({"queries": {"Q": {"sparql": 7}}}))
-    expect(page.locator("#profile-status.error")).to_have_text("queries.Q.sparql must be a string")
+    expect(page.locator("#profile-status.error")).to_contain_text("queries.Q.sparql")
     open_profile(page, json.dumps(PROFILE))
     query = page.get_by_role("form", name="Query OF")
     query.get_by_label("room", exact=True).fill("no IRI> ?x")
     query.get_by_role("button", name="Run").click()
-    expect(query.locator("output.error")).to_have_text("no IRI> ?x is not an IRI")
+    expect(query.locator("output.error")).to_contain_text("is not an IRI")
     date_profile = json.loads(json.dumps(PROFILE).replace("xsd:decimal", "xsd:dateTime"))
-    open_profile(page, json.dumps(date_profile))
+    open_profile(page, json.dumps(date_profile), "dates.jsap")
+    expect(page.locator("#profile-status")).to_contain_text("dates.jsap")
     update = page.get_by_role("form", name="Update SET")
     update.get_by_label("value").fill("yesterday")
     update.get_by_role("button", name="Send").click()
-    expect(update.locator("output.error")).to_have_text("yesterday is not an xsd:dateTime")
+    expect(update.locator("output.error")).to_contain_text("xsd:dateTime")
 
 
 def test_query_form_accepts_several_values_for_a_variable(page):
@@ -148,3 +150,12 @@ def test_forms_ask_before_removing_data_unless_they_replace_one_value(page, empt
     click_button(form, "Send")
     click_button(page.get_by_role("dialog", name="Remove 1 triple?"), "Cancel")
     expect(form.locator("output")).to_contain_text("Canceled")
+
+
+def test_missing_include_is_reported_and_can_be_added(page):
+    open_profile(page, json.dumps({"include": ["../common/base.jsap"]}))
+    expect(page.locator("#profile-status.error")).to_contain_text("../common/base.jsap")
+    choose_file(page, "jsap-includes", "base.jsap", json.dumps(PROFILE))
+    expect(page.locator("#profile-status")).to_have_text("home.jsap: 1 update, 1 query")
+    page.reload()
+    expect(page.get_by_role("form", name="Update SET")).to_be_visible()

@@ -6,7 +6,6 @@ import base64
 import json
 import random
 from collections import Counter
-from importlib.resources import files
 from itertools import pairwise
 
 import pytest
@@ -20,7 +19,6 @@ from triplewire.clients.dashboards.check import SCHEMA
 from triplewire.clients.dashboards.files import check_file, format_file
 from triplewire.jsap.forced_bindings import bind
 from triplewire.jsap.lexical import validate_lexical_form
-from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import ForcedBinding
 
 pytestmark = pytest.mark.slow
@@ -40,7 +38,7 @@ TEXTS = [
 def test_js_and_python_substitute_a_value_for_a_variable_into_the_same_sparql(call, text):
     term = "<urn:term>"
     js_result = call(
-        "jsap/forced_bindings", "it.bindVariables(arguments[0], new Map([['v', arguments[1]]]))", text, term
+        "dashboards/variable_binding", "it.bindVariables(arguments[0], new Map([['v', arguments[1]]]))", text, term
     )
     python_result = bind(text, {"v": URI}, {"v": "urn:term"}, {})
     assert [token.text for token in tokens(js_result)] == [token.text for token in tokens(python_result)]
@@ -51,7 +49,7 @@ def test_js_and_python_substitute_a_value_for_a_variable_into_the_same_sparql(ca
 )
 def test_substituting_a_variable_that_the_query_assigns_with_as_or_values_is_rejected(call, text):
     message = call(
-        "jsap/forced_bindings",
+        "dashboards/variable_binding",
         "(() => { try { it.bindVariables(arguments[0], new Map([['v', '1']])) } catch (e) { return e.message } })()",
         text,
     )
@@ -80,74 +78,6 @@ def test_js_and_python_accept_and_reject_the_same_xsd_literal_values(call):
         XSD,
     )
     assert js_results == [validate_in_python(*pair) for pair in pairs]
-
-
-@pytest.mark.promise
-@pytest.mark.parametrize(
-    "text",
-    [
-        "SELECT ?v ?o WHERE { ?v <urn:p> ?o FILTER(BOUND(?v) && ?v != '?v') } ORDER BY ?v",
-        "SELECT ?o { ?o <urn:p> 1 { SELECT ?o { ?o <urn:q> 2 } } ?v <urn:p> ?o }",
-        "CONSTRUCT { ?v <urn:r> ?o } WHERE { ?v <urn:p> ?o }",
-        "CONSTRUCT WHERE { ?v <urn:p> ?o } LIMIT 3",
-        "DESCRIBE ?v",
-        "DESCRIBE ?v ?o { ?v <urn:p> ?o }",
-        "SELECT ?o { VALUES ?s { ?v } ?s <urn:p> ?o }",
-        "ASK FROM <urn:g> { ?x <urn:p> 1 }",
-    ],
-)
-def test_js_and_python_substitute_a_list_of_values_for_a_variable_into_the_same_sparql(call, text):
-    terms = ["<urn:a>", "<urn:b>"]
-    js_result = call("jsap/value_lists", "it.bindValueLists(arguments[0], new Map([['v', arguments[1]]]))", text, terms)
-    python_result = bind(text, {"v": URI}, {"v": ["urn:a", "urn:b"]}, {})
-    assert [token.text for token in tokens(js_result)] == [token.text for token in tokens(python_result)]
-
-
-@pytest.mark.parametrize(
-    ("text", "term", "reason"),
-    [
-        ("SELECT ?o { { SELECT ?o { ?v <urn:p> ?o } } }", "1", "a subselect"),
-        ("SELECT ?v { SELECT ?o { ?o <urn:p> 1 } }", "1", "a subselect"),
-        ("SELECT (1 AS ?v) {}", "1", "the text assigns it"),
-        ("SELECT * { VALUES ?v { 1 } }", "1", "the text assigns it"),
-        ("SELECT * { ?v <urn:p> 1 }", "_:b", "a blank node"),
-        ("INSERT { ?v <urn:p> 1 } WHERE {}", "1", "an update"),
-    ],
-)
-def test_binding_a_list_of_values_where_it_is_unsupported_is_rejected_with_a_reason(call, text, term, reason):
-    message = call(
-        "jsap/value_lists",
-        (
-            "(() => { try { it.bindValueLists(arguments[0], new Map([['v', [arguments[1], '2']]])) } "
-            "catch (e) { return e.message } })()"
-        ),
-        text,
-        term,
-    )
-    assert reason in message
-
-
-@pytest.mark.promise
-def test_js_and_python_read_the_same_entries_and_variables_from_bundled_jsap_files(call):
-    for path in (
-        files("triplewire.conf.chat") / "chat.jsap",
-        files("triplewire.conf.monitoring") / "monitoring.jsap",
-    ):
-        text = path.read_text(encoding="utf-8")
-        js_profile = call("jsap/jsap", "it.parseProfile(arguments[0])", text)
-        profile = Profile.load(str(path))
-        for kind, entries in (("updates", profile.updates), ("queries", profile.queries)):
-            variables = {
-                js_entry["name"]: {binding["variable"] for binding in js_entry["forcedBindings"]}
-                for js_entry in js_profile[kind]
-            }
-            assert variables == {name: set(entry.forced_bindings) for name, entry in entries.items()}
-
-
-def test_error_about_invalid_graphs_names_the_entry_of_the_profile(call):
-    text = '{"queries": {"ROOMS": {"sparql": "ASK {}", "graphs": []}}}'
-    script = "(() => { try { it.parseProfile(arguments[0]) } catch (error) { return error.message } })()"
-    assert "queries.ROOMS.graphs" in call("jsap/jsap", script, text)
 
 
 def test_removing_a_duplicate_result_row_drops_one_copy_and_removing_an_absent_row_throws(call):

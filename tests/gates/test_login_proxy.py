@@ -67,6 +67,7 @@ def test_whoami_describes_the_client_and_who_authenticated_it(secured, proxied):
         "caller": ANY,
         "groups": ["editors"],
         "scopes": ["query", "subscribe", "update"],
+        "readable_graphs": ANY,
         "writable_graphs": ["", "urn:g"],
         "runnable_updates": [],
         "streams": [],

@@ -14,6 +14,7 @@ import { Tabs } from "./ui/tabs.js";
 import { createThemeSwitch } from "./ui/theme.js";
 import { DashboardsView } from "./dashboards/dashboards_view.js";
 import { DataBrowser } from "./data/data_view.js";
+import { detectFileKind } from "./data/file_import.js";
 import { createJsapView } from "./jsap/jsap_view.js";
 import { createLoginView } from "./shell/login_view.js";
 import { createOperationsView } from "./operations/operations_view.js";
@@ -35,10 +36,7 @@ const dataView = new DataBrowser({
     updateView.setText(await file.text());
     navigate("update");
   },
-  profile: async file => {
-    navigate("jsap");
-    await jsapView.openProfile(file);
-  },
+  profile: file => openProfile([file]),
 });
 const views = [
   dataView,
@@ -70,7 +68,14 @@ for (const eventType of ["dragover", "drop"]) {
   );
 }
 
+async function openProfile(files) {
+  navigate("jsap");
+  await jsapView.openProfile(files);
+}
+
 async function importFiles(files) {
+  const kinds = await Promise.all(files.map(file => detectFileKind(file).catch(() => null)));
+  if (kinds.length > 1 && kinds.every(kind => kind === "profile")) return openProfile(files); // one and its includes
   for (const file of files) {
     const isDashboard =
       /\.dashboard\b.*\.json$/i.test(file.name) || (tabs.currentId === dashboardsView.id && /\.json$/i.test(file.name));

@@ -55,7 +55,7 @@ OPEN_PATHS = re.compile(
 SELF_CHECKING_PATHS = {"/streams", "/reload", "/oauth/invitations"}
 PASSWORD_PATHS = {"/query", "/update", "/updates", "/sparql", "/rdf-graph-store"}
 ANONYMOUS_PATHS = PASSWORD_PATHS - {"/update", "/updates"}
-ANONYMOUS_PATHS |= {"/subscribe", "/history", "/whoami", "/prefixes", "/explain/patterns"}
+ANONYMOUS_PATHS |= {"/subscribe", "/history", "/whoami", "/prefixes", "/explain/patterns", "/jsap"}
 
 
 @pytest.fixture

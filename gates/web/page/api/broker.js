@@ -1,9 +1,9 @@
-// HTTP requests to the broker. An error response is thrown as an Error with the broker's description and `status`,
-// and a missing response as a ConnectionError.
+// HTTP requests to the broker. An error response is thrown as an Error with the broker's description, `status` and
+// `code`, and a missing response as a ConnectionError.
 
 import { formatNumber } from "../ui/format.js";
 import { client } from "./client.js";
-import { ConnectionError, awaitNetwork } from "./connection_error.js";
+import { ConnectionError, NO_RESPONSE_MESSAGE, awaitNetwork, parseResponse } from "./connection_error.js";
 import { describePasswordProxy, fetchJson } from "./login_requests.js";
 import { authorizationHeader, session } from "./session.js";
 import { isValidationEnabled, paths } from "./settings.js";
@@ -37,10 +37,10 @@ export async function selectRows(sparql, signal = undefined) {
 }
 
 /**
- * Send an update. Return { message, hasChanged, added, removed }, where `message` describes its effect for the user.
+ * Send an update. Return { message, hasChanged, isReplayed, added, removed }, where `message` describes its effect.
  *
- * The broker applies updates with the same `key` only once. An error has `mayBeApplied`, and if the update would add
- * violations, their `results`.
+ * The broker applies updates with the same `key` only once. An error has `mayBeApplied`, the `reason` without
+ * that remark, and if the update would add violations, their `results`.
  */
 export const sendUpdate = (sparql, parameters = {}, key = undefined) =>
   describeUpdate(client.update(sparql, { parameters, key }));
@@ -58,18 +58,27 @@ export async function fetchUpdateVariables(name) {
 async function describeUpdate(receipt) {
   const { added, removed, notifications, warning } = await receipt.catch(error => {
     const { description = error.message, status, results, mayBeApplied } = error;
-    throw Object.assign(new (status === 0 ? ConnectionError : Error)(description), { status, results, mayBeApplied });
+    const isLost = error.code === "connection_lost";
+    const reason = isLost ? NO_RESPONSE_MESSAGE : description;
+    const message = mayBeApplied ? `The update may or may not have been applied: ${reason}` : reason;
+    throw Object.assign(new (status === 0 ? ConnectionError : Error)(message), {
+      reason,
+      status,
+      results,
+      mayBeApplied,
+    });
   });
   const advice = warning ? `. Warning: ${warning}` : "";
   if (added === null) return { message: `Update done${advice}`, hasChanged: true };
   const hasChanged = added + removed > 0;
   const summary = hasChanged
     ? `Done: ${formatNumber(added)} added, ${formatNumber(removed)} removed${COUNT_REMARK}`
-    : "Nothing changed: the triples to insert already exist, and those to delete do not";
+    : "Nothing changed: the update matched nothing, or the dataset was already as it asks";
   return {
     message:
       summary + (hasChanged && notifications !== null ? `, ${formatNumber(notifications)} notified` : "") + advice,
     hasChanged,
+    isReplayed: notifications === null,
     added,
     removed,
   };
@@ -109,13 +118,20 @@ export async function previewFile(file, corrections, withUpdates, signal) {
   return postForJson(paths.filePreview, "application/octet-stream", file, parameters, signal);
 }
 
+/** Have the broker read a profile, given the texts of its files by name. Return { name, updates, queries }. */
+export const describeProfile = files => postForJson(paths.jsap, "application/json", JSON.stringify({ files }), {});
+
+/** Have the broker bind the `values` of an `operation`, { kind, name, values }. Return { sparql, graphs }. */
+export const bindProfileOperation = (files, operation) =>
+  postForJson(paths.jsap, "application/json", JSON.stringify({ files, operation }), {});
+
 async function postForJson(path, contentType, body, parameters, signal = undefined) {
   const { text } = await post(path, contentType, body, "application/json", parameters, signal);
-  return JSON.parse(text);
+  return parseResponse(text);
 }
 
 export async function getJson(path, accept = "application/json") {
-  return JSON.parse(await getText(path, accept));
+  return parseResponse(await getText(path, accept));
 }
 
 export async function getText(path, accept) {
@@ -161,7 +177,7 @@ async function request(url, options) {
   if (response.status === 401) session.dispatchEvent(new Event("unauthorized"));
   if (!response.ok) {
     const message = errorMessage(describePasswordProxy(response) ?? text, response.status);
-    throw Object.assign(new Error(message), { status: response.status });
+    throw Object.assign(new Error(message), { status: response.status, code: readErrorCode(text) });
   }
   const { headers } = response;
   const warning = decodeURIComponent(headers.get("Triplewire-Warning") ?? "");
@@ -183,6 +199,14 @@ async function readLimitedBody(response) {
       );
     }
     chunks.push(value);
+  }
+}
+
+function readErrorCode(body) {
+  try {
+    return JSON.parse(body).error;
+  } catch {
+    return undefined;
   }
 }
 

@@ -1,5 +1,7 @@
 // Requests about the login, and the errors that the broker or a proxy in front of it responds with.
 
+import { awaitNetwork, parseResponse } from "./connection_error.js";
+
 const TIMEOUT_MS = 15_000;
 const PASSWORD_PROXY_MESSAGE =
   "a proxy wants its password in the header that carries this page's token: it must let bearer tokens pass";
@@ -11,13 +13,14 @@ const PASSWORD_PROXY_MESSAGE =
  * may pass; and `hasBadToken`, if the request had a token that the broker refuses (RFC 6750, 3.1).
  */
 export async function fetchJson(url, { headers, ...options }) {
-  const response = await fetch(url, {
+  const request = fetch(url, {
     ...options,
     headers: { ...headers, Accept: "application/json" },
     redirect: "manual",
     signal: AbortSignal.timeout(TIMEOUT_MS),
   });
-  if (response.ok) return response.status === 204 ? null : response.json();
+  const response = await awaitNetwork(request);
+  if (response.ok) return response.status === 204 ? null : parseResponse(await awaitNetwork(response.text()));
   const { status } = response;
   const { error: code, error_description: description } = await response.json().catch(() => ({}));
   const message = description ?? describePasswordProxy(response) ?? `the server responded with status ${status}`;

@@ -25,6 +25,7 @@ export const paths = Object.freeze({
   history: resolve("/history"),
   explain: resolve("/explain"),
   filePreview: resolve("/import/preview"),
+  jsap: resolve("/jsap"),
   metrics: resolve("/metrics"),
   streams: resolve("/streams"),
   alarms: resolve("/alarms"),

@@ -1,12 +1,12 @@
 // Binding of RDF terms to the variables of a tile's query or update. A value enters SPARQL only as one checked term.
 
 import { ALL_TIME, measureRange, parsePeriod } from "../history/time_ranges.js";
-import { bindVariables } from "../jsap/forced_bindings.js";
 import { isValidIri } from "../rdf/prefixes.js";
 import { XSD, serializeTerm } from "../rdf/terms.js";
 import { findVariables } from "../rdf/tokenizer.js";
 import { listMinusEdits } from "./minus_binding.js";
 import { RANGE_VARIABLE, bindPeriod } from "./period_binding.js";
+import { bindVariables } from "./variable_binding.js";
 
 const ALL_TIME_DURATION = "P365000D";
 const MAX_BOUND_CHARACTERS = 2_000_000; // a long value in many places would fill the browser's memory

@@ -81,7 +81,7 @@ class RowAction {
     } catch (error) {
       if (earlierEntry || error.mayBeApplied) this.unansweredRequests.set(entry, request);
       if (!error.mayBeApplied) throw new Error(`The broker refused it: ${error.message}`);
-      showToast(`The broker did not confirm “${this.title}” (${error.message}). Click again: it is applied only once.`);
+      showToast(`The broker did not confirm “${this.title}” (${error.reason}). Click again: it is applied only once.`);
     }
   }
 

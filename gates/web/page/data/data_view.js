@@ -28,7 +28,7 @@ const DELETE_ALL_BUT_DASHBOARDS = `DELETE { GRAPH ?graph { ?s ?p ?o } }
 const FILE_OPTIONS = {
   class: "needs-update",
   accept:
-    ".ttl,.nt,.n3,.rdf,.owl,.xml,.jsonld,.trig,.nq,.csv,.tsv,.txt,.dat,.xlsx,.xlsm,.zip,.jsap,.json,.jsonl,.ndjson,.geojson,.parquet,.rq,.ru,.gz,.bz2,.xz",
+    ".ttl,.nt,.n3,.rdf,.owl,.xml,.jsonld,.trig,.nq,.csv,.tsv,.txt,.dat,.xlsx,.xlsm,.zip,.jsap,.ysap,.json,.jsonl,.ndjson,.geojson,.parquet,.rq,.ru,.gz,.bz2,.xz",
   multiple: true,
   title: "Choose RDF, CSV, XLSX, JSON or Parquet files, or drop them anywhere on the page",
 };

@@ -41,6 +41,7 @@ const OTHER_FILE_KINDS = {
   geojson: "table",
   parquet: "table",
   jsap: "profile",
+  ysap: "profile",
   rq: "query",
   sparql: "query",
   ru: "update",

@@ -1,55 +1,54 @@
-// The form for one update or query of an application profile.
+// The form for one update or query of an application profile. The broker binds its values, as the commands would.
 
-import { sendUpdate } from "../api/broker.js";
+import { bindProfileOperation } from "../api/broker.js";
 import { QueryResults } from "../results/query_results.js";
 import { createProblemNotice, createStateBadge } from "../results/results_status.js";
 import { ResultsView } from "../results/results_view.js";
 import { toggleSwitch } from "../ui/controls.js";
 import { el, preventOverlap, statusLine } from "../ui/dom.js";
 import { icon, iconButton } from "../ui/icons.js";
-import { loadValue, saveValue } from "../ui/storage.js";
+import { restoreLineEnds } from "../ui/line_ends.js";
 import { CANCELED_MESSAGE, confirmRemovals } from "../update/removal_dialog.js";
+import { sendRepeatableUpdate } from "../update/repeatable_update.js";
 import { createRefusalList } from "../validation/refusal.js";
-import { bindVariables, buildPrologue, serializeTerm } from "./forced_bindings.js";
-import { bindValueLists } from "./value_lists.js";
 
-const NUMERIC_DATATYPES = new Set(["integer", "int", "long", "decimal", "double", "float"]);
-
-/** Create the card with the form of an update. */
-export function createUpdateCard(entry, namespaces) {
+/**
+ * Create the card with the form of an update.
+ *
+ * @param profile Has the `files`, the saved `values` of all forms by key, and `saveValues(key, values)`.
+ */
+export function createUpdateCard(entry, profile) {
   const sendButton = el("button", { class: "primary" }, icon("Play"), "Send");
-  const form = createForm(
-    entry,
-    namespaces,
-    [sendButton],
-    preventOverlap(sendButton, async (sparql, status) => {
-      status.show("Sending…");
-      const isConfirmed = await confirmRemovals(sparql, { graphs: entry.graphs, allowsReplacement: true });
-      status.show(isConfirmed ? (await sendUpdate(sparql, entry.graphs)).message : CANCELED_MESSAGE);
-    }),
-  );
+  const form = createForm(entry, profile, [sendButton], async ({ sparql, graphs }, status) => {
+    if (!(await confirmRemovals(sparql, { graphs, allowsReplacement: true }))) return status.show(CANCELED_MESSAGE);
+    status.show("Sending…");
+    status.show((await sendRepeatableUpdate(sparql, graphs)).message);
+  });
   form.classList.add("card");
   return form;
 }
 
 /** Create the card with the form and the results of a query. Return { element, suspend(), resume(), destroy() }. */
-export function createQueryCard(entry, namespaces) {
+export function createQueryCard(entry, profile) {
   const results = new QueryResults();
   const resultsView = new ResultsView(results, `Results of ${entry.name}`);
   const liveSwitch = toggleSwitch("Live", isOn => (isOn ? form.requestSubmit() : results.stop()), {
     title: "Keep the results up to date",
   });
-  let lastRunSparql = null;
+  let lastQuery = null;
+  let isShown = true;
   let isSuspended = false;
   const controls = [
     el("button", { class: "primary" }, icon("Play"), "Run"),
     liveSwitch.element,
     createStateBadge(results),
   ];
-  const form = createForm(entry, namespaces, controls, (sparql, status) => {
+  const form = createForm(entry, profile, controls, (query, status) => {
     status.show("");
-    lastRunSparql = sparql;
-    results.run(sparql, { isLive: liveSwitch.input.checked, graphs: entry.graphs });
+    lastQuery = query;
+    const isLive = liveSwitch.input.checked;
+    isSuspended = isLive && !isShown; // the user has left while the broker was binding the values
+    if (!isSuspended) results.run(query.sparql, { isLive, graphs: query.graphs });
   });
   const introduction = el("p", { class: "muted" }, "Run the query to see its results here.");
   results.addEventListener("state", () => {
@@ -64,40 +63,53 @@ export function createQueryCard(entry, namespaces) {
       el("section", { "aria-label": titleOf(entry) }, introduction, createProblemNotice(results), resultsView.element),
     ),
     suspend() {
+      isShown = false;
       if (!results.isLive) return;
       isSuspended = true;
       results.stop();
     },
     resume() {
+      isShown = true;
       if (!isSuspended) return;
       isSuspended = false;
       liveSwitch.input.checked = true;
-      results.run(lastRunSparql, { isLive: true, graphs: entry.graphs });
+      results.run(lastQuery.sparql, { isLive: true, graphs: lastQuery.graphs });
     },
     destroy() {
+      isShown = false;
       results.stop();
       resultsView.display.destroy();
     },
   };
 }
 
-/** Create a form that calls `onSubmit(sparql, status)` with its values bound, and shows any error. */
-function createForm(entry, namespaces, controls, onSubmit) {
+/** Create a form that calls `onSubmit({ sparql, graphs }, status)` with its values bound, and shows any error. */
+function createForm(entry, profile, controls, onSubmit) {
   const status = statusLine(`status-${entry.kind}-${entry.name}`);
   const refusal = createRefusalList(status);
-  const fields = entry.forcedBindings.map(binding => createField(entry, binding));
-  const submit = async event => {
-    event.preventDefault();
+  const savedValues = profile.values[storageKeyOf(entry)];
+  const fields = entry.bindings.map(binding => createField(entry, binding, savedValues?.[binding.variable]));
+  const readValues = () => Object.fromEntries(fields.map(({ variable, readTexts }) => [variable, readTexts()]));
+  const submitOnce = preventOverlap(controls[0], async () => {
     refusal.clear();
+    status.show("Checking…");
     try {
-      await onSubmit(buildSparql(entry, namespaces, fields), status);
+      const { kind, name } = entry;
+      await onSubmit(await bindProfileOperation(profile.files, { kind, name, values: readValues() }), status);
     } catch (error) {
       refusal.showError(error);
     }
+  });
+  const submit = event => {
+    event.preventDefault();
+    submitOnce();
   };
   return el(
     "form",
-    { "aria-label": titleOf(entry), on: { submit, input: () => saveFieldValues(entry, fields) } },
+    {
+      "aria-label": titleOf(entry),
+      on: { submit, input: () => profile.saveValues(storageKeyOf(entry), readValues()) },
+    },
     el("h4", {}, entry.name),
     ...fields.map(field => field.element),
     el("details", {}, el("summary", {}, "SPARQL"), el("pre", { tabindex: 0 }, entry.sparql)),
@@ -109,19 +121,12 @@ function createForm(entry, namespaces, controls, onSubmit) {
 const titleOf = entry => `${entry.kind === "update" ? "Update" : "Query"} ${entry.name}`;
 const storageKeyOf = entry => `${entry.kind} ${entry.name}`;
 
-/** Save a form's values, so that they survive a reload. */
-function saveFieldValues(entry, fields) {
-  const values = Object.fromEntries(
-    fields.map(({ binding, inputs }) => [binding.variable, inputs.map(input => input.value)]),
-  );
-  saveValue("values", { ...loadValue("values"), [storageKeyOf(entry)]: values });
-}
-
 /** Create the field for a forced binding. In a query, the user can add further values. */
-function createField(entry, binding) {
+function createField(entry, binding, savedTexts) {
   const { variable } = binding;
   const id = `${entry.kind}-${entry.name}-${variable}`;
   const inputs = [];
+  const firstTexts = new WeakMap(); // input -> text
   const inputList = el("div", { class: "values" });
   const addInput = value => {
     const input = createInput(
@@ -144,41 +149,29 @@ function createField(entry, binding) {
         : entry.kind === "query" && iconButton("Plus", `${variable}: add a value`, () => addInput("").focus()),
     );
     inputs.push(input);
+    firstTexts.set(input, value);
     inputList.append(row);
     return input;
   };
-  for (const value of loadValue("values")?.[storageKeyOf(entry)]?.[variable] ?? binding.defaults) addInput(value);
-  const hint = [binding.type === "uri" ? "IRI" : (binding.datatype ?? binding.type), binding.language]
-    .filter(Boolean)
-    .join(", ");
-  const element = el("div", { class: "field" }, el("label", { for: id }, variable), el("small", {}, hint), inputList);
-  return { binding, inputs, element };
+  for (const value of savedTexts ?? binding.defaults) addInput(value);
+  const element = el(
+    "div",
+    { class: "field" },
+    el("label", { for: id }, variable),
+    el("small", {}, describeType(binding)),
+    inputList,
+  );
+  const readTexts = () => inputs.map(input => restoreLineEnds(firstTexts.get(input), input.value));
+  return { variable, readTexts, element };
 }
 
+function describeType({ type, datatype, language, has_typed_default: hasTypedDefault }) {
+  if (hasTypedDefault && !datatype) return "no datatype: a changed value is a string";
+  return [type === "uri" ? "IRI" : (datatype ?? type), language].filter(Boolean).join(", ");
+}
+
+// An input of the type "number" would blank a default that it cannot read, and can take the keys 20,5 for 205.
 function createInput(binding, attributes, value) {
-  const isNumeric = NUMERIC_DATATYPES.has(binding.datatype?.split(/[:#]/).at(-1));
-  return el("input", {
-    type: isNumeric ? "number" : "text",
-    step: isNumeric ? "any" : null,
-    value,
-    required: binding.isRequired,
-    autocomplete: "off",
-    ...attributes,
-  });
-}
-
-/** Build an entry's SPARQL with the values of its fields and the declarations of the profile's prefixes. */
-function buildSparql(entry, namespaces, fields) {
-  const singleTerms = new Map();
-  const termLists = new Map();
-  for (const { binding, inputs } of fields) {
-    const terms = inputs.map(({ value }) => {
-      if (binding.isRequired && value === "" && binding.type !== "literal")
-        throw new Error(`${binding.variable} needs a value`);
-      return serializeTerm(value, binding, namespaces);
-    });
-    if (terms.length > 1) termLists.set(binding.variable, terms);
-    else singleTerms.set(binding.variable, terms[0]);
-  }
-  return buildPrologue(entry.sparql, namespaces) + bindVariables(bindValueLists(entry.sparql, termLists), singleTerms);
+  const common = { required: binding.is_required, autocomplete: "off", ...attributes };
+  return /[\r\n]/.test(value) ? el("textarea", { ...common, rows: 3 }, value) : el("input", { ...common, value });
 }

@@ -3,6 +3,7 @@
 // A panel is { id, title, element, show(report) }. A report holds the responses of one poll, and the MetricHistory.
 
 import { getJson, getText } from "../api/broker.js";
+import { awaitNetwork } from "../api/connection_error.js";
 import { authorizationHeader, session } from "../api/session.js";
 import { paths } from "../api/settings.js";
 import { segmentedControl } from "../ui/controls.js";
@@ -99,7 +100,7 @@ async function fetchReport(includesTriggers) {
   const scrapedAt = Date.now();
   const [health, ...lists] = await Promise.all([
     // Not getJson, because a stuck broker sends its health with status 503.
-    fetch(paths.health, { headers: authorizationHeader() }).then(response => response.json()),
+    awaitNetwork(fetch(paths.health, { headers: authorizationHeader() }).then(response => response.json())),
     ...[paths.alerts, paths.subscriptions, paths.connections, paths.errors].map(path => getJson(path)),
     includesTriggers && getJson(paths.triggers),
   ]);

@@ -1,4 +1,5 @@
-// JSON values in localStorage. Each value has its own key, so that two windows do not overwrite each other's work.
+// JSON values in localStorage. Each value has its own key, so that two windows do not overwrite each other's work. What
+// both can edit has a copy in each window's sessionStorage.
 // If the browser denies storage, the page still works, but forgets its state when it is closed.
 //
 // The keys of a user who is logged in have a prefix that names the user, so that people can share a browser.
@@ -8,7 +9,7 @@ const USER_MARK = "user/";
 const HAS_USERS_KEY = "has-users";
 const BROWSER_KEYS = /^(theme|pending-logout:.*|user\/.*)$/;
 /** The keys of what a user has written or imported. All others are removed when the login ends. */
-const WORK_KEYS = /^(query-.*|dashboard-.*|update|profile|prefixes)$/;
+const WORK_KEYS = /^(query-.*|dashboard-.*|open-queries|update|unconfirmed-updates|profile|prefixes)$/;
 
 let keyPrefix = BROWSER_PREFIX;
 let isClosed = false;
@@ -21,6 +22,18 @@ export const saveValue = (key, value) => !isClosed && writeItem(keyPrefix + key,
 export const storedKeys = prefix => listKeys(keyPrefix).filter(key => key.startsWith(prefix));
 /** Return a new key that starts with `prefix`, and sorts after the earlier ones. */
 export const generateKey = prefix => prefix + Date.now().toString(36) + Math.random().toString(36).slice(2, 6);
+
+/** Return a value of this window, which survives a reload, or null. */
+export const loadWindowValue = key => readItem(keyPrefix + key, "sessionStorage");
+export const saveWindowValue = (key, value) => !isClosed && writeItem(keyPrefix + key, value, "sessionStorage");
+
+/** Return what the user was working on in this window, or in a new window what any window has saved last. */
+export const loadDraft = key => loadWindowValue(key) ?? loadValue(key);
+
+export function saveDraft(key, value) {
+  saveValue(key, value);
+  if (!saveWindowValue(key, value)) saveWindowValue(key, null); // an outdated copy would hide the saved value
+}
 
 /** Return a value that all users of this browser share. */
 export const loadBrowserValue = key => readItem(BROWSER_PREFIX + key);
@@ -41,31 +54,34 @@ export function openUserStorage(userId) {
 
 /** Remove all of the current user's values except the user's work, and store no further ones. */
 export function closeStorage() {
-  if (keyPrefix !== BROWSER_PREFIX) for (const key of storedKeys("")) if (!WORK_KEYS.test(key)) saveValue(key, null);
+  if (keyPrefix !== BROWSER_PREFIX) removeItems(keyPrefix, key => !WORK_KEYS.test(key));
   isClosed = true;
 }
 
 export const hasUserStorage = userId => listKeys(buildUserPrefix(userId)).length > 0;
 
-export function deleteUserStorage(userId) {
-  const prefix = buildUserPrefix(userId);
-  for (const key of listKeys(prefix)) writeItem(prefix + key, null);
+export const deleteUserStorage = userId => removeItems(buildUserPrefix(userId), () => true);
+
+function removeItems(prefix, isUnwanted) {
+  for (const area of ["localStorage", "sessionStorage"])
+    for (const key of listKeys(prefix, area).filter(isUnwanted)) writeItem(prefix + key, null, area);
 }
 
 const buildUserPrefix = userId => `${BROWSER_PREFIX}${USER_MARK}${encodeURIComponent(userId)}/`;
 
-function readItem(name) {
+// The storage area is passed by its name, because a browser that denies storage throws when it is accessed.
+function readItem(name, area = "localStorage") {
   try {
-    return JSON.parse(localStorage.getItem(name));
+    return JSON.parse(window[area].getItem(name));
   } catch {
     return null;
   }
 }
 
-function writeItem(name, value) {
+function writeItem(name, value, area = "localStorage") {
   try {
-    if (value === null) localStorage.removeItem(name);
-    else localStorage.setItem(name, JSON.stringify(value));
+    if (value === null) window[area].removeItem(name);
+    else window[area].setItem(name, JSON.stringify(value));
     return true;
   } catch {
     return false;
@@ -73,9 +89,9 @@ function writeItem(name, value) {
 }
 
 /** Return the sorted names of the items that start with `prefix`, without it. */
-function listKeys(prefix) {
+function listKeys(prefix, area = "localStorage") {
   try {
-    return Object.keys(localStorage)
+    return Object.keys(window[area])
       .filter(name => name.startsWith(prefix))
       .map(name => name.slice(prefix.length))
       .sort();

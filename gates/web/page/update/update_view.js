@@ -1,15 +1,15 @@
 // The Update tab: an editor for SPARQL updates, and a list of the updates sent.
 
-import { sendUpdate } from "../api/broker.js";
 import { createEditor } from "../editor/editor.js";
 import { errorRanges } from "../editor/syntax_errors.js";
 import { prefixDeclarations } from "../rdf/query_builder.js";
 import { el, preventOverlap, statusLine } from "../ui/dom.js";
 import { formatTime } from "../ui/format.js";
 import { labeledButton } from "../ui/icons.js";
-import { loadValue, saveValue } from "../ui/storage.js";
+import { loadDraft, saveDraft } from "../ui/storage.js";
 import { createRefusalList } from "../validation/refusal.js";
 import { CANCELED_MESSAGE, confirmRemovals } from "./removal_dialog.js";
+import { sendRepeatableUpdate } from "./repeatable_update.js";
 
 const MAX_HISTORY_ENTRIES = 20;
 const LEADING_PREFIXES = /^(\s*PREFIX\s[^<]*<[^>]*>)*\s*/i;
@@ -36,7 +36,7 @@ export function createUpdateView() {
         return;
       }
       status.show("Sending…");
-      const { message, hasChanged } = await sendUpdate(sparql);
+      const { message, hasChanged } = await sendRepeatableUpdate(sparql);
       status.show(message, !hasChanged);
       history.add(sparql, message);
     } catch (error) {
@@ -47,9 +47,9 @@ export function createUpdateView() {
   const editor = createEditor({
     id: "update",
     label: "Update",
-    text: loadValue("update")?.text ?? prefixDeclarations(["ex"]) + DEFAULT_UPDATE,
+    text: loadDraft("update")?.text ?? prefixDeclarations(["ex"]) + DEFAULT_UPDATE,
     onRun: send,
-    onEdit: () => saveValue("update", { text: editor.text }),
+    onEdit: () => saveDraft("update", { text: editor.text }),
   });
   const element = el(
     "div",

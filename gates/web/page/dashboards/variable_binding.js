@@ -1,5 +1,4 @@
-// Forced bindings of a JSAP: replaces a variable with one term, in the same way as triplewire.jsap.
-// value_lists.js handles variables with several values.
+// Replacement of a variable by one term, in the query or the update of a tile.
 //
 //     SELECT ?v                  SELECT (term AS ?v)
 //     GROUP BY ?v, ORDER BY ?v   GROUP BY (term)
@@ -7,12 +6,10 @@
 //     AS ?v, VALUES ?v           an error, because the text assigns ?v
 //     SELECT ?v in a subselect   SELECT (term AS ?v_1), because the outer query may assign ?v
 
-import { validateLexicalForm } from "../rdf/datatypes.js";
-import { applyEdits, declaredPrefixes, tokenize, upperText, usedPrefixes } from "../rdf/tokenizer.js";
+import { applyEdits, tokenize, upperText } from "../rdf/tokenizer.js";
 
 const MODIFIER_ENDS = ["HAVING", "ORDER", "LIMIT", "OFFSET", "VALUES", "}", "GROUP"];
 const CLAUSE_ENDS = { SELECT: ["WHERE", "FROM", "{"], GROUP: MODIFIER_ENDS, ORDER: MODIFIER_ENDS };
-const ESCAPES = { "\\": "\\\\", '"': '\\"', "\n": "\\n", "\r": "\\r", "\t": "\\t", "\b": "\\b", "\f": "\\f" };
 
 /**
  * Replace variables in a query or update. `terms` maps variable names to terms in SPARQL syntax.
@@ -28,15 +25,6 @@ export function bindVariables(sparql, terms, listMoreEdits = () => []) {
   const edits = [...listMoreEdits(tokens, terms), ...replacements];
   const paddedEdits = edits.map(({ start, end, text }) => [start, end, ` ${text} `]);
   return applyEdits(sparql, paddedEdits);
-}
-
-/** Return declarations for the profile's prefixes that a text uses but does not declare. */
-export function buildPrologue(sparql, namespaces) {
-  const declared = declaredPrefixes(sparql);
-  return [...usedPrefixes(sparql)]
-    .filter(name => !declared.has(name) && Object.hasOwn(namespaces, name))
-    .map(name => `PREFIX ${name}: ${serializeIri(namespaces[name])} `)
-    .join("");
 }
 
 /**
@@ -83,37 +71,4 @@ function buildReplacement(tokens, index, term) {
   if (!clause || parenDepth !== 0) return { text: term };
   if (clause !== "SELECT") return { text: `(${term})` };
   return { text: `(${term} AS ${variable}${aliasSuffix})` };
-}
-
-/** Convert user input to one SPARQL term of the binding's type. Throw if the input is invalid for that type. */
-export function serializeTerm(value, { type = "literal", datatype, language, defaults = [] }, namespaces) {
-  if (type === "uri") return serializeIri(expandPrefixedName(value, namespaces));
-  if (type === "bnode") {
-    if (!/^(_:)?[A-Za-z0-9_]+$/.test(value)) throw new Error(`${value} is not a blank node label`);
-    return `_:${value.replace(/^_:/, "")}`;
-  }
-  const datatypeIri = datatype && serializeIri(expandPrefixedName(datatype, namespaces));
-  // The profile's own defaults are used as written, without validation.
-  const isDefault = value && defaults.includes(value);
-  const lexicalForm = datatypeIri && !isDefault ? validateLexicalForm(value, datatypeIri.slice(1, -1)) : value;
-  const quoted = `"${lexicalForm.replace(/[\\"\n\r\t\b\f]/g, character => ESCAPES[character])}"`;
-  if (language) {
-    if (!/^[A-Za-z]+(-[A-Za-z0-9]+)*$/.test(language)) throw new Error(`${language} is not a language tag`);
-    return `${quoted}@${language}`;
-  }
-  return datatypeIri ? `${quoted}^^${datatypeIri}` : quoted;
-}
-
-function expandPrefixedName(name, namespaces) {
-  const [prefix, ...localParts] = name.split(":");
-  if (localParts.length && Object.hasOwn(namespaces, prefix)) return namespaces[prefix] + localParts.join(":");
-  if (prefix === "xsd" && localParts.length) return `http://www.w3.org/2001/XMLSchema#${localParts.join(":")}`;
-  return name;
-}
-
-function serializeIri(text) {
-  if (!/^[A-Za-z][A-Za-z0-9+.\-]*:[^<>"{}|^`\\\x00-\x20]*$/.test(text)) {
-    throw new Error(`${text || "an empty value"} is not an IRI`);
-  }
-  return `<${text}>`;
 }
