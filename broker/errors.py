@@ -371,6 +371,12 @@ class NotTheJournalWriter(Overloaded):
     code = "not_the_writer"
 
 
+class ProtocolMismatch(Overloaded):
+    """The request was not applied, because two brokers have versions that cannot work together."""
+
+    code = "protocol_mismatch"
+
+
 class UpdateOutcomeUnknown(Overloaded):
     """The update may or may not have been applied. A retry with the same Idempotency-Key is safe."""
 

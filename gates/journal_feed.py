@@ -31,6 +31,7 @@ from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.quad_lines import WRITER_VERSION
 from triplewire.broker.rights import Access, Scope
 from triplewire.broker.security.authority import Authority
+from triplewire.broker.wire.peers import PROTOCOL, PROTOCOL_HEADER, check_protocol
 from triplewire.gates.http.asgi import choose_authority
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
@@ -39,10 +40,11 @@ log = logging.getLogger("triplewire.broker.replication")
 
 METHODS = ("GET", "OPTIONS")
 JOURNAL_EPOCH_ID_HEADER = "Triplewire-Epoch"
-OXIGRAPH_VERSION_HEADER = "Triplewire-Writer"
+WRITER_VERSION_HEADER = "Triplewire-Writer"
 DERIVED_LITERALS_HEADER = "Triplewire-Derived-Literals"
 # The error code which tells a follower that the leader has all of its records, and only lacks the next one.
 PRUNED_ERROR_CODE = "records_pruned"
+_COMMON_HEADERS = [("Cache-Control", "no-store"), (PROTOCOL_HEADER, PROTOCOL)]
 _RESPONSE_CHUNK_BYTES = 128 * 1024
 # The system clock may be adjusted, so token expiry is checked at least this often.
 _MAX_TOKEN_CHECK_INTERVAL_S = 3600.0
@@ -95,6 +97,7 @@ class JournalReplicationGate:
 
         Raises:
             NotFound: This broker has no journal.
+            ProtocolMismatch: The follower has another version.
             Gone: The requested records are no longer retained, or belong to another history than the follower's.
             TooManyRequests: The limit journal.followers is reached.
         """
@@ -104,6 +107,7 @@ class JournalReplicationGate:
         persistence = self._dataset.persistent_storage
         if persistence is None:
             raise NotFound("there is no journal to follow here, because this broker has no data directory")
+        check_protocol(request.header(PROTOCOL_HEADER.lower()), "the reader of this journal", "the leader")
         if self.follower_count >= self._config.followers:
             raise TooManyRequests(f"{self.follower_count} brokers follow already (journal.followers)")
         self.follower_count += 1
@@ -118,7 +122,7 @@ class JournalReplicationGate:
     async def _send_snapshot(self, directory: Path, epoch: str, response: HttpResponse) -> None:
         stream = await asyncio.to_thread(SnapshotStream, directory, epoch)
         try:
-            await response.start_streaming(200, SNAPSHOT_MEDIA_TYPE, [("Cache-Control", "no-store")])
+            await response.start_streaming(200, SNAPSHOT_MEDIA_TYPE, _COMMON_HEADERS)
             for chunk in stream.chunks():
                 await response.send_chunk(chunk)
             await response.end_streaming()
@@ -147,9 +151,9 @@ class JournalReplicationGate:
             RECORDS_MEDIA_TYPE,
             [
                 (JOURNAL_EPOCH_ID_HEADER, persistence.journal_epochs.current_epoch_id),
-                (OXIGRAPH_VERSION_HEADER, WRITER_VERSION),
+                (WRITER_VERSION_HEADER, WRITER_VERSION),
                 (DERIVED_LITERALS_HEADER, "true" if self._dataset.store.has_had_derived_literals else "false"),
-                ("Cache-Control", "no-store"),
+                *_COMMON_HEADERS,
                 ("X-Accel-Buffering", "no"),
             ],
         )

@@ -71,17 +71,6 @@ jobs:
           path: triplewire
           fetch-depth: 0
       - uses: ./triplewire/.github/actions/prepare
-      - name: Fetch the last release, for the rolling upgrade
-        uses: actions/checkout@v7
-        with:
-          ref: 5661289029d43376705dfc0d146647c7d965e0f2 # 1.2.0
-          path: release
-      - name: Install the last release
-        working-directory: release
-        run: |
-          python -m venv .venv
-          .venv/bin/pip install --quiet --constraint requirements.lock '.[kafka,mqtt]'
-          echo "TRIPLEWIRE_OLDER_BROKER=$PWD/.venv/bin/triplewire" >> "$GITHUB_ENV"
       - run: triplewire/.ci/run test-all PART=${{ matrix.part }}/${{ strategy.job-total }}
 
   # The packages are kept with the run. Nothing is published.

@@ -14,7 +14,7 @@ from .deltas import QuadDelta
 class Splitting(StrEnum):
     """The condition under which a message with several readings of a sensor is applied in portions."""
 
-    NEVER = "never"  # for a portion itself, and for the updates that a follower of an earlier version forwards
+    NEVER = "never"  # for a portion itself
     FOR_RULES = "for_rules"
     ALWAYS = "always"
 

@@ -3,8 +3,7 @@
 A key belongs to a client. But all users of an application can have the same client ID at an identity provider, so the
 owner of such a user's keys is the client ID together with a *user tag*, which is a digest of the token's subject.
 
-Version 0.6 knows only the client ID. In the journal and between brokers, the tag is therefore put into fields that
-version 0.6 ignores, so that brokers of both versions recognize each other's retries.
+The journal stores the client ID and the tag in separate fields, because records up to version 0.6 have no tag.
 """
 
 from __future__ import annotations

@@ -5,7 +5,8 @@ A follower replicates the journal of a leader over HTTP:
 - The leader serves `/journal` and `/journal/snapshot` (`gates/journal_feed.py`), in the format of
   `broker/journal/feed.py`.
 - `Follower` stays connected to the leader and applies the leader's changes locally (follower.py).
-- `UpdateForwarder` sends updates to the leader, and waits until they are replicated back (forwarder.py).
+- `UpdateForwarder` sends updates to the leader, and waits until they are replicated back (forwarder.py). All
+  writes have one format (write_format.py), and brokers with different protocols refuse each other (peer_gate.py).
 
 Alternatively, brokers share a journal that is a Kafka topic. Each of them then runs a `KafkaReplica` (replica.py),
 and `writer_role.py` runs services only at the one that writes.

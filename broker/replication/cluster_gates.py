@@ -10,8 +10,8 @@ from triplewire.broker.security.authority import PEER_ACCESS
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 
+from .peer_gate import require_post
 from .replica import KafkaReplica
-from .restricted_writes import require_post
 
 
 class SharedStateGate:

@@ -18,10 +18,11 @@ from typing import Any
 
 from aiokafka import AIOKafkaConsumer
 from aiokafka.coordinator.protocol import ConsumerProtocolMemberAssignment, ConsumerProtocolMemberMetadata
-from aiokafka.errors import KafkaError
+from aiokafka.errors import InconsistentGroupProtocolError, KafkaError
 
 from triplewire.broker.outbound.kafka import close_consumer, describe_error, rejoin_group
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.wire.peers import PROTOCOL, UPGRADE_STEP
 from triplewire.clients.kafka.journal import KafkaJournalTopics
 
 from .follower import MAX_RETRY_DELAY_S
@@ -46,13 +47,13 @@ async def read_writer_progress(admin: TopicAdmin) -> TopicPosition:
 
 def _rank_candidacy(candidacy: Mapping[str, Any]) -> tuple[int, int]:
     """Rank the last writer highest, then the brokers that have never resigned, then the one that resigned first."""
-    return candidacy["writes"] * (candidacy["term"] + 1), -candidacy.get("resigned", 0)
+    return candidacy["writes"] * (candidacy["term"] + 1), -candidacy["resigned"]
 
 
 class WriterElection:
     """This broker's membership in the election, implemented as an aiokafka partition assignor."""
 
-    name = "triplewire"
+    name = f"triplewire-{PROTOCOL}"  # Kafka admits only members whose assignor has the same name
 
     def __init__(self, topics: KafkaJournalTopics, get_position: Callable[[], TopicPosition]) -> None:
         self.own_url = ""
@@ -95,6 +96,9 @@ class WriterElection:
                     self.last_error = ""
                     backoff.reset()
                     await self._store_progress()
+            except InconsistentGroupProtocolError:
+                self.last_error = f"a broker of another version uses the topic {self._partition.topic}: {UPGRADE_STEP}"
+                await self.leave()
             except Exception as error:  # noqa: BLE001 - reported in /health, and retried
                 self.last_error = f"cannot take part in the election: {describe_error(error, self._topics.acls)}"
                 await self.leave()
@@ -165,7 +169,7 @@ class WriterElection:
         result = {
             "writer": candidacies[elected]["url"],
             "term": max(candidacy["term"] for candidacy in candidacies.values()) + 1,
-            "record": max(candidacy.get("record", [0, 0]) for candidacy in candidacies.values()),
+            "record": max(candidacy["record"] for candidacy in candidacies.values()),
         }
         return {
             member: ConsumerProtocolMemberAssignment(
@@ -178,7 +182,7 @@ class WriterElection:
         """Store the result of an election. Called by aiokafka."""
         result = json.loads(assignment.user_data)
         self._term = result["term"]
-        self._latest_record = tuple(result.get("record", (0, 0)))
+        self._latest_record = tuple(result["record"])
         self.is_elected = bool(assignment.assignment)
         if result["writer"] != self.writer_url:
             self.writer_url = result["writer"]

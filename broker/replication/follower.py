@@ -30,7 +30,15 @@ from triplewire.broker.dataset.copy_files import SavedCopy, UnprovenCopy
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.store_draft import StoreDraft
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.errors import BrokerError, BrokerRefused, ClientError, Gone, ShuttingDown, StoreError
+from triplewire.broker.errors import (
+    BrokerError,
+    BrokerRefused,
+    ClientError,
+    Gone,
+    ProtocolMismatch,
+    ShuttingDown,
+    StoreError,
+)
 from triplewire.broker.journal.feed import (
     JournalFeedParser,
     JournalHeartbeat,
@@ -38,16 +46,16 @@ from triplewire.broker.journal.feed import (
     SnapshotStreamHeader,
     decode_and_normalize_record,
 )
-from triplewire.broker.journal.quad_lines import WRITER_VERSION
 from triplewire.broker.journal.record import JournalRecord, RecordFrame
 from triplewire.broker.model import JournalReplayRequest, UpdateResult
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.values.redaction import redact_url_credentials
+from triplewire.broker.wire.peers import PROTOCOL_HEADER, PROTOCOL_HEADERS, check_protocol
 from triplewire.gates.journal_feed import (
     DERIVED_LITERALS_HEADER,
     JOURNAL_EPOCH_ID_HEADER,
-    OXIGRAPH_VERSION_HEADER,
     PRUNED_ERROR_CODE,
+    WRITER_VERSION_HEADER,
 )
 
 from .copy_keeper import CopyKeeper, CopyProgress
@@ -253,14 +261,14 @@ class Follower:
             try:
                 async with self._open_record_feed(self._leader_journal_epoch_id, first - 1) as response:
                     parser = JournalFeedParser(self._config.record_bytes)
-                    oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, WRITER_VERSION)
+                    writer_version = response.headers[WRITER_VERSION_HEADER]
                     async for data in response.aiter_raw():
                         for message in parser.feed(data):
                             if isinstance(message, JournalHeartbeat):
                                 if message.last_sequence_number < last:
                                     raise Gone(f"the leader's journal ends before record {last}")
                                 continue
-                            yield decode_and_normalize_record(message, oxigraph_version)
+                            yield decode_and_normalize_record(message, writer_version)
                             if message.sequence_number == last:
                                 return
                             first = message.sequence_number + 1
@@ -320,7 +328,9 @@ class Follower:
     async def _open_record_feed(self, epoch: str, after: int) -> AsyncIterator[httpx.Response]:
         parameters = {"epoch": epoch, "after": str(after)}
         try:
-            async with self._http.stream("GET", self._journal_url, params=parameters) as response:
+            async with self._http.stream(
+                "GET", self._journal_url, params=parameters, headers=PROTOCOL_HEADERS
+            ) as response:
                 if response.status_code == httpx.codes.GONE:
                     description = await _describe_response(response)
                     if response.json().get("error") == PRUNED_ERROR_CODE:
@@ -341,7 +351,7 @@ class Follower:
 
     async def _apply_record_feed(self, response: httpx.Response, scheduler: Scheduler) -> None:
         parser = JournalFeedParser(self._config.record_bytes)
-        oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, WRITER_VERSION)
+        writer_version = response.headers[WRITER_VERSION_HEADER]
         pending: deque[tuple[RecordFrame, asyncio.Future[UpdateResult | None]]] = deque()
         try:
             async for data in response.aiter_raw():
@@ -355,7 +365,7 @@ class Follower:
                         )
                         self.replication_state.leader_time_ms = message.sent_at_ms
                         continue
-                    record = decode_and_normalize_record(message, oxigraph_version)
+                    record = decode_and_normalize_record(message, writer_version)
                     change = JournalReplayRequest(
                         record.to_quad_delta(),
                         message.sequence_number,
@@ -459,14 +469,14 @@ class Follower:
     ) -> None:
         """Apply the leader's records that the draft wants. `before_write` gets the last number of each batch."""
         parser = JournalFeedParser(self._config.record_bytes)
-        oxigraph_version = response.headers.get(OXIGRAPH_VERSION_HEADER, WRITER_VERSION)
+        writer_version = response.headers[WRITER_VERSION_HEADER]
         fetched.journal_epoch_id = _read_epoch(response)
         async for data in response.aiter_raw():
             messages = parser.feed(data)
             frames = [message for message in messages if not isinstance(message, JournalHeartbeat)]
             frames = [frame for frame in frames if frame.sequence_number <= fetched.draft.last_wanted_sequence]
             if frames:
-                records = [decode_and_normalize_record(frame, oxigraph_version) for frame in frames]
+                records = [decode_and_normalize_record(frame, writer_version) for frame in frames]
                 await asyncio.to_thread(fetched.draft.check_room, records)
                 before_write(frames[-1].sequence_number)
                 await asyncio.to_thread(fetched.draft.apply_records, records)
@@ -479,7 +489,9 @@ class Follower:
     async def _download_snapshot(self, draft: StoreDraft) -> SnapshotStreamHeader:
         with draft.create_snapshot_file() as file:
             try:
-                async with self._http.stream("GET", f"{self._journal_url}/snapshot") as response:
+                async with self._http.stream(
+                    "GET", f"{self._journal_url}/snapshot", headers=PROTOCOL_HEADERS
+                ) as response:
                     await _raise_for_status(response)
                     async for data in response.aiter_raw():
                         file.write(data)
@@ -510,7 +522,7 @@ def _read_epoch(response: httpx.Response) -> str:
 
 
 async def _raise_for_status(response: httpx.Response) -> None:
-    """Raise `LeaderRefused` or `LeaderUnavailable` unless the response is successful."""
+    """Raise `LeaderRefused` or `LeaderUnavailable` unless the response is successful, and has this protocol."""
     if not response.is_success:
         error_class = (
             LeaderRefused
@@ -518,6 +530,10 @@ async def _raise_for_status(response: httpx.Response) -> None:
             else LeaderUnavailable
         )
         raise error_class(await _describe_response(response))
+    try:
+        check_protocol(response.headers.get(PROTOCOL_HEADER), "the leader", "this follower")
+    except ProtocolMismatch as error:
+        raise LeaderUnavailable(error.description) from error
 
 
 def _translate_auth_token_error(error: ClientError) -> LeaderUnavailable:

@@ -58,7 +58,7 @@ from .topic import (
     JournalProducer,
     JournalRepublished,
     TopicPosition,
-    create_mark,
+    create_protocol_mark,
     find_offset_before_record,
 )
 from .topic_admin import REFUSALS, TopicAdmin, warn_about_weak_replication
@@ -423,7 +423,7 @@ class KafkaReplica:
             async with asyncio.timeout(2 * KAFKA_TIMEOUT_S):
                 await self.election.confirm_still_elected()
                 await producer.start()
-                (mark_offset,) = await producer.send(self._topics.journal_records_partition, [create_mark()])
+                (mark_offset,) = await producer.send(self._topics.journal_records_partition, [create_protocol_mark()])
                 if mark_offset < copy.position.next_offset:
                     raise describe_lost_records(survey, copy.position.sequence)  # noqa: TRY301 - the handler only cleans up
                 await producer.commit()

@@ -1,9 +1,8 @@
 """The comparison of a broker's rules, shapes, triggers, retention and connectors with those of the writer on Kafka.
 
 A broker that takes over as the writer applies its own settings at once, so the health report must show a difference
-before then. The writer publishes a digest of each section in the shared state, together with its own URL. A writer of a
-version before 0.4.0 publishes nothing. The other brokers then ignore the stored digests, because the URL is not the
-current writer's.
+before then. The writer publishes a digest of each section in the shared state, together with its own URL. Until a new
+writer has done so, the other brokers ignore the stored digests.
 """
 
 from __future__ import annotations

@@ -151,8 +151,8 @@ class ElectedWriterRouter:
         if member.writer is not None:
             return await apply(member.writer)
         if election.is_elected or not election.writer_url:
-            raise NotTheJournalWriter("a writer is being elected, or Kafka is unavailable")
-        self._forwarder.set_leader(election.writer_url, shared=True)
+            raise NotTheJournalWriter(election.last_error or "a writer is being elected, or Kafka is unavailable")
+        self._forwarder.set_leader(election.writer_url)
         forward_task = asyncio.ensure_future(forward(self._forwarder))
         writer_changed_task = asyncio.create_task(election.writer_changed_event.wait())
         try:

@@ -4,7 +4,12 @@ The topic has one partition. A message without a key is a journal record. The ot
 
 - `state`: a piece of the stream of changes to the shared state (journal_state.py).
 - `mark`: random bytes. The writer commits a mark when it needs Kafka's confirmation and has nothing else to commit.
-- `republished`: the number of a new *generation* of the journal, which starts from a snapshot (integrity.py).
+- `republished`: the number of a new *generation* of the journal, which starts from a snapshot (integrity.py). If the
+  value is no number, it is a *protocol mark*.
+
+A protocol mark precedes the records of each writer, and follows each snapshot. So a broker with an earlier protocol
+(`broker/wire/peers.py`) stops before it serves anything that it could misread. Version 1.2 ignores unknown keys, but
+fails on this one, and quotes the value in its error.
 
 Only one producer can write. Its transactional ID is the topic's name, so Kafka fences all earlier producers.
 Readers see only committed messages.
@@ -27,6 +32,7 @@ from triplewire.broker.errors import JournalTopicDamaged, StoreError
 from triplewire.broker.journal.quad_lines import WRITER_VERSION
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.outbound.kafka import close_producer
+from triplewire.broker.wire.peers import PROTOCOL, UPGRADE_STEP, check_protocol
 from triplewire.clients.kafka.journal import KafkaJournalTopics, parse_journal_record_message, read_message_batches
 
 from .topic_admin import MAX_MESSAGE_BYTES
@@ -37,7 +43,7 @@ REPUBLISHED_KEY = b"republished"
 KAFKA_TIMEOUT_S = 10.0  # for one request, and for a commit
 MAX_BATCH_BYTES = 512 * 1024
 
-_OXIGRAPH_VERSION_HEADERS = [("writer", WRITER_VERSION.encode())]
+_WRITER_VERSION_HEADERS = [("writer", WRITER_VERSION.encode())]
 _TRANSACTION_TIMEOUT_MS = 60_000
 _STORED_OVERHEAD_BYTES = 100
 _MAX_SCANNED_OFFSETS = 5000
@@ -57,6 +63,12 @@ class TopicMessage(NamedTuple):
 def create_mark() -> TopicMessage:
     """Create a message that means nothing, and differs from all others."""
     return TopicMessage(MARK_KEY, secrets.token_hex(8).encode())
+
+
+def create_protocol_mark() -> TopicMessage:
+    """Create a mark that no broker with an earlier protocol reads past."""
+    text = f"protocol {PROTOCOL} ({secrets.token_hex(8)}): a newer version uses this topic; {UPGRADE_STEP}"
+    return TopicMessage(REPUBLISHED_KEY, text.encode())
 
 
 def split_into_messages(key: bytes, data: bytes, max_bytes: int) -> list[TopicMessage]:
@@ -123,9 +135,13 @@ def read_next_record(message: Any, position: TopicPosition, *, allow_repeat: boo
     Raises:
         JournalTopicDamaged: The message is invalid, or is not the next record.
         JournalRepublished: A newer generation starts with the message.
+        ProtocolMismatch: A broker with a later protocol has written the message.
     """
-    if message.key == REPUBLISHED_KEY and int(message.value) > position.generation:
-        raise JournalRepublished
+    if message.key == REPUBLISHED_KEY:
+        if not message.value.isdigit():
+            _check_protocol_mark(message)
+        elif int(message.value) > position.generation:
+            raise JournalRepublished
     if message.key is not None:
         return None
     try:
@@ -138,6 +154,12 @@ def read_next_record(message: Any, position: TopicPosition, *, allow_repeat: boo
             f"the topic {message.topic} has record {record.sequence_number} after record {position.sequence}"
         )
     return record
+
+
+def _check_protocol_mark(message: Any) -> None:
+    protocol = int(message.value.split()[1])
+    if protocol > int(PROTOCOL):  # what earlier versions have written stays readable
+        check_protocol(str(protocol), f"the writer of the topic {message.topic}", "this broker")
 
 
 async def find_offset_before_record(
@@ -189,9 +211,7 @@ class JournalProducer:
             await self._producer.begin_transaction()
             self._is_in_transaction = True
         deliveries = [
-            await self._producer.send(
-                partition.topic, value, key, partition.partition, headers=_OXIGRAPH_VERSION_HEADERS
-            )
+            await self._producer.send(partition.topic, value, key, partition.partition, headers=_WRITER_VERSION_HEADERS)
             for key, value in messages
         ]
         offsets = [int(delivery.offset) for delivery in await asyncio.gather(*deliveries)]

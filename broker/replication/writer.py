@@ -31,6 +31,7 @@ from .topic import (
     TopicMessage,
     TopicPosition,
     create_mark,
+    create_protocol_mark,
     split_into_messages,
 )
 from .topic_admin import TopicAdmin
@@ -139,7 +140,9 @@ class JournalWriter:
             messages = split_into_messages(STATE_KEY, state, self._queue.max_record_bytes)
             messages += [TopicMessage(None, write.encoded_record) for write in writes]
             # A broker that starts from the snapshot needs a later message that no other topic has, for its checkpoint.
-            if not messages or (manifest is not None and not writes):
+            if manifest is not None:
+                messages.append(create_protocol_mark())
+            elif not messages:
                 messages.append(create_mark())
             try:
                 offsets, manifest_offset = await self._send_transaction(messages, manifest)
@@ -261,7 +264,7 @@ async def publish_dataset(
     try:
         async with asyncio.timeout(3 * KAFKA_TIMEOUT_S):
             await producer.start()
-            (offset,) = await producer.send(topics.journal_records_partition, [first_message])
+            offset, _ = await producer.send(topics.journal_records_partition, [first_message, create_protocol_mark()])
             manifest_offset = await _send_manifest(topics, producer, replace(manifest, offset=offset + 1))
             await producer.commit()
     finally:

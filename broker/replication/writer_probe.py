@@ -20,7 +20,7 @@ from triplewire.gates.http.response import HttpResponse
 
 from .election import WriterElection
 from .forwarder import UpdateForwarder
-from .restricted_writes import require_forwarder
+from .peer_gate import require_forwarder
 
 SUBPATH = "/writer"
 _INTERVAL_S = 1.0
@@ -84,15 +84,13 @@ class WriterProbe:
 
     async def _ask(self, url: str) -> str:
         """Return why the request has failed, or an empty string."""
-        self._forwarder.set_leader(url, shared=True)
+        self._forwarder.set_leader(url)
         try:
             async with asyncio.timeout(_TIMEOUT_S):
-                await self._forwarder.post_to_journal_route(SUBPATH, b"")
+                await self._forwarder.ask(SUBPATH)
         except (TimeoutError, httpx.InvalidURL) as error:
             return _describe_wrong_url(url, str(error) or f"no response within {_TIMEOUT_S:g} s")
         except BrokerError as error:
-            if error.status == httpx.codes.NOT_FOUND:  # a broker up to version 0.5.0 lacks the route
-                return ""
             if error.status in {httpx.codes.UNAUTHORIZED, httpx.codes.FORBIDDEN}:
                 return f"the writer at {redact_url_credentials(url)} takes no updates from here: {error.description}"
             if error.code == NotTheJournalWriter.code:

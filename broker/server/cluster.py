@@ -12,8 +12,9 @@ from triplewire.broker.config import Config
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.replication import writer_probe
 from triplewire.broker.replication.cluster_gates import RepublishGate, SharedStateGate
-from triplewire.broker.replication.last_record import LastRecordGate
+from triplewire.broker.replication.forwarder import STATE_SUBPATH
 from triplewire.broker.replication.leader import ChangingLeaderAuth
+from triplewire.broker.replication.peer_gate import METHODS, PeerGate
 from triplewire.broker.replication.replica import KafkaReplica
 from triplewire.broker.replication.replicated_state import ReplicatedState
 from triplewire.broker.replication.settings_comparison import SettingsComparison
@@ -22,7 +23,6 @@ from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates.http.router import Router
-from triplewire.gates.sparql import graph_store, query, update
 
 from .access.access_control import AccessControl
 
@@ -55,7 +55,6 @@ class KafkaCluster:
         get_digests: Callable[[], Mapping[str, str]],
     ) -> None:
         self._config = config
-        self._scheduler = scheduler
         self._dataset = store.dataset
         self._security = access_control.cluster_security
         self.replica = KafkaReplica(config, store, scheduler, self._create_writer_auth())
@@ -85,18 +84,14 @@ class KafkaCluster:
             return contextlib.nullcontext()
         return supervisor.running("contacting the writer", self.replica.writer_probe.run)
 
-    def add_routes(self, router: Router, query_gate: query.QueryGate) -> None:
-        """Add the route for republishing, and those for forwarded requests, which must not be forwarded again."""
+    def add_routes(self, router: Router) -> None:
+        """Add the routes for republishing, for the shared state, and for the probe of the writer."""
         base = self._config.paths.journal
-        scheduler = self._scheduler
-        graph_gate = graph_store.GraphStoreGate(scheduler, scheduler, query_gate, f"{base}/graphs")
-        router.add_route(f"{base}/graphs", LastRecordGate(graph_gate, self._dataset), graph_store.METHODS, Scope.ADMIN)
-        update_gate = LastRecordGate(update.UpdateGate(scheduler), self._dataset)
-        router.add_route(f"{base}/update", update_gate, update.METHODS, Scope.ADMIN)
-        router.add_route(f"{base}/state", SharedStateGate(self.replica), update.METHODS, Scope.ADMIN)
-        probe_gate = writer_probe.WriterProbeGate(self.replica.election)
-        router.add_route(f"{base}{writer_probe.SUBPATH}", probe_gate, update.METHODS, Scope.ADMIN)
-        router.add_route(f"{base}/republish", RepublishGate(self.replica), update.METHODS, Scope.ADMIN)
+        state_gate = PeerGate(SharedStateGate(self.replica), self._dataset)
+        router.add_route(base + STATE_SUBPATH, state_gate, METHODS, Scope.ADMIN)
+        probe_gate = PeerGate(writer_probe.WriterProbeGate(self.replica.election), self._dataset)
+        router.add_route(base + writer_probe.SUBPATH, probe_gate, METHODS, Scope.ADMIN)
+        router.add_route(f"{base}/republish", RepublishGate(self.replica), METHODS, Scope.ADMIN)
 
     def health_problems(self) -> dict[str, str]:
         """Return a description of each current problem, by its name in the health report."""

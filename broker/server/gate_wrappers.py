@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.config import TracingConfig
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.replication.last_record import LastRecordGate
+from triplewire.broker.replication.peer_gate import PeerGate
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates.http.router import HttpPathHandler, TracedGate
@@ -24,10 +24,15 @@ class GateWrappers:
         self._store = store
 
     def wrap_write_gate(self, gate: HttpPathHandler) -> HttpPathHandler:
-        """Add tracing to a gate that accepts writes, and with a journal what other brokers need to forward them."""
+        """Add tracing to a gate for clients that write, and with a journal the checks for requests of other brokers."""
         if self._store is not None and self._store.last_sequence_number is not None:
-            gate = LastRecordGate(gate, self._store.dataset)
+            gate = PeerGate(gate, self._store.dataset, serves_clients=True)
         return self.add_tracing(gate)
+
+    def wrap_peer_gate(self, gate: HttpPathHandler) -> PeerGate:
+        """Add the checks and headers of a gate that only other brokers use. The store must be embedded."""
+        assert self._store is not None
+        return PeerGate(gate, self._store.dataset)
 
     def add_tracing(self, gate: HttpPathHandler) -> HttpPathHandler:
         """Trace the requests of a gate, if tracing is on."""

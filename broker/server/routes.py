@@ -7,7 +7,9 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config, DatasetConfig, PathsConfig
-from triplewire.broker.replication import restricted_writes
+from triplewire.broker.replication import peer_gate
+from triplewire.broker.replication.write_format import WRITE_SUBPATH
+from triplewire.broker.replication.write_gate import ForwardedWriteGate
 from triplewire.broker.rights import Scope
 from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.security.callers import CallerIris
@@ -34,6 +36,7 @@ from triplewire.gates.websocket.gate import WebSocketGate
 from .explain.query_explainer import QueryExplainer
 from .explain.text_explainer import explain_patterns, explain_removals
 from .parts.automation import AutomationPart
+from .parts.histories import HistoriesPart
 from .parts.named_updates import NamedUpdatesPart
 from .parts.section_digests import SectionChanges
 from .query_analyzers import choose_query_analyzer
@@ -159,7 +162,7 @@ def create_router(broker: Broker) -> Router:
         also_admits=_ANY_CALLER,
     )
     router.add_route(paths.subscribe, events_gate, sse.METHODS, Scope.SUBSCRIBE, also_admits=Caller.ANONYMOUS)
-    _add_replication_routes(broker, router, query_gate, digests)
+    _add_replication_routes(broker, router, digests)
     add_record_routes(router, broker.context, lambda: broker.config)
     for part in broker.applier.parts:
         part.add_routes(router)
@@ -201,27 +204,27 @@ def _get_alarm_counter(broker: Broker) -> alarm_rules.AlarmCounter:
     return next(part.count_alarms for part in broker.applier.parts if isinstance(part, AutomationPart))
 
 
-def _add_replication_routes(
-    broker: Broker, router: Router, query_gate: query.QueryGate, digests: DigestReader | None
-) -> None:
+def _add_replication_routes(broker: Broker, router: Router, digests: DigestReader | None) -> None:
     config, replication = broker.config, broker.replication
     base = config.paths.journal
+    wrappers = broker.gate_wrappers
+    if digests is not None and (config.has_own_journal or config.journal.kafka):
+        histories = next(part for part in broker.applier.parts if isinstance(part, HistoriesPart))
+        write_gate = ForwardedWriteGate(broker.engine.scheduler, digests, histories.check_forwarded_edit)
+        gate = wrappers.add_tracing(wrappers.wrap_peer_gate(write_gate))
+        router.add_route(base + WRITE_SUBPATH, gate, peer_gate.METHODS, Scope.ADMIN)
+        gate = wrappers.wrap_write_gate(peer_gate.UnknownPathGate())
+        router.add_route(base, gate, peer_gate.METHODS, Scope.ADMIN, with_subpaths=True)
     if replication.journal_gate is not None:
         for path in (base, f"{base}/snapshot"):
             router.add_route(path, replication.journal_gate, journal_feed.METHODS, Scope.ADMIN)
-    if digests is not None and (config.has_own_journal or config.journal.kafka):
-        gate = broker.gate_wrappers.wrap_write_gate(
-            restricted_writes.RestrictedWriteGate(broker.engine.scheduler, digests)
-        )
-        for subpath in (restricted_writes.SUBPATH, restricted_writes.REFUSABLE_SUBPATH):
-            router.add_route(f"{base}{subpath}", gate, restricted_writes.METHODS, Scope.ADMIN)
     if broker.access_control.passwords is not None:
         from triplewire.broker.replication import passwords  # only a broker with logins loads their libraries
 
         password_gate = passwords.PasswordCheckGate(broker.access_control.passwords)
         router.add_route(f"{base}{passwords.SUBPATH}", password_gate, passwords.METHODS, Scope.ADMIN)
     if replication.cluster is not None:
-        replication.cluster.add_routes(router, query_gate)
+        replication.cluster.add_routes(router)
 
 
 def _add_explain_routes(broker: Broker, router: Router) -> None:

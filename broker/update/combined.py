@@ -23,7 +23,7 @@ class SnapshotUpdateText(str):
 def build_element_update(elements: Elements, idempotency_key: str = "", author: str = "") -> Update:
     """Return the request for some elements.
 
-    A remote store, or a leader of an earlier version, reads only the request's text. So a trial's text does nothing.
+    A remote store reads only the request's text. So a trial's text does nothing.
     """
     if elements.is_trial:
         return Update("INSERT DATA {}", elements=elements)

@@ -32,14 +32,12 @@ class UndoRequest:
     Attributes:
         as_of: The last record that the confirmed preview knew.
         limit: The number of quads in each list of the response.
-        for_writer: Whether a broker on Kafka has forwarded the request, which must not be forwarded again.
     """
 
     sequence: int
     on_conflict: ConflictRule = ConflictRule.SKIP
     as_of: int | None = None
     limit: int = DEFAULT_LISTED_QUADS
-    for_writer: bool = False
 
     @classmethod
     def decode(cls, body: bytes) -> UndoRequest:

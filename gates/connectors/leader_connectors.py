@@ -15,8 +15,6 @@ from .names import CONNECTORS_URL_PATH, ConnectorName, list_configured_connector
 
 log = logging.getLogger("triplewire.gates.connectors")
 
-_STATUSES_TO_RETRY = {httpx.codes.UNAUTHORIZED, httpx.codes.REQUEST_TIMEOUT, httpx.codes.TOO_MANY_REQUESTS}
-
 
 class LeaderConnectors:
     """A follower's knowledge of its leader's connectors. `auth` authenticates the follower to the leader.
@@ -51,24 +49,13 @@ class LeaderConnectors:
             self._client = create_async_http_client(timeout=config.timeout_s, ca_file=config.ca, auth=self._auth)
         try:
             response = await self._client.get(self._url)
-            if response.is_server_error or response.status_code in _STATUSES_TO_RETRY:
-                response.raise_for_status()
-        except (httpx.HTTPError, ClientError, AttributeError) as error:  # anyio raises AttributeError on an early close
+            leader_fingerprints = set(response.raise_for_status().json()["fingerprints"])
+        # anyio raises AttributeError on an early close, and a proxy may send a page of its own with status 200.
+        except (httpx.HTTPError, ClientError, AttributeError, ValueError, KeyError, TypeError) as error:
             if not self._has_answer:
                 self.problem = f"none starts until the leader has named its own: {format_reason(error):.200}"
             return
         self.problem = ""
-        try:
-            leader_fingerprints = set(response.json()["fingerprints"])
-        except (ValueError, KeyError, TypeError):
-            leader_fingerprints = set()
-            if not self._has_answer:
-                log.warning(
-                    "%s answered %d, as before version 0.4.0, so this follower runs all its inputs and outputs; "
-                    "any that the leader has too will repeat each message",
-                    self._url,
-                    response.status_code,
-                )
         self._has_answer = True
         for name, fingerprints in self._fingerprints.items():
             if name not in self.repeated and not leader_fingerprints.isdisjoint(fingerprints):

@@ -59,7 +59,7 @@ class PostGate:
         except RequestTooLarge as error:
             self._connectors.count_unread_post(name, error)
             raise
-        post = Post(name, body, access.rights, access.key_owner, "" if key is None else key.text)
+        post = Post(name, body, access.rights, access.key_owner, key or "")
         outcome = await self._deliver(post)
         await send_outcome(response, outcome, 202 if outcome.reason and config.accept_refused else 200)
 

@@ -15,6 +15,5 @@ because the operator has written the text, and because a call cannot redirect th
 
 After the idempotency check, the store plans each pattern of `refuse` as a trial update that is never written
 (`broker/update/refusals.py`). If only the version of a pattern in which failed comparisons count as true has a match,
-the rule cannot decide, and stops the call (`broker/update/refusal_patterns.py`). A follower forwards such an update on
-a path that earlier versions lack, so that no leader applies it unchecked.
+the rule cannot decide, and stops the call (`broker/update/refusal_patterns.py`).
 """

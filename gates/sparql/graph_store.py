@@ -50,9 +50,8 @@ from triplewire.broker.wire.media import GRAPH_FORMATS, N_QUADS, TRIG, ResponseF
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import HttpResponse
 
-from .authors import attach_author
 from .conditional import ConditionalRead, DigestReader, read_write_precondition
-from .idempotency import compute_request_fingerprint, read_idempotency_key
+from .idempotency import attach_idempotency_key, compute_request_fingerprint, read_idempotency_key
 from .linked_contexts import UploadContexts, may_need_contexts
 from .query import QueryGate, QueryResponseBody
 from .update import WriteExecutor, build_write_response_headers, get_journal_sequence_if_permitted
@@ -367,10 +366,10 @@ class GraphStoreGate:
 
         `location` is the IRI of the graph, if the broker has generated it.
         """
-        write = attach_author(write, request)
+        write = replace(write, author=request.client_access.author)
         key = read_idempotency_key(request)
         if key is not None:
-            write = key.attach_to_write_request(write, request.client_access, fingerprint)
+            write = attach_idempotency_key(write, key, request.client_access, fingerprint)
         if self._digests is not None:
             write = await self._digests.prepare_write(write)
         started_at = time.perf_counter()
@@ -383,8 +382,7 @@ class GraphStoreGate:
             milliseconds,
             updated.notification_count,
         )
-        is_forwarded = key is not None and key.original_request_fingerprint is not None
-        if updated.was_already_applied and (location or is_forwarded):
+        if updated.was_already_applied and location:
             location = updated.created_graph_iri  # the name that the first request generated
         headers = build_write_response_headers(updated) + ([("Location", location)] if location else [])
         rights = request.client_access.rights

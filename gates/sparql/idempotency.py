@@ -1,32 +1,24 @@
 """The `Idempotency-Key` header (draft-ietf-httpapi-idempotency-key-header) of updates and Graph Store writes.
 
 A key belongs to the user who sent it (`broker/model/key_owners.py`). A *fingerprint* of the request tells a retry from
-a different request under the same key. A broker that forwards a request passes on the key's owner and the fingerprint,
-because it authenticates as itself and may encode the request differently.
+a different request under the same key.
 """
 
 from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import replace
-from typing import NamedTuple, TypeVar
-from urllib.parse import quote, unquote
+from typing import TypeVar
 
 from triplewire.broker.errors import MalformedRequest
-from triplewire.broker.model import GraphStoreWrite, QuadCounts, Update, UpdateResult
-from triplewire.broker.model.key_owners import format_key_owner, split_key_owner
-from triplewire.broker.rights import Access, Scope
+from triplewire.broker.model import GraphStoreWrite, Update
+from triplewire.broker.rights import Access
 from triplewire.broker.security.anonymous import ANONYMOUS_SENDER_ID
 from triplewire.gates.http.request import HttpRequest
-from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER
 
 KEY_HEADER = "Idempotency-Key"
-FORWARDED_KEY_HEADER = "Triplewire-Forwarded-Key"
-FORWARDED_USER_TAG_HEADER = "Triplewire-Forwarded-User-Tag"
-# In the response to a retry: the numbers of quads that the update added and removed, for a broker that forwards it.
-EARLIER_COUNTS_HEADER = "Triplewire-Earlier-Counts"
 MAX_KEY_CHARS = 255
 _MIN_ANONYMOUS_KEY_CHARS = 32  # a UUID without its hyphens
 # For keys that a broker on Kafka makes itself. With a fingerprint, even a request that changes nothing gets a journal
@@ -39,42 +31,29 @@ _PARAMETER_VALUE = rf"{_STRING}|-?[0-9]+(?:\.[0-9]+)?|[A-Za-z*][\w!#$%&'*+.^`|~:
 _STRING_ITEM = re.compile(rf"({_STRING})(?>; *[a-z*][a-z0-9_.*-]*(?:=(?:{_PARAMETER_VALUE}))?)*+", re.ASCII)
 _REPEATED_STRING_ITEM = re.compile(rf"{_STRING_ITEM.pattern}[ \t]*,", re.ASCII)  # as a proxy joins header lines
 _BACKSLASH_ESCAPE_PATTERN = re.compile(r"\\(.)")
-_FORWARDED_KEY_HEADER_PATTERN = re.compile(r"([0-9a-f]{32})?;([!-~]{0,2048})")
 
 _Write = TypeVar("_Write", Update, GraphStoreWrite)
 
 
-class RequestIdempotencyKey(NamedTuple):
-    """The Idempotency-Key of a request. If another broker forwarded it, also the original owner and request hash."""
+def attach_idempotency_key(write: _Write, key: str, access: Access, fingerprint: str) -> _Write:
+    """Return a copy of an update or graph write that carries an idempotency key and its owner.
 
-    text: str
-    original_owner: str = ""
-    original_request_fingerprint: str | None = None
-
-    def attach_to_write_request(self, write: _Write, access: Access, fingerprint: str) -> _Write:
-        """Return a copy of an update or graph write that carries this idempotency key and its owner.
-
-        Raises:
-            Forbidden: A client other than an administrator claims to forward the request.
-            MalformedRequest: An anonymous caller's key is too short to be its own.
-        """
-        sender = access.key_owner
-        if access.is_anonymous:
-            # An address can have several callers, and a caller's retry can come from another address.
-            sender = ANONYMOUS_SENDER_ID
-            if len(self.text) < _MIN_ANONYMOUS_KEY_CHARS:
-                raise MalformedRequest(
-                    f"without a login, the {KEY_HEADER} must have at least {_MIN_ANONYMOUS_KEY_CHARS} characters and "
-                    "contain a random UUID, because all such callers share their keys"
-                )
-        if self.original_request_fingerprint is not None:
-            access.require_scope(Scope.ADMIN)
-            sender = self.original_owner
-            fingerprint = self.original_request_fingerprint
-        return replace(write, idempotency_key=self.text, sender_client_id=sender, request_digest=fingerprint)
+    Raises:
+        MalformedRequest: An anonymous caller's key is too short to be its own.
+    """
+    sender = access.key_owner
+    if access.is_anonymous:
+        # An address can have several callers, and a caller's retry can come from another address.
+        sender = ANONYMOUS_SENDER_ID
+        if len(key) < _MIN_ANONYMOUS_KEY_CHARS:
+            raise MalformedRequest(
+                f"without a login, the {KEY_HEADER} must have at least {_MIN_ANONYMOUS_KEY_CHARS} characters and "
+                "contain a random UUID, because all such callers share their keys"
+            )
+    return replace(write, idempotency_key=key, sender_client_id=sender, request_digest=fingerprint)
 
 
-def read_idempotency_key(request: HttpRequest) -> RequestIdempotencyKey | None:
+def read_idempotency_key(request: HttpRequest) -> str | None:
     """Return the Idempotency-Key header of a request without quotes and parameters, or None if it is absent.
 
     A value that is not a quoted string is the key as it stands. A URL parameter can replace the header, which a
@@ -93,15 +72,7 @@ def read_idempotency_key(request: HttpRequest) -> RequestIdempotencyKey | None:
         _REPEATED_STRING_ITEM.match(text) or sum(name == b"idempotency-key" for name, _ in request.scope["headers"]) > 1
     ):
         raise MalformedRequest(f"a request can have only one {KEY_HEADER}, not {value!r:.100}")
-    text = parse_idempotency_key(value)
-    forwarded = request.header("triplewire-forwarded-key")
-    if forwarded is None:
-        return RequestIdempotencyKey(text)
-    parts = _FORWARDED_KEY_HEADER_PATTERN.fullmatch(forwarded)
-    if parts is None:
-        raise MalformedRequest(f"{FORWARDED_KEY_HEADER} must be FINGERPRINT;CLIENT, not {forwarded!r:.100}")
-    owner = format_key_owner(unquote(parts[2]), request.header("triplewire-forwarded-user-tag") or "")
-    return RequestIdempotencyKey(text, owner, parts[1] or "")
+    return parse_idempotency_key(value)
 
 
 def parse_idempotency_key(value: str) -> str:
@@ -115,21 +86,6 @@ def parse_idempotency_key(value: str) -> str:
             f"not {value!r:.100}"
         )
     return text
-
-
-def build_forwarding_headers(write: Update | GraphStoreWrite) -> dict[str, str]:
-    """Return the HTTP headers that pass a write's idempotency key, its owner and its fingerprint to another broker."""
-    if not write.idempotency_key:
-        return {}
-    escaped = write.idempotency_key.replace("\\", "\\\\").replace('"', '\\"')
-    client_id, user_tag = split_key_owner(write.sender_client_id)
-    headers = {
-        KEY_HEADER: f'"{escaped}"',
-        FORWARDED_KEY_HEADER: f"{write.request_digest};{quote(client_id, safe='')}",
-    }
-    if user_tag:
-        headers[FORWARDED_USER_TAG_HEADER] = user_tag
-    return headers
 
 
 def compute_request_fingerprint(parts: Iterable[str | bytes]) -> str:
@@ -149,19 +105,3 @@ def fingerprint_update(update: Update) -> str:
     """
     graphs = (str(len(update.using_graphs)), *update.using_graphs, *update.using_named_graphs)
     return compute_request_fingerprint(("update", update.sparql, *graphs))
-
-
-def build_replayed_response_headers(updated: UpdateResult) -> list[tuple[str, str]]:
-    """Return the headers that describe a retry of a write that was already applied. Other writes get none."""
-    if not updated.was_already_applied:
-        return []
-    headers = [(IDEMPOTENT_REPLAYED_HEADER, "true")]
-    if (counts := updated.earlier_quad_counts) is not None:
-        headers.append((EARLIER_COUNTS_HEADER, f"{counts.added},{counts.removed}"))
-    return headers
-
-
-def read_earlier_quad_counts(headers: Mapping[str, str]) -> QuadCounts | None:
-    """Return the counts in another broker's response to a retry, or None if it has none."""
-    added, _, removed = headers.get(EARLIER_COUNTS_HEADER, "").partition(",")
-    return QuadCounts(int(added), int(removed)) if added.isdecimal() and removed.isdecimal() else None

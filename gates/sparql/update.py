@@ -12,7 +12,6 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple, Protocol, TypeAlias
 
-from triplewire.broker.config import Config, LimitsConfig
 from triplewire.broker.engine.mistake_checker import MistakeChecker
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
@@ -38,6 +37,7 @@ from triplewire.gates.http.prepared import FastPathOperation, PendingHttpRespons
 from triplewire.gates.http.request import FORM_MEDIA_TYPE, HttpRequest
 from triplewire.gates.http.response import (
     EXPIRED_TIMES_HEADER,
+    IDEMPOTENT_REPLAYED_HEADER,
     JSON_CONTENT_TYPE,
     HttpResponse,
     UnencodedHttpReply,
@@ -46,11 +46,9 @@ from triplewire.gates.http.response import (
 from triplewire.gates.named_updates.errors import raise_redacted_if_sensitive
 from triplewire.gates.named_updates.registry import NamedUpdates
 
-from .authors import attach_author
 from .idempotency import (
     KEY_HEADER,
-    RequestIdempotencyKey,
-    build_replayed_response_headers,
+    attach_idempotency_key,
     compute_request_fingerprint,
     fingerprint_update,
     parse_idempotency_key,
@@ -94,22 +92,19 @@ FastPathApplier: TypeAlias = Callable[
 
 
 class UpdateGate:
-    """The HTTP handler for SPARQL updates. `position` identifies this broker in receipts (`websocket/sync.py`).
-
-    A gate that only receives updates from other brokers needs no `mistake_checker`.
-    """
+    """The HTTP handler for SPARQL updates. `position` identifies this broker in receipts (`websocket/sync.py`)."""
 
     def __init__(
         self,
         write_executor: WriteExecutor,
-        position: str = "",
-        named_updates: NamedUpdates | None = None,
-        mistake_checker: MistakeChecker | None = None,
+        position: str,
+        named_updates: NamedUpdates,
+        mistake_checker: MistakeChecker,
     ) -> None:
-        self._mistake_checker = mistake_checker or MistakeChecker(LimitsConfig(), None)
+        self._mistake_checker = mistake_checker
         self._write_executor = write_executor
         self._position = position
-        self._named_updates = named_updates or NamedUpdates(Config())
+        self._named_updates = named_updates
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Apply an update, and respond when all affected subscriptions have been evaluated.
@@ -177,7 +172,7 @@ class UpdateGate:
             if warning is None:
                 return None
             if key is not None:
-                update = key.attach_to_write_request(update, access, _fingerprint(write))
+                update = attach_idempotency_key(update, key, access, _fingerprint(write))
             started_at = time.perf_counter()
             try:
                 updated = scheduler.try_update_inline(update)
@@ -223,10 +218,10 @@ class UpdateGate:
         )
 
     async def _apply_update(
-        self, write: Update | NamedCall, key: RequestIdempotencyKey | None, request: HttpRequest
+        self, write: Update | NamedCall, key: str | None, request: HttpRequest
     ) -> tuple[UnencodedHttpReply, str]:
         """Apply an update, and return the response and the warning that is among its headers."""
-        update = attach_author(self._authorize(write, request.client_access), request)
+        update = self._authorize(write, request.client_access)
         warning = ""  # the mistakes of a named update are not the caller's
         if isinstance(write, Update):
             await refuse_anonymous_remote_access(write.sparql, request.client_access)
@@ -237,7 +232,7 @@ class UpdateGate:
                 fingerprint = await asyncio.to_thread(_fingerprint, write)
             else:
                 fingerprint = _fingerprint(write)
-            update = key.attach_to_write_request(update, request.client_access, fingerprint)
+            update = attach_idempotency_key(update, key, request.client_access, fingerprint)
         started_at = time.perf_counter()
         # The right to run an update is no right to start a load, for which retention waits.
         is_bulk = request.is_low_priority and Scope.UPDATE in request.client_access.scopes
@@ -333,7 +328,7 @@ def _encode_receipt(updated: UpdateResult, readable_graphs: GraphSet, position: 
 
 def build_write_response_headers(updated: UpdateResult) -> list[tuple[str, str]]:
     """Return the headers that describe the result of an update or a Graph Store write."""
-    headers = build_replayed_response_headers(updated)
+    headers = [(IDEMPOTENT_REPLAYED_HEADER, "true")] if updated.was_already_applied else []
     if updated.expired_time_count:
         headers.append((EXPIRED_TIMES_HEADER, str(updated.expired_time_count)))
     return headers
@@ -385,7 +380,7 @@ async def read_update(request: HttpRequest) -> Update:
     )
 
 
-async def _read_bundle(request: HttpRequest) -> list[tuple[Update | NamedCall, RequestIdempotencyKey | None]]:
+async def _read_bundle(request: HttpRequest) -> list[tuple[Update | NamedCall, str | None]]:
     """Read the updates of a bundle, each with its key. Raise `RequestError` if any part of the request is invalid."""
     if read_idempotency_key(request) is not None or any(_get_using_graphs(request.url_parameters())):
         raise MalformedRequest(f"each update of a bundle must have its own {KEY_HEADER} and graphs, not the request")
@@ -393,7 +388,7 @@ async def _read_bundle(request: HttpRequest) -> list[tuple[Update | NamedCall, R
     updates = []
     for form in map(UrlParameters, decode_bundle(request.decode_body(body))):
         key_text = form.get_single("idempotency-key")
-        key = None if key_text is None else RequestIdempotencyKey(parse_idempotency_key(key_text))
+        key = None if key_text is None else parse_idempotency_key(key_text)
         updates.append((_read_form(form, request.client_access), key))
     return updates
 

@@ -4,8 +4,7 @@ The brokers have logins with short tokens, a trigger, an output, an input and tw
 values, and one more posts readings. A reload switches between two versions of the settings, which differ in the input
 and in both histories. None, some or all of the brokers use the disk engine.
 
-`TRIPLEWIRE_SEED` chooses another order. `TRIPLEWIRE_OLDER_BROKER` is the path of the command `triplewire` of an earlier
-release, from which the second test upgrades.
+`TRIPLEWIRE_SEED` chooses another order.
 """
 
 from __future__ import annotations
@@ -14,7 +13,6 @@ import asyncio
 import contextlib
 import json
 import os
-import re
 import secrets
 import threading
 import time
@@ -27,7 +25,6 @@ import pytest
 from support.cluster_clients import log_in, register
 from support.disk_copies import list_disk_options
 from support.reloading import write_settings
-from support.requirements import missing
 from support.running import RunningBroker, free_port
 from support.value_histories import HTTP, parse_rows
 from support.waiting import wait_until
@@ -44,7 +41,7 @@ CLIENT_COUNT = 30
 TOKEN_S = 10
 ACTIONS = ["stop", "kill", "reload", "reload"] * 3
 ENGINES = {"memory": ["memory"] * 3, "disk": ["disk"] * 3, "mixed": ["disk", "memory", "disk"]}
-EMPTY_SECTION_REGEX = re.compile(r"^\[\w+\].*\n(?=\[|\Z)", re.MULTILINE)
+
 PERMISSIONS = """
 [clients.operator]
 scopes = ["query", "update", "admin"]
@@ -75,16 +72,12 @@ def build_sections(version, webhook_url):
 
 
 class Node:
-    """One broker, which keeps its port and its files across restarts. `executable` is None for this version.
+    """One broker, which keeps its port and its files across restarts."""
 
-    `engine` applies only to this version.
-    """
-
-    def __init__(self, folder, settings, executable, engine):
+    def __init__(self, folder, settings, engine):
         folder.mkdir()
         port = free_port()
         self.http = f"http://127.0.0.1:{port}"
-        self.executable = executable
         self.version = 0
         self.settings_path = folder / "broker.toml"
         self.running = None
@@ -95,14 +88,13 @@ class Node:
         )
 
     def start(self):
-        options = [] if self.executable else self._engine_options
-        self.running = RunningBroker.start(*self._arguments, *options, memory=False, executable=self.executable)
+        self.running = RunningBroker.start(*self._arguments, *self._engine_options, memory=False)
 
 
 class Cluster:
     """The three brokers, with their operator and the receiver of their output."""
 
-    def __init__(self, kafka, folder, executable, engines):
+    def __init__(self, kafka, folder, engines):
         (folder / "permissions.toml").write_text(PERMISSIONS)
         (folder / "cluster.key").write_text(secrets.token_hex(32))
         settings = [
@@ -110,9 +102,7 @@ class Cluster:
             *("security.enabled=true", "security.issuer=https://brokers.example", f"security.token_s={TOKEN_S}"),
             *(f"security.permissions={folder}/permissions.toml", f"security.cluster_key={folder}/cluster.key"),
         ]
-        self.nodes = [
-            Node(folder / name, settings, executable, engine) for name, engine in zip("abc", engines, strict=True)
-        ]
+        self.nodes = [Node(folder / name, settings, engine) for name, engine in zip("abc", engines, strict=True)]
         self.webhook = WebhookServer().start()
         self._delivered_values, self._read_request_count = set(), 0
         self._operator, self._token, self._token_time = None, None, 0.0
@@ -132,8 +122,6 @@ class Cluster:
 
     def write_settings(self, node):
         write_settings(node.settings_path, build_sections(node.version, self.webhook.url))
-        if node.executable:  # An earlier release refuses a section that it does not know, even an empty one.
-            node.settings_path.write_text(EMPTY_SECTION_REGEX.sub("", node.settings_path.read_text()))
 
     def request(self, node, method, path, headers=(), **options):
         if time.monotonic() > self._token_time + TOKEN_S / 4:
@@ -252,15 +240,14 @@ class Scenario:
     def __init__(self, cluster, clients):
         self._cluster = cluster
         self._clients = clients
-        self._excused_at_output, self._excused_at_trigger = set(), set()
+        self._excused_at_output = set()
 
     def take_step(self, action, node):
         cluster = self._cluster
         self._clients.wait_for_progress()
-        writer, was_older = cluster.find_writer(), node.executable is not None
-        print(action, node.http, "writer" if node is writer else "replica", "older" if was_older else "", flush=True)
-        if not any(each.executable for each in cluster.nodes):  # an earlier release lets the histories drift apart
-            node.version = 1 - node.version
+        writer = cluster.find_writer()
+        print(action, node.http, "writer" if node is writer else "replica", flush=True)
+        node.version = 1 - node.version
         if action == "reload":
             cluster.reload(node)
         else:
@@ -270,24 +257,20 @@ class Scenario:
 
     def _restart(self, node, action, *, is_writer):
         cluster, clients = self._cluster, self._clients
-        delivered_values, acknowledged_values = cluster.list_delivered_values(), set(clients.acknowledged_values)
+        delivered_values = cluster.list_delivered_values()
         if action == "stop":
             assert node.running.stop(60) == 0
         else:
             node.running.kill()
-        if is_writer and (action == "kill" or node.executable):  # what its output had not queued becomes one net change
+        if is_writer and action == "kill":  # what its output had not queued becomes one net change
             self._excused_at_output |= set(clients.sent_values) - delivered_values
         clients.wait_for_progress()
-        if is_writer and cluster.find_writer().executable:  # an earlier release takes updates before it is ready
-            self._excused_at_output |= set(clients.sent_values) - delivered_values
-            self._excused_at_trigger |= set(clients.sent_values) - acknowledged_values
-        node.executable = None
         cluster.write_settings(node)
         node.start()
 
     def check_trigger_and_output(self):
         cluster, values = self._cluster, set(self._clients.acknowledged_values)
-        assert not values - self._excused_at_trigger - cluster.list_triggered_values(cluster.find_writer())
+        assert not values - cluster.list_triggered_values(cluster.find_writer())
 
         def list_undelivered():
             return sorted(values - self._excused_at_output - cluster.list_delivered_values())
@@ -320,20 +303,16 @@ def is_within(time_text, periods):
     return any(is_before(start, time_text) and is_before(time_text, end) for start, end in periods)
 
 
-def run_scenario(kafka, folder, executable, engines):
+def run_scenario(kafka, folder, engines):
     rng = Random(SEED)
-    with contextlib.closing(Cluster(kafka, folder, executable, engines)) as cluster:
+    with contextlib.closing(Cluster(kafka, folder, engines)) as cluster:
         cluster.start()
         clients = Clients(cluster, folder / "credentials.json", rng)
         scenario = Scenario(cluster, clients)
         clients.start()
         try:
             clients.wait_for_progress()
-            if executable:  # in any order, so that each version takes over from the other
-                for node in rng.sample(cluster.nodes, 3):
-                    scenario.take_step("reload", node)
-                    scenario.take_step(rng.choice(["stop", "kill"]), node)
-            for action in rng.sample(ACTIONS, len(ACTIONS) // 2 if executable else len(ACTIONS)):
+            for action in rng.sample(ACTIONS, len(ACTIONS)):
                 is_at_writer = rng.random() < (0.4 if action == "reload" else 0.7)
                 writer = cluster.find_writer()
                 replica = rng.choice([node for node in cluster.nodes if node is not writer])
@@ -354,9 +333,4 @@ def run_scenario(kafka, folder, executable, engines):
 
 @pytest.mark.parametrize("engines", ENGINES)
 def test_cluster_survives_stops_kills_and_reloads(kafka, tmp_path, engines):
-    run_scenario(kafka, tmp_path, None, ENGINES[engines])
-
-
-def test_cluster_survives_the_same_in_a_rolling_upgrade(kafka, tmp_path):
-    executable = os.environ.get("TRIPLEWIRE_OLDER_BROKER") or missing("an earlier release ($TRIPLEWIRE_OLDER_BROKER)")
-    run_scenario(kafka, tmp_path, executable, ENGINES["mixed"])
+    run_scenario(kafka, tmp_path, ENGINES[engines])

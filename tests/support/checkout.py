@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shutil
+import subprocess
 import tomllib
 from pathlib import Path
 
@@ -19,3 +20,12 @@ def copy_project(folder: Path) -> Path:
     copy = shutil.copytree(ROOT, folder / "triplewire", ignore=ignored)
     shutil.copy(ROOT / ".dockerignore", copy)
     return copy
+
+
+def extract_source(commit, folder):
+    """Write the package of a commit into a folder for `PYTHONPATH`, and return the package's path."""
+    package = folder / "triplewire"
+    package.mkdir(parents=True)
+    command = ["git", "archive", commit, "broker", "clients", "conf", "gates", "jsap", "spu"]
+    subprocess.run(["tar", "-x"], input=subprocess.check_output(command, cwd=ROOT), cwd=package, check=True)
+    return package

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import httpx
 
+from triplewire.broker.wire.peers import PROTOCOL_HEADERS
+
 PERMISSIONS = """
 [clients.operator]
 scopes = ["query", "update", "subscribe", "admin"]
@@ -59,4 +61,4 @@ def assert_rights_apply_to_updates(broker, operator, sensor, admin_path_status=4
         assert http.delete("/rdf-graph-store?graph=urn:own").status_code == 204
         assert http.delete("/rdf-graph-store?graph=urn:own").status_code == 404
         assert http.put("/rdf-graph-store?graph=urn:own", **turtle).status_code == 201
-        assert http.post("/journal/restricted", content="{}").status_code == admin_path_status
+        assert http.post("/journal/write", content="{}", headers=PROTOCOL_HEADERS).status_code == admin_path_status

@@ -64,7 +64,7 @@ class _LeaderSignatures:
 
         Raises:
             Overloaded: The leader is unreachable or busy.
-            NotFound: The leader refuses, or is of a version that does not sign.
+            NotFound: The leader refuses.
         """
         try:
             async with asyncio.timeout(_LEADER_TIMEOUT_S), self._lock, self._create_client() as http:

@@ -12,7 +12,7 @@ from triplewire.broker.config.connectors import INPUTS_URL_PATH
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.model import Query
 from triplewire.broker.model.lifecycle import Change, Reason, Status
-from triplewire.broker.replication import forwarded_elements, forwarded_posts
+from triplewire.broker.replication import forwarded_posts
 from triplewire.broker.rights import Scope
 from triplewire.gates.connectors import gate, post_gate
 from triplewire.gates.connectors.connectors import Connectors
@@ -150,7 +150,7 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
         return self._connectors.status()
 
     def add_routes(self, router: Router) -> None:
-        """Add /connectors, /inputs, and the routes for the posts and elements that other brokers forward."""
+        """Add /connectors, /inputs, and the route for the posts that other brokers forward."""
         config, replication, wrappers = self.context.config, self.context.replication, self.context.gate_wrappers
         admin_gate = gate.ConnectorsGate(self._connectors)
         router.add_route(CONNECTORS_URL_PATH, admin_gate, gate.METHODS, Scope.ADMIN, with_subpaths=True)
@@ -158,10 +158,8 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
         post_router = forwarded_posts.PostRouter(self._connectors, replication.leader_forwarder, writer)
         if config.has_own_journal or config.journal.kafka:
             path = f"{config.paths.journal}{forwarded_posts.SUBPATH}"
-            router.add_route(path, wrappers.wrap_write_gate(post_router), post_gate.METHODS, Scope.ADMIN)
-            element_gate = wrappers.wrap_write_gate(forwarded_elements.ForwardedElementGate(replication.write_executor))
-            path = f"{config.paths.journal}{forwarded_elements.SUBPATH}"
-            router.add_route(path, element_gate, post_gate.METHODS, Scope.ADMIN)
+            forwarded_gate = wrappers.add_tracing(wrappers.wrap_peer_gate(post_router))
+            router.add_route(path, forwarded_gate, post_gate.METHODS, Scope.ADMIN)
         if INPUTS_URL_PATH in astuple(config.paths):  # the operator has assigned this path to another endpoint
             return
         input_gate = post_gate.PostGate(self._connectors, post_router.deliver)

@@ -13,7 +13,6 @@ from triplewire.broker.engine.scheduler import QueryStarter
 from triplewire.broker.model import Query
 from triplewire.broker.model.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.model.writer_definitions import WriterDefinitions
-from triplewire.broker.replication import history_edits
 from triplewire.broker.rights import Scope
 from triplewire.broker.runtime.tasks import run_in_worker
 from triplewire.broker.server.query_analyzers import choose_query_analyzer
@@ -119,19 +118,18 @@ class HistoriesPart(Part[dict[str, "HistoryDefinition"]]):
             status.problems["settings"] = self._service.peers.histories.describe_problem()
         return status
 
+    def check_forwarded_edit(self, text: str) -> None:
+        """Raise `BrokerError` if this broker has the history of an edit, but would ignore the edit."""
+        if self._service is not None:
+            self._service.check_forwarded_edit(text)
+
     def add_routes(self, router: Router) -> None:
-        """Add /history, and the routes on which other brokers forward edits and ask for the definitions."""
+        """Add /history, and the route on which followers ask for the definitions."""
         config = self.context.config
         self.add_in_process_routes(router)
-        if self.context.engine.embedded_store is not None and (config.has_own_journal or config.journal.kafka):
-            gate = history_edits.ForwardedEditGate(
-                self.context.engine.scheduler,
-                lambda text: None if self._service is None else self._service.check_forwarded_edit(text),
-            )
-            router.add_route(f"{config.paths.journal}{history_edits.SUBPATH}", gate, update.METHODS, Scope.ADMIN)
         if config.has_own_journal:
-            path = f"{config.paths.journal}{history_exchange.SUBPATH}"
-            router.add_route(path, self._exchange, update.METHODS, Scope.ADMIN)
+            gate = self.context.gate_wrappers.wrap_peer_gate(self._exchange)
+            router.add_route(config.paths.journal + history_exchange.SUBPATH, gate, update.METHODS, Scope.ADMIN)
 
     def add_in_process_routes(self, router: Router) -> None:
         """Add /history, unless the operator has given that path another use."""

@@ -9,10 +9,10 @@ from __future__ import annotations
 import asyncio
 import contextlib
 
-from triplewire.broker.errors import BrokerError, NotFound
+from triplewire.broker.errors import BrokerError
 from triplewire.broker.model.shared_state import StateChanges
 from triplewire.broker.model.writer_definitions import WriterDefinitions
-from triplewire.broker.replication.restricted_writes import require_post
+from triplewire.broker.replication.peer_gate import require_post
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 
@@ -47,12 +47,9 @@ class DefinitionExchange:
             return self._shared
         try:
             async with asyncio.timeout(_MAX_LEADER_WAIT_S):
-                return WriterDefinitions.decode(await leader.post_to_journal_route(SUBPATH, b""))
-        except TimeoutError:
+                return WriterDefinitions.decode(await leader.ask(SUBPATH))
+        except (TimeoutError, BrokerError):
             return None
-        except BrokerError as error:
-            # A leader up to version 0.5.0 announces no change, so its follower has nothing to wait for.
-            return WriterDefinitions(0, {}) if error.status == NotFound.status else None
 
     async def serve(self, request: HttpRequest, response: HttpResponse) -> None:
         """Respond with this leader's definitions."""

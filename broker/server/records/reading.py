@@ -11,7 +11,7 @@ from typing import TypeVar
 from triplewire.broker.errors import Forbidden, ShuttingDown, TooManyRequests, UnsupportedOperation
 from triplewire.broker.history.reload.catch_up import RecordSource
 from triplewire.broker.journal.record import JournalRecord
-from triplewire.broker.replication.restricted_writes import require_post
+from triplewire.broker.replication.peer_gate import require_post
 from triplewire.broker.server.parts.part import PartContext
 from triplewire.broker.server.parts.record_sources import create_record_source
 from triplewire.gates.http.request import HttpRequest

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable
 
 from triplewire.broker.config import Config
-from triplewire.broker.replication.restricted_writes import METHODS
+from triplewire.broker.replication.peer_gate import METHODS
 from triplewire.broker.rights import Scope
 from triplewire.broker.server.parts.part import PartContext
 from triplewire.broker.wire.records import SEARCH_SUBPATH, UNDO_SUBPATH
@@ -42,6 +42,7 @@ def add_record_routes(router: Router, context: PartContext, get_config: Callable
         return UndoGate(context, get_config)
 
     base = context.config.paths.journal
-    router.add_route(base + SEARCH_SUBPATH, _LazyGate(create_search_gate), METHODS, Scope.ADMIN)
+    search_gate = context.gate_wrappers.wrap_write_gate(_LazyGate(create_search_gate))
+    router.add_route(base + SEARCH_SUBPATH, search_gate, METHODS, Scope.ADMIN)
     undo_gate = context.gate_wrappers.wrap_write_gate(_LazyGate(create_undo_gate))
     router.add_route(base + UNDO_SUBPATH, undo_gate, METHODS, Scope.ADMIN)

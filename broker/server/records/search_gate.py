@@ -32,7 +32,7 @@ class RecordSearchGate:
         check_request(request, self._context)
         search = RecordSearch.decode(await request.read_body())
         if (leader := self._context.replication.leader_forwarder) is not None:
-            page = await leader.post_long_request(SEARCH_SUBPATH, search.encode())
+            page = await leader.ask(SEARCH_SUBPATH, search.encode(), is_long=True)
         else:
             async with self._request_lock.enter():
                 page = await self._read_page(search)

@@ -13,7 +13,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from triplewire.broker.config import Config
 from triplewire.broker.errors import Conflict, Forbidden, Gone
@@ -21,18 +21,26 @@ from triplewire.broker.journal.authors import Author
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.journal.undo_plan import UndoPlan
 from triplewire.broker.model import Update
+from triplewire.broker.replication.peer_gate import is_from_peer
+from triplewire.broker.replication.write_format import attach_sender, decode_message, encode_message, encode_sender
 from triplewire.broker.rights import Scope
 from triplewire.broker.server.parts.part import PartContext
 from triplewire.broker.update.undo import PendingUndo
 from triplewire.broker.wire.records import UNDO_SUBPATH, UndoRequest
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
-from triplewire.gates.sparql.authors import identify_author
-from triplewire.gates.sparql.idempotency import compute_request_fingerprint, read_idempotency_key
+from triplewire.gates.sparql.idempotency import (
+    attach_idempotency_key,
+    compute_request_fingerprint,
+    read_idempotency_key,
+)
 
 from .histories import HistoryInfo, describe_histories
 from .reading import JournalView, RequestLock, check_request
 from .undo_responses import describe_outcome, describe_plan
+
+if TYPE_CHECKING:
+    from triplewire.broker.replication.forwarder import UpdateForwarder
 
 
 class UndoGate:
@@ -52,12 +60,11 @@ class UndoGate:
             BrokerError: The core refused the undo, as it can refuse any update.
         """
         check_request(request, self._context)
-        undo = UndoRequest.decode(await request.read_body())
-        update = None if undo.as_of is None else _build_update(undo, request)
+        undo, update = await _read_request(request)
         replication = self._context.replication
         if replication.leader_forwarder is not None:
-            body = await replication.leader_forwarder.post_long_request(UNDO_SUBPATH, undo.encode(), update)
-        elif replication.cluster is not None and not undo.for_writer:
+            body = await _forward(replication.leader_forwarder, undo, update)
+        elif replication.cluster is not None and not is_from_peer(request):
             body = await self._call_writer(undo, update)
         else:
             body = await self._execute(undo, update)
@@ -67,10 +74,9 @@ class UndoGate:
         assert self._context.replication.cluster is not None
         if update is not None and not update.idempotency_key:  # the undo is repeated if the writer changes
             update = replace(update, idempotency_key=uuid.uuid4().hex, request_digest=_fingerprint(undo))
-        content = replace(undo, for_writer=True).encode()
         return await self._context.replication.cluster.replica.write_router.call_writer(
             lambda _: self._execute(undo, update),
-            lambda forwarder: forwarder.post_long_request(UNDO_SUBPATH, content, update),
+            lambda forwarder: _forward(forwarder, undo, update),
         )
 
     async def _execute(self, undo: UndoRequest, update: Update | None) -> bytes:
@@ -123,15 +129,35 @@ class UndoGate:
         return await asyncio.to_thread(describe_outcome, pending, result, limit)
 
 
-def _build_update(undo: UndoRequest, request: HttpRequest) -> Update:
-    """Return the update for a confirmed undo, without its plan. Raise `Forbidden` if the client lacks the rights."""
+async def _read_request(request: HttpRequest) -> tuple[UndoRequest, Update | None]:
+    """Return the undo and, if it is confirmed, its update without a plan.
+
+    Raises:
+        RequestError: The body is malformed, or the client lacks the rights.
+    """
+    body = await request.read_body()
     access = request.client_access
+    update = Update("", author=access.author)
+    if is_from_peer(request):
+        with decode_message(body) as (head, body):
+            update = attach_sender(update, head)
+    undo = UndoRequest.decode(body)
+    if undo.as_of is None:
+        return undo, None
     access.require_scope(Scope.UPDATE)
     if access.rights.writable_graphs is not None:
         raise Forbidden("an undo can change any graph, so this client needs the right to write them all")
-    update = Update("", author=identify_author(request))
-    key = read_idempotency_key(request)
-    return update if key is None else key.attach_to_write_request(update, access, _fingerprint(undo))
+    if (key := read_idempotency_key(request)) is not None:
+        update = attach_idempotency_key(update, key, access, _fingerprint(undo))
+    return undo, update
+
+
+async def _forward(forwarder: UpdateForwarder, undo: UndoRequest, update: Update | None) -> bytes:
+    content = encode_message(encode_sender(update or Update("")), undo.encode())
+    if update is None:
+        return await forwarder.ask(UNDO_SUBPATH, content, is_long=True)
+    forwarder.check_may_forward()
+    return await forwarder.ask_to_write(UNDO_SUBPATH, content, is_long=True)
 
 
 def _fingerprint(undo: UndoRequest) -> str:

@@ -21,6 +21,7 @@ from triplewire.broker.journal.feed import (
 from triplewire.broker.journal.quad_lines import WRITER_VERSION, convert_nquads
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.outbound.http import HttpClient, create_http_client
+from triplewire.broker.wire.peers import PROTOCOL_HEADERS
 from triplewire.clients.protocol.authorization import TokenSource
 from triplewire.clients.protocol.failures import classify_status
 from triplewire.clients.settings import ClientSettings
@@ -148,7 +149,9 @@ class HttpJournalSource(ReadableJournalSource):
     def _stream_response(self, path: str, parameters: dict[str, str]) -> Iterator[httpx.Response]:
         with self._create_client() as client:
             try:
-                with client.stream("GET", f"{self._base_url}{path}", params=parameters) as response:
+                with client.stream(
+                    "GET", f"{self._base_url}{path}", params=parameters, headers=PROTOCOL_HEADERS
+                ) as response:
                     if response.status_code == httpx.codes.GONE:
                         raise JournalGap(f"{self._base_url}: {_read_error_description(response)}: begin a new archive")
                     if not response.is_success:

@@ -112,7 +112,7 @@ def _build_request(
 def _assign_outcomes(elements: Sequence[Element], result: UpdateResult | None, *, must_match: bool) -> bool:
     """Give the elements their outcomes, or only the unmatched ones if nothing was written. Return whether it was."""
     outcomes = None if result is None else result.element_outcomes
-    if outcomes is None:  # from a remote store, or a leader of an earlier version
+    if outcomes is None:  # from a remote store
         is_unchanged = _has_changed_nothing(result)
         outcomes = [ElementOutcome.UNCHANGED if is_unchanged else ElementOutcome.CHANGED] * len(elements)
     is_written = not must_match or ElementOutcome.UNMATCHED not in outcomes

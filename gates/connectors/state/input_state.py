@@ -46,8 +46,7 @@ class InputConnectorStateFile(ConnectorStateFile):
     """An SQLite file with the idempotency keys of recent messages, the refused messages, and the place in a topic.
 
     The store applies an update with a known key only once, even after a crash. A message's key is persisted before its
-    update is submitted, so a redelivered message gets the same key. That also holds for the keys that a Kafka
-    source derives, because a writer of an earlier version may take over, which knows only the persisted ones.
+    update is submitted, so a redelivered message gets the same key.
     """
 
     def __init__(

@@ -14,7 +14,7 @@ from support.stores import EX
 from triplewire.broker.config import Config, SparqlConfig
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.model import Elements
-from triplewire.broker.replication import forwarded_elements
+from triplewire.broker.replication.write_format import decode_write, encode_write
 from triplewire.broker.store.planning import UpdatePlanning
 from triplewire.broker.update.combined import build_element_update
 from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
@@ -164,8 +164,7 @@ def test_faulty_document_changes_values_and_removes_nothing_else(broker, is_forw
     def poll(document):
         elements = convert(converter, document)
         if is_forwarded:
-            body = forwarded_elements.encode_request(build_element_update(elements))
-            elements = forwarded_elements._decode_request(body).elements
+            elements = decode_write(encode_write(build_element_update(elements))).elements
         apply(broker, elements)
         return broker.select("SELECT ?s ?o { GRAPH :live { ?s ?p ?o } }")
 

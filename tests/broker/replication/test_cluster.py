@@ -39,6 +39,8 @@ from support.undoing import post_undo
 from support.waiting import wait_until
 from support.webhooks import WebhookServer, accumulate_notifications, deduplicate_notifications
 
+from triplewire.broker.wire.peers import PROTOCOL_HEADERS
+
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 SEED = int(os.environ.get("TRIPLEWIRE_SEED", "1"))
 COUNTERS = "SELECT ?s ?n { ?s ?p ?n }"
@@ -118,7 +120,9 @@ def test_clients_keys_and_revocations_are_shared_and_encrypted(sharing, kafka, t
     for broker in replica, writer:
         assert_rights_apply_to_updates(broker, operator, sensor)
         assert query_status(broker, revoked) == 200
-    assert httpx.post(f"{writer.http}/journal/state", headers=operator, timeout=60).status_code == 403
+    assert (
+        httpx.post(f"{writer.http}/journal/state", headers=operator | PROTOCOL_HEADERS, timeout=60).status_code == 403
+    )
     form = {"token": revoked["Authorization"].split()[1]}
     httpx.post(f"{replica.http}/oauth/revoke", data=form, auth=sensor_login, timeout=60).raise_for_status()
     assert [query_status(broker, revoked) for broker in sharing.brokers] == [401, 401]

@@ -28,7 +28,7 @@ from support.sharing import FailoverSubscription, wait_for_same_dataset
 from support.value_histories import VALUES, read_points, set_value
 from support.waiting import wait_until
 
-from triplewire.broker.replication import forwarded_elements, forwarded_posts, history_edits, restricted_writes
+from triplewire.broker.replication import forwarded_posts, write_format
 from triplewire.clients import cli
 
 pytestmark = pytest.mark.slow
@@ -290,8 +290,8 @@ def test_stream_with_keep_survives_a_restart_of_a_follower(pair, copy):
 
 def test_follower_has_no_routes_that_write_to_its_own_copy(pair, copy):
     in_memory, on_disk = pair.follow(), pair.follow(*list_disk_options(copy))
-    for module in forwarded_elements, forwarded_posts, history_edits, restricted_writes:
-        responses = [httpx.post(f"{each.http}/journal{module.SUBPATH}", timeout=30) for each in (in_memory, on_disk)]
+    for subpath in forwarded_posts.SUBPATH, write_format.WRITE_SUBPATH:
+        responses = [httpx.post(f"{each.http}/journal{subpath}", timeout=30) for each in (in_memory, on_disk)]
         assert [response.status_code for response in responses] == [404, 404]
 
 

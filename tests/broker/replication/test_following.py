@@ -13,6 +13,7 @@ from support.idempotency import assert_replayed, send_keyed_requests
 from support.running import RunningBroker
 from support.waiting import wait_until
 
+from triplewire.broker.wire.peers import PROTOCOL_HEADERS
 from triplewire.clients.subscriber import Subscriber
 
 pytestmark = pytest.mark.slow
@@ -210,7 +211,7 @@ def test_following_a_leader_without_a_journal_fails_at_startup():
     """For a leader that is unreachable, see tests/end_to_end/test_faults.py."""
     leader = RunningBroker.start()
     try:
-        with pytest.raises(RuntimeError, match="start with --data"):
+        with pytest.raises(RuntimeError, match="no data directory"):
             RunningBroker.start("--follow", leader.http, memory=False)
     finally:
         leader.stop()
@@ -233,7 +234,7 @@ def test_journal_request_with_an_invalid_or_unknown_position_gets_400_or_410(pai
         ({"after": "0"}, 410),
         ({"after": "0", "epoch": "unknown"}, 410),
     ):
-        response = httpx.get(f"{pair.leader.http}/journal", params=parameters, timeout=30)
+        response = httpx.get(f"{pair.leader.http}/journal", params=parameters, headers=PROTOCOL_HEADERS, timeout=30)
         assert response.status_code == status, parameters
         assert response.json()["error_description"]
 

@@ -25,12 +25,10 @@ def make_and_undo_mistake(broker, capsys):
     update(broker, "INSERT DATA { :room :name 'Cellar' ; :t 1 ; :shape [ :area 20 ] }")
     before = dataset(broker)
     form = {"update": "DELETE WHERE { <http://example.org/room> ?p ?o }"}
-    httpx.post(f"{broker.http}/update", data=form, headers={"Triplewire-Author": "ann"}, timeout=60).raise_for_status()
+    httpx.post(f"{broker.http}/update", data=form, timeout=60).raise_for_status()
     update(broker, "INSERT DATA { :room :t 2 }")
-    assert (
-        cli.run(["journal", "search", "--url", broker.http, "--client", "ann", "--since", "1h", "--format=json"]) == 0
-    )
-    mistake = json.loads(capsys.readouterr().out)["sequence"]
+    assert cli.run(["journal", "search", "--url", broker.http, "--since", "1h", "--format=json"]) == 0
+    mistake = json.loads(capsys.readouterr().out.splitlines()[1])["sequence"]
     assert cli.run(["undo", str(mistake), "--url", broker.http, "--yes"]) == 0
     assert rows(broker, "SELECT ?v { :room :t|:name ?v }") == ["2", "Cellar"]
     assert cli.run(["undo", str(mistake), "--url", broker.http, "--yes", "--on-conflict", "overwrite"]) == 0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from types import SimpleNamespace
 
 import pytest
@@ -14,24 +15,31 @@ from support.waiting import until, wait_until
 from triplewire.broker.config import FollowConfig, PathsConfig
 from triplewire.broker.replication.forwarder import AppliedRecordTracker, UpdateForwarder
 from triplewire.broker.replication.writer_probe import WriterProbe
+from triplewire.broker.wire.peers import PROTOCOL, PROTOCOL_HEADER
 
 INSERT = "INSERT DATA { :a :p 1 }"
 
 
-async def test_failure_names_the_url_and_ends_with_the_election_of_a_reachable_writer(broker):
+async def test_failure_names_the_url_and_ends_with_the_election_of_a_reachable_writer():
+    async def respond_as_writer(reader, writer):
+        with contextlib.closing(writer):
+            await reader.readuntil(b"\r\n\r\n")
+            writer.write(f"HTTP/1.1 200 OK\r\n{PROTOCOL_HEADER}: {PROTOCOL}\r\nConnection: close\r\n\r\n".encode())
+
     url = f"http://127.0.0.1:{free_port()}"
     election = SimpleNamespace(writer_url=url, is_elected=False, writer_changed_event=asyncio.Event())
     forwarder = UpdateForwarder(FollowConfig(), PathsConfig(), None, AppliedRecordTracker())
     requested_urls, set_leader = [], forwarder.set_leader
-    forwarder.set_leader = lambda url, shared: (requested_urls.append(url), set_leader(url, shared=shared))
+    forwarder.set_leader = lambda url: (requested_urls.append(url), set_leader(url))
     probe = WriterProbe(election, forwarder, lambda: True)
-    async with run_background_task(probe.run()):
+    server = await asyncio.start_server(respond_as_writer, "127.0.0.1", 0)
+    async with server, run_background_task(probe.run()):
         failure = await until(probe.describe_failure)
         assert url in failure
         assert "journal.url" in failure
-        election.writer_url = broker.http  # like an earlier version, a broker on its own lacks the route
+        election.writer_url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
         election.writer_changed_event.set()
-        await until(lambda: requested_urls.count(broker.http) > 1)
+        await until(lambda: requested_urls.count(election.writer_url) > 1)
         assert not probe.describe_failure()
     await forwarder.close()
 

@@ -14,12 +14,14 @@ from triplewire.gates.connectors.leader_connectors import LeaderConnectors
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("status", [503, 401])
-async def test_connectors_wait_for_an_unavailable_leader_but_not_for_an_older_one(engine, mosquitto, status):
+@pytest.mark.parametrize("status", [503, 401, 404, 200])
+async def test_connectors_wait_until_the_leader_has_named_its_own(engine, mosquitto, status):
+    body = b"<html>"
+
     async def respond(reader, writer):
         try:
             await reader.readuntil(b"\r\n\r\n")
-            writer.write(b"HTTP/1.1 %d X\r\nContent-Length: 0\r\nConnection: close\r\n\r\n" % status)
+            writer.write(b"HTTP/1.1 %d X\r\nConnection: close\r\n\r\n%b" % (status, body))
         finally:
             writer.close()
 
@@ -31,6 +33,6 @@ async def test_connectors_wait_for_an_unavailable_leader_but_not_for_an_older_on
         async with running_connectors(config, engine.scheduler, leader=leader) as connectors:
             assert not connectors.status().report["inputs"]["of"]
             assert connectors.status().problems["inputs"]
-            status = 404
+            status, body = 200, b'{"fingerprints": []}'
             await until(lambda: connectors.status().report["inputs"]["of"])
             assert not connectors.status().problems["inputs"]

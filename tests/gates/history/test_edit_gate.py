@@ -28,6 +28,10 @@ from support.value_histories import (
     update,
 )
 
+from triplewire.broker.model import HistoryEditRequest
+from triplewire.broker.replication.write_format import encode_write
+from triplewire.broker.wire.peers import PROTOCOL_HEADERS
+
 TSV = "text/tab-separated-values"
 DAYS = [f"2020-01-0{day}T00:00:00Z" for day in range(1, 6)]
 PAIRS_QUERY = "SELECT * { ?s ?p ?v FILTER(STRSTARTS(STR(?p), 'urn:p')) }"
@@ -146,8 +150,8 @@ def test_rename_to_an_invalid_or_the_same_key_is_refused(broker, new_key):
 def test_invalid_edit_from_another_broker_does_not_stop_the_recording(broker):
     head = '{"history":"values","id":"x","part":0,"kind":"backfill","graphs":null,"key_columns":1,"time":false}'
     text = f'history-edit {head}\n[["<urn:a>",[1],[2],[1],[null]],["no term",[1],[2],[1],[null]]]'
-    assert HTTP.post(f"{broker.http}/journal/history", content=text).status_code == 204
-    assert HTTP.post(f"{broker.http}/journal/history", content="client key:1").status_code == 400
+    body = encode_write(HistoryEditRequest(text))
+    assert HTTP.post(f"{broker.http}/journal/write", content=body, headers=PROTOCOL_HEADERS).status_code == 200
     assert read_points(broker, key="urn:a") == []
     assert read_health(broker)["status"] == "ok"
 

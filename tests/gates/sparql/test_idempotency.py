@@ -15,8 +15,6 @@ from support.running import RunningBroker
 from support.secured import SecuredBroker
 
 from triplewire.broker.journal.backup import back_up
-from triplewire.broker.model import Update
-from triplewire.gates.sparql.idempotency import build_forwarding_headers, fingerprint_update
 
 
 def build_insert(name):
@@ -208,20 +206,3 @@ def test_equal_idempotency_keys_of_different_clients_do_not_collide(tmp_path):
             assert send("all", "a", headers) == (200, True)
         assert send("all", "a", {"Idempotency-Key": "shared:9"}) == (200, False)
         assert send("some", "a", {"Idempotency-Key": "shared:6"}) == (200, False)
-
-        # A forwarding broker is an administrator, and the keys of its clients stay separate.
-        for sender in ("", "ann", "bob b:1"):
-            forwarded = build_forwarding_headers(
-                Update("", idempotency_key="k", sender_client_id=sender, request_digest="0" * 32)
-            )
-            assert [send("admin", "c", forwarded) for _ in range(2)] == [(200, False), (200, True)]
-            assert send("some", "c", forwarded) == (403, False)
-        forwarded = build_forwarding_headers(
-            Update(
-                "",
-                idempotency_key="shared",
-                sender_client_id="all",
-                request_digest=fingerprint_update(Update(build_insert("a"))),
-            )
-        )
-        assert send("admin", "a", forwarded) == (200, True)

@@ -110,7 +110,7 @@ def test_right_to_run_allows_no_other_write(broker):
         *(broker.http.post(path, data={"update": text}, headers=ann) for path in ("/update", "/update", "/sparql")),
         broker.http.post("/update", data={"update": text, "run": "add"}, headers=ann),
         broker.http.delete("/rdf-graph-store?graph=urn:x:board", headers=ann),
-        broker.http.post("/journal/restricted", content=b"{}", headers=ann),
+        broker.http.post("/journal/write", content=b"{}", headers=ann),
         run(broker.http, ann, "fail"),
         run(broker.http, broker.headers("reader"), "add", card=":a"),
     ]

@@ -19,6 +19,7 @@ from support.waiting import wait_until
 
 from triplewire.broker.journal.feed import load_snapshot
 from triplewire.broker.server.parts.table import PART_METRICS
+from triplewire.broker.wire.peers import PROTOCOL_HEADERS
 from triplewire.gates.web.metrics import _BROKER_METRIC_DEFINITIONS
 
 
@@ -220,10 +221,14 @@ def test_issued_tokens_and_rejected_requests_are_counted(tmp_path):
 
 @pytest.mark.slow
 def test_leader_metrics_report_that_a_stalled_replica_is_behind(persistent_broker):
-    snapshot = httpx.get(f"{persistent_broker.http}/journal/snapshot", timeout=30).content
+    snapshot = httpx.get(f"{persistent_broker.http}/journal/snapshot", headers=PROTOCOL_HEADERS, timeout=30).content
     epoch = load_snapshot(io.BytesIO(snapshot), pyoxigraph.Store()).epoch
     journal_stream = httpx.stream(
-        "GET", f"{persistent_broker.http}/journal", params={"epoch": epoch, "after": "0"}, timeout=30
+        "GET",
+        f"{persistent_broker.http}/journal",
+        params={"epoch": epoch, "after": "0"},
+        headers=PROTOCOL_HEADERS,
+        timeout=30,
     )
     with journal_stream as response:
         assert response.status_code == 200

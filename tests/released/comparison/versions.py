@@ -11,10 +11,9 @@ from pathlib import Path
 
 import httpx
 from released.user import stopping
-from support.checkout import ROOT
+from support.checkout import ROOT, extract_source
 from support.running import RunningBroker
 
-_PACKAGES = ("broker", "clients", "conf", "gates", "jsap", "spu")
 # One process runs all commands, because the start of Python would take most of their time.
 _COMMAND_LOOP = """
 import contextlib, io, json, sys
@@ -33,11 +32,9 @@ class Version:
     def __init__(self, folder: Path, commit: str) -> None:
         self.folder = folder
         self._env = {"HOME": str(folder), "XDG_STATE_HOME": str(folder)}
-        source = folder / "source" / "triplewire" if commit else ROOT
+        source = ROOT
         if commit:
-            source.mkdir(parents=True)
-            archive = subprocess.check_output(["git", "archive", commit, *_PACKAGES], cwd=ROOT)
-            subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
+            source = extract_source(commit, folder / "source")
             self._env["PYTHONPATH"] = str(source.parent)
         command = [sys.executable, "-P", "-c", _COMMAND_LOOP, source]
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
