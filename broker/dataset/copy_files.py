@@ -47,6 +47,7 @@ from typing import NamedTuple
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.copy_folder import COPY_FOLDER, check_may_hold_copy
+from triplewire.broker.journal.directory_format import check_format, record_format
 from triplewire.broker.journal.lock import DirectoryLock
 from triplewire.broker.journal.long_nquads import count_lines
 from triplewire.broker.journal.record import JournalRecord
@@ -284,12 +285,14 @@ class CopyFiles:
         self._mark_lock = threading.Lock()
         self._inventory = StoreInventory()
         self._checkpoint_sequence = 0
+        check_format(directory)
         check_may_hold_copy(directory)
         check_no_foreign_files(directory)
         self._directory_lock = DirectoryLock(directory)
         try:
             check_may_hold_copy(directory)  # A single broker may have started and stopped since the first check.
             with self._translate_errors():
+                self._record_format()
                 remove_temporary_files(directory)
                 self._settle_checkpoint()
                 for leftover in (*self.path.glob(f"{DRAFT_PREFIX}*"), self.path / READER_STORE_COPIES_FOLDER):
@@ -298,6 +301,13 @@ class CopyFiles:
         except BaseException:
             self._directory_lock.release()
             raise
+
+    def _record_format(self) -> None:
+        try:
+            record_format(self.path.parent)
+        except OSError as error:
+            if not is_out_of_space(error):  # A full disk must not prevent the start.
+                raise
 
     def _settle_checkpoint(self) -> None:
         """Take back a large write that has failed, or that a kill has interrupted. The replay repeats it if it fits."""

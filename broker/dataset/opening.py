@@ -17,10 +17,11 @@ from pathlib import Path
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
+from triplewire.broker.journal.directory_format import FORMAT_WITHOUT_FILE, check_format, record_format
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.reader import JournalReader
 from triplewire.broker.journal.receipts import read_checkpoint_sequence_number
-from triplewire.broker.journal.recovery import check_is_not_incomplete_backup, recover
+from triplewire.broker.journal.recovery import check_is_readable, recover
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER, list_segment_start_sequences
 from triplewire.broker.journal.snapshot import Snapshot, list_snapshot_sequence_numbers, snapshot_path
 from triplewire.broker.journal.snapshot_writer import take_snapshot, write_snapshot_draft
@@ -49,6 +50,7 @@ from .own_files import (
 from .persistence import PersistentStorage
 from .quad_count import find_quad_count, read_counted_sequence
 from .read_only_store import open_after_lack_of_space, open_instead_of_rebuilding
+from .reserved_graphs import check_reserved_graphs
 from .shared_journal_queue import SharedJournalQueue
 from .store_aside import AsideStores
 from .store_encoding import open_migrated_store
@@ -79,7 +81,7 @@ def open_dataset(
     follower or a broker on Kafka is empty until replication gives it a store.
 
     Raises:
-        StoreError: Another process is using the directory, or its files can't be read or written.
+        StoreError: Another process is using the directory, it has a newer format, or its files can't be used.
         JournalDamaged: The stored data can't be trusted.
     """
     clock = clock or DeletionClock()
@@ -88,11 +90,12 @@ def open_dataset(
         copy_files = CopyFiles(Path(config.data)) if config.data else None
         return Dataset(OxigraphStore(), DeletedQuadTracker(0), None, queue, clock, copy_files=copy_files)
     directory = Path(config.data)
-    check_is_not_incomplete_backup(directory)
+    check_is_readable(directory)
     check_no_foreign_files(directory)
     started_at = time.perf_counter()
     journal = Journal.open(directory, journal_config)
     try:
+        check_format(directory)  # A newer broker may have started and stopped since the first check.
         remove_temporary_files(directory)
         settle_checkpoint(directory / "store")
         _resume_clock(clock, directory, journal)
@@ -113,12 +116,7 @@ def open_dataset(
             store = restore_store(directory, journal, journal_config, clock.read_s())
             is_read_only = False
         epochs = JournalEpochHistory.plan_new_epoch(directory, journal.last_sequence_number)
-        try:
-            epochs.save(directory)
-            remember_engine(directory, engine)
-        except (StoreError, OSError) as error:
-            if not (allows_full_disk and is_out_of_space(error)):
-                raise
+        _record_opening(directory, store, engine, epochs, allows_full_disk=allows_full_disk)
         continued_epoch_id = epochs.previous_epoch_id if is_state_certain else None
         quad_count = find_quad_count(journal, continued_epoch_id) if is_on_disk and is_state_certain else None
         if quad_count is None:
@@ -156,6 +154,21 @@ def describe_missing_journal(directory: Path) -> str:
     ):
         return ""
     return f"{directory / SEGMENTS_FOLDER} is missing or empty, but had records up to number {sequence} at least"
+
+
+def _record_opening(
+    directory: Path, store: OxigraphStore, engine: str, epochs: JournalEpochHistory, *, allows_full_disk: bool
+) -> None:
+    """Persist the format, the engine and the new epoch. Raise `StoreError` if the dataset must not be served."""
+    if check_format(directory) == FORMAT_WITHOUT_FILE:
+        check_reserved_graphs(store, directory)  # before the format is recorded, so that each attempt checks again
+    try:
+        epochs.save(directory)
+        record_format(directory)
+        remember_engine(directory, engine)
+    except (StoreError, OSError) as error:
+        if not (allows_full_disk and is_out_of_space(error)):
+            raise
 
 
 def _resume_clock(clock: DeletionClock, directory: Path, journal: Journal) -> None:

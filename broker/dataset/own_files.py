@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.directory_format import FORMAT_FILE_NAME
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER
 from triplewire.broker.journal.snapshot import SNAPSHOT_DRAFT_GLOB, SNAPSHOTS_FOLDER
 from triplewire.broker.runtime.files import fsync_folder, fsync_folder_recursively
@@ -33,7 +34,7 @@ _STORE_FILE_REGEX: Final = re.compile(
     r"|\d{6,}\.(?:log|sst|blob|dbtmp)(?:\.trash)?|(?:bulk-)?\d{20,}(?:\.sst)?"
 )
 _TEMPORARY_GLOBS: Final = (
-    *(f"{name}.draft" for name in (*_STATE_FILES, "clients.db", "dataset-id")),
+    *(f"{name}.draft" for name in (*_STATE_FILES, "clients.db", "dataset-id", FORMAT_FILE_NAME)),
     *(f"{SEGMENTS_FOLDER}/{feature}.json.draft" for feature in ("inference", "validation")),
     f"{SNAPSHOTS_FOLDER}/{SNAPSHOT_DRAFT_GLOB}",
     "history/*.sqlite.draft",

@@ -26,7 +26,7 @@ from .journal import compute_snapshot_interval
 from .point_in_time import PointInTime, find_clock_anomaly
 from .receipts import RECEIPT_CHECKPOINT_FILE_NAME, read_checkpoint_sequence_number
 from .record import RECORD_HEADER
-from .recovery import INCOMPLETE_BACKUP_FILE_NAME, check_is_not_incomplete_backup, choose_base_snapshot, rebuild_dataset
+from .recovery import INCOMPLETE_BACKUP_FILE_NAME, check_is_readable, choose_base_snapshot, rebuild_dataset
 from .segment import SEGMENTS_FOLDER, SegmentReader, list_segment_start_sequences, segment_path
 from .snapshot import MANIFEST_NAME, SNAPSHOTS_FOLDER, Snapshot, list_snapshot_sequence_numbers, snapshot_path
 
@@ -73,7 +73,7 @@ def back_up(directory: Path, out: Path, side_files: SideFileCopier | None = None
         StoreError: `out` is not empty or cannot be written, or there is nothing to copy.
         JournalDamaged: The stored data is damaged.
     """
-    check_is_not_incomplete_backup(directory)
+    check_is_readable(directory)
     if not list_snapshot_sequence_numbers(directory) and not list_segment_start_sequences(directory):
         raise StoreError(f"{directory} has neither a journal nor snapshots")
     with create_backup_directory(out):

@@ -29,6 +29,7 @@ from triplewire.broker.runtime.memory import require_memory_to_load
 from triplewire.broker.runtime.progress import Progress, log_progress
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
+from .directory_format import check_format
 from .line_states import ABSENT, PRESENT, LineStates, Merge
 from .long_nquads import iter_blocks
 from .point_in_time import PointInTime, find_sequence_number_at
@@ -115,8 +116,9 @@ class RebuiltDataset:
         yield from changed_lines.iter_chunks(PRESENT, _BYTES_PER_CHUNK)
 
 
-def check_is_not_incomplete_backup(directory: Path) -> None:
-    """Raise `StoreError` if `directory` is the target of a backup that has not finished."""
+def check_is_readable(directory: Path) -> None:
+    """Raise `StoreError` if `directory` has a newer format, or is the target of a backup that has not finished."""
+    check_format(directory)
     if (directory / INCOMPLETE_BACKUP_FILE_NAME).exists():
         raise StoreError(f"{directory} is a backup or restore that failed, was interrupted or is still being written")
 
@@ -130,7 +132,7 @@ def rebuild_dataset(directory: Path, up_to: PointInTime | None = None) -> Rebuil
         JournalDamaged: The journal is damaged, or its remains are not enough to rebuild a dataset.
         StoreError: That state is no longer retained, or does not exist yet, or the directory is an incomplete backup.
     """
-    check_is_not_incomplete_backup(directory)
+    check_is_readable(directory)
     target = None if up_to is None else find_sequence_number_at(directory, up_to)
     snapshot = choose_base_snapshot(directory, target)
     sequence, until = (snapshot.manifest.sequence, snapshot.manifest.until) if snapshot else (0, 0)

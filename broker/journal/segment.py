@@ -26,13 +26,13 @@ from typing import NamedTuple
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.files import fsync_descriptor, fsync_folder
 
+from .directory_format import FORMAT, refuse_newer_format
 from .quad_lines import WRITER_VERSION
 from .record import RECORD_HEADER, RECORD_MAGIC, RecordFrame, encode_record_frame
 
 SEGMENTS_FOLDER = "journal"
 MAX_SEQUENCE_NUMBER = sys.maxsize
 _FILE_SIGNATURE = b"TWJ\r\n\x1a\n\0"  # like PNG's, it reveals a copy that converted line endings
-_FORMAT_VERSION = 1
 _FILE_HEADER = struct.Struct("<8sIQQ16sI")
 SEGMENT_HEADER_BYTES = _FILE_HEADER.size
 _SEGMENT_NAME_PATTERN = re.compile(r"(\d{20})\.twj")
@@ -63,7 +63,7 @@ def list_segment_start_sequences(directory: Path) -> list[int]:
 
 def encode_segment_header(first: int, time_ms: int) -> bytes:
     """Encode the header of a new journal file whose first record has the number `first` and the time `time_ms`."""
-    body = _FILE_HEADER.pack(_FILE_SIGNATURE, _FORMAT_VERSION, first, time_ms, WRITER_VERSION.encode()[:16], 0)[:-4]
+    body = _FILE_HEADER.pack(_FILE_SIGNATURE, FORMAT, first, time_ms, WRITER_VERSION.encode()[:16], 0)[:-4]
     return body + zlib.crc32(body).to_bytes(4, "little")
 
 
@@ -72,6 +72,7 @@ def read_header(path: Path) -> SegmentHeader | None:
 
     Raises:
         JournalDamaged: The header is invalid, or belongs to another segment.
+        StoreError: A newer version has written the segment.
     """
     with path.open("rb") as file:
         data = file.read(SEGMENT_HEADER_BYTES)
@@ -85,8 +86,7 @@ def read_header(path: Path) -> SegmentHeader | None:
     _, version, first, time_ms, oxigraph_version, crc = _FILE_HEADER.unpack(data)
     if zlib.crc32(data[:-4]) != crc:
         raise JournalDamaged(str(path), 0, "a segment header with a valid checksum")
-    if version != _FORMAT_VERSION:
-        raise JournalDamaged(str(path), 8, f"version {_FORMAT_VERSION} of the format, not {version}")
+    refuse_newer_format(version, path)
     if path.name != f"{first:020}.twj":
         raise JournalDamaged(str(path), 12, f"the sequence number in the file name, not {first}")
     return SegmentHeader(first, time_ms, oxigraph_version.rstrip(b"\0").decode("ascii", "replace"))

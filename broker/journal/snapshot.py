@@ -19,12 +19,12 @@ from typing import Any
 
 from triplewire.broker.errors import JournalDamaged
 
+from .directory_format import FORMAT, refuse_newer_format
 from .quad_lines import WRITER_VERSION, convert_nquads
 
 SNAPSHOTS_FOLDER = "snapshots"
 SNAPSHOT_DRAFT_GLOB = 20 * "[0-9]" + ".draft"
 MANIFEST_NAME = "manifest.json"
-_FORMAT_VERSION = 1
 _SNAPSHOT_NAME_PATTERN = re.compile(r"\d{20}")
 GZIP_WBITS = 31  # zlib's window bits for gzip's header and trailer
 
@@ -53,7 +53,7 @@ class SnapshotManifest:
 
     def encode(self) -> bytes:
         """Encode the manifest as JSON, with a checksum of its content."""
-        content = {"format": _FORMAT_VERSION, **asdict(self)}
+        content = {"format": FORMAT, **asdict(self)}
         return json.dumps({"content": content, "sha256": _compute_manifest_checksum(content)}, indent=1).encode()
 
     @classmethod
@@ -62,14 +62,14 @@ class SnapshotManifest:
 
         Raises:
             ValueError: The data is not a valid manifest.
+            StoreError: A newer version has written the manifest.
         """
         try:
             document = json.loads(data)
             content = document["content"]
             if document["sha256"] != _compute_manifest_checksum(content):
                 raise ValueError("its checksum is wrong")
-            if content.pop("format") != _FORMAT_VERSION:
-                raise ValueError(f"its format is not {_FORMAT_VERSION}")
+            refuse_newer_format(content.pop("format"), "a snapshot")
             parts = tuple(SnapshotPartFile(**part) for part in content.pop("parts"))
             return cls(parts=parts, graphs=tuple(content.pop("graphs")), **content)
         except (KeyError, TypeError) as error:

@@ -14,17 +14,23 @@ from .guarded_database import GuardedDatabase
 _ROWS_PER_STATEMENT = 128  # `executemany` would hand the GIL to another thread for each row
 
 
-def connect_exclusively(path: str, owner: object) -> sqlite3.Connection:
+def connect_exclusively(path: str, owner: object, max_format: int) -> sqlite3.Connection:
     """Open an exclusive connection in autocommit mode, which is closed at the latest when `owner` is collected.
 
+    A file's format is its `user_version`, which is 0 unless a program has set it.
+
     Raises:
-        sqlite3.Error: The file cannot be used, or another connection has locked it.
+        sqlite3.Error: The file cannot be used, has a format above `max_format`, or another connection has locked it.
     """
     # A cached statement keeps the file locked after `close` until it is freed. Without the GIL, only the thread
     # that created it can free it.
     connection = sqlite3.connect(path, isolation_level=None, check_same_thread=False, timeout=0.2, cached_statements=0)
     weakref.finalize(owner, connection.close).atexit = False  # A thread may still use it at exit.
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
+    (file_format,) = connection.execute("PRAGMA user_version").fetchone()
+    if file_format > max_format:
+        connection.close()
+        raise sqlite3.OperationalError(f"a newer version of Triplewire has written it, in format {file_format}")
     connection.execute("PRAGMA journal_mode = WAL")
     connection.execute("PRAGMA fullfsync = ON")  # affects only macOS
     return connection

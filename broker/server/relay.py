@@ -15,6 +15,7 @@ from typing import Any
 
 from triplewire.broker.config import Config
 from triplewire.broker.errors import ConfigError
+from triplewire.broker.journal.directory_format import check_format
 from triplewire.broker.runtime.deletion_clock import DeletionClock
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
@@ -149,6 +150,7 @@ class RelayServer:
 
     def _open_streams(self) -> None:
         if self._config.store.data:
+            check_format(Path(self._config.store.data))
             resume_from_directory(self._deletion_clock, Path(self._config.store.data), f"{STREAMS_FOLDER}/*")
         loop = asyncio.get_running_loop()
         for name in self.stream_names:

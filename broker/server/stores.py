@@ -11,6 +11,7 @@ from triplewire.broker.dataset.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.journal.copy_folder import check_is_not_copy, check_may_hold_copy
+from triplewire.broker.journal.directory_format import check_format
 from triplewire.broker.readers.launchers import (
     DiskStoreReaderProcessLauncher,
     ForkedReaderProcessLauncher,
@@ -35,8 +36,9 @@ StoreTaker: TypeAlias = Callable[[], OxigraphStore]  # returns an in-memory stor
 
 
 def check_kind_of_directory(config: Config) -> None:
-    """Raise `StoreError` if a single broker is given the directory of a copy, or the other way around."""
+    """Raise `StoreError` if the directory has a newer format, or is a single broker's for a copy, or the reverse."""
     if config.store.data:
+        check_format(Path(config.store.data))
         check = check_may_hold_copy if config.is_copy else check_is_not_copy
         check(Path(config.store.data))
 

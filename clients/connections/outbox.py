@@ -30,6 +30,7 @@ from triplewire.clients.protocol.flows import Method
 SQLITE_IN_MEMORY_PATH = ":memory:"
 logger = logging.getLogger("triplewire.clients")
 
+_FORMAT = 0  # Raise it, and store it as `user_version`, if an earlier release would misread the file.
 _open_file_outboxes: weakref.WeakSet[UpdateOutbox] = weakref.WeakSet()
 
 
@@ -62,7 +63,7 @@ class UpdateOutbox:
         self._max_bytes = max_bytes
         self._idempotency_key_prefix = uuid.uuid4().hex
         with self._translate_sqlite_errors():
-            self._database = connect_exclusively(self.path, self)
+            self._database = connect_exclusively(self.path, self, _FORMAT)
             # Like the broker's default: a power loss may lose the latest updates, but a crash of the process loses
             # none.
             self._database.execute("PRAGMA synchronous = NORMAL")

@@ -29,6 +29,7 @@ from .releases import with_stored
 from .user import CREDENTIALS_FILE, log_in, read_credentials, run, serve, serve_on_configured_ports, stopping
 from .writers import (
     COPIED_TRIPLES,
+    DERIVED_LINE,
     DISK_ARGUMENTS,
     FIRST_READING,
     KEYED_UPDATE,
@@ -117,6 +118,15 @@ def test_leap_day_on_the_disk_engine_can_be_deleted(stored, state):
         stored.check("dataset", client.read_dataset())
         client.update(f"DELETE DATA {{ {LEAP_DAY_QUADS} }}")
         assert client.read_dataset() == ['<urn:bo> <urn:name> "Bo" .', "# graph <urn:g>"]
+
+
+@with_stored("numbered")
+def test_numbered_directory_and_its_backup_keep_a_derived_datatype(stored):
+    run("journal", "export", "backup", "backup.nq")
+    assert Path("backup.nq").read_text(encoding="utf-8").splitlines() == [DERIVED_LINE]
+    with serve("--data", "data") as broker:
+        assert Client(broker.http).read_dataset() == [DERIVED_LINE]
+        stored.check("dataset", Client(broker.http).read_dataset())
 
 
 @with_stored("followed")

@@ -49,6 +49,7 @@ OPEN_ALARMS = "SELECT ?alarm { ?sensor tw:openAlarm ?alarm }"
 FIRST_READING = '{"meter": "east", "at": "2026-05-01T00:00:00Z", "total": 900, "kwh": 900}'
 UPLOAD_SIZE = 400
 PAGED_SENSORS = ("attic", "cellar", "hall")
+DERIVED_LINE = '<urn:bo> <urn:count> "5"^^<http://www.w3.org/2001/XMLSchema#int> .'
 DISK_ARGUMENTS = ("--data", "data", "--set", "store.engine=disk")
 _LEAP_DAY = '"--02-29"^^<http://www.w3.org/2001/XMLSchema#gMonthDay>'
 LEAP_DAY_QUADS = f"<urn:ann> <urn:birthday> {_LEAP_DAY} . GRAPH <urn:g> {{ <urn:bo> <urn:birthday> {_LEAP_DAY} }}"
@@ -102,6 +103,13 @@ def write_leap_day():
     """Write a literal into the disk engine's files whose encoding depends on the version of pyoxigraph."""
     with serve(*DISK_ARGUMENTS) as broker:
         Client(broker.http).update(f"INSERT DATA {{ {LEAP_DAY_QUADS} <urn:bo> <urn:name> 'Bo' }}")
+
+
+def write_numbered():
+    """Write a directory with its format and its engine, a derived datatype, and a backup without secrets."""
+    Path("count.nt").write_text(f"{DERIVED_LINE}\n", encoding="utf-8")
+    run("load", "count.nt", "--data", "data", "--engine", "disk")
+    run("backup", "backup", "--data", "data", "--without-secrets")
 
 
 def write_torn():
@@ -480,6 +488,7 @@ WRITERS = {
     "memory": write_memory,
     "disk": write_disk,
     "leap_day": write_leap_day,
+    "numbered": write_numbered,
     "torn": write_torn,
     "secure": write_secure,
     "sepa": write_sepa,

@@ -39,7 +39,7 @@ from triplewire.broker.errors import ConfigError, StoreError
 from triplewire.broker.history.storage.backup import copy_history
 from triplewire.broker.journal.backup import BackupResult, back_up, copy_data_directory, create_backup_directory
 from triplewire.broker.journal.copy_folder import check_is_not_copy
-from triplewire.broker.journal.recovery import check_is_not_incomplete_backup
+from triplewire.broker.journal.recovery import check_is_readable
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER, list_segment_start_sequences
 from triplewire.broker.journal.snapshot import SNAPSHOTS_FOLDER, list_snapshot_sequence_numbers
 from triplewire.broker.runtime.file_copies import copy_file, copy_locked_database, list_database_files
@@ -58,7 +58,7 @@ from .side_files import (
 )
 
 # These are in every backup.
-_DATASET_KINDS = {FileKind.HISTORY, FileKind.RECEIPTS, FileKind.CLOCK, FileKind.AGES}
+_DATASET_KINDS = {FileKind.HISTORY, FileKind.RECEIPTS, FileKind.CLOCK, FileKind.AGES, FileKind.FORMAT}
 _NO_SETTINGS_NOTE = "if the broker has a settings file, add --config, because settings can place state elsewhere"
 
 
@@ -243,7 +243,7 @@ def is_data_directory(directory: Path) -> bool:
 
 def check_is_data_directory(directory: Path) -> None:
     """Raise `StoreError` unless `directory` is a finished backup, or a broker has run on it."""
-    check_is_not_incomplete_backup(directory)
+    check_is_readable(directory)
     check_is_not_copy(directory)
     if not is_data_directory(directory):
         hint = "; for a security.directory, add --config" if (directory / OWNER_FILE_NAME).exists() else ""

@@ -21,7 +21,7 @@ from triplewire.broker.dataset.store_draft import create_draft
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.backup import create_backup_directory, verify_backup
 from triplewire.broker.journal.receipts import read_receipt_checkpoint, write_receipt_checkpoint
-from triplewire.broker.journal.recovery import check_is_not_incomplete_backup, recover
+from triplewire.broker.journal.recovery import check_is_readable, recover
 from triplewire.broker.journal.snapshot_writer import write_snapshot_draft
 from triplewire.broker.replication.backup import fill_unused_topics, load_topics
 from triplewire.broker.replication.journal_state import JournalState
@@ -70,7 +70,7 @@ def restore_topics(config: Config, directory: Path) -> int:
         StoreError: The backup is not one of brokers on Kafka, or the topics are in use or cannot be written.
         JournalDamaged: The backup's snapshot is damaged.
     """
-    check_is_not_incomplete_backup(directory)
+    check_is_readable(directory)
     try:
         state = JournalState.decode_file((directory / SHARED_STATE_FILE_NAME).read_bytes())
         _, receipts = read_receipt_checkpoint(directory)

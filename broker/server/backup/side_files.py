@@ -22,6 +22,7 @@ from triplewire.broker.dataset.dataset_id import DATASET_ID_FILE
 from triplewire.broker.dataset.own_files import LOADING_FOLDER
 from triplewire.broker.history.storage.schema import FILE_SUFFIX, HISTORY_FOLDER, connect_for_reading
 from triplewire.broker.journal.copy_folder import COPY_FOLDER
+from triplewire.broker.journal.directory_format import FORMAT_FILE_NAME
 from triplewire.broker.journal.lock import DirectoryLock
 from triplewire.broker.journal.receipts import (
     RECEIPT_CHECKPOINT_FILE_NAME,
@@ -69,6 +70,7 @@ class FileKind(Enum):
     SHARED_STATE = f"/{SHARED_STATE_FILE_NAME}"
     CLOCK = f"/{CLOCK_FILE_NAME}"
     AGES = f"/{AGES_FILE_NAME}"
+    FORMAT = f"/{FORMAT_FILE_NAME}"
     OTHER = "*"
 
 

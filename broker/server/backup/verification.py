@@ -12,7 +12,7 @@ from triplewire.broker.journal.inspection import (
     SnapshotVerificationReport,
     verify_data_directory,
 )
-from triplewire.broker.journal.recovery import check_is_not_incomplete_backup
+from triplewire.broker.journal.recovery import check_is_readable
 
 from .manifest import MANIFEST_FILE_NAME, BackupManifest, read_manifest
 from .side_files import list_side_files
@@ -39,7 +39,7 @@ def verify_directory(directory: Path, config: Config) -> Verification:
     Raises:
         StoreError: The directory is an unfinished backup.
     """
-    check_is_not_incomplete_backup(directory)
+    check_is_readable(directory)
     journal = verify_data_directory(directory)
     journal_loss = describe_missing_journal(directory)
     try:

@@ -14,6 +14,8 @@ from triplewire.broker.runtime.sqlite import connect_exclusively, translate_sqli
 
 from .shared_tables import SharedTables
 
+_FORMAT = 0  # Raise it, and store it as `user_version`, if an earlier release would misread the files.
+
 
 class ConnectorStateFile:
     """A connector's SQLite file, locked for one process and used by one thread at a time.
@@ -30,7 +32,7 @@ class ConnectorStateFile:
         with translate_sqlite_errors(StoreError, self._path):
             # On Kafka, the file is only a working copy of the shared state.
             self._database = GuardedDatabase(
-                path if session is None else None, lambda: connect_exclusively(name, owner())
+                path if session is None else None, lambda: connect_exclusively(name, owner(), _FORMAT)
             )
             self._database.connection.executescript(schema)
         self._session = session

@@ -11,7 +11,8 @@ import pytest
 from support.deltas import record, replacements
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.errors import JournalDamaged
+from triplewire.broker.errors import JournalDamaged, StoreError
+from triplewire.broker.journal.directory_format import FORMAT
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.segment import (
     SEGMENT_HEADER_BYTES,
@@ -144,10 +145,10 @@ def test_renamed_segment_is_rejected(segment):
 def test_segment_file_with_a_newer_format_version_is_rejected(segment):
     path, _ = segment
     header = bytearray(encode_segment_header(1, 0))
-    struct.pack_into("<I", header, 8, 2)
+    struct.pack_into("<I", header, 8, FORMAT + 1)
     struct.pack_into("<I", header, SEGMENT_HEADER_BYTES - 4, zlib.crc32(header[:-4]))
     path.write_bytes(header)
-    with pytest.raises(JournalDamaged, match="version 1 of the format, not 2"):
+    with pytest.raises(StoreError, match=f"format {FORMAT + 1}"):
         read_segment(path)
 
 

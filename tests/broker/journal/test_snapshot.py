@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from pyoxigraph import Literal, NamedNode, Quad
 from support.deltas import EX, examples
 
-from triplewire.broker.errors import JournalDamaged
+from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal import snapshot as snapshot_module
 from triplewire.broker.journal.quad_lines import parse_quads
 from triplewire.broker.journal.snapshot import (
@@ -51,7 +51,7 @@ def snapshot(tmp_path):
 @examples()
 def test_manifest_round_trips_as_json(manifest):
     assert SnapshotManifest.decode(manifest.encode()) == manifest
-    assert json.loads(manifest.encode())["content"]["format"] == 1
+    assert json.loads(manifest.encode())["content"]["format"] == 2  # releases before 2.0 refuse any number but 1
 
 
 def test_reopened_snapshot_has_its_quads_and_metadata(snapshot, tmp_path):
@@ -120,9 +120,9 @@ def test_json_that_is_not_a_manifest_is_rejected(content):
 
 
 def test_unknown_manifest_format_is_rejected():
-    content = json.loads(SnapshotManifest(1, 1, 1, 0, (), ()).encode())["content"] | {"format": 2}
+    content = json.loads(SnapshotManifest(1, 1, 1, 0, (), ()).encode())["content"] | {"format": 3}
     document = {"content": content, "sha256": snapshot_module._compute_manifest_checksum(content)}
-    with pytest.raises(ValueError, match="its format is not 1"):
+    with pytest.raises(StoreError, match="format 3"):
         SnapshotManifest.decode(json.dumps(document).encode())
 
 

@@ -105,7 +105,15 @@ def test_complete_backup_takes_unknown_files_and_verify_leaves_it_unchanged(data
 def test_backup_without_secrets_names_what_it_lacks(data, tmp_path, capsys):
     assert run("backup", "--without-secrets", "--data", data, tmp_path / "backup") == 0
     names = {path.name for path in (tmp_path / "backup").iterdir()}
-    assert names == {"journal", "snapshots", "history", "repeats.json", "clock.json", "ages.json"}
+    assert names == {
+        "journal",
+        "snapshots",
+        "history",
+        "repeats.json",
+        "clock.json",
+        "ages.json",
+        "triplewire-format.json",
+    }
     report = capsys.readouterr().out
     assert all(name in report for name in ("clients.db", "keys/", "inputs/", "outputs/", "streams/", "future/"))
 
