@@ -24,6 +24,7 @@ from typing import TypeAlias
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.sparql.lexer import replace_text_spans
 from triplewire.broker.sparql.prologue import has_scheme
+from triplewire.broker.values.listings import shorten_listing
 from triplewire.broker.values.xsd import INTEGER_DATATYPES
 
 from .json_members import join_dotted_path
@@ -136,12 +137,8 @@ def format_similar_or_all_names_hint(name: str, candidates: Iterable[str]) -> st
     names = list(candidates)
     if hint := format_did_you_mean_hint(name, names):
         return hint
-    if len(names) > _MAX_NAMES_IN_ERROR_MESSAGE:
-        return (
-            f"; there are {', '.join(sorted(names)[:_MAX_NAMES_IN_ERROR_MESSAGE])} "
-            f"and {len(names) - _MAX_NAMES_IN_ERROR_MESSAGE} more"
-        )
-    return f"; there are {', '.join(sorted(names))}" if names else "; there are none"
+    listing = ", ".join(shorten_listing(sorted(names), _MAX_NAMES_IN_ERROR_MESSAGE))
+    return f"; there are {listing or 'none'}"
 
 
 def _apply_default_binding_values(

@@ -17,6 +17,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, RdfFormat
 
 from triplewire.broker.model import Term
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.times import parse_xsd_datetime
 from triplewire.broker.values.xsd import RANGE_BY_DATATYPE
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
@@ -164,10 +165,10 @@ def parse_time(text: str, zone: tzinfo = UTC) -> int | None:
     if match is None:
         return None
     try:
-        moment = datetime.fromisoformat(text if match[2] else f"{match[1]}T00:00{match[3] or ''}")
+        moment = parse_xsd_datetime(text if match[2] else f"{match[1]}T00:00{match[3] or ''}", zone)
     except ValueError:
         return None
-    return to_microseconds(moment if match[3] else moment.replace(tzinfo=zone))
+    return to_microseconds(moment)
 
 
 def to_microseconds(moment: datetime) -> int:

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import base64
 import quopri
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from itertools import chain, islice, pairwise
+from itertools import chain, islice
 
 import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, Quad, RdfFormat, Triple
@@ -20,14 +19,13 @@ from triplewire.broker.wire.media import bare_media_type, media_type_parameter, 
 
 from .dumps import DumpMarkers
 from .encodings import apply_charset, transcode_document
+from .forms import MAX_FORM_PARTS, split_form
 from .parse_errors import describe_parse_error
 from .parsing import open_parser
 from .plain_json import NO_RDF_IN_JSON, is_plain_json
 from .uploads import UploadUnpacker
 
-_MAX_MULTIPART_FORM_PARTS = 100_000
 _FORMATS_WITHOUT_GRAPHS = (RdfFormat.N_TRIPLES, RdfFormat.TURTLE)
-_BLANK_LINE = re.compile(rb"\r?\n\r?\n")
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,37 +62,14 @@ def extract_rdf_documents(body: bytes, content_type: str | None, max_bytes: int)
         return [RdfDocument.decode(body, rdf_format(content_type), content_type)]
     documents = []
     unpacker = UploadUnpacker(max_bytes)
-    for headers, data in _split_multipart(body, media_type_parameter(content_type, "boundary")):
+    for headers, data in split_form(body, media_type_parameter(content_type, "boundary") or ""):
         file_name = media_type_parameter(headers.get("content-disposition"), "filename") or ""
         part_type = headers.get("content-type")
         for name, content, format_ in unpacker.unpack(_decode_transfer_encoding(data, headers), file_name, part_type):
             documents.append(RdfDocument.decode(content, format_, part_type, f"{name:.200}" or "the body"))
-            if len(documents) > _MAX_MULTIPART_FORM_PARTS:
-                raise RequestTooLarge(f"the multipart form has more than {_MAX_MULTIPART_FORM_PARTS} files")
+            if len(documents) > MAX_FORM_PARTS:
+                raise RequestTooLarge(f"the multipart form has more than {MAX_FORM_PARTS} files")
     return documents
-
-
-def _split_multipart(body: bytes, boundary: str | None) -> Iterator[tuple[dict[str, str], bytes]]:
-    """Yield the headers, with lowercase names, and the content of each part of a form (RFC 2046, 5.1.1).
-
-    Lines may end with a bare LF.
-    """
-    delimiter = b"\n--" + re.escape((boundary or "").encode()) + rb"(?=--|[ \t]*\r?\n)"
-    first = re.match(delimiter[1:], body)
-    matches = chain([first] if first else [], re.finditer(delimiter, body)) if boundary else ()
-    spans = [match.span() for match in islice(matches, _MAX_MULTIPART_FORM_PARTS + 2)]
-    if not spans:
-        raise MalformedRequest("the multipart form has no parts, or its boundary is missing")
-    if len(spans) > _MAX_MULTIPART_FORM_PARTS + 1:
-        raise RequestTooLarge(f"the multipart form has more than {_MAX_MULTIPART_FORM_PARTS} parts")
-    for (_, start), (end, _) in pairwise([*spans, (len(body), 0)]):
-        part = body[start:end].removesuffix(b"\r")
-        if part.startswith(b"--"):
-            return
-        head, *data = _BLANK_LINE.split(part, maxsplit=1)
-        lines = head.decode(errors="replace").splitlines()
-        pairs = [line.partition(":") for line in lines if line.strip()]
-        yield {name.strip().lower(): value.strip() for name, _, value in pairs}, b"".join(data)
 
 
 def _decode_transfer_encoding(data: bytes, headers: Mapping[str, str]) -> bytes:

@@ -20,7 +20,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 from triplewire.broker.model import ElementOutcome, QuadMatcher
 from triplewire.broker.update.effects import Effect
 from triplewire.broker.values.namespaces import XSD
-from triplewire.broker.values.times import MAX_CLOCK_SKEW
+from triplewire.broker.values.times import MAX_CLOCK_SKEW, parse_xsd_datetime
 
 Slot: TypeAlias = tuple[Any, Any, Any]  # a subject, a predicate and a graph
 
@@ -101,14 +101,6 @@ def select_observations(effect: Effect, time: datetime) -> set[Quad]:
     return quads
 
 
-def parse_reading_time(text: str) -> datetime:
-    """Parse an xsd:dateTime, which is in UTC unless it has a zone. Raise `ValueError` if Python cannot represent it."""
-    if "T24:" in text:
-        return parse_reading_time(text.replace("T24:", "T00:")) + timedelta(days=not text.startswith("9999"))
-    time = datetime.fromisoformat(text)
-    return time if time.tzinfo else time.replace(tzinfo=UTC)
-
-
 def list_times(quads: Iterable[Quad]) -> Iterator[tuple[Slot, datetime]]:
     """Yield the slot and the time of each quad whose object is a time."""
     for quad in quads:
@@ -121,6 +113,6 @@ def read_time(term: object) -> datetime | None:
     if type(term) is not Literal or term.datatype not in _TIME_DATATYPES:
         return None
     try:
-        return parse_reading_time(term.value)
+        return parse_xsd_datetime(term.value)
     except ValueError:
         return None

@@ -15,6 +15,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model.shared_state import SharedState, StateChanges
 from triplewire.broker.runtime.supervisor import Supervisor
+from triplewire.broker.values.listings import shorten_listing
 
 from .replica import KafkaReplica
 
@@ -63,9 +64,7 @@ class SettingsComparison:
             for name in sorted(own.keys() | published.keys())
             if own.get(name) != published.get(name)
         ]
-        if len(names) > _MAX_LISTED_SECTIONS:
-            names[_MAX_LISTED_SECTIONS:] = [f"and {len(names) - _MAX_LISTED_SECTIONS} more"]
-        return ", ".join(names)
+        return ", ".join(shorten_listing(names, _MAX_LISTED_SECTIONS))
 
     def _receive_changes(self, changes: StateChanges) -> None:
         if _KEY in changes:

@@ -36,9 +36,9 @@ from triplewire.broker.model import (
     UpdateResult,
 )
 from triplewire.broker.readings.late_readings import list_late_readings
-from triplewire.broker.readings.lateness import parse_reading_time
 from triplewire.broker.rights import Rights
 from triplewire.broker.update.combined import build_element_update
+from triplewire.broker.values.times import parse_xsd_datetime
 
 WRITE_SUBPATH = "/write"
 
@@ -180,7 +180,7 @@ def _decode_elements(head: Head) -> Elements:
     elements = Elements(
         [_decode_element(fields) for fields in head["updates"]],
         None if head["before"] is None else _decode_element(head["before"]),
-        [parse_reading_time(time) for time in head["times"]],
+        [parse_xsd_datetime(time) for time in head["times"]],
         must_match=bool(head["must_match"]),
         is_trial=bool(head["trial"]),
         message_sizes=[int(size) for size in head["message_sizes"]],
@@ -257,4 +257,4 @@ def _encode_late_reading(reading: LateReading) -> list[object]:
 
 def _decode_late_reading(fields: Any) -> LateReading:
     subject, predicate, time, stored_time, checksum = fields
-    return LateReading(subject, predicate, parse_reading_time(time), parse_reading_time(stored_time), checksum)
+    return LateReading(subject, predicate, parse_xsd_datetime(time), parse_xsd_datetime(stored_time), checksum)

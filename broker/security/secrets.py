@@ -11,13 +11,14 @@ import hmac
 import math
 import secrets
 import time
-from collections import OrderedDict, deque
+from collections import deque
 from collections.abc import Callable, Sequence
 from hashlib import sha256
 from threading import Lock
 
 from argon2 import PasswordHasher
 from argon2.exceptions import Argon2Error, InvalidHashError
+from cachetools import FIFOCache
 
 from triplewire.broker.errors import ConfigError, TooManyRequests
 
@@ -57,8 +58,7 @@ class SecretHasher:
         self._argon2 = PasswordHasher(time_cost=rounds, memory_cost=memory_kib, parallelism=1)
         self._dummy_hash = self._argon2.hash(self.generate_secret())
         self._cache_digest_hmac_key = secrets.token_bytes(32)
-        self._verified_secret_digests_by_client: OrderedDict[str, bytes] = OrderedDict()
-        self._cache_size = cache_size
+        self._verified_secret_digests_by_client: FIFOCache[str, bytes] = FIFOCache(cache_size)
         self._lock = Lock()
 
     @staticmethod
@@ -80,7 +80,8 @@ class SecretHasher:
 
     def matches_cached_verification(self, client_id: str, hashed: str, secret: str) -> bool:
         """Return whether the cache shows that `secret` matches the hash. This takes about a microsecond."""
-        cached_digest = self._verified_secret_digests_by_client.get(client_id)
+        with self._lock:
+            cached_digest = self._verified_secret_digests_by_client.get(client_id)
         return cached_digest is not None and hmac.compare_digest(
             cached_digest, self._compute_cache_digest(hashed, secret)
         )
@@ -89,9 +90,6 @@ class SecretHasher:
         """Cache that `secret` matches the hash, evicting the oldest entry if the cache is full."""
         with self._lock:
             self._verified_secret_digests_by_client[client_id] = self._compute_cache_digest(hashed, secret)
-            self._verified_secret_digests_by_client.move_to_end(client_id)
-            while len(self._verified_secret_digests_by_client) > self._cache_size:
-                self._verified_secret_digests_by_client.popitem(last=False)
 
     def evict_cached_verification(self, client_id: str) -> None:
         """Remove a client's entry from the cache of verified secrets."""
@@ -116,7 +114,7 @@ class RefusedLogins:
 
     def __init__(self) -> None:
         self._key = secrets.token_bytes(32)
-        self._digests: OrderedDict[bytes, None] = OrderedDict()
+        self._digests: FIFOCache[bytes, None] = FIFOCache(_MAX_REFUSED_LOGINS)
 
     def contains(self, credentials: Sequence[tuple[str, str]], version: str) -> bool:
         """Return whether the login is known to be wrong."""
@@ -128,8 +126,6 @@ class RefusedLogins:
         if digest in self._digests:
             return False
         self._digests[digest] = None
-        if len(self._digests) > _MAX_REFUSED_LOGINS:
-            self._digests.popitem(last=False)
         return True
 
     def _compute_digest(self, credentials: Sequence[tuple[str, str]], version: str) -> bytes:
@@ -137,7 +133,10 @@ class RefusedLogins:
 
 
 class FailedAttemptLimiter:
-    """Limit on the failed logins and registrations of each address in a minute. Event loop only."""
+    """Limit on the failed logins and registrations of each address in a minute. Event loop only.
+
+    A `KeyedRateLimiter` would allow twice as many within the first minute, so this class stores the time of each.
+    """
 
     def __init__(self, max_failures_per_minute: int, clock: Callable[[], float] = time.monotonic) -> None:
         """Create a limiter that blocks an address after `max_failures_per_minute` failures.
@@ -146,7 +145,7 @@ class FailedAttemptLimiter:
         """
         self._max_failures_per_minute = max_failures_per_minute
         self._clock = clock
-        self._failure_times_by_address: OrderedDict[str, deque[float]] = OrderedDict()
+        self._failure_times_by_address: FIFOCache[str, deque[float]] = FIFOCache(_MAX_TRACKED_ADDRESSES)
 
     def __len__(self) -> int:
         """Return the number of tracked addresses."""
@@ -175,8 +174,6 @@ class FailedAttemptLimiter:
         if not self._max_failures_per_minute:
             return
         site = rate_limit_key(address)
-        failures = self._failure_times_by_address.setdefault(site, deque(maxlen=self._max_failures_per_minute))
+        failures = self._failure_times_by_address.get(site, deque(maxlen=self._max_failures_per_minute))
         failures.append(self._clock())
-        self._failure_times_by_address.move_to_end(site)
-        while len(self._failure_times_by_address) > _MAX_TRACKED_ADDRESSES:
-            self._failure_times_by_address.popitem(last=False)
+        self._failure_times_by_address[site] = failures

@@ -5,12 +5,12 @@ from __future__ import annotations
 import math
 import secrets
 import time
-from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any
 
 import jwt
+from cachetools import FIFOCache
 
 from triplewire.broker.config import SecurityConfig
 from triplewire.broker.errors import RequestError
@@ -192,12 +192,11 @@ class TokenGranter:
         `wall_clock` returns seconds since the epoch.
         """
         self._reissue_policy = config.token_while_valid
-        self._max_remembered_client_tokens = config.token_cache_size
         self._registration_policy = registration_policy
         self._token_issuer = token_issuer
         self._clients = clients
         self._wall_clock = wall_clock
-        self._last_token_by_client: OrderedDict[str, IssuedToken] = OrderedDict()
+        self._last_token_by_client: FIFOCache[str, IssuedToken] = FIFOCache(config.token_cache_size)
 
     def grant(self, client_id: str, requested_scopes: frozenset[Scope] | None = None) -> TokenGrantResult:
         """Return a token with those requested scopes that the client may have. By default, it gets all allowed scopes.
@@ -233,11 +232,8 @@ class TokenGranter:
             client_id, scopes, lifetime_s, generation=self._clients.get_token_generation(client_id)
         )
         metrics.TOKENS_ISSUED.inc()
-        if self._reissue_policy != "new":
+        if self._reissue_policy != "new" and self._last_token_by_client.maxsize > 0:
             self._last_token_by_client[client_id] = issued
-            self._last_token_by_client.move_to_end(client_id)
-            while len(self._last_token_by_client) > self._max_remembered_client_tokens:
-                self._last_token_by_client.popitem(last=False)
         return TokenGrantResult(issued, int(lifetime_s))
 
     def _find_still_valid_previous_token(self, client_id: str) -> IssuedToken | None:

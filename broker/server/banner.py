@@ -7,6 +7,7 @@ import shlex
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.engine_file import choose_engine
 from triplewire.broker.runtime.owner_file import DEFAULT_DATA_DIRECTORY
+from triplewire.broker.values.listings import shorten_listing
 from triplewire.broker.values.redaction import redact_url, redact_url_credentials
 
 from .ports import ListeningAddresses
@@ -26,8 +27,7 @@ def format_startup_banner(config: Config, addresses: ListeningAddresses) -> list
     if addresses.https:
         lines.append(f"tls        https://{addresses.https}/ and wss://{addresses.wss}{paths.subscribe}")
     names = [name for name, stream in config.streams.items() if stream.kind != "none"]
-    if len(names) > _MAX_STREAMS_IN_BANNER:
-        names[_MAX_STREAMS_IN_BANNER:] = [f"and {len(names) - _MAX_STREAMS_IN_BANNER} more"]
+    names = shorten_listing(names, _MAX_STREAMS_IN_BANNER)
     tls_suffix = f" and https://{addresses.stream_tls}/" if addresses.stream_tls else ""
     lines.append(f"streams    http://{addresses.stream}/{tls_suffix}   ({', '.join(names) or 'there are none'})")
     if addresses.links:

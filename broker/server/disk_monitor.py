@@ -9,6 +9,8 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from itertools import chain
 from pathlib import Path
 
+from rich import filesize
+
 from triplewire.broker.config import Config
 from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.runtime.disk_space import is_nearly_full
@@ -70,9 +72,10 @@ def _describe_disk(device: int, folders: list[tuple[Path, str]]) -> str:
         sizes[str(name)] = _measure_bytes(path, device)
     sizes["other files"] = disk.used - sum(sizes.values())
     largest = sorted((name for name in sizes if sizes[name] > 0), key=sizes.__getitem__, reverse=True)
-    listing = ", ".join(f"{name} {_format_size(sizes[name])}" for name in largest[:_MAX_LISTED_SIZES])
+    listing = ", ".join(f"{name} {filesize.decimal(sizes[name])}" for name in largest[:_MAX_LISTED_SIZES])
     return (
-        f"only {_format_size(disk.free)} of {_format_size(disk.total)} are free for {first_folder} (used by {listing})"
+        f"only {filesize.decimal(disk.free)} of {filesize.decimal(disk.total)} are free for {first_folder} "
+        f"(used by {listing})"
     )
 
 
@@ -91,11 +94,3 @@ def _measure_bytes(path: Path, device: int) -> int:
                 if status.st_dev == device:
                     size += status.st_blocks * 512
     return size
-
-
-def _format_size(size_bytes: int) -> str:
-    if size_bytes >= 2**30:
-        return f"{size_bytes / 2**30:,.1f} GiB"
-    if size_bytes >= 2**20:
-        return f"{size_bytes / 2**20:,.1f} MiB"
-    return f"{size_bytes // 2**10:,} KiB"

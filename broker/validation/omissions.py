@@ -13,6 +13,7 @@ from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 
 from triplewire.broker.errors import InvalidSetting
+from triplewire.broker.values.listings import shorten_listing
 
 from .reachability import find_reachable
 from .shapes import Constraint, Shape
@@ -20,7 +21,7 @@ from .shapes_graph import SHAPES_SETTING
 
 log = logging.getLogger("triplewire.broker.validation")
 
-_MAX_LISTED_PARTS = 20
+MAX_LISTED_PARTS = 20
 
 
 class Cause(Enum):
@@ -82,7 +83,8 @@ class Omissions:
         malformed = sorted(self._descriptions[Cause.MALFORMED])
         unsupported = sorted(self._descriptions[Cause.UNSUPPORTED])
         if malformed or unsupported:
-            parts = [*malformed, *shorten_listing([f"{description} (not supported)" for description in unsupported])]
+            skipped = [f"{description} (not supported)" for description in unsupported]
+            parts = [*malformed, *shorten_listing(skipped, MAX_LISTED_PARTS)]
             summary = (
                 "these parts of the shapes are malformed or not supported; correct them, "
                 "or set validation.skip_unsupported to validate without them:"
@@ -92,10 +94,7 @@ class Omissions:
     def warn(self) -> None:
         """Log the parts, if there are any."""
         if descriptions := self.list_descriptions():
-            log.warning("validation skips these parts of the shapes: %s", "; ".join(shorten_listing(descriptions)))
-
-
-def shorten_listing(descriptions: list[str]) -> list[str]:
-    """Return the first descriptions of a long list, followed by the number of the others."""
-    excess = len(descriptions) - _MAX_LISTED_PARTS
-    return descriptions if excess <= 0 else [*descriptions[:_MAX_LISTED_PARTS], f"and {excess} more"]
+            log.warning(
+                "validation skips these parts of the shapes: %s",
+                "; ".join(shorten_listing(descriptions, MAX_LISTED_PARTS)),
+            )

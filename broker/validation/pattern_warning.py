@@ -8,9 +8,10 @@ from collections.abc import Iterable
 from functools import partial
 
 from triplewire.broker.model import Term
+from triplewire.broker.values.listings import shorten_listing
 
 from .literals import has_canonical_form
-from .omissions import shorten_listing
+from .omissions import MAX_LISTED_PARTS
 from .reachability import find_reachable
 from .shapes_graph import MalformedValue, ShapesGraph
 from .vocabulary import sh
@@ -36,7 +37,7 @@ def warn_of_patterns_on_rewritten_literals(graph: ShapesGraph, shape_nodes: Iter
         log.warning(
             'sh:pattern sees a literal as it is stored, such as "5" for "5.0"^^xsd:double or "7" for "007"^^xsd:int, '
             "so these shapes may reject valid data; allow that form, or use sh:minInclusive and sh:maxInclusive: %s",
-            "; ".join(shorten_listing(sorted(descriptions))),
+            "; ".join(shorten_listing(sorted(descriptions), MAX_LISTED_PARTS)),
         )
 
 

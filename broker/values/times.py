@@ -7,7 +7,7 @@ and drops nanoseconds. `time_patterns.py` has the parser for patterns such as `d
 from __future__ import annotations
 
 import re
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
 from typing import NamedTuple
 
 from .zones import MAX_OFFSET, parse_offset
@@ -31,6 +31,7 @@ _COMMON_PATTERN = re.compile(
     r"(?:(?(second)|(?(basic_second)|(?!)))[.,](?P<fraction>[0-9]{1,9}))?"  # only seconds have a fraction
     rf"(?: *(?P<offset>{OFFSET_REGEX}|z|UTC|GMT)(?:\[[A-Za-z/_+-]+\])?)?)?"  # Java appends the zone's name
 )
+_END_OF_DAY_PATTERN = re.compile(r"T24:00(?::00(?:\.0+)?)?(?:$|[Z+-])")  # which Python reads only from 3.14 on
 UNICODE_SPACES = "\u00a0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a\u202f\u205f\u3000"
 """The spaces outside ASCII (category Zs). JavaScript writes U+202F before AM and PM."""
 _PLAIN_SPACES = str.maketrans(dict.fromkeys(UNICODE_SPACES, " "))
@@ -74,6 +75,21 @@ def build_time(
     if clock == (24, 0, 0) and not nanoseconds:
         return ParsedTime(datetime(*day, tzinfo=zone) + _DAY)
     return ParsedTime(datetime(*day, *clock, tzinfo=zone), nanoseconds)
+
+
+def parse_xsd_datetime(text: str, zone: tzinfo | None = UTC) -> datetime:
+    """Parse the text of an xsd:dateTime, to the microsecond. A time without an offset is in `zone`, or else naive.
+
+    Raises:
+        ValueError: The text is no time, or its year is outside 1 to 9999.
+    """
+    if "T24" in text and _END_OF_DAY_PATTERN.search(text):
+        start_of_day = datetime.fromisoformat(text.replace("T24", "T00"))
+        is_last_day = start_of_day.date() == date.max
+        moment = start_of_day + (_DAY - timedelta.resolution if is_last_day else _DAY)
+    else:
+        moment = datetime.fromisoformat(text)
+    return moment if moment.tzinfo is not None else moment.replace(tzinfo=zone)
 
 
 def parse_time_option(text: str) -> datetime:

@@ -8,6 +8,7 @@ import time
 from collections.abc import Iterator
 
 import click
+from rich import filesize
 
 from triplewire.broker.errors import BrokerRefused, ConnectionLost
 from triplewire.clients.prefixes import escape_control_characters
@@ -169,13 +170,7 @@ def format_duration(seconds: float) -> str:
 
 def format_size(value: float | None) -> str:
     """Format a number of bytes in a suitable unit, or `-` for None."""
-    if value is None:
-        return "-"
-    for unit in ("B", "KiB", "MiB", "GiB"):
-        if abs(value) < 1024:
-            return f"{value:.3g} {unit}" if abs(value) < 1000 else f"{value:.0f} {unit}"
-        value /= 1024
-    return f"{value:.3g} TiB"
+    return "-" if value is None else filesize.decimal(round(value))
 
 
 # ANSI escape sequences. Full screen is the alternate screen with a hidden cursor.

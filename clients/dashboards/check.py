@@ -21,10 +21,12 @@ import re
 from collections.abc import Callable, Mapping
 from copy import deepcopy
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import datetime
 from decimal import Decimal
 from importlib.resources import files
 from typing import Any
+
+from triplewire.broker.values.times import parse_xsd_datetime
 
 Dashboard = dict[str, Any]
 _Rule = Mapping[str, Any]
@@ -194,8 +196,7 @@ def _is_range(value: Any) -> bool:
 def _parse_instant(text: str) -> datetime:
     if not _INSTANT_PATTERN.fullmatch(text):
         raise ValueError(text)
-    midnight, count = re.subn("T24:00(:00)?(?!:)", "T00:00", text)  # ISO 8601's end of a day
-    return datetime.fromisoformat(midnight) + timedelta(days=count)
+    return parse_xsd_datetime(text)
 
 
 def _read_limit(text: str) -> float | None:

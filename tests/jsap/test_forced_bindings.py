@@ -213,5 +213,5 @@ def test_variables_with_a_common_prefix_are_not_confused(variables, between):
 def test_suggestion_lists_similar_names_or_else_all_names():
     assert format_similar_or_all_names_hint("sende", ["sender", "x"]) == "; did you mean sender?"
     assert format_similar_or_all_names_hint("q", ["b", "a"]) == "; there are a, b"
-    assert format_similar_or_all_names_hint("qqqq", [f"n{index:02}" for index in range(12)]).endswith("n09 and 2 more")
+    assert format_similar_or_all_names_hint("qqqq", [f"n{index:02}" for index in range(12)]).endswith("n09, and 2 more")
     assert format_similar_or_all_names_hint("q", []) == "; there are none"

@@ -27,13 +27,13 @@ from .trigger_warmup import warm_up
 if TYPE_CHECKING:
     from fastapi import APIRouter
 
+    from triplewire.broker.automation.alarms.late.job import LateAlarmJobs
     from triplewire.broker.automation.alarms.rule import AlarmRule
     from triplewire.broker.automation.automation import Automation
     from triplewire.broker.automation.expiry_rule import ExpiryRule
     from triplewire.broker.automation.trigger_update import TriggerUpdate
 
     from .alarm_counts import AlarmCounts
-    from .late_alarms import LateAlarmJobs
 
 _AGES_KEY = "retention"
 _METRICS = (
@@ -215,13 +215,19 @@ class AutomationPart(Part[AutomationSections]):
         if self._automation is None or self.context.config.follow.url:
             return
         if self._late_jobs is None and any(rule.late for rule in rules.values()):
-            from .late_alarms import LateAlarmJobs
+            from triplewire.broker.automation.alarms.late.job import LateAlarmJobs
 
-            self._late_jobs = LateAlarmJobs(self.context, self._automation)
+            engine = self.context.engine
+            store = engine.require_embedded_store()
+            self._late_jobs = LateAlarmJobs(engine.scheduler, store, self.context.supervisor, self._warn_of_late_key)
         if self._late_jobs is not None:
             self._late_jobs.replace_rules(rules, unchanged_sections)
             if self._is_running:
                 self._late_jobs.start()
+
+    def _warn_of_late_key(self, rule_name: str, key: str, advice: str) -> None:
+        if self._automation is not None and self._automation.late_readings is not None:
+            self._automation.late_readings.warn(rule_name, key, advice)
 
     def _create_automation(self) -> Automation:
         from triplewire.broker.automation.automation import Automation

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from functools import partial
 from typing import NamedTuple
 
+from triplewire.broker.automation.summaries import GRAPH_PREFIX, SummaryJob
 from triplewire.broker.config import Config, SummaryConfig
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.model.lifecycle import Change, Reason, Status
@@ -23,7 +24,6 @@ from .confirmed_ages import AgesInFile, AgesInKafka, ConfirmedAges
 from .part import Part, PartContext, Transition
 from .section_digests import SectionDigests
 from .summary_checks import check_alarms_of_summaries, check_summary
-from .summary_job import GRAPH_PREFIX, SummaryJob
 
 _NAMES_KEY = "summaries"
 _REMOVED = SummaryConfig()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from triplewire.broker.automation.summaries import GRAPH_PREFIX
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import ProblemCollector, translate_setting_errors
 from triplewire.broker.errors import InvalidSetting, RequestError
@@ -9,8 +10,6 @@ from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.parser import ParsedSparql, parse_query
 from triplewire.broker.sparql.prologue import Prologue
-
-from .summary_job import GRAPH_PREFIX
 
 
 def check_summary(name: str, config: Config) -> None:

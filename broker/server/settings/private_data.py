@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from pyoxigraph import DefaultGraph, NamedNode
 
+from triplewire.broker.automation.summaries import GRAPH_PREFIX
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.errors import InvalidSetting
@@ -23,7 +24,6 @@ from triplewire.broker.server.parts.histories import HistoriesPart
 from triplewire.broker.server.parts.named_updates import NamedUpdatesPart, writes_own_graphs
 from triplewire.broker.server.parts.part import Part
 from triplewire.broker.server.parts.summaries import SummariesPart
-from triplewire.broker.server.parts.summary_job import GRAPH_PREFIX
 from triplewire.broker.server.streams.broker_streams import list_query_graphs
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_group_pattern, parse_query

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import unicodedata
 from collections.abc import Callable
-from datetime import date, datetime, timedelta, tzinfo
+from datetime import date, timedelta, tzinfo
 from functools import lru_cache
 from typing import Any, Final
 
@@ -18,6 +18,7 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.sparql.tree import Constant, Expression, FunctionCall, Term, TermKind, TreeNode
 from triplewire.broker.values.namespaces import XSD, XSD_STRING
+from triplewire.broker.values.times import parse_xsd_datetime
 from triplewire.broker.values.xsd_durations import DAY_TIME_DURATION
 from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
 
@@ -85,7 +86,7 @@ def _compute_zone_offset(time: Literal, name: Literal) -> Literal | None:
     if zone is None:
         return None
     try:
-        moment = datetime.fromisoformat(time.value)
+        moment = parse_xsd_datetime(time.value, None)
         offset = zone.utcoffset(moment) if moment.tzinfo is None else moment.astimezone(zone).utcoffset()
     except (ValueError, OverflowError):  # Python's years are 1 to 9999
         return None

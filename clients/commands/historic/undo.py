@@ -7,6 +7,7 @@ import sys
 
 import click
 
+from triplewire.broker.values.listings import name_first
 from triplewire.broker.values.redaction import redact_url
 from triplewire.clients.commands.common import CredentialAndTlsOptions, broker_options, format_count
 from triplewire.clients.commands.help import SectionedCommand, format_examples
@@ -111,9 +112,6 @@ def _undo_import(id_: str, destination: LoadDestination, client: SparqlClient) -
 
 
 def _describe_import(record: ImportRecord) -> list[str]:
-    files = record.origin.files
-    source = files[0].name if files else "(parts or remote sources)"
-    if len(files) > 1:
-        source += f" and {len(files) - 1} more"
+    source = name_first([file.name for file in record.origin.files]) or "(parts or remote sources)"
     target = f"history {record.history}" if record.history else record.graph or "dataset"
     return [record.id, format_start(record), source, record.origin.mapping_name, record.destination, target]

@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from sys import intern
 from typing import Final, Protocol
 
+from triplewire.broker.values.times import parse_xsd_datetime
 from triplewire.clients.historic.conflicts import ValueConflicts
 from triplewire.clients.historic.lexical import (
     NUMERIC_RESULT_PATTERN,
@@ -207,8 +208,7 @@ def _read_figures(quads: Iterable[Quad]) -> _SubjectFigures:
             figures.property = max(figures.property, intern(term[1:-1]))
         elif predicate == SOSA_RESULT_TIME:
             with suppress(ValueError, OverflowError):
-                time = datetime.fromisoformat(_read_text(term))
-                time = time.astimezone(UTC) if time.tzinfo else time.replace(tzinfo=UTC)
+                time = parse_xsd_datetime(_read_text(term)).astimezone(UTC)
                 figures.time = max(figures.time or time, time)
         elif predicate == SOSA_SIMPLE_RESULT and _NUMERIC_RESULT_REGEX.match(text := _read_text(term)):
             with suppress(ValueError):

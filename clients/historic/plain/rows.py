@@ -13,6 +13,7 @@ from itertools import chain, islice, zip_longest
 from pathlib import Path
 from typing import IO, Any, Final
 
+from triplewire.broker.values.listings import name_first
 from triplewire.clients.historic.errors import SourceError, SparkRequired
 from triplewire.clients.historic.part_files import is_local_path
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, MESSAGE_FIELD, MappingSource, RowRejectionReason
@@ -120,8 +121,8 @@ class SourceReader:
         for file, names in self._columns_by_file.items():
             files_by_header.setdefault(names, []).append(file)
         notes = [
-            f"{file}{f' and {len(others)} more' if others else ''}: no column {', '.join(missing)}"
-            for names, (file, *others) in files_by_header.items()
+            f"{name_first(files)}: no column {', '.join(missing)}"
+            for names, files in files_by_header.items()
             if (missing := [name for name in (*columns, *absent) if name in self._expected.names and name not in names])
         ] + [f"{file}: the iterator {self._source.iterator} selects no rows" for file in self._files_without_rows]
         if self._files_with_next_page.issuperset(self._files):

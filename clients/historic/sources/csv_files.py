@@ -22,6 +22,7 @@ from pyspark.sql import Column, DataFrame, SparkSession
 from pyspark.sql import functions as F
 
 from triplewire.broker.runtime.text_files import detect_encoding
+from triplewire.broker.values.listings import name_first
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.part_files import display_path
 from triplewire.clients.historic.plan import MappingSource, RowRejectionReason
@@ -192,8 +193,7 @@ def _describe_missing_columns(
 ) -> tuple[str, ...]:
     """Return notes about the files that lack a mapped column that other files have."""
     return tuple(
-        f"{display_path(files.uris[0])}{f' and {len(files.uris) - 1} more' if len(files.uris) > 1 else ''}: "
-        f"no column {', '.join(missing)}"
+        f"{name_first([display_path(uri) for uri in files.uris])}: no column {', '.join(missing)}"
         for dialect, files in groups.items()
         if (missing := [name for name in names if name in expected.names and name not in dialect.columns])
     )

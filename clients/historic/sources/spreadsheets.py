@@ -13,6 +13,7 @@ from pathlib import Path, PurePath
 from typing import IO, Any, Final
 from zipfile import BadZipFile
 
+from triplewire.broker.values.listings import name_first
 from triplewire.clients.historic.errors import SourceError
 
 UNCALCULATED_FORMULA: Final = "#formula without a stored result"
@@ -114,11 +115,10 @@ def describe_unread_sheets(titles_by_file: Mapping[str, tuple[str, ...]]) -> lis
         if titles:
             files_by_titles.setdefault(titles, []).append(PurePath(file).name)
     notes = []
-    for titles, (file, *others) in files_by_titles.items():
-        files = f"{file} and {len(others)} more" if others else file
+    for titles, files in files_by_titles.items():
         notes.append(
-            f"{files}: these sheets are not read: {', '.join(map(repr, titles))}. Choose sheets with `sheet` under "
-            f'[source], or with --sheet in a draft; "{ALL_SHEETS}" means all visible sheets'
+            f"{name_first(files)}: these sheets are not read: {', '.join(map(repr, titles))}. Choose sheets with "
+            f'`sheet` under [source], or with --sheet in a draft; "{ALL_SHEETS}" means all visible sheets'
         )
     return notes
 

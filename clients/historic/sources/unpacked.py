@@ -38,6 +38,7 @@ from triplewire.broker.rdf_files.compression import (
     detect_compression,
 )
 from triplewire.broker.runtime.text_files import detect_encoding
+from triplewire.broker.values.listings import shorten_listing
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.origins import FileOrigins
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
@@ -241,9 +242,7 @@ def unpack_source(source: MappingSource, *, for_spark: bool = False) -> Iterator
 def _add_folder_notes(source: MappingSource, files: Sequence[Path], skipped: Sequence[str]) -> MappingSource:
     notes = list(source.notes)
     if skipped:
-        names = ", ".join(skipped[:_MAX_LISTED_NAMES])
-        if len(skipped) > _MAX_LISTED_NAMES:
-            names += f" and {len(skipped) - _MAX_LISTED_NAMES} more"
+        names = ", ".join(shorten_listing(skipped, _MAX_LISTED_NAMES))
         notes.append(f"not read, because a name that starts with _ is hidden: {names}")
     if source.format in ("csv", "json", "jsonl") and (columns := Partitions(source.path, files).types):
         notes.append(

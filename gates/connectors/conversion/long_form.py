@@ -12,8 +12,8 @@ from triplewire.broker.config import Config
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import ElementOutcome, Update
-from triplewire.broker.readings.lateness import parse_reading_time
 from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.values.times import parse_xsd_datetime
 
 from .binder import UpdateBinder
 from .configured_update import load_configured_update
@@ -162,7 +162,7 @@ class LongForm:
 
     def _parse_time(self, value: object) -> datetime:
         try:
-            time = parse_reading_time(str(value.get("value") if isinstance(value, dict) else value))
+            time = parse_xsd_datetime(str(value.get("value") if isinstance(value, dict) else value))
         except ValueError:
             raise ValueError(f"?{self._time_name}: newest_by needs a time in the years 1 to 9999") from None
         self._year_check.check(time)

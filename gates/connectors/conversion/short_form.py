@@ -19,10 +19,10 @@ from itertools import islice
 from triplewire.broker.config import Config, InputConfig
 from triplewire.broker.config.short_form import get_base
 from triplewire.broker.model import DeclaredReading, ElementOutcome, Update
-from triplewire.broker.readings.lateness import parse_reading_time
 from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.reading_vocabulary import build_vocabulary
+from triplewire.broker.values.times import parse_xsd_datetime
 from triplewire.jsap.lexical import validate_lexical_form
 from triplewire.jsap.profile import Profile
 
@@ -200,7 +200,7 @@ class ShortForm:
 
     def _parse_time(self, text: str) -> datetime:
         try:
-            time = parse_reading_time(validate_lexical_form(text, _XSD_DATETIME))
+            time = parse_xsd_datetime(validate_lexical_form(text, _XSD_DATETIME))
         except ValueError:
             raise ValueError(f"{text!r:.100} is not a date with a time; for another format, set `times`") from None
         self._year_check.check(time)

@@ -6,7 +6,6 @@ import contextlib
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from datetime import datetime
 from typing import TypeAlias
 
 from pyoxigraph import Literal, NamedNode
@@ -19,6 +18,7 @@ from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, parse_query, unused_variable_names
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.values.namespaces import RDF
+from triplewire.broker.values.times import parse_xsd_datetime
 from triplewire.gates.connectors.events import AlarmState, QueryResultsChange
 
 TriplePattern: TypeAlias = tuple[tree.SubjectOrObject, tree.Constant | None, tree.SubjectOrObject]
@@ -169,5 +169,5 @@ def _read_time(term: object) -> float | None:
     if not isinstance(term, Literal):
         return None
     with contextlib.suppress(ValueError, OverflowError):
-        return datetime.fromisoformat(term.value).timestamp()
+        return parse_xsd_datetime(term.value).timestamp()
     return 0.0

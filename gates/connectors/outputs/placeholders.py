@@ -9,11 +9,11 @@ from __future__ import annotations
 import contextlib
 import re
 from collections.abc import Callable, Collection, Mapping
-from datetime import datetime
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
 from triplewire.broker.errors import ConfigError, InvalidSetting
+from triplewire.broker.values.times import parse_xsd_datetime
 from triplewire.broker.values.zones import parse_zone
 from triplewire.gates.connectors.events import list_placeholder_names, term_text
 
@@ -128,7 +128,7 @@ class TemplateParser:
         """Format a date and time to the second, in the output's zone if it has an offset. Leave other terms alone."""
         if term["type"] == "literal" and _DATETIME_PATTERN.fullmatch(term["value"]):
             with contextlib.suppress(ValueError, OverflowError, OSError):
-                time = datetime.fromisoformat(term["value"])
+                time = parse_xsd_datetime(term["value"], None)
                 if time.tzinfo is not None:
                     time = time.astimezone(self._zone)
                 wall_time = time.replace(tzinfo=None).isoformat(" ", "seconds")

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from triplewire.broker.config.overlay import RelayConfig
+from triplewire.broker.runtime.rate_limits import KeyedRateLimiter
 from triplewire.gates.relay.protocol.messages import (
     CachedEventRangesMessage,
     CertificateMessage,
@@ -25,7 +26,7 @@ from .counts import RelayNodeCounters
 from .sequencer import DEFAULT_SEQUENCER_LIMITS, EventSequencer
 
 _ANNOUNCE_CACHE_AFTER_IDLE_S: Final = 0.5
-_MAX_RATE_LIMITED_NODES: Final = 1_000  # by `ResendRateLimiter`
+
 _MAX_UNAVAILABLE_EVENTS_REPLIES: Final = 10  # in the reply to one resend request
 _RESEND_REQUEST_CHARGE_BYTES: Final = 4096  # charged for looking up a resend request
 _CONGESTED_QUEUE_SIZE_DIVISOR: Final = 2  # A link is congested if its send queue is more than 1/2 full.
@@ -171,27 +172,6 @@ class CachedRangeAnnouncer:
         )
 
 
-class ResendRateLimiter:
-    """Token buckets that limit how many bytes a second are resent to each node.
-
-    A node's bucket holds one second's worth, and survives reconnections. Times are seconds on a monotonic clock.
-    """
-
-    def __init__(self, bytes_per_s: float) -> None:
-        self._bytes_per_s = bytes_per_s
-        # Remaining bytes, and time of the last update.
-        self._byte_balances_by_node: dict[str, tuple[float, float]] = {}
-
-    def try_acquire(self, node: str, size: int, now: float) -> bool:
-        """Charge `size` bytes to a node if it has any allowance left, and return whether it had. It may overdraw."""
-        balance, updated_at = self._byte_balances_by_node.pop(node, (self._bytes_per_s, now))
-        balance = min(self._bytes_per_s, balance + (now - updated_at) * self._bytes_per_s)
-        if len(self._byte_balances_by_node) >= _MAX_RATE_LIMITED_NODES:
-            del self._byte_balances_by_node[next(iter(self._byte_balances_by_node))]
-        self._byte_balances_by_node[node] = (balance - size if balance > 0 else balance, now)
-        return balance > 0
-
-
 class ResendRequestResponder:
     """Answers other nodes' requests for batches and certificates of one stream.
 
@@ -203,7 +183,7 @@ class ResendRequestResponder:
         self._cache = cache
         self._max_send_queue_bytes = config.link_bytes
         self._counters = counters
-        self._rate_limiter = ResendRateLimiter(config.link_bytes)
+        self._rate_limiter = KeyedRateLimiter(1 / config.link_bytes, config.link_bytes)
         self._loop = asyncio.get_running_loop()
 
     def resend_batches(self, request: ResendRequest, link: PeerLink) -> bool:
@@ -250,7 +230,7 @@ class ResendRequestResponder:
     def _try_charge_rate_limit(self, link: PeerLink, size: int) -> bool:
         """Return whether `size` more bytes may be sent to the peer, and charge them to its allowance if so."""
         is_allowed = not self.is_link_congested(link) and self._rate_limiter.try_acquire(
-            link.peer_id, size, self._loop.time()
+            link.peer_id, self._loop.time(), size
         )
         self._counters.resent_refused += not is_allowed
         return is_allowed

@@ -15,7 +15,7 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
-from triplewire.gates.relay.protocol.rate_limits import KeyedRateLimiter
+from triplewire.broker.runtime.rate_limits import KeyedRateLimiter
 
 _MIN_MISSING_LINK_REPORTS = 2  # statuses without the link before the pair is blocked
 _PAIR_BLOCK_RATE_INTERVAL_S = 30.0  # A node may have one more pair blocked after this time.

@@ -21,7 +21,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from triplewire.broker.config.overlay import TrackerConfig
-from triplewire.gates.relay.protocol.rate_limits import KeyedRateLimiter
+from triplewire.broker.runtime.rate_limits import KeyedRateLimiter
 from triplewire.gates.relay.protocol.statuses import NodeStreamStatus
 
 from .counts import TrackerCounters

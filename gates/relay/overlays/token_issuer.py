@@ -9,6 +9,8 @@ from collections import Counter
 from collections.abc import Callable
 from typing import NamedTuple
 
+from cachetools import FIFOCache
+
 from triplewire.gates.relay.protocol.signed_batches import derive_chain_id, verify_key_possession_proof
 from triplewire.gates.relay.protocol.tickets import MAX_CLOCK_SKEW_S, TrackerSigningKey, decode_base64url
 
@@ -63,7 +65,7 @@ class StreamTokenIssuer:
         self._certificates_by_chain_id: dict[str, _IssuedCertificate] = {}  # by chain ID, in order of expiry
         self._certificate_counts_by_node: Counter[str] = Counter()
         # Each node's last rejected key and proof.
-        self._rejected_key_proofs_by_node: dict[str, tuple[str, str]] = {}
+        self._rejected_key_proofs_by_node: FIFOCache[str, tuple[str, str]] = FIFOCache(_MAX_CACHED_REJECTED_KEY_PROOFS)
 
     def get_link_ticket(self, a: str, b: str) -> str:
         """Return a cached token that lets two neighbors link, and that is valid for at least half of its lifetime."""
@@ -142,9 +144,6 @@ class StreamTokenIssuer:
         self._counters.proofs += 1
         if verify_key_possession_proof(self._stream_name, node, decode_base64url(key), decode_base64url(proof)):
             return True
-        self._rejected_key_proofs_by_node.pop(node, None)
-        while len(self._rejected_key_proofs_by_node) >= _MAX_CACHED_REJECTED_KEY_PROOFS:
-            self._rejected_key_proofs_by_node.pop(next(iter(self._rejected_key_proofs_by_node)))
         self._rejected_key_proofs_by_node[node] = (key, proof)
         return False
 

@@ -21,13 +21,13 @@ import itertools
 import json
 import logging
 import time
-from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated, Any, Generic, TypeVar
 
 import jwt
+from cachetools import LRUCache
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
@@ -320,8 +320,7 @@ class _VerifiedTokenCache(Generic[T]):
     """Least-recently-used cache of the content of verified tokens, keyed by the token's hash."""
 
     def __init__(self, max_size: int) -> None:
-        self._max_size = max_size
-        self._content_by_token_hash: OrderedDict[bytes, T] = OrderedDict()
+        self._content_by_token_hash: LRUCache[bytes, T] = LRUCache(max_size)
 
     def get(self, token: str, now: float) -> T | None:
         """Return the token's cached content, or None if the token is not cached or has expired."""
@@ -332,14 +331,11 @@ class _VerifiedTokenCache(Generic[T]):
         if content.expires_at + MAX_CLOCK_SKEW_S <= now:
             del self._content_by_token_hash[token_hash]
             return None
-        self._content_by_token_hash.move_to_end(token_hash)
         return content
 
     def put(self, token: str, content: T) -> T:
         """Cache and return the content of a verified token."""
         self._content_by_token_hash[hash_token(token)] = content
-        if len(self._content_by_token_hash) > self._max_size:
-            self._content_by_token_hash.popitem(last=False)
         return content
 
 

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections import OrderedDict
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 from typing import Final
+
+from cachetools import TTLCache
 
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import NotFound, Overloaded
@@ -53,8 +54,12 @@ class LatencyEstimates:
         self._config = config
         self._clock = clock
         self._statistics_cache: dict[str, _CachedDelayStatistics] = {}
-        self._route_cache: OrderedDict[tuple[str, str], tuple[float, dict[str, ShortestRoute]]] = OrderedDict()
-        self._link_delay_snapshots_by_stream: OrderedDict[str, tuple[float, LinkDelays]] = OrderedDict()
+        self._route_cache: TTLCache[tuple[str, str], dict[str, ShortestRoute]] = TTLCache(
+            _MAX_CACHED_ROUTE_TABLES, config.estimate_interval_s, clock
+        )
+        self._link_delay_snapshots_by_stream: TTLCache[str, LinkDelays] = TTLCache(
+            _MAX_CACHED_LINK_DELAY_SNAPSHOTS, config.estimate_interval_s, clock
+        )
         self._compute_lock = asyncio.Lock()
         self._queued_request_count = 0
 
@@ -89,21 +94,16 @@ class LatencyEstimates:
         """
         async with self._acquire_compute_lock():
             overlay = self._overlay_manager.get_overlay_or_raise(stream)
-            now = self._clock()
-            cached_routes = self._route_cache.get((stream, source))
-            if cached_routes is not None and now - cached_routes[0] < self._config.estimate_interval_s:
-                return cached_routes[1]
+            if (cached_routes := self._route_cache.get((stream, source))) is not None:
+                return cached_routes
             if source not in overlay.members_by_node_id:
                 return None
-            links = self._get_link_delay_snapshot(stream, source, now)
+            links = self._get_link_delay_snapshot(stream, source)
             hop_ms = self._config.hop_ms
             routes = await asyncio.to_thread(
                 find_shortest_routes, links.__getitem__, lambda a, b: links[a][b], source, hop_ms
             )
-            self._route_cache[stream, source] = (now, routes)
-            self._route_cache.move_to_end((stream, source))
-            if len(self._route_cache) > _MAX_CACHED_ROUTE_TABLES:
-                self._route_cache.popitem(last=False)
+            self._route_cache[stream, source] = routes
             return routes
 
     async def refresh(self) -> None:
@@ -115,7 +115,8 @@ class LatencyEstimates:
             # The stream may have ended meanwhile. After an overload, the next refresh tries again.
             with contextlib.suppress(NotFound, Overloaded):
                 await self.get_statistics(stream)
-        self._evict_stale_cache_entries(self._clock())
+        self._route_cache.expire()
+        self._link_delay_snapshots_by_stream.expire()
 
     @contextlib.asynccontextmanager
     async def _acquire_compute_lock(self) -> AsyncIterator[None]:
@@ -128,23 +129,13 @@ class LatencyEstimates:
         finally:
             self._queued_request_count -= 1
 
-    def _get_link_delay_snapshot(self, stream: str, source: str, now: float) -> LinkDelays:
+    def _get_link_delay_snapshot(self, stream: str, source: str) -> LinkDelays:
         """Return a recent snapshot of a stream's links, taking a new one if the cached one lacks `source`."""
-        self._evict_stale_cache_entries(now)
-        if source not in self._link_delay_snapshots_by_stream.get(stream, (now, {}))[1]:
-            self._link_delay_snapshots_by_stream[stream] = (
-                now,
-                self._overlay_manager.get_overlay_or_raise(stream).get_link_delays(),
-            )
-            self._link_delay_snapshots_by_stream.move_to_end(stream)
-            if len(self._link_delay_snapshots_by_stream) > _MAX_CACHED_LINK_DELAY_SNAPSHOTS:
-                self._link_delay_snapshots_by_stream.popitem(last=False)
-        return self._link_delay_snapshots_by_stream[stream][1]
-
-    def _evict_stale_cache_entries(self, now: float) -> None:
-        for cache in (self._link_delay_snapshots_by_stream, self._route_cache):
-            while cache and now - next(iter(cache.values()))[0] >= self._config.estimate_interval_s:
-                cache.popitem(last=False)
+        links = self._link_delay_snapshots_by_stream.get(stream)
+        if links is None or source not in links:
+            links = self._overlay_manager.get_overlay_or_raise(stream).get_link_delays()
+            self._link_delay_snapshots_by_stream[stream] = links
+        return links
 
     def _are_statistics_stale(self, cached: _CachedDelayStatistics, version: int) -> bool:
         age_s = self._clock() - cached.computed_at

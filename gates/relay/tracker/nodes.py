@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import Conflict, NotFound, TooManyRequests
 from triplewire.broker.rights import Access
+from triplewire.broker.runtime.rate_limits import KeyedRateLimiter
 from triplewire.gates.relay.overlays.delays import NodeDelayEstimator
-from triplewire.gates.relay.protocol.rate_limits import KeyedRateLimiter
 from triplewire.gates.relay.protocol.statuses import NodeStatus
 
 from .access import TrackerAccessControl

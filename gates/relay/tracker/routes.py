@@ -9,7 +9,6 @@ import asyncio
 import contextlib
 import json
 import math
-from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import asdict
 from functools import cache
@@ -17,12 +16,13 @@ from importlib.resources import files
 from typing import Any, Final
 from urllib.parse import quote, urlencode
 
+from cachetools import TTLCache
 from fastapi import APIRouter, Request, Response
 
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import MalformedRequest, NotFound, Overloaded, RequestTooLarge, TooManyRequests
+from triplewire.broker.runtime.rate_limits import KeyedRateLimiter
 from triplewire.gates.relay.overlays.paths import reconstruct_path
-from triplewire.gates.relay.protocol.rate_limits import KeyedRateLimiter
 from triplewire.gates.stream.requests import MAX_REPLAY_OVERLAP_S
 from triplewire.gates.web.assets import AssetBundle, bundle_with_shared_assets
 from triplewire.gates.web.static_routes import add_html_page_routes, build_security_policy
@@ -138,7 +138,7 @@ class OverlayRoutes:
         self._redirect_load_rate_limiter = KeyedRateLimiter(
             1 / _REDIRECTS_COUNTED_AS_LOAD_PER_S, _REDIRECTS_COUNTED_AS_LOAD_BURST
         )
-        self._topology_cache: OrderedDict[str, tuple[float, bytes]] = OrderedDict()  # newest last
+        self._topology_cache: TTLCache[str, bytes] = TTLCache(math.inf, _TOPOLOGY_CACHE_TTL_S, clock)
 
     def build_router(self) -> APIRouter:
         """Build the FastAPI router with these routes."""
@@ -292,13 +292,11 @@ class OverlayRoutes:
         return self._tracker_state.overlay_manager.get_overlay_or_raise(stream).summarize_member_counts()
 
     def _get_topology_json(self, stream: str) -> bytes:
-        now = self._clock()
-        while self._topology_cache and now - next(iter(self._topology_cache.values()))[0] >= _TOPOLOGY_CACHE_TTL_S:
-            self._topology_cache.popitem(last=False)
-        if stream not in self._topology_cache:
+        topology_json = self._topology_cache.get(stream)
+        if topology_json is None:
             topology_json = json.dumps(self._tracker_state.describe_topology(stream), separators=(",", ":")).encode()
-            self._topology_cache[stream] = (now, topology_json)
-        return self._topology_cache[stream][1]
+            self._topology_cache[stream] = topology_json
+        return topology_json
 
 
 @cache

@@ -19,10 +19,10 @@ from typing import Any
 from triplewire.broker.config.overlay import TrackerConfig
 from triplewire.broker.errors import Forbidden, NotFound
 from triplewire.broker.rights import Access
+from triplewire.broker.runtime.rate_limits import KeyedRateLimiter
 from triplewire.gates.relay.overlays.counts import TrackerCounters
 from triplewire.gates.relay.overlays.overlay import StreamOverlay
 from triplewire.gates.relay.overlays.overlays import StreamOverlayManager
-from triplewire.gates.relay.protocol.rate_limits import KeyedRateLimiter
 from triplewire.gates.relay.protocol.statuses import (
     NeighborContact,
     NodeStatus,

@@ -5,7 +5,8 @@ from __future__ import annotations
 import logging
 import math
 import time
-from collections import OrderedDict
+
+from cachetools import FIFOCache
 
 from triplewire.broker.telemetry import metrics
 from triplewire.broker.wire.items import Item
@@ -21,7 +22,7 @@ class UnparsedEvents:
 
     def __init__(self) -> None:
         self.count = 0
-        self._recent_hashes: OrderedDict[int, None] = OrderedDict()
+        self._recent_hashes: FIFOCache[int, None] = FIFOCache(_MAX_REMEMBERED_EVENTS)
         self._logged_at = -math.inf
 
     def record(self, event: Item, reason: str) -> None:
@@ -30,8 +31,6 @@ class UnparsedEvents:
         if key in self._recent_hashes:
             return
         self._recent_hashes[key] = None
-        if len(self._recent_hashes) > _MAX_REMEMBERED_EVENTS:
-            self._recent_hashes.popitem(last=False)
         self.count += 1
         metrics.STREAM_EVENTS_UNPARSED.inc(1)
         if (now := time.monotonic()) - self._logged_at >= _LOG_INTERVAL_S:

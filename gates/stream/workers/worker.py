@@ -12,11 +12,11 @@ import signal
 import socket
 import sys
 import time
-from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import Any
 
 import uvloop
+from cachetools import LRUCache
 
 from triplewire.broker.rights import Access, hash_token
 from triplewire.broker.runtime.gc import tune_allocator
@@ -144,9 +144,8 @@ class MainProcessAuthenticatorProxy:
         wall_clock: Callable[[], float] = time.time,
     ) -> None:
         self._calls = calls
-        self._max_cached_tokens = max_cached_tokens
         self._wall_clock = wall_clock
-        self._access_cache: OrderedDict[bytes, Access] = OrderedDict()
+        self._access_cache: LRUCache[bytes, Access] = LRUCache(max_cached_tokens)
         self._cache_invalidation_count = 0
         self._rights_change_listeners: ListenerSet[None] = ListenerSet()
 
@@ -159,7 +158,6 @@ class MainProcessAuthenticatorProxy:
         if access.expires_at <= self._wall_clock():
             del self._access_cache[key]
             return None
-        self._access_cache.move_to_end(key)
         return access
 
     async def verify_token(self, token: str | None) -> Access:
@@ -172,8 +170,6 @@ class MainProcessAuthenticatorProxy:
         access: Access = await self._calls.call(AuthorizeCall(token))
         if token is not None and generation == self._cache_invalidation_count:
             self._access_cache[hash_token(token)] = access
-            if len(self._access_cache) > self._max_cached_tokens:
-                self._access_cache.popitem(last=False)
         return access
 
     def add_permission_change_listener(self, callback: Callable[[], None]) -> Callable[[], None]:

@@ -69,7 +69,7 @@ def test_queue_subscriptions_and_journal_are_shown_if_present():
     assert "subscriptions  12,345 to 3 queries" in text
     assert "joined select" in text
     assert "keyed ask" not in text
-    assert "journal        1 MiB, 0 B not synced;" in text
+    assert "journal        1.0 MB, 0 bytes not synced;" in text
     assert "leader         NOT CONNECTED, 12.5 s behind" in text
     assert "journal  " not in "\n".join(shown(now=BEFORE))
 
@@ -99,7 +99,7 @@ def test_duration_is_formatted_in_a_suitable_unit(seconds, text):
 
 @pytest.mark.parametrize(
     ("value", "text"),
-    [(None, "-"), (0, "0 B"), (1023, "1023 B"), (1536, "1.5 KiB"), (5 << 30, "5 GiB"), (3 << 40, "3 TiB")],
+    [(None, "-"), (0, "0 bytes"), (1536.4, "1.5 kB"), (5e9, "5.0 GB")],
 )
 def test_size_is_formatted_in_a_suitable_unit(value, text):
     assert format_size(value) == text

@@ -17,12 +17,12 @@ from support.subscriber import Subscriber, values
 from support.value_histories import EX, post_points, read_health, set_value, update
 from support.waiting import until, wait_until
 
+from triplewire.broker.automation import summaries as summary_job
 from triplewire.broker.config import Config, build_section, load
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.journal.authors import read_author
 from triplewire.broker.journal.inspection import iter_journal_records
 from triplewire.broker.server.app import serve_broker
-from triplewire.broker.server.parts import summary_job
 from triplewire.broker.server.parts.summaries import SummariesPart
 from triplewire.broker.server.ports import ListeningAddresses
 from triplewire.broker.server.settings.checking import check_settings

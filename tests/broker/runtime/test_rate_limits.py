@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from triplewire.gates.relay.protocol.rate_limits import KeyedRateLimiter
+from triplewire.broker.runtime.rate_limits import KeyedRateLimiter
 
 
 def test_each_key_gets_a_burst_and_then_a_steady_rate():
@@ -49,3 +49,12 @@ def test_no_key_exceeds_its_burst_plus_rate_in_any_window(asked, step_s, at_once
                 assert last - first + 1 <= at_once + (times[last] - since) / step_s + 1e-6
     paces.evict_idle_keys(now + at_once * step_s + 1.0)
     assert len(paces) == 0
+
+
+def test_large_action_may_overdraw_the_allowance_and_then_blocks_only_its_key():
+    bytes_by_node = KeyedRateLimiter(1 / 100, 100)
+    assert [bytes_by_node.try_acquire("a", 0.0, 60) for _ in range(3)] == [True, True, False]
+    assert bytes_by_node.try_acquire("b", 0.0, 60)
+    assert not bytes_by_node.try_acquire("a", 0.1, 60)
+    assert bytes_by_node.try_acquire("a", 0.3, 60)
+    assert [bytes_by_node.try_acquire("a", 99.0, 60) for _ in range(3)] == [True, True, False]

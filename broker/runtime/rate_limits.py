@@ -24,11 +24,11 @@ class KeyedRateLimiter:
     def __len__(self) -> int:
         return len(self._allowance_used_until_by_key)
 
-    def try_acquire(self, key: Hashable, now: float) -> bool:
-        """Count one action of `key` and return True, or return False if the key is over its limit."""
+    def try_acquire(self, key: Hashable, now: float, actions: float = 1.0) -> bool:
+        """Count `actions` of `key` and return True, or return False if the key has no allowance left."""
         if self.is_exhausted(key, now):
             return False
-        self.consume_allowance(key, 1.0, now)
+        self.consume_allowance(key, actions, now)
         return True
 
     def is_exhausted(self, key: Hashable, now: float) -> bool:

@@ -1,4 +1,4 @@
-"""The job that judges late readings, for the alarm rules that set `late` (`broker/automation/alarms/late/`).
+"""The job that judges late readings, for the alarm rules that set `late`.
 
 The job is an ordinary client of the writer's scheduler. A stretch that is not complete waits, and its marks stay, until
 more readings fill it in, or until none has arrived for it for `MAX_BACKLOG_PAUSE_S`. Only the page for a running
@@ -20,20 +20,20 @@ from typing import Any, TypeVar
 import pyoxigraph
 from pyoxigraph import NamedNode
 
-from triplewire.broker.automation.alarms.late.corrections import find_alarm, is_urgent, plan_ends, plan_stretch
-from triplewire.broker.automation.alarms.late.marks import Mark, Period, StoredAlarm
-from triplewire.broker.automation.alarms.late.rule import LateRule
-from triplewire.broker.automation.alarms.late.stretches import JudgedPoint, Stretch, find_stretches
 from triplewire.broker.automation.alarms.rule import AlarmRule
-from triplewire.broker.automation.automation import Automation
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import QuadMatcher, Update, UpdateResult
-from triplewire.broker.readings.lateness import compute_horizon, parse_reading_time
+from triplewire.broker.readings.lateness import compute_horizon
+from triplewire.broker.runtime.supervisor import Supervisor
 from triplewire.broker.store.embedded import EmbeddedStore
+from triplewire.broker.values.times import parse_xsd_datetime
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 
-from .part import PartContext
+from .corrections import find_alarm, is_urgent, plan_ends, plan_stretch
+from .marks import Mark, Period, StoredAlarm
+from .rule import LateRule
+from .stretches import JudgedPoint, Stretch, find_stretches
 
 log = logging.getLogger("triplewire.broker.automation")
 
@@ -47,17 +47,20 @@ _Result = TypeVar("_Result")
 
 
 class LateAlarmJobs:
-    """The jobs of a broker's rules, which run between `start` and `stop`."""
+    """The jobs of the rules, which run between `start` and `stop`. `warn` takes a rule's name, a key and advice."""
 
-    def __init__(self, context: PartContext, automation: Automation) -> None:
-        self._context = context
-        self._automation = automation
+    def __init__(
+        self, scheduler: Scheduler, store: EmbeddedStore, supervisor: Supervisor, warn: Callable[[str, str, str], None]
+    ) -> None:
+        self._scheduler = scheduler
+        self._store = store
+        self._supervisor = supervisor
+        self._warn = warn
         self._jobs: dict[str, LateAlarmJob] = {}
         self._tasks: dict[str, asyncio.Task[None]] = {}
 
     def replace_rules(self, rules: Mapping[str, AlarmRule], unchanged_sections: Container[str]) -> None:
         """Continue with other rules. The jobs of new and edited ones wait for `start`."""
-        engine = self._context.engine
         for name in list(self._jobs):
             # A rule also depends on the histories, whose sections are separate.
             if f"alarms.{name}" not in unchanged_sections or not self._jobs[name].reads_same_history(rules[name]):
@@ -67,16 +70,12 @@ class LateAlarmJobs:
         for name, rule in rules.items():
             if rule.late is not None and name not in self._jobs:
                 warn = partial(self._warn, name)
-                self._jobs[name] = LateAlarmJob(rule, engine.scheduler, engine.require_embedded_store(), warn)
-
-    def _warn(self, name: str, subject: str, advice: str) -> None:
-        if (late_readings := self._automation.late_readings) is not None:
-            late_readings.warn(name, subject, advice)
+                self._jobs[name] = LateAlarmJob(rule, self._scheduler, self._store, warn)
 
     def start(self) -> None:
         """Start the jobs that are not running."""
         for name in self._jobs.keys() - self._tasks.keys():
-            self._tasks[name] = self._context.supervisor.start(f"alarms.{name}", self._jobs[name].run)
+            self._tasks[name] = self._supervisor.start(f"alarms.{name}", self._jobs[name].run)
 
     async def stop(self) -> None:
         """Cancel all jobs."""
@@ -261,7 +260,7 @@ def _parse_rows(tsv: bytes) -> list[Any]:
 def _merge_rows(rows: Sequence[Any]) -> list[JudgedPoint]:
     """Return one point for each time. A key has several rows if it has several limits, and the worst one counts."""
     points = [
-        JudgedPoint(parse_reading_time(time.value), is_met.value == "true", is_normal.value == "true", value, unit)
+        JudgedPoint(parse_xsd_datetime(time.value), is_met.value == "true", is_normal.value == "true", value, unit)
         for time, is_met, is_normal, value, unit in rows
     ]
     points.sort(key=lambda point: (point.time, point.is_met, not point.is_normal))
