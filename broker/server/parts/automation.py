@@ -27,7 +27,7 @@ from .trigger_warmup import warm_up
 if TYPE_CHECKING:
     from fastapi import APIRouter
 
-    from triplewire.broker.automation.alarms.late.job import LateAlarmJobs
+    from triplewire.broker.automation.alarms.late_job import LateAlarmJobs
     from triplewire.broker.automation.alarms.rule import AlarmRule
     from triplewire.broker.automation.automation import Automation
     from triplewire.broker.automation.expiry_rule import ExpiryRule
@@ -215,7 +215,7 @@ class AutomationPart(Part[AutomationSections]):
         if self._automation is None or self.context.config.follow.url:
             return
         if self._late_jobs is None and any(rule.late for rule in rules.values()):
-            from triplewire.broker.automation.alarms.late.job import LateAlarmJobs
+            from triplewire.broker.automation.alarms.late_job import LateAlarmJobs
 
             engine = self.context.engine
             store = engine.require_embedded_store()

@@ -2,7 +2,7 @@
 
 Theory of operation. The dataset never gets a late reading, but a history does, and there it lies among the readings
 that came on time. So the write that has late readings only adds a *mark*: the key, and the period of those readings
-(`watch.py`, `marks.py`). A job (`job.py`) then evaluates the rule's conditions on the
+(`watch.py`, `marks.py`). A job (`../late_job.py`) then evaluates the rule's conditions on the
 history's points around each mark (`stretches.py`), makes the stored alarms agree with them (`corrections.py`), and
 deletes the mark. `rule.py` has the SPARQL.
 

@@ -1,4 +1,4 @@
-"""The job that judges late readings, for the alarm rules that set `late`.
+"""The job that judges late readings, for the alarm rules that set `late` (`late/`).
 
 The job is an ordinary client of the writer's scheduler. A stretch that is not complete waits, and its marks stay, until
 more readings fill it in, or until none has arrived for it for `MAX_BACKLOG_PAUSE_S`. Only the page for a running
@@ -20,7 +20,10 @@ from typing import Any, TypeVar
 import pyoxigraph
 from pyoxigraph import NamedNode
 
-from triplewire.broker.automation.alarms.rule import AlarmRule
+from triplewire.broker.automation.alarms.late.corrections import find_alarm, is_urgent, plan_ends, plan_stretch
+from triplewire.broker.automation.alarms.late.marks import Mark, Period, StoredAlarm
+from triplewire.broker.automation.alarms.late.rule import LateRule
+from triplewire.broker.automation.alarms.late.stretches import JudgedPoint, Stretch, find_stretches
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import QuadMatcher, Update, UpdateResult
@@ -30,10 +33,7 @@ from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.values.times import parse_xsd_datetime
 from triplewire.broker.wire.media import TSV_RESULTS_FORMAT
 
-from .corrections import find_alarm, is_urgent, plan_ends, plan_stretch
-from .marks import Mark, Period, StoredAlarm
-from .rule import LateRule
-from .stretches import JudgedPoint, Stretch, find_stretches
+from .rule import AlarmRule
 
 log = logging.getLogger("triplewire.broker.automation")
 
