@@ -7,7 +7,7 @@ import ssl
 
 from triplewire.broker.config.connectors import ServerLogin
 from triplewire.broker.errors import ClientError, ConfigError
-from triplewire.broker.runtime.text_files import read_secret
+from triplewire.broker.runtime.text_files import read_secret_line
 from triplewire.broker.runtime.tls import RenewingContext, check_authority_file, client_context
 from triplewire.broker.values.redaction import describe_unreadable_secret
 
@@ -23,7 +23,7 @@ def read_password(path: str, config: ServerLogin) -> str | None:
     if not config.secret:
         return None
     try:
-        return read_secret(config.secret).partition("\n")[0]
+        return read_secret_line(config.secret)
     except (OSError, UnicodeDecodeError) as error:
         raise ConfigError(describe_unreadable_secret(f"{path}.secret", config.secret, error)) from None
 

@@ -88,6 +88,11 @@ def read_secret(path: str | Path) -> str:
         return re.sub(r"\r\n?", "\n", decode_text(file.read(_MAX_SECRET_BYTES)))
 
 
+def read_secret_line(path: str | Path) -> str:
+    """Return the first line of a file with a password or a token. Raise like `read_secret`."""
+    return read_secret(path).partition("\n")[0]
+
+
 def explain_syntax_error(text: str, line: int, column: int) -> str:
     """Return a hint to append to a syntax error at `line` and `column`, or "" if there is no common mistake there."""
     offset = sum(len(previous_line) + 1 for previous_line in text.split("\n")[: line - 1]) + column - 1

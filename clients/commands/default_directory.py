@@ -39,8 +39,8 @@ def find_default_directory(*, may_be_stopped: bool = False, choices: Iterable[st
         return directory
     if owner := _find_running_broker(directory):
         return directory if has_default_url or owner.is_at(url) else None
-    has_data = any(os.path.exists(directory / name) for name in ("lock", "journal"))  # noqa: PTH110 - may lack access
-    return directory if may_be_stopped and has_default_url and has_data and _confirm_stopped(url) else None
+    is_candidate = may_be_stopped and has_default_url and _has_dataset(directory)
+    return directory if is_candidate and _confirm_stopped(url) else None
 
 
 def check_default_directory_is_meant(default_url: str) -> None:
@@ -49,6 +49,14 @@ def check_default_directory_is_meant(default_url: str) -> None:
         raise click.UsageError(
             f"the broker at {default_url} does not use {DEFAULT_DATA_DIRECTORY}; give the directory with --data"
         )
+
+
+def _has_dataset(directory: Path) -> bool:
+    if not os.access(directory, os.X_OK):  # It is missing, or belongs to another user.
+        return False
+    from triplewire.broker.server.backup.directory import is_data_directory
+
+    return is_data_directory(directory)
 
 
 def _find_running_broker(directory: Path) -> OwnerFile | None:

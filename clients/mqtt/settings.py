@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from triplewire.broker.errors import ProfileError
-from triplewire.broker.runtime.text_files import read_secret
+from triplewire.broker.runtime.text_files import read_secret_line
 from triplewire.broker.runtime.tls import create_client_context
 from triplewire.jsap.endpoints import parse_port
 from triplewire.jsap.json_members import get_boolean, get_object, get_string, get_strings, join_dotted_path
@@ -83,7 +83,7 @@ class MqttSettings:
         """Read the first line of the password file. Raises OSError if the file cannot be read."""
         if self.password_file is None:
             return None
-        return read_secret(self.password_file).partition("\n")[0]
+        return read_secret_line(self.password_file)
 
 
 def _read_tls_files(section: Mapping[str, Any]) -> MqttTlsFiles | None:
