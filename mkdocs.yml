@@ -41,9 +41,6 @@ extra:
   polyfills:
     - assets/iframe-worker/shim.js  # for the search in pages from a folder; else it would be fetched from elsewhere
 
-not_in_nav: |
-  /run/upgrade-before-1.0.md
-
 exclude_docs: |
   hooks/
   examples/
