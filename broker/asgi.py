@@ -21,6 +21,7 @@ from typing import Unpack
 from triplewire.broker.config import Config, load_with_keywords
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.origins import is_explicit_choice
+from triplewire.broker.config.state_folders import create_private_folders
 from triplewire.broker.errors import (
     BrokerError,
     ClientError,
@@ -31,7 +32,6 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.runtime.loopback import is_loopback
 from triplewire.broker.server import routes
-from triplewire.broker.server.access.state_folders import create_private_folders
 from triplewire.broker.server.app import serve_broker
 from triplewire.broker.server.ports import ListeningAddresses
 from triplewire.broker.server.settings.checking import check_settings

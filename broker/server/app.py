@@ -254,7 +254,7 @@ def run(
     programs.configure_server_process(config.log)
     check_kind_of_directory(config)
     if repair:
-        from .backup.side_files import repair_files
+        from triplewire.broker.backup.side_files import repair_files
 
         for finding in repair_files(config):
             log.warning("repair: %s", finding)

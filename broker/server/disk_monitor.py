@@ -12,12 +12,11 @@ from pathlib import Path
 from rich import filesize
 
 from triplewire.broker.config import Config
+from triplewire.broker.config.state_folders import list_state_folders
 from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.runtime.disk_space import is_nearly_full
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.runtime.supervisor import Supervisor
-
-from .access.state_folders import list_state_folders
 
 _CHECK_INTERVAL_S = 2.0
 # What can grow in a data directory. The directory may also have the user's own files.

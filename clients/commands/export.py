@@ -133,7 +133,7 @@ class _Source:
 
     def read_prefixes(self, config_path: Path | None) -> Mapping[str, str]:
         if self.url is None:
-            from triplewire.broker.server.backup.settings import BackupSettings
+            from triplewire.broker.backup.settings import BackupSettings
 
             return STANDARD_PREFIXES | BackupSettings.load(config_path, (), None).config.sparql.prefixes
         from .sparql_client import create_client  # slow to import, and N-Quads need no prefixes

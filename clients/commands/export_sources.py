@@ -47,7 +47,7 @@ def download_quads(url: str, access: CredentialAndTlsOptions, graph: Selection) 
 
 def has_journal(directory: Path) -> bool:
     """Return whether a directory has the files from which `read_directory` rebuilds a dataset."""
-    from triplewire.broker.server.backup.directory import is_data_directory
+    from triplewire.broker.backup.directory import is_data_directory
 
     return is_data_directory(directory)
 

@@ -14,6 +14,7 @@ from fastapi import APIRouter
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
+from triplewire.broker.config.state_folders import describe_exposed_folders
 from triplewire.broker.security.callers import CallerIris
 from triplewire.broker.security.clients import ClientRegistry, OAuthClientDatabase
 from triplewire.broker.security.cluster import ClusterAuthority, ClusterSecurity
@@ -41,7 +42,6 @@ from triplewire.gates.stream.source_graphs import find_configured_source_graphs
 from .access_control import AccessControl
 from .addresses import accepts_leader_tokens, create_address_endpoints
 from .passwords import add_passwords
-from .state_folders import describe_exposed_folders
 
 log = logging.getLogger("triplewire.broker.security")
 

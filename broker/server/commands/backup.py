@@ -23,10 +23,10 @@ from triplewire.clients.commands.help import format_examples
 from .serve import config_option, config_override_option
 
 if TYPE_CHECKING:
+    from triplewire.broker.backup.directory import BackupReport
+    from triplewire.broker.backup.settings import BackupSettings
     from triplewire.broker.config import Config
     from triplewire.broker.journal.point_in_time import PointInTime
-    from triplewire.broker.server.backup.directory import BackupReport
-    from triplewire.broker.server.backup.settings import BackupSettings
 
 _COMPACT_DATE_PATTERN = re.compile(r"20[0-9]{2}(0[1-9]|1[0-2])(0[1-9]|[12][0-9]|3[01])")
 _EXISTING_DIRECTORY = click.Path(exists=True, file_okay=False, path_type=Path)
@@ -82,7 +82,7 @@ def backup(
 
     The backup is verified. The exit code is 1 if it lacks something, such as a damaged file.
     """
-    from triplewire.broker.server.backup.directory import back_up_directory, describe_overlooked_keys
+    from triplewire.broker.backup.directory import back_up_directory, describe_overlooked_keys
 
     data = _drop_security_directory(data, config_path, settings)
     loaded = load_settings(data, config_path, settings)
@@ -91,7 +91,7 @@ def backup(
         if without_secrets:
             raise click.UsageError("--without-secrets is only for a single broker: use `triplewire export` instead")
         _check_kafka_settings(loaded)
-        from triplewire.broker.server.backup.kafka import back_up_topics
+        from triplewire.broker.backup.kafka import back_up_topics
 
         report = back_up_topics(config, out)
     else:
@@ -114,8 +114,8 @@ def verify(directory: Path, config_path: Path | None, settings: tuple[str, ...])
     The exit code is 1 if a file is damaged, or missing from a backup. With the broker's settings, the check of a data
     directory includes the state that they place elsewhere.
     """
-    from triplewire.broker.server.backup.directory import check_is_data_directory
-    from triplewire.broker.server.backup.verification import verify_directory
+    from triplewire.broker.backup.directory import check_is_data_directory
+    from triplewire.broker.backup.verification import verify_directory
 
     check_is_data_directory(directory)
     verification = verify_directory(directory, load_settings(directory, config_path, settings).get_reliable_config())
@@ -160,15 +160,15 @@ def restore(
     the settings of brokers on Kafka, the backup is written to their topics, which must be unused. That also moves a
     single broker to Kafka.
     """
+    from triplewire.broker.backup.restore import restore_directory
     from triplewire.broker.journal.point_in_time import describe_record, find_clock_anomaly
-    from triplewire.broker.server.backup.restore import restore_directory
 
     data = _drop_security_directory(data, config_path, settings)
     loaded = load_settings(data, config_path, settings)
     config = loaded.get_reliable_config()
     if _is_on_kafka(config, data):
         _check_kafka_settings(loaded)
-        from triplewire.broker.server.backup.moving import is_from_single_broker, move_to_topics
+        from triplewire.broker.backup.moving import is_from_single_broker, move_to_topics
 
         if config.security.cluster_key:  # the logins go into the topics
             config = replace(config, security=replace(config.security, directory=""))
@@ -209,17 +209,17 @@ def _is_on_kafka(config: Config, data: Path | None) -> bool:
 
 def _warn_of_effects(source: Path, at: PointInTime | None, config: Config) -> None:
     if at is not None:
-        from triplewire.broker.server.backup.effects import describe_effects
+        from triplewire.broker.backup.effects import describe_effects
 
         for line in describe_effects(source, at, config):
             print(line, file=sys.stderr)
 
 
 def _restore_to_kafka(source: Path, config: Config, *, partial: bool) -> None:
+    from triplewire.broker.backup.kafka import restore_topics
+    from triplewire.broker.backup.restore import accept_losses, place_outside_state
+    from triplewire.broker.backup.side_files import list_side_files, name_state_folders
     from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
-    from triplewire.broker.server.backup.kafka import restore_topics
-    from triplewire.broker.server.backup.restore import accept_losses, place_outside_state
-    from triplewire.broker.server.backup.side_files import list_side_files, name_state_folders
 
     damage = [f"{file.path}, because {problem}" for file in list_side_files(source) if (problem := file.find_problem())]
     losses = accept_losses(source, max(list_snapshot_sequence_numbers(source), default=0), damage, partial=partial)
@@ -231,8 +231,8 @@ def _restore_to_kafka(source: Path, config: Config, *, partial: bool) -> None:
 
 def load_settings(data: Path | None, config_path: Path | None, settings: tuple[str, ...]) -> BackupSettings:
     """Load the settings of the broker that runs on `data`, and warn of the mistakes that do not matter here."""
-    from triplewire.broker.server.access.state_folders import watch_state_folders
-    from triplewire.broker.server.backup.settings import BackupSettings
+    from triplewire.broker.backup.settings import BackupSettings
+    from triplewire.broker.config.state_folders import watch_state_folders
 
     loaded = BackupSettings.load(config_path, settings, data)
     watch_state_folders(loaded.config)
@@ -243,8 +243,8 @@ def load_settings(data: Path | None, config_path: Path | None, settings: tuple[s
 
 def _drop_security_directory(data: Path | None, config_path: Path | None, settings: tuple[str, ...]) -> Path | None:
     """Return `data`, or None if it is only the `security.directory`, which other commands take as `--data`."""
-    from triplewire.broker.server.backup.directory import is_data_directory
-    from triplewire.broker.server.backup.settings import BackupSettings
+    from triplewire.broker.backup.directory import is_data_directory
+    from triplewire.broker.backup.settings import BackupSettings
 
     if data is None or is_data_directory(data):
         return data

@@ -122,7 +122,7 @@ def relay(*, access: StreamAccessOptions, overlay: RelayCommandOptions) -> None:
 def _run_relay(overlay: RelayCommandOptions, access: StreamAccessOptions) -> None:
     """Load the settings and run the relay until it is stopped."""
     from triplewire.broker import config
-    from triplewire.broker.server.access.state_folders import choose_umask, watch_state_folders
+    from triplewire.broker.config.state_folders import choose_umask, watch_state_folders
     from triplewire.broker.server.relay import run
 
     settings = config.load(path=overlay.config_path, overrides=overlay.to_config_overrides(access))

@@ -145,8 +145,8 @@ def serve(
         "connectors.enabled": "false" if no_connectors else None,
     }
     from triplewire.broker.config.locations import locate_invalid_setting
+    from triplewire.broker.config.state_folders import choose_umask, watch_state_folders
     from triplewire.broker.server import app
-    from triplewire.broker.server.access.state_folders import choose_umask, watch_state_folders
     from triplewire.broker.server.settings.source import SettingsSource
 
     overrides = build_config_overrides(option_values, settings)
@@ -211,7 +211,7 @@ def tracker(
         "security.enabled": "true" if secure else None,
     }
     from triplewire.broker import config
-    from triplewire.broker.server.access.state_folders import watch_state_folders
+    from triplewire.broker.config.state_folders import watch_state_folders
     from triplewire.broker.server.tracker import run
 
     loaded = config.load(path=config_path, overrides=build_config_overrides(option_values, settings))

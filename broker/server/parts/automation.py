@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from triplewire.broker.automation.confirmed_ages import AgesInFile, AgesInKafka, ConfirmedAges
 from triplewire.broker.config import Config
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.model import ClockTick, Query
@@ -19,7 +20,6 @@ from triplewire.broker.rights import Rights
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.store.embedded import EmbeddedStore
 
-from .confirmed_ages import AgesInFile, AgesInKafka, ConfirmedAges
 from .part import Part, PartContext, Transition
 from .section_digests import SectionDigests
 from .trigger_warmup import warm_up

@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator, Callable, Mapping
 from functools import partial
 from typing import Any
 
+from triplewire.broker.automation.confirmed_ages import AgesInFile
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.history.definition import HistoryDefinition
 from triplewire.broker.history.peers import describe_hold
@@ -24,7 +25,6 @@ from triplewire.broker.model.lifecycle import Change, Reason, Transaction
 from triplewire.broker.model.writer_definitions import WriterDefinitions
 from triplewire.broker.runtime.tasks import run_in_worker
 
-from .confirmed_ages import AgesInFile
 from .history_preparation import run_preparation
 from .history_service import HistoryService
 from .part import PartContext, Transition

@@ -13,6 +13,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from functools import partial
 from typing import NamedTuple
 
+from triplewire.broker.automation.confirmed_ages import AgesInFile, AgesInKafka, ConfirmedAges
 from triplewire.broker.automation.summaries import GRAPH_PREFIX, SummaryJob
 from triplewire.broker.config import Config, SummaryConfig
 from triplewire.broker.config.problems import ProblemCollector
@@ -20,7 +21,6 @@ from triplewire.broker.model.lifecycle import Change, Reason, Status
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.telemetry.section_totals import SectionTotals, describe_troubles
 
-from .confirmed_ages import AgesInFile, AgesInKafka, ConfirmedAges
 from .part import Part, PartContext, Transition
 from .section_digests import SectionDigests
 from .summary_checks import check_alarms_of_summaries, check_summary

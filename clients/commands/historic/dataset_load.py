@@ -224,7 +224,7 @@ def print_expected_corrections(
     `read_origin` hashes the files, and so is called only if there are such results.
     """
     if destination.data is not None:
-        from triplewire.broker.server.backup.directory import is_data_directory
+        from triplewire.broker.backup.directory import is_data_directory
 
         if not is_data_directory(destination.data):
             return  # Opening the folder would make it one.

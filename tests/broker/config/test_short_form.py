@@ -7,12 +7,12 @@ from dataclasses import replace
 
 import pytest
 
+from triplewire.broker.backup.settings import BackupSettings
 from triplewire.broker.config import Config, load
 from triplewire.broker.config.connectors import QuantityConfig
 from triplewire.broker.config.short_form import find_units, find_value_ranges, get_base
 from triplewire.broker.config.toml import as_toml
 from triplewire.broker.errors import ConfigError
-from triplewire.broker.server.backup.settings import BackupSettings
 from triplewire.broker.server.settings.checking import check_settings
 
 INPUT = '[store]\ndata = "data"\n[inputs.a]\nreceive = true\nsensor = "id"\n'

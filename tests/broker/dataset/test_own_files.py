@@ -5,6 +5,7 @@ from __future__ import annotations
 import pyoxigraph
 import pytest
 
+from triplewire.broker.automation.confirmed_ages import AgesInFile
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.dataset.own_files import remove_store
@@ -12,7 +13,6 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.deletion_clock import DeletionClock, save_clock_state
 from triplewire.broker.runtime.owner_file import OwnerFile
 from triplewire.broker.server.clock_keeping import resume_from_directory
-from triplewire.broker.server.parts.confirmed_ages import AgesInFile
 from triplewire.gates.relay.tracker.registry import RegistryFile
 
 

@@ -13,8 +13,8 @@ from support.value_histories import VALUES, read_values, set_value
 from support.waiting import wait_until
 
 from triplewire.broker.config import load
+from triplewire.broker.config.state_folders import create_private_folders, describe_exposed_folders
 from triplewire.broker.server.access.authorization import open_token_access_control
-from triplewire.broker.server.access.state_folders import create_private_folders, describe_exposed_folders
 from triplewire.clients import cli
 
 

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from triplewire.broker.server.parts.confirmed_ages import AGES_FILE_NAME, AgesInFile, AgesInKafka
+from triplewire.broker.automation.confirmed_ages import AGES_FILE_NAME, AgesInFile, AgesInKafka
 
 
 async def test_saving_over_a_damaged_file_leaves_the_other_keys_unconfirmed(tmp_path):

@@ -16,7 +16,7 @@ from support.running import RunningBroker
 from support.sharing import SharedDatasetCluster
 from support.waiting import until, wait_until
 
-from triplewire.broker.server.backup.directory import back_up_directory
+from triplewire.broker.backup.directory import back_up_directory
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 

@@ -6,9 +6,9 @@ from contextlib import closing
 
 from support.stores import embedded
 
+from triplewire.broker.backup.effects import describe_effects
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.model import Update
-from triplewire.broker.server.backup.effects import describe_effects
 
 
 def test_warning_has_the_messages_that_each_output_will_send(tmp_path):

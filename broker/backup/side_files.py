@@ -17,6 +17,7 @@ from enum import Enum
 from fnmatch import fnmatchcase
 from pathlib import Path, PurePath
 
+from triplewire.broker.automation.confirmed_ages import AGES_FILE_NAME, decode_ages
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.dataset_id import DATASET_ID_FILE
 from triplewire.broker.dataset.own_files import LOADING_FOLDER
@@ -34,7 +35,6 @@ from triplewire.broker.journal.repair import repair as repair_journal
 from triplewire.broker.runtime.deletion_clock import CLOCK_FILE_NAME, ClockState
 from triplewire.broker.runtime.file_copies import check_database, copy_locked_database, list_database_files
 from triplewire.broker.runtime.files import fsync_folder, set_aside
-from triplewire.broker.server.parts.confirmed_ages import AGES_FILE_NAME, decode_ages
 
 from .manifest import MANIFEST_FILE_NAME
 

@@ -13,6 +13,9 @@ from support.running import RunningBroker
 from support.value_histories import VALUES, read_values, set_value
 
 from triplewire.broker import config
+from triplewire.broker.backup.directory import BrokerFileCopier
+from triplewire.broker.backup.manifest import MANIFEST_FILE_NAME
+from triplewire.broker.backup.side_files import repair_files
 from triplewire.broker.config import JournalConfig, SecurityConfig, StoreConfig
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.dataset.opening import open_dataset
@@ -25,9 +28,6 @@ from triplewire.broker.journal.snapshot import MANIFEST_NAME, snapshot_path
 from triplewire.broker.security.clients import OAuthClientDatabase
 from triplewire.broker.security.keys import SigningKeyStore
 from triplewire.broker.security.sessions import load_session_key
-from triplewire.broker.server.backup.directory import BrokerFileCopier
-from triplewire.broker.server.backup.manifest import MANIFEST_FILE_NAME
-from triplewire.broker.server.backup.side_files import repair_files
 from triplewire.clients import cli
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile

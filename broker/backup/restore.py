@@ -15,6 +15,7 @@ from pathlib import Path
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.connector_kinds import FEED
+from triplewire.broker.config.state_folders import choose_umask
 from triplewire.broker.dataset.epochs import start_epoch_after
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.backup import copy_earlier_segments, create_backup_directory
@@ -23,7 +24,6 @@ from triplewire.broker.journal.recovery import INCOMPLETE_BACKUP_FILE_NAME
 from triplewire.broker.journal.undo import UndoRecord, find_earlier_state, undo_later_records
 from triplewire.broker.runtime.file_copies import copy_file
 from triplewire.broker.runtime.files import fsync_folder_recursively, set_aside
-from triplewire.broker.server.access.state_folders import choose_umask
 
 from .directory import BrokerFileCopier, check_can_be_copied, copy_with_epochs
 from .feeds import reset_undone_feeds

@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 
+from triplewire.broker.automation.confirmed_ages import AGES_FILE_NAME, AgesInFile, AgesInKafka, decode_ages
 from triplewire.broker.config import Config, JournalConfig, StoreConfig
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.dataset.copy_files import CopyFiles
@@ -35,7 +36,6 @@ from triplewire.broker.replication.journal_state import JournalState, encode_sta
 from triplewire.broker.security.cluster import read_local_entries
 from triplewire.broker.security.cluster_key import ClusterKey
 from triplewire.broker.security.shared_entries import SECURITY_NAMESPACE, encrypt_entries
-from triplewire.broker.server.parts.confirmed_ages import AGES_FILE_NAME, AgesInFile, AgesInKafka, decode_ages
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.gates.connectors.state.copies import NOTE_SUFFIX
 from triplewire.gates.connectors.state.event_queue import UndeliveredEventQueue

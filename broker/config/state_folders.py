@@ -11,9 +11,10 @@ import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
-from triplewire.broker.config import Config
 from triplewire.broker.runtime.ownership import watch_directory
 from triplewire.broker.runtime.privacy import PRIVATE_UMASK, find_umask_like, is_readable_by_all
+
+from .sections import Config
 
 
 def choose_umask(config: Config) -> int:

@@ -27,8 +27,8 @@ from support.running import RunningBroker
 from support.waiting import wait_until
 from support.webhooks import WebhookServer
 
+from triplewire.broker.backup.directory import BrokerFileCopier
 from triplewire.broker.journal.backup import back_up
-from triplewire.broker.server.backup.directory import BrokerFileCopier
 from triplewire.clients import cli
 from triplewire.gates.connectors.message import InputMessage
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
