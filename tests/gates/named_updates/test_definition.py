@@ -12,7 +12,7 @@ from support.stores import embedded
 
 from triplewire.broker.errors import ConfigError, Forbidden, MalformedRequest, NotFound
 from triplewire.broker.model import Update
-from triplewire.broker.replication.restricted_writes import decode_restricted_write, encode_restricted_write
+from triplewire.broker.replication.write_format import decode_write, encode_write
 from triplewire.broker.rights import NO_RIGHTS, UNRESTRICTED_ACCESS, Access, Scope, qualify_client_id
 from triplewire.broker.security.anonymous import AnonymousAccess
 from triplewire.gates.http.admission import Grant
@@ -175,7 +175,7 @@ def test_update_may_write_only_where_its_text_deletes(define, text, graphs):
 def test_forwarded_call_stays_trusted(define):
     update = define("DELETE WHERE { GRAPH :hidden { ?s ?p ?o } }").bind("u", "{}", RUNNER)
     assert update.is_trusted
-    assert decode_restricted_write(encode_restricted_write(update).decode()) == update
+    assert decode_write(encode_write(update)) == update
 
 
 def test_anonymous_caller_needs_the_right_to_run_even_with_the_scope_update(define):

@@ -13,7 +13,7 @@ from support.stores import embedded, remote
 from triplewire.broker.config import load
 from triplewire.broker.errors import ConfigError, Forbidden, UnsupportedOperation, UpdateAlreadyApplied, UpdateRefused
 from triplewire.broker.model import Query, Update
-from triplewire.broker.replication.restricted_writes import decode_restricted_write, encode_restricted_write
+from triplewire.broker.replication.write_format import decode_write, encode_write
 from triplewire.broker.rights import NO_RIGHTS, UNRESTRICTED_ACCESS, Access, Scope
 from triplewire.broker.server.settings.checking import check_settings
 
@@ -151,7 +151,7 @@ def test_pattern_has_the_prefixes_and_the_graphs_of_a_jsap_file(define, tmp_path
 @pytest.mark.parametrize("access", [RUNNER, UNRESTRICTED_ACCESS])
 def test_forwarded_call_keeps_its_refusals(define, access):
     update = define(BOOK, SLOT, TAKEN).bind("u", '{"slot": 1}', access)
-    assert decode_restricted_write(encode_restricted_write(update).decode()).refusals == update.refusals != ()
+    assert decode_write(encode_write(update)).refusals == update.refusals != ()
 
 
 def load_settings(folder, *lines):
