@@ -79,6 +79,19 @@ def test_sample_opens_a_live_dashboard_stays_bounded_and_is_removed_alone(page, 
     assert call("dashboards/dashboard_store", "it.listDashboards()") == []
 
 
+def test_second_browser_says_whether_the_sample_is_running(page, browser, broker):
+    click_button(page, "Start live sample")
+    expect(page.locator(".tile")).to_have_count(7)
+    with open_page(browser, broker.http, "data") as other:
+        badge = other.locator(".sample-bar .badge")
+        expect(badge).to_contain_text("Running")
+        expect(other.get_by_role("button", name="Resume")).to_be_hidden()
+        select_tab(page, "Data")
+        click_button(page, "Pause")
+        expect(badge).to_have_text("Paused")
+    expect(page.locator(".sample-bar .badge")).to_have_text("Paused")
+
+
 def test_imported_building_is_searchable_and_its_prefixes_are_remembered(page, broker):
     expect(page.locator(".welcome")).to_be_visible()
     import_file(page, "building.ttl", building_turtle())

@@ -289,4 +289,4 @@ def test_tile_has_a_unit_only_if_all_its_keys_have_that_unit(site, browser):
     dashboard = {"title": "Power", "range": "P1D", "tiles": [tile | {"view": "number"} for tile in tiles]}
     post_update(site, build_storing_update("power", dashboard))
     with open_page(browser, site.http, "dashboards?stored=power") as page:
-        expect(page.locator(".large-number .quantity")).to_have_text(["50", "2", "47 watts", "47 W", "2 bar"])
+        expect(page.locator(".large-number .quantity")).to_have_text(["\u2013", "2", "47 W", "47 W", "2 bar"])

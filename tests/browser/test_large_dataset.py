@@ -20,7 +20,7 @@ FILLER_COUNT = 310_000
 def dataset(broker):
     """Fill the default graph. The search reads it first, so the named graph is in a later part."""
     filler = "".join(f"<urn:f{number % 1000}> <urn:number> {number} .\n" for number in range(FILLER_COUNT))
-    rest = """<urn:a> <urn:note> "a needle" . <urn:f1> <urn:link> <urn:a> .
+    rest = """<urn:a> <urn:note> "a needle" . <urn:f1> <urn:link> <urn:a> . <urn:f2> a <urn:Filler> .
         <urn:g> { <urn:needle> <urn:size> 1 . <urn:b> <urn:note> "needles" . [] <urn:note> "no needle" }"""
     headers = {"Content-Type": "application/trig"}
     httpx.put(f"{broker.http}/rdf-graph-store", content=filler + rest, headers=headers, timeout=120).raise_for_status()
@@ -61,6 +61,8 @@ def test_overview_and_completion_do_not_wait_for_the_counts(shared_page):
         expect(page.get_by_role("table", name="Properties")).to_contain_text("number")
         expect(page.locator(".data-view")).to_contain_text("Counting")
     expect(page.locator(".data-view")).to_contain_text("300,000")
+    expect(page.get_by_role("table", name="Properties").locator("td.number").first).to_contain_text("≥")
+    expect(page.get_by_role("table", name="Classes").locator("td.number")).to_have_text(["1"])
 
 
 def test_live_view_of_a_large_property_is_limited_and_not_sorted(shared_page):

@@ -34,7 +34,7 @@ MODELS = {
         """hq:s saref:makesMeasurement [ saref:hasValue VALUE ; saref:isMeasuredIn unit:DEG_C ;
             saref:hasTimestamp "2020-05-01T00:00:VALUEZ"^^xsd:dateTime ]""",
     ),
-    "plain": ('hq:s a hq:Thermometer ; hq:in hq:room ; hq:unit "°C"', "hq:s hq:temperature VALUE"),
+    "plain": ('hq:s a hq:Thermometer ; hq:in hq:room ; hq:unit "°C"', "hq:s hq:currentValue VALUE"),
     "named graph": ("GRAPH hq:model { hq:s brick:isPointOf hq:room }", f"GRAPH hq:values {{ {OWN_VALUE} }}"),
 }
 

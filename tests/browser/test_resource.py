@@ -9,6 +9,7 @@ from urllib.parse import quote
 import httpx
 import pytest
 from browser.actions import click_button, post_update, row_count, select_tab
+from browser.audit import save_screenshots
 from browser.building import ALL_PREFIXES, HQ, set_reading
 from playwright.sync_api import expect
 from support.pages import until_handled
@@ -24,10 +25,6 @@ SHAPES = {
     "saref": (
         "hq:s saref:makesMeasurement [ saref:hasTimestamp TIME ; saref:hasValue VALUE ; saref:isMeasuredIn unit:PPM ]"
     ),
-    "sensor in an unknown vocabulary": (
-        'hq:s a hq:Sensor . [] hq:from hq:s ; hq:when [ hq:instant TIME ] ; hq:level VALUE ; hq:unit "ppm"'
-    ),
-    "observation in an unknown vocabulary": '[] a hq:Reading ; hq:of hq:s ; hq:at TIME ; hq:n VALUE ; hq:unit "ppm"',
     "feature of interest": (
         "[] sosa:hasFeatureOfInterest hq:s ; sosa:resultTime TIME ; sosa:hasSimpleResult VALUE ; qudt:unit unit:PPM"
     ),
@@ -75,7 +72,7 @@ def test_room_leads_to_a_live_sensor_whose_subscriptions_end_with_its_page(page,
     expect(page.locator(".linked-sensors li")).to_have_count(3)
     assert_incremental(building)
     links = call("data/resource_queries", "it.fetchLinks(arguments[0], true)", f"{HQ}R101")
-    assert call("data/series_discovery", "it.discoverSeries(arguments[0], true)", links) == []
+    assert call("data/series_discovery", "it.discoverSeries(arguments[0])", links) == []
     page.get_by_role("table", name="References").get_by_role("link", name="CO2 101").click()
     expect(history_summary(page)).to_have_text("12 readings")
     set_reading(building, "co2-101", 1234)
@@ -98,7 +95,7 @@ def test_room_leads_to_a_live_sensor_whose_subscriptions_end_with_its_page(page,
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-def test_history_is_found_by_the_shape_of_the_data(page, empty_broker, shape):
+def test_history_is_found_in_each_documented_vocabulary(page, empty_broker, shape):
     insert_readings(empty_broker, SHAPES[shape], [1, 2])
     open_resource(page, "s")
     expect(history_summary(page)).to_have_text("2 readings")
@@ -106,6 +103,31 @@ def test_history_is_found_by_the_shape_of_the_data(page, empty_broker, shape):
     expect(history_summary(page)).to_have_text("3 readings")
     expect(present_values(page)).to_have_text(["3 ppm 2020-05-01 12:00:03"])
     assert_incremental(empty_broker)
+
+
+def test_other_nodes_and_numbers_do_not_pass_for_the_value_of_a_sensor(page, empty_broker):
+    insert_readings(empty_broker, f"{SOSA} . hq:s a hq:Sensor ; brick:hasUnit unit:PPM", [3])
+    insert_readings(empty_broker, "[] a hq:Reading ; hq:copiedTo hq:s ; hq:at TIME ; hq:value VALUE", [9])
+    insert_readings(empty_broker, "hq:s hq:floor 3 ; hq:spare hq:t . hq:t a hq:Sensor ; hq:value VALUE", [8])
+    insert_readings(empty_broker, "hq:s hq:batteryValue VALUE ; brick:hasPoint hq:u . hq:u a hq:Sensor", [80])
+    open_resource(page, "s")
+    expect(page.locator(".linked-sensors li")).to_have_text(["uNo value"])
+    expect(present_values(page)).to_have_count(3)
+    assert sorted(map(str.strip, present_values(page).all_text_contents())) == ["3", "3 ppm 2020-05-01 12:00:03", "80"]
+
+
+def test_diagram_shows_all_its_nodes_on_a_phone(page, building):
+    desktop = page.viewport_size
+    page.set_viewport_size({"width": 375, "height": 720})
+    open_resource(page, "R101")
+    nodes = page.locator(".neighborhood rect")
+    expect(nodes).to_have_count(6)
+    page.locator(".neighborhood").scroll_into_view_if_needed()
+    for node in nodes.all():
+        expect(node).to_be_in_viewport(ratio=0.99)
+    assert nodes.first.bounding_box()["height"] >= 24
+    save_screenshots(page, "diagram-phone")
+    page.set_viewport_size(desktop)
 
 
 @pytest.mark.parametrize(

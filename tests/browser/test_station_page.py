@@ -49,17 +49,12 @@ def open_station(page, name):
     page.evaluate("hash => { location.hash = hash }", f"data?thing={quote(f'http://example.org/{name}')}")
 
 
-def test_reading_has_no_card_while_a_property_repeats_it(page, broker):
-    observe(broker, "a", 1, 14)
+def test_reading_keeps_its_card_if_a_property_has_the_same_number(page, broker):
+    observe(broker, "a", 1, 30, sets_bikes=False)
     post_update(broker, "INSERT DATA { ex:a ex:capacity 30 }")
     open_station(page, "a")
-    names, values = page.locator(".resource-values dt"), page.locator(".resource-values dd")
-    expect(values).to_have_text([re.compile("^14.*12:01:00"), "30"])
-    observe(broker, "a", 2, 30)
-    expect(values).to_have_text([re.compile("^30.*12:02:00"), "30"])
-    observe(broker, "a", 3, 5, sets_bikes=False)
-    expect(names).to_have_text(["Latest reading", "Bikes", "Capacity"])
-    expect(values).to_have_text([re.compile("^5.*12:03:00"), "30", "30"])
+    expect(page.locator(".resource-values dt")).to_have_text(["Latest reading", "Capacity"])
+    expect(page.locator(".resource-values dd")).to_have_text([re.compile("^30.*12:01:00"), "30"])
 
 
 def test_observations_that_a_history_records_are_drawn_on_request(page, broker):

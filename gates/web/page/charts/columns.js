@@ -40,15 +40,14 @@ export function classifyColumns(variables, rows, yearVariable = null) {
     name => name !== yearVariable && holdsMostly(name, term => termToNumber(term) !== null),
   );
   const units = candidates.filter(name => !numbers.includes(name) && findUnitVariable([name], samples.get(name)));
-  const limits = numbers.every(isLimitVariable) ? [] : numbers.filter(isLimitVariable);
-  const otherNumbers = numbers.filter(name => !limits.includes(name));
+  const otherNumbers = numbers.every(isLimitVariable) ? numbers : numbers.filter(name => !isLimitVariable(name));
   const measurements = otherNumbers.filter(
     name =>
       !IDENTIFIER_WORDS.test(lastWord(name)) ||
       !samples.get(name).every(row => Number.isInteger(termToNumber(row[name]))),
   );
   const values = measurements.length ? measurements : otherNumbers.slice(-1);
-  const keys = candidates.filter(name => ![...times, ...values, ...units, ...limits].includes(name));
+  const keys = candidates.filter(name => ![...times, ...values, ...units].includes(name) && !isLimitVariable(name));
   // In a table of numbers only, such as a histogram, the first column names the rows.
   if (!keys.length && !times.length && !units.length && values.length > 1 && rows.length > 1) keys.push(values.shift());
   const unitsByValue = matchUnits(variables, values, units);

@@ -7,7 +7,7 @@ import { classifyColumns } from "./columns.js";
 import { DrawingView, describeLimit, renderName, variableChoices } from "./drawing_view.js";
 import { patchChildren } from "./patch.js";
 import { nameRows, nameUnboundRow } from "./row_names.js";
-import { ValueFormat, chooseDecimals, renderLimitSign } from "./value_format.js";
+import { chooseDecimals, decideFormat, describeProblems, renderLimitSign } from "./value_format.js";
 import { findExtent } from "./values.js";
 
 const sum = numbers => numbers.reduce((a, b) => a + b);
@@ -36,13 +36,17 @@ export class NumberView extends DrawingView {
       ["value", "Value", [[ROW_COUNT, "Number of rows"], ...variableChoices(variables)]],
       ["summary", "Summary", canSummarize && rows.length > 1 ? SUMMARIES : []],
     );
+    const readUnit = row => this.textOf(row[columns.unitsByValue.get(variable)]);
+    const allUnits = [...new Set(rows.map(readUnit))];
+    const findFormat = (row, limitRows) => decideFormat(this.options, readUnit(row), { rows: limitRows, allUnits });
     let figures;
     if (variable === ROW_COUNT) figures = [this.describeCount(rows.length)];
-    else if (summary) figures = this.summarize(rows, columns, variable, summary);
-    else figures = this.readFigures(rows.slice(0, MAX_TILES), columns, variable);
-    const hasLimits = new ValueFormat(this.options, "", rows.slice(0, 1)).limits.length > 0;
+    else if (summary) figures = this.summarize(rows, variable, summary, readUnit, findFormat);
+    else figures = this.readFigures(rows.slice(0, MAX_TILES), columns, variable, findFormat);
+    const hasLimits = (figures[0]?.format ?? decideFormat(this.options)).limits.length > 0;
     patchChildren(this.body, [renderFigures(figures, hasLimits, "No rows")]);
     this.showNotes(
+      describeProblems(figures.map(({ format }) => format)),
       variable !== ROW_COUNT && !summary && describeLimit(figures.length, rows.length, "rows"),
       this.isCompact &&
         this.body.scrollHeight > this.body.clientHeight &&
@@ -61,30 +65,36 @@ export class NumberView extends DrawingView {
   }
 
   /** Return one figure for each unit, because values in different units cannot be combined. */
-  summarize(rows, { unitsByValue }, variable, [, name, compute]) {
+  summarize(rows, variable, [, name, compute], readUnit, findFormat) {
     const numericRows = rows.filter(row => termToNumber(row[variable]) !== null);
-    return [...Map.groupBy(numericRows, row => this.textOf(row[unitsByValue.get(variable)]))]
-      .slice(0, MAX_TILES)
-      .map(([unit, unitRows]) => {
-        const number = compute(unitRows.map(row => termToNumber(row[variable])));
-        const format = new ValueFormat(this.options, unit);
-        return { name, unit: format.unit, text: format.formatNumber(number), limit: format.findExceededLimit(number) };
-      });
+    const groups = [...Map.groupBy(numericRows, readUnit).values()].map(group => ({
+      group,
+      format: findFormat(group[0], []),
+    }));
+    // Rows that state the tile's unit belong with those that state none.
+    return [...Map.groupBy(groups, ({ format }) => format.unit).values()].slice(0, MAX_TILES).map(parts => {
+      const number = compute(parts.flatMap(({ group }) => group).map(row => termToNumber(row[variable])));
+      const [{ format }] = parts;
+      const limit = format.findExceededLimit(number);
+      return { name, format, unit: format.unit, text: format.formatNumber(number), limit };
+    });
   }
 
   describeCount(count) {
-    const format = new ValueFormat(this.options, this.isCompact ? "" : `row${count === 1 ? "" : "s"}`);
-    return { text: formatNumber(count), unit: format.unit, limit: format.findExceededLimit(count) };
+    const format = decideFormat(this.options);
+    const unit = format.unit || (this.isCompact ? "" : `row${count === 1 ? "" : "s"}`);
+    return { format, text: formatNumber(count), unit, limit: format.findExceededLimit(count) };
   }
 
-  readFigures(rows, { keys, time, values, unitsByValue }, variable) {
+  readFigures(rows, { keys, time, values }, variable, findFormat) {
     const nameColumns = { keys: keys.filter(name => name !== variable), time };
     const names = nameRows(rows, nameColumns, this.textOf);
     const decimals = rows.length > 1 ? chooseDecimals(rows.map(row => termToNumber(row[variable]) ?? 0)) : null;
     return rows.map((row, index) => {
       const number = termToNumber(row[variable]);
-      const format = new ValueFormat(this.options, this.textOf(row[unitsByValue.get(variable)]), [row]);
+      const format = findFormat(row, [row]);
       return {
+        format,
         iri: names[index].iri,
         name: names[index].name || nameUnboundRow(row, nameColumns) || (values.length > 1 ? variable : ""),
         text: number === null ? this.textOf(row[variable]) || NO_VALUE : format.formatNumber(number, decimals),

@@ -1,10 +1,12 @@
 // Canvas drawing that uPlot's own lines lack: gaps, steps, bars, ranges, partial values, shaded periods and limits.
 
-import { LABEL_FONT } from "./text.js";
+import { LABEL_FONT, measureText } from "./text.js";
 
 const EXCESS_OPACITY = 0.35;
 const EXCESS_PIXELS = 8;
 const LIMIT_LABEL_PIXELS = 13;
+const LIMIT_LABEL_GAP = 12;
+const MAX_LIMIT_LABEL_LINES = 3;
 const LIMIT_AREA_OPACITY = 0.07;
 const PARTIAL_BAR_OPACITY = 0.3;
 // In CSS pixels.
@@ -159,7 +161,7 @@ export function shadePeriods(plot, periods, color) {
   context.restore();
 }
 
-/** Draw each limit of a ValueFormat as a dashed line with its text, and tint the area beyond it. */
+/** Draw each limit of a ValueFormat as a dashed line, and tint the area beyond it. With `haloColor`, add its text. */
 export function drawLimits(plot, limits, haloColor) {
   const { left, top, width, height } = plot.bbox;
   const { ctx: context } = plot;
@@ -186,13 +188,40 @@ export function drawLimits(plot, limits, haloColor) {
     context.font = LABEL_FONT.replace(/\d+/, size => size * scale);
     Object.assign(context, { textAlign: "left", textBaseline: "middle", strokeStyle: haloColor, lineWidth: 3 * scale });
     const right = labelX + context.measureText(label[0]).width;
-    if (neighbors.length === 0 || right <= left + width) {
+    if (haloColor && (neighbors.length === 0 || right <= left + width)) {
       context.strokeText(...label);
       context.fillText(...label);
       labels.push({ y: labelY, right });
     }
     context.restore();
   }
+}
+
+/** Arrange the labels of limits in lines of a width. Return their `height`, and the `positions` of those that fit. */
+export function layOutLimitLabels(limits, width) {
+  const positions = [];
+  let [x, line] = [0, 0];
+  for (const { sign, text } of limits) {
+    const labelWidth = measureText(`${sign} ${text}`);
+    if (x > 0 && x + labelWidth + LIMIT_LABEL_GAP > width) [x, line] = [0, line + 1];
+    if (line === MAX_LIMIT_LABEL_LINES) break;
+    positions.push([x + LIMIT_LABEL_GAP / 2, (line + 1) * LIMIT_LABEL_PIXELS]);
+    x += labelWidth + LIMIT_LABEL_GAP;
+  }
+  return { positions, height: positions.at(-1)?.[1] ?? 0 };
+}
+
+/** Draw the labels of limits above the plot, at the `positions` from `layOutLimitLabels`. */
+export function drawLimitLabels({ ctx: context }, limits, positions) {
+  context.save();
+  context.scale(devicePixelRatio, devicePixelRatio);
+  Object.assign(context, { font: LABEL_FONT, textAlign: "left", textBaseline: "alphabetic" });
+  for (const [index, position] of positions.entries()) {
+    const { sign, text, color } = limits[index];
+    context.fillStyle = color;
+    context.fillText(`${sign} ${text}`, ...position);
+  }
+  context.restore();
 }
 
 /** Highlight the part of a series' path that is beyond a limit. Bars are filled, and a line gets a halo. */

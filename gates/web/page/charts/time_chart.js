@@ -12,9 +12,11 @@ import {
   buildBars,
   buildPaths,
   drawExcess,
+  drawLimitLabels,
   drawLimits,
   drawPartialBars,
   drawPartialLine,
+  layOutLimitLabels,
   shadePeriods,
 } from "./paths.js";
 import { downloadChartAsPng } from "./png_export.js";
@@ -43,8 +45,8 @@ const selectPoints = ({ pointsAndGaps, partialTimes }, arePartial) =>
 export class TimeChart {
   /**
    * @param label Accessible name.
-   * @param settings With `isCompact`, the buttons appear only on hover or focus, and a single series has no legend.
-   *   With `isScatter`, no lines join the points. The time axis covers at least `minSpanMs` until the user zooms.
+   * @param settings With `isCompact`, the buttons appear only on hover or focus, and a single series has no legend
+   *   unless `namesLoneSeries` is set. With `isScatter`, no lines join the points. The time axis covers at least `minSpanMs` until the user zooms.
    *   `onZoom` is called with the [start, end] to which the user zooms, or with null. `limits` are those of a
    *   ValueFormat. With `hasYears`, all times are numbers of years instead of milliseconds.
    */
@@ -53,6 +55,7 @@ export class TimeChart {
     Object.assign(this, { label, isCompact, startAtZero, unit, isScatter, minSpanMs, onZoom });
     this.timeUnit = settings.hasYears ? YEARS : MILLISECONDS;
     this.limits = settings.limits ?? [];
+    this.namesLoneSeries = settings.namesLoneSeries ?? !isCompact;
     this.series = [];
     this.details = {};
     this.visibleSeries = [];
@@ -131,7 +134,7 @@ export class TimeChart {
     this.legend.show(
       this.states ?? this.series.map(({ id, name, points }) => ({ id, name, isEmpty: points.every(isGap) })),
     );
-    this.legend.element.hidden = series.length < (this.isCompact ? 2 : 1);
+    this.legend.element.hidden = series.length < (this.namesLoneSeries ? 1 : 2);
     this.draw();
   }
 
@@ -176,7 +179,10 @@ export class TimeChart {
     }
     // The plot is reused while its colors and axes stay the same, so that new data does not interrupt a drag.
     const colors = [getComputedStyle(this.element).color, ...legendEntries.map(({ color }) => color)];
-    const styleKey = JSON.stringify([colors, this.unit, levels, this.hasBars, this.visibleSeries.length]);
+    // Bars leave no free room for the labels of limits, so those stand above the plot.
+    this.limitLabels = layOutLimitLabels(this.hasBars ? this.visibleLimits : [], width);
+    const { unit, hasBars, visibleSeries, limitLabels } = this;
+    const styleKey = JSON.stringify([colors, unit, levels, hasBars, visibleSeries.length, limitLabels.height]);
     if (styleKey !== this.styleKey) this.removePlot();
     this.styleKey = styleKey;
     const data = alignSeries(this.visibleSeries);
@@ -242,7 +248,7 @@ export class TimeChart {
       ms: 1,
       series: [{}, ...series],
       axes: [timeAxis, { ...valueAxis, ...laneAxis }],
-      padding: [10, 26, 0, 0],
+      padding: [10 + this.limitLabels.height, 26, 0, 0],
       legend: { show: false },
       scales: {
         x: { time: this.timeUnit === MILLISECONDS, range: () => this.visibleRange() },
@@ -300,7 +306,8 @@ export class TimeChart {
       ...limit,
       color: resolveColor(limit.owners?.[0].color ?? limit.color),
     }));
-    drawLimits(plot, limits, haloColor);
+    drawLimits(plot, limits, this.hasBars ? null : haloColor);
+    drawLimitLabels(plot, limits, this.limitLabels.positions);
   }
 
   drawPartialPoints(plot, backgroundColor) {

@@ -1,11 +1,14 @@
-// The unit, decimal places and limits with which a view shows the numbers of one column.
+// The unit, decimal places and limits with which a value is shown. Only `decideFormat` decides them, for every view.
 
-import { termToNumber } from "../rdf/terms.js";
+import { plainValue, rowKey, termToNumber } from "../rdf/terms.js";
 import { el } from "../ui/dom.js";
 import { formatNumber, limitText } from "../ui/format.js";
 import { findExtent } from "./values.js";
 
 export const MIXED_QUANTITIES_NOTE = "Different quantities share this axis, and their units may differ.";
+const DECIMAL_TEXT = /^\s*[+-]?\d+(\.\d+)?\s*$/;
+const MAX_QUOTED_CHARACTERS = 30;
+const MAX_PROBLEMS = 3;
 const USUAL_MAX_DECIMALS = 3;
 const MAX_DECIMALS = 20;
 const UNROUNDED = new Intl.NumberFormat("en-US", { maximumFractionDigits: MAX_DECIMALS });
@@ -18,26 +21,74 @@ const LIMIT_SIDES = [
 /** Return whether a column gives each row a limit: ?warnAbove, ?warnBelow, or a further one such as ?warnAbove2. */
 export const isLimitVariable = name => /^warn(Above|Below)\d*$/.test(name);
 
-/** Format of numbers, from the options `unit`, `decimals`, `warnAbove` and `warnBelow` of a view. */
-export class ValueFormat {
-  /**
-   * @param dataUnit The unit that the data states, which the option overrides.
-   * @param rows Those that describe one series. Their limits take the place of the option for the same side.
-   */
-  constructor(options = {}, dataUnit = "", rows = []) {
-    Object.assign(this, { options, dataUnit });
-    this.unit = limitText(options.unit || dataUnit);
-    this.decimals = /^\d$/.test(options.decimals) ? Number(options.decimals) : null;
-    this.limits = LIMIT_SIDES.flatMap(side => readLimits(side, options, rows).map(value => ({ ...side, value })))
-      .filter(({ value }) => Number.isFinite(value))
-      .map(limit => ({ ...limit, amount: this.appendUnit(UNROUNDED.format(limit.value)) }))
-      .map(limit => ({ ...limit, text: `${limit.word} ${limit.amount}` }));
-  }
+/**
+ * Decide the unit and the limits of a value.
+ *
+ * The unit that the data states wins over the option `unit`. The limits in the data win over the options `warnAbove`
+ * and `warnBelow`, which are in the tile's unit, and so do not apply to a value in another.
+ *
+ * @param options The options of the view.
+ * @param statedUnit The unit that the data states for the value, or "".
+ * @param context `rows` are those that describe the value, and may have limits. If the value combines several keys,
+ *   `keyColumns` tell their rows apart. `allUnits` are the stated units of all values that the options are for.
+ */
+export function decideFormat(options, statedUnit = "", { rows = [], keyColumns = [], allUnits = [] } = {}) {
+  const unit = statedUnit || options.unit || "";
+  const problems = [];
+  const readOptionLimits = side => {
+    // A dashboard warns of a limit such as "20 °C", and reads the number at its start.
+    const limit = parseFloat(options[side.option]);
+    if (!Number.isFinite(limit)) return [];
+    const units = [...new Set(allUnits)].filter(Boolean).sort();
+    if (options.unit ? unit === options.unit : units.length < 2) return [limit];
+    problems.push(
+      options.unit
+        ? `The tile's limits are in ${limitText(options.unit)}, and do not apply to values in ${limitText(unit)}.`
+        : `The values are in ${limitText(units.join(" and "))}, so the tile's limits apply only once you set its unit.`,
+    );
+    return [];
+  };
+  const limits = LIMIT_SIDES.flatMap(side => {
+    const ownLimits = readOwnLimits(side, rows, keyColumns, problems);
+    return (ownLimits.length ? ownLimits : readOptionLimits(side)).map(value => ({ ...side, value }));
+  });
+  const decimals = /^\d$/.test(options.decimals) ? Number(options.decimals) : null;
+  return new ValueFormat(limitText(unit), decimals, limits, problems);
+}
 
-  /** Return the format for the series that some rows describe. */
-  withLimitsOf(rows) {
-    const hasLimits = rows.some(row => Object.keys(row).some(isLimitVariable));
-    return hasLimits ? new ValueFormat(this.options, this.dataUnit, rows) : this;
+/** Return the note on the limits that some results of `decideFormat` could not use, or "". */
+export function describeProblems(formats) {
+  const problems = [...new Set(formats.flatMap(format => format.problems))];
+  const rest = problems.length > MAX_PROBLEMS ? ["Further limits are not used either."] : [];
+  return [...problems.slice(0, MAX_PROBLEMS), ...rest].join(" ");
+}
+
+/** Return the limits of one side in some rows, the outermost first. Add to `problems` why any cannot be used. */
+function readOwnLimits({ option, direction }, rows, keyColumns, problems) {
+  const limitsOfKeys = [...Map.groupBy(rows, row => rowKey(row, keyColumns)).values()].map(keyRows => {
+    const limits = new Set();
+    for (const [name, term] of keyRows.flatMap(Object.entries)) {
+      if (!term || !name.startsWith(option) || !isLimitVariable(name)) continue;
+      const text = plainValue(term);
+      const limit = termToNumber(term) ?? (DECIMAL_TEXT.test(text) ? Number(text) : null);
+      if (limit !== null) limits.add(limit);
+      else problems.push(`The limit “${text.slice(0, MAX_QUOTED_CHARACTERS)}” is not a number.`);
+    }
+    return [...limits].sort((a, b) => direction * (b - a));
+  });
+  if (new Set(limitsOfKeys.map(String)).size <= 1) return limitsOfKeys[0] ?? [];
+  problems.push("The keys of a group have different limits, so none of those applies.");
+  return [];
+}
+
+/** Result of `decideFormat`. */
+class ValueFormat {
+  constructor(unit, decimals, limits, problems) {
+    Object.assign(this, { unit, decimals, problems });
+    this.limits = limits.map(limit => {
+      const amount = this.appendUnit(UNROUNDED.format(limit.value));
+      return { ...limit, amount, text: `${limit.word} ${amount}` };
+    });
   }
 
   /** Format a number without its unit. `columnDecimals` applies unless the options fix the decimal places. */
@@ -55,15 +106,6 @@ export class ValueFormat {
   findExceededLimit(number) {
     return this.limits.find(({ value, direction }) => number !== null && direction * (number - value) > 0);
   }
-}
-
-/** Return the limits of one side, the outermost first. */
-function readLimits({ option, direction }, options, rows) {
-  const isOfSide = name => isLimitVariable(name) && name.startsWith(option);
-  const terms = rows.flatMap(row => Object.keys(row).flatMap(name => (isOfSide(name) ? [row[name]] : [])));
-  const values = new Set(terms.map(termToNumber).filter(Number.isFinite));
-  // A dashboard warns of a limit such as "20 °C", and reads the number at its start.
-  return values.size ? [...values].sort((a, b) => direction * (b - a)) : [parseFloat(options[option])];
 }
 
 /** Return the decimal places with which all numbers of a column are shown. */

@@ -2,9 +2,10 @@
 
 import { fetchHistoryRows } from "../api/histories.js";
 import { shortenText } from "../charts/text.js";
+import { isLimitVariable } from "../charts/value_format.js";
 import { findQuantityIndex, isDiagnostic } from "../devices/reading_vocabulary.js";
 import { isAggregating } from "../history/aggregates.js";
-import { MAX_KEYS, checkKeyVariables } from "../history/key_selection.js";
+import { MAX_KEYS, checkKeyVariables, omitLimitColumns } from "../history/key_selection.js";
 import { ALL_TIME, listRanges } from "../history/time_ranges.js";
 import { requestLabel } from "../rdf/labels.js";
 import { termText } from "../rdf/term_view.js";
@@ -146,9 +147,13 @@ export class HistoryFields {
 
   /** Throw if a tile, as `AggregateFields.read` describes it, cannot use the key query that has these columns. */
   async checkKeyQuery(sparql, columns, tile) {
-    if (isAggregating(tile))
-      await fetchHistoryRows(this.name, { keys: sparql, last: 1, limit: 1 }, this.controller.signal);
-    else if (this.keyVariables) checkKeyVariables({ name: this.name, key: this.keyVariables }, columns);
+    if (isAggregating(tile)) {
+      const keys = omitLimitColumns(sparql, columns);
+      await fetchHistoryRows(this.name, { keys, last: 1, limit: 1 }, this.controller.signal);
+    } else if (this.keyVariables) {
+      const keyColumns = columns.filter(name => !isLimitVariable(name));
+      checkKeyVariables({ name: this.name, key: this.keyVariables }, keyColumns);
+    }
   }
 
   readKeys() {

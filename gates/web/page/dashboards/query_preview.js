@@ -1,5 +1,6 @@
 // The preview of a query that is being edited in a dialog.
 
+import { decideFormat, describeProblems } from "../charts/value_format.js";
 import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
 import { el, pluralize, statusLine } from "../ui/dom.js";
@@ -52,6 +53,8 @@ export class QueryPreview {
     const { sparql, variables } = this.results;
     try {
       await this.check(sparql, variables);
+      const problem = describeProblems([decideFormat({}, "", { rows: this.results.rows() })]);
+      if (problem) throw new Error(problem);
     } catch (error) {
       if (this.results.state === "done" && this.results.sparql === sparql) this.status.show(error.message, true);
     }

@@ -12,11 +12,12 @@ import { Aggregation } from "../history/aggregation.js";
 import { AggregationChart, TotalBars, TrendNumbers } from "../history/aggregation_display.js";
 import { HistoryDisplay } from "../history/history_display.js";
 import { HistoryResults } from "../history/history_results.js";
-import { watchUnits } from "../history/reading_unit.js";
+import { omitLimitColumns } from "../history/key_selection.js";
 import { plainValue, serializeTerm } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
 import { csvLine, resultsToCsv } from "../ui/download.js";
+import { formatIsoTime } from "../ui/format.js";
 import { bindQuery, isNameable } from "./bindings.js";
 import { Retrier } from "./retrier.js";
 import { createRowAction } from "./row_action.js";
@@ -96,7 +97,6 @@ class HistoryContent {
     Object.assign(this, { history, results, display, onChange, isEmpty: false });
     this.retrier = new Retrier(() => this.restart()).observe(this.results);
     this.results.addEventListener("state", onChange);
-    watchUnits(results, units => display.setUnits(units));
     this.keyQuery = history.keyQuery && new BoundQuery(history.keyQuery, () => this.load());
     this.keyQuery?.results.addEventListener("rows", () => {
       this.load();
@@ -148,6 +148,15 @@ class HistoryContent {
     this.onChange();
   }
 
+  /** Serialize the `lines` of each series. A last column has the series' unit, if any series has one. */
+  serializeSeries(headings, allSeries) {
+    const formats = this.display.decideFormats(allSeries.map(({ row }) => row));
+    const hasUnits = formats.some(({ unit }) => unit) && !headings.includes("unit");
+    const append = (line, cell) => (hasUnits ? [...line, cell] : line);
+    const lines = allSeries.flatMap((series, index) => series.lines.map(line => append(line, formats[index].unit)));
+    return [append(headings, "unit"), ...lines].map(csvLine).join("");
+  }
+
   restart() {
     this.loadedSelection = null;
     if (this.keyQuery) this.keyQuery.restart();
@@ -191,20 +200,19 @@ class PointsContent extends HistoryContent {
     const { excerpt, zoomRange, timeRange } = this.results;
     const { history, interval } = excerpt;
     const [start, end] = zoomRange ?? timeRange ?? [];
-    const lines = excerpt
-      .listSeries()
-      .flatMap(({ row, points, isAggregated }) =>
-        points
-          .filter(({ time }) => time + (isAggregated ? interval.ms : 0) >= start && time <= end)
-          .map(({ time, term, value, min = value, max = value, count }) => [
-            new Date(time).toISOString(),
-            ...history.key_columns.map(column => plainValue(row[column])),
-            term ? plainValue(term) : (value ?? ""),
-            ...(interval ? [min ?? "", max ?? "", count] : []),
-          ]),
-      );
+    const allSeries = excerpt.listSeries().map(({ row, points, isAggregated }) => ({
+      row,
+      lines: points
+        .filter(({ time }) => time + (isAggregated ? interval.ms : 0) >= start && time <= end)
+        .map(({ time, term, value, min = value, max = value, count }) => [
+          formatIsoTime(time),
+          ...history.key_columns.map(column => plainValue(row[column])),
+          term ? plainValue(term) : (value ?? ""),
+          ...(interval ? [min ?? "", max ?? "", count] : []),
+        ]),
+    }));
     const valueColumns = interval ? ["mean", "min", "max", "count"] : ["value"];
-    return [["time", ...history.key, ...valueColumns], ...lines].map(csvLine).join("");
+    return this.serializeSeries(["time", ...history.key, ...valueColumns], allSeries);
   }
 }
 
@@ -230,7 +238,7 @@ class AggregationContent extends HistoryContent {
     // As in a tile of points, a column of the query takes the place of the checked terms of that key.
     const { sparql, results } = this.keyQuery;
     const keys = Object.entries(this.history.keys).filter(([name]) => !results.variables.includes(name));
-    return { keys: Object.fromEntries(keys), keysSparql: sparql };
+    return { keys: Object.fromEntries(keys), keysSparql: omitLimitColumns(sparql, results.variables) };
   }
 
   /** Serialize the intervals in the visible period, or the totals if the whole range is one interval. */
@@ -238,18 +246,17 @@ class AggregationContent extends HistoryContent {
     const { excerpt: aggregation, zoomRange, timeRange } = this.results;
     const { history, labelColumns, aggregate } = aggregation;
     const [start, end] = zoomRange ?? timeRange ?? [];
-    const lines = aggregation
-      .listSeries()
-      .flatMap(({ row, points, total }) =>
-        (aggregation.hasTotals ? [total].filter(Boolean) : points)
-          .filter(point => point.end > start && point.time <= end)
-          .map(({ time, value }) => [
-            new Date(time).toISOString(),
-            ...labelColumns.map(column => plainValue(row[column])),
-            value ?? "",
-          ]),
-      );
+    const allSeries = aggregation.listSeries().map(({ row, points, total }) => ({
+      row,
+      lines: (aggregation.hasTotals ? [total].filter(Boolean) : points)
+        .filter(point => point.end > start && point.time <= end)
+        .map(({ time, value }) => [
+          formatIsoTime(time),
+          ...labelColumns.map(column => plainValue(row[column])),
+          value ?? "",
+        ]),
+    }));
     const headings = labelColumns.map(column => history.key[history.key_columns.indexOf(column)] ?? column);
-    return [["time", ...headings, aggregate], ...lines].map(csvLine).join("");
+    return this.serializeSeries(["time", ...headings, aggregate], allSeries);
   }
 }

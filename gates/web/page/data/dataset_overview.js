@@ -117,8 +117,8 @@ export class DatasetOverview {
     const hasChoice = ownCount > 0 && ownCount !== statistics.tripleCount;
     const { classes, properties } = hasChoice && !this.showsAll.input.checked ? ownStatistics : statistics;
     this.showsAll.element.hidden = !hasChoice;
-    this.classTable.show(classes);
-    this.propertyTable.show(properties);
+    this.classTable.show(classes, statistics.hasAllInstances);
+    this.propertyTable.show(properties, statistics.isComplete);
     const isListCut = Math.max(classes.length, properties.length) >= MAX_LISTED_IRIS;
     this.status.show(isListCut ? `Only the ${MAX_LISTED_IRIS} most used classes and properties are listed.` : "");
   }
@@ -169,8 +169,8 @@ export class DatasetOverview {
 
 function describeSize({ properties, tripleCount, isComplete }, isSample) {
   const size = pluralize(tripleCount, "triple");
-  if (isSample) return `Counting… These are the first ${size}.`;
-  if (!isComplete) return `Only the first ${size} are counted.`;
+  if (isSample) return "Counting…";
+  if (!isComplete) return `At least ${size}. The counts with ≥ are from a part of them.`;
   return `${properties.length >= MAX_LISTED_IRIS ? "At least " : ""}${size}`;
 }
 
@@ -216,7 +216,8 @@ class CountTable {
     );
   }
 
-  show(entries) {
+  /** Show counts, which are lower bounds unless they `areExact`. */
+  show(entries, areExact) {
     this.element.hidden = entries.length === 0;
     const rowsByIri = new Map();
     const distinguishingPrefixes = findDistinguishingPrefixes(
@@ -231,7 +232,7 @@ class CountTable {
       if (row.example?.value !== example?.value)
         row.exampleCell.replaceChildren(example?.type === "bnode" ? "blank node" : renderTerm(example));
       row.example = example;
-      setText(row.countCell, count.toLocaleString("en"));
+      setText(row.countCell, (areExact ? "" : "≥\u00a0") + count.toLocaleString("en"));
       rowsByIri.set(iri, row);
     }
     this.rowsByIri = rowsByIri;

@@ -28,7 +28,10 @@ function inGraph(graph, pattern) {
 
 const selectDistinct = graph => (graph === ALL_GRAPHS ? "SELECT DISTINCT" : "SELECT");
 
-/** Fetch { classes, properties, tripleCount, isComplete }. Each class and property is { iri, count, example }. */
+/**
+ * Fetch { classes, properties, tripleCount, isComplete, hasAllInstances }. Each class and property is
+ * { iri, count, example }. The classes are counted by themselves, so they can be complete while the properties are not.
+ */
 export async function fetchStatistics(graph, maxTriples = MAX_COUNTED_TRIPLES) {
   const countByIri = pattern =>
     selectRows(`SELECT ?iri (COUNT(*) AS ?count) (SAMPLE(?term) AS ?example)
@@ -36,12 +39,16 @@ export async function fetchStatistics(graph, maxTriples = MAX_COUNTED_TRIPLES) {
     GROUP BY ?iri ORDER BY DESC(?count) ?iri LIMIT ${MAX_LISTED_IRIS}`);
   const classes = await countByIri("?term a ?iri");
   const properties = await countByIri("?subject ?iri ?term");
-  const tripleCount = properties.reduce((sum, { count }) => sum + Number(count?.value ?? 0), 0);
+  const sumCounts = rows => rows.reduce((sum, { count }) => sum + Number(count?.value ?? 0), 0);
+  // The sum of a list that is cut off does not tell whether the limit was reached.
+  const isWhole = async (rows, pattern) =>
+    (rows.length < MAX_LISTED_IRIS ? sumCounts(rows) : await countMatches(pattern, graph, maxTriples)) < maxTriples;
   return {
     classes: toEntries(classes),
     properties: toEntries(properties),
-    tripleCount,
-    isComplete: tripleCount < maxTriples,
+    tripleCount: sumCounts(properties),
+    isComplete: await isWhole(properties, "?subject ?iri ?term"),
+    hasAllInstances: await isWhole(classes, "?term a ?iri"),
   };
 }
 

@@ -5,21 +5,22 @@ import { OPEN_ALARMS_QUERY } from "../alarms/alarm_query.js";
 import { fetchHistories } from "../api/histories.js";
 import { hasAlarms } from "../api/settings.js";
 import { patchChildren } from "../charts/patch.js";
+import { decideFormat } from "../charts/value_format.js";
 import { renderTrouble } from "../devices/device_rows.js";
 import { INPUT_READING_LINK, findBase, findMaxReadingAge, isDiagnostic } from "../devices/reading_vocabulary.js";
 import { requestLabel } from "../rdf/labels.js";
-import { readableName } from "../rdf/query_writer.js";
 import { renderResourceLink, termText } from "../rdf/term_view.js";
 import { termToTimestamp } from "../rdf/terms.js";
+import { UNIT_PROPERTY } from "../rdf/units.js";
 import { QueryResults } from "../results/query_results.js";
 import { RecoveringResults } from "../results/recovering_results.js";
 import { arrangeChildren, el, setText } from "../ui/dom.js";
 import { renderAge } from "../ui/relative_time.js";
 import { inAnyGraph } from "./dataset_statistics.js";
+import { findOwnUnit, listPresentValues } from "./present_values.js";
 import { buildSeriesQuery, fetchLinks } from "./resource_queries.js";
-import { findOwnUnit, findOwnValues } from "./resource_values.js";
 import { discoverSensors, isValueProperty } from "./sensor_discovery.js";
-import { UNIT_PROPERTY, describeSeries, discoverSeries } from "./series_discovery.js";
+import { describeSeries, discoverSeries } from "./series_discovery.js";
 import { SteadyDecimals } from "./steady_decimals.js";
 
 const MAX_SENSORS = 24;
@@ -28,7 +29,7 @@ const MAX_VALUES_PER_SENSOR = 3;
 // A sensor that is added to a room's zone does not change the room, so no subscription reports it.
 const SEARCH_INTERVAL_MS = 30_000;
 
-const isDiagnosticSeries = ({ dimensions }) => dimensions.some(({ term }) => isDiagnostic(term?.value));
+const isDiagnosticSeries = ({ quantity }) => isDiagnostic(quantity?.value);
 
 /** Section with the live values and the open alarms of each sensor. */
 export class LinkedSensors {
@@ -50,12 +51,12 @@ export class LinkedSensors {
     );
   }
 
-  /** Find the sensors behind some results of `fetchLinks`, now and at intervals, and subscribe to their values. */
-  async search(links) {
+  /** Find the sensors as `discoverSensors` does, now and at intervals, and subscribe to their values. */
+  async search(links, isSensor) {
     this.stopSearch();
     const { signal } = (this.controller = new AbortController());
     try {
-      const sensors = await discoverSensors(this.iri, links, new Set(this.cardsByIri.keys()), signal);
+      const sensors = await discoverSensors(this.iri, links, isSensor, new Set(this.cardsByIri.keys()), signal);
       if (sensors.some(({ hasReadings }) => hasReadings)) this.histories = await fetchHistories(signal).catch(() => []);
       signal.throwIfAborted();
       this.show(sensors.slice(0, MAX_SENSORS));
@@ -67,12 +68,12 @@ export class LinkedSensors {
       this.element.hidden = false;
       if (error.status) return; // do not repeat a request that the broker has rejected
     }
-    if (links.length > 0 && !signal.aborted) this.scheduleSearch(links);
+    if (links.length > 0 && !signal.aborted) this.scheduleSearch(links, isSensor);
   }
 
-  scheduleSearch(links) {
+  scheduleSearch(links, isSensor) {
     this.timer = setTimeout(
-      () => (document.hidden ? this.scheduleSearch(links) : this.search(links)),
+      () => (document.hidden ? this.scheduleSearch(links, isSensor) : this.search(links, isSensor)),
       SEARCH_INTERVAL_MS,
     );
   }
@@ -130,7 +131,7 @@ class SensorCard {
     this.onRender = onRender;
     this.iri = iri;
     this.series = null; // until the sensor has been inspected
-    this.readings = []; // a QueryResults for each series
+    this.readings = new Map(); // a QueryResults for the key of each series that is shown
     this.decimals = new SteadyDecimals();
     this.alarms = [];
     this.histories = [];
@@ -154,24 +155,22 @@ class SensorCard {
     return results;
   }
 
-  /** Subscribe to the latest readings of a sensor without a value of its own, unless that has been done. */
-  async inspect({ hasValue, hasReadings }, signal) {
+  /** Subscribe to the latest readings of a sensor without a main value, unless that has been done. */
+  async inspect({ hasMainValue, hasReadings }, signal) {
     const hasNews = this.series === null || (hasReadings && !this.hadReadings);
-    if (hasValue || !hasNews) return;
+    if (hasMainValue || !hasNews) return;
     const links = await Promise.all([true, false].map(isIncoming => fetchLinks(this.iri, isIncoming, signal)));
-    const allSeries = await discoverSeries(
-      links.flat().filter(({ leadsToNodes }) => leadsToNodes),
-      true,
-      signal,
-    );
+    const allSeries = await discoverSeries(links.flat(), signal);
     signal.throwIfAborted();
     this.hadReadings = hasReadings;
-    this.series = allSeries
-      .toSorted((a, b) => isDiagnosticSeries(a) - isDiagnosticSeries(b))
-      .slice(0, MAX_VALUES_PER_SENSOR);
-    for (const results of this.readings) results.stop();
-    this.readings = this.series.map(series => this.subscribe(buildSeriesQuery("Latest reading", series, { limit: 1 })));
-    for (const { term } of this.series.flatMap(({ dimensions }) => dimensions))
+    this.series = allSeries.toSorted((a, b) => isDiagnosticSeries(a) - isDiagnosticSeries(b));
+    const subjects = Map.groupBy(describeSeries(this.series), ({ subject }) => subject);
+    const shownSeries = [...subjects.values()].slice(0, MAX_VALUES_PER_SENSOR).flat();
+    for (const results of this.readings.values()) results.stop();
+    this.readings = new Map(
+      shownSeries.map(series => [series.key, this.subscribe(buildSeriesQuery("Latest reading", series, { limit: 1 }))]),
+    );
+    for (const { term } of shownSeries.flatMap(({ dimensions }) => dimensions))
       if (term?.type === "uri") requestLabel(term.value, () => this.render());
     this.render();
   }
@@ -183,30 +182,28 @@ class SensorCard {
   }
 
   /** Return whether a value is an input's reading that no longer holds. Other values may be meant to last. */
-  isOutdated({ link, time }) {
-    if (!INPUT_READING_LINK.test(link?.property)) return false;
-    return Date.now() - termToTimestamp(time) > findMaxReadingAge(findBase(link.property), this.histories);
+  isOutdated({ series, time }) {
+    if (!INPUT_READING_LINK.test(series?.link.property)) return false;
+    return Date.now() - termToTimestamp(time) > findMaxReadingAge(findBase(series.link.property), this.histories);
   }
 
-  /** Return a { name, value, unit, time } for each value to show. A reading also has the `link` of its series. */
+  /** Return the results of `listPresentValues` to show. Other numbers only stand in for a sensor's values. */
   listValues() {
     const rows = this.properties.rows();
-    const unit = findOwnUnit(rows);
-    const ownValues = findOwnValues(rows);
-    const mainValues = rows
-      .filter(({ property, value }) => value.type === "literal" && isValueProperty(property.value))
-      .map(({ property, value }) => ({ name: readableName(property.value), value, unit, time: ownValues[0]?.time }));
-    const readings = describeSeries(this.series ?? [], unit)
-      .map((series, index) => ({ ...series, ...this.readings[index]?.rows()[0] }))
-      .filter(({ value }) => value);
-    const values = [mainValues, readings].find(list => list.length > 0);
-    if (!values) return ownValues;
-    return values.length === 1 ? [{ ...values[0], name: "" }] : values;
+    const readings = describeSeries(this.series ?? [], findOwnUnit(rows)).map(series => ({
+      series,
+      ...this.readings.get(series.key)?.rows()[0],
+    }));
+    const allValues = listPresentValues(rows, readings);
+    const values = allValues.filter(({ series, property }) => series || isValueProperty(property));
+    if (values.length === 0) return allValues;
+    const [first] = values;
+    return values.length === 1 && (first.series || first.isMain) ? [{ ...first, name: "" }] : values;
   }
 
   render() {
     if (!this.properties) return;
-    const subscriptions = [this.properties, ...this.readings];
+    const subscriptions = [this.properties, ...this.readings.values()];
     const problem = subscriptions.find(results => results.problem)?.problem;
     const values = this.listValues().slice(0, MAX_VALUES_PER_SENSOR);
     const isSilent = values.length > 0 && values.every(value => this.isOutdated(value));
@@ -224,16 +221,16 @@ class SensorCard {
     this.onRender();
   }
 
-  renderValue({ name, value, unit, time, link }) {
+  renderValue({ name, value, unit, time, series }) {
     const timestamp = termToTimestamp(time);
     return el(
       "p",
-      { class: this.isOutdated({ link, time }) && "is-stale" },
+      { class: this.isOutdated({ series, time }) && "is-stale" },
       el(
         "span",
         {},
         el("strong", {}, this.decimals.format(name, value)),
-        ` ${termText(unit)} `,
+        ` ${decideFormat({}, termText(unit)).unit} `,
         name && el("small", {}, name),
       ),
       timestamp !== null && renderAge(timestamp),
@@ -241,7 +238,7 @@ class SensorCard {
   }
 
   destroy() {
-    for (const results of [this.properties, ...this.readings]) results.stop();
+    for (const results of [this.properties, ...this.readings.values()]) results.stop();
     this.element.remove();
   }
 }

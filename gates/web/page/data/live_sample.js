@@ -1,32 +1,35 @@
 // Starting, pausing and removing the sample. The page simulates the readings, so they stop when it is closed.
 
-import { sendQuery, sendUpdate } from "../api/broker.js";
+import { selectRows, sendUpdate } from "../api/broker.js";
 import { ConnectionError } from "../api/connection_error.js";
 import { session } from "../api/session.js";
 import { SAMPLE_DASHBOARD_ID, deleteDashboard, loadDashboard, saveDashboard } from "../dashboards/dashboard_store.js";
 import { rememberPrefixes } from "../rdf/prefixes.js";
+import { termToTimestamp } from "../rdf/terms.js";
 import { el, preventOverlap } from "../ui/dom.js";
 import { icon, labeledButton } from "../ui/icons.js";
 import { navigate } from "../ui/router.js";
 import { loadValue, saveValue } from "../ui/storage.js";
 import { showToast } from "../ui/toast.js";
 import {
-  ASK_SAMPLE,
   DELETE_SAMPLE,
   INSERT_STATIONS,
   READING_INTERVAL_MS,
   SAMPLE_NAMESPACE,
+  SELECT_SAMPLE,
   buildReadingsUpdate,
   buildSampleDashboard,
 } from "./sample_data.js";
 
 const RUNNING_KEY = "sample-running"; // so that a reload does not freeze the dashboard
+const MAX_READING_AGE_MS = 5 * READING_INTERVAL_MS; // of a sample that is running
 
 /** The sample's `startButton`, and a bar (`element`) that is visible while the dataset has the sample. */
 export class LiveSample {
   constructor(onDataChange) {
     this.onDataChange = onDataChange;
     this.simulatedUntil = 0;
+    this.pausedAt = 0;
     this.startButton = actionButton("Play", "Start live sample", () => this.start(), "primary needs-update");
     this.pauseButton = actionButton("Pause", "Pause", () => this.setRunning(!this.isRunning), "needs-update");
     this.badge = el("span", { class: "badge" });
@@ -73,22 +76,33 @@ export class LiveSample {
     this.onDataChange();
   }
 
-  /** Check whether the dataset has the sample, which another client may have loaded or removed. */
+  /** Check whether the dataset has the sample, which another client may have loaded or removed, or may be running. */
   async refresh() {
     const wasRunning = this.isRunning;
-    const response = await sendQuery(ASK_SAMPLE).catch(() => null); // the overview reports errors
-    if (response === null) return;
-    this.element.hidden = !response.results.boolean;
-    if (wasRunning && !response.results.boolean) this.setRunning(false);
+    const rows = await selectRows(SELECT_SAMPLE).catch(() => null); // the overview reports errors
+    if (rows === null) return;
+    this.element.hidden = rows.length === 0;
+    if (wasRunning && rows.length === 0) this.setRunning(false);
+    const time = termToTimestamp(rows[0]?.time);
+    this.showState(time > this.pausedAt && Date.now() - time < MAX_READING_AGE_MS);
   }
 
   setRunning(isRunning) {
+    if (this.isRunning && !isRunning) this.pausedAt = Date.now();
     this.isRunning = isRunning;
     saveValue(RUNNING_KEY, isRunning || null);
     clearInterval(this.timer);
     if (isRunning) this.timer = setInterval(() => this.tick(), READING_INTERVAL_MS);
-    this.badge.textContent = isRunning ? "Running" : "Paused";
-    this.badge.classList.toggle("success", isRunning);
+    this.showState(false);
+  }
+
+  /** Show who runs the sample. Only that browser can pause it. */
+  showState(hasNewReadings) {
+    const { isRunning } = this;
+    const runsElsewhere = hasNewReadings && !isRunning;
+    this.badge.textContent = runsElsewhere ? "Running in another browser" : isRunning ? "Running" : "Paused";
+    this.badge.classList.toggle("success", isRunning || runsElsewhere);
+    this.pauseButton.hidden = runsElsewhere;
     this.pauseButton.replaceChildren(icon(isRunning ? "Pause" : "Play"), isRunning ? "Pause" : "Resume");
   }
 

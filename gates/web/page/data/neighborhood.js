@@ -1,4 +1,5 @@
-// A diagram of a resource and its neighbors, with incoming links on the left and outgoing links on the right.
+// A diagram of a resource and its neighbors, with incoming links on the left and outgoing links on the right. Where
+// that has no room, as on a phone, the incoming links are above the resource and the outgoing links below.
 
 import { el, svg } from "../ui/dom.js";
 import { requestLabel } from "../rdf/labels.js";
@@ -8,6 +9,9 @@ const MAX_NEIGHBORS_PER_SIDE = 8;
 const [WIDTH, ROW_HEIGHT, NODE_WIDTH] = [1040, 34, 210];
 const EDGE_LABEL_WIDTH = 115;
 const MAX_LABEL_CHARACTERS = 30;
+const MAX_EDGE_CHARACTERS = 19;
+const MIN_WIDE_PIXELS = 800;
+const [COLUMN_WIDTH, COLUMN_ROW_HEIGHT, COLUMN_INDENT] = [260, 48, 40];
 
 /** Diagram of the resources that are directly linked to one resource. */
 export class Neighborhood {
@@ -21,30 +25,30 @@ export class Neighborhood {
       this.canvas,
       this.overflowNote,
     );
+    // A change of the layout inside the observer's callback is an error.
+    new ResizeObserver(() => requestAnimationFrame(() => this.draw())).observe(this.canvas);
   }
 
   /** Draw a resource, given its rows of { property, value } and the rows of { subject, property } that refer to it. */
   show(iri, outgoingRows, incomingRows) {
-    const outgoing = collectNeighbors(iri, outgoingRows, "value");
-    const incoming = collectNeighbors(iri, incomingRows, "subject");
-    const key = JSON.stringify([iri, incoming, outgoing]);
-    if (key === this.drawnKey) return;
+    this.iri = iri;
+    this.outgoing = collectNeighbors(iri, outgoingRows, "value");
+    this.incoming = collectNeighbors(iri, incomingRows, "subject");
+    this.element.hidden = this.incoming.length + this.outgoing.length === 0;
+    this.draw();
+  }
+
+  draw() {
+    const { iri, incoming, outgoing } = this;
+    const isNarrow = this.canvas.clientWidth < MIN_WIDE_PIXELS;
+    const key = JSON.stringify([iri, incoming, outgoing, isNarrow]);
+    if (!iri || key === this.drawnKey) return;
     this.drawnKey = key;
-    this.element.hidden = incoming.length + outgoing.length === 0;
     const [left, right] = [incoming.slice(0, MAX_NEIGHBORS_PER_SIDE), outgoing.slice(0, MAX_NEIGHBORS_PER_SIDE)];
-    const height = Math.max(left.length, right.length, 1) * ROW_HEIGHT + 16;
+    const { width, height, shapes } = (isNarrow ? drawColumn : drawRow)(iri, left, right);
     const summary = `${incoming.length} incoming and ${outgoing.length} outgoing links`;
-    this.canvas.replaceChildren(
-      svg(
-        "svg",
-        { viewBox: `0 0 ${WIDTH} ${height}`, role: "group", "aria-label": summary },
-        ...left.flatMap((neighbor, index) => drawNeighbor(neighbor, 0, rowY(index, left.length, height), height, true)),
-        ...right.flatMap((neighbor, index) =>
-          drawNeighbor(neighbor, WIDTH - NODE_WIDTH, rowY(index, right.length, height), height, false),
-        ),
-        drawNode(iri, (WIDTH - NODE_WIDTH) / 2, height / 2, true),
-      ),
-    );
+    const attributes = { viewBox: `0 0 ${width} ${height}`, width, role: "group", "aria-label": summary };
+    this.canvas.replaceChildren(svg("svg", attributes, ...shapes));
     const omittedCount = incoming.length + outgoing.length - left.length - right.length;
     this.overflowNote.textContent = omittedCount
       ? `${omittedCount} more ${omittedCount === 1 ? "is" : "are"} in the tables above.`
@@ -66,6 +70,36 @@ function collectNeighbors(iri, rows, variable) {
     .sort(([a], [b]) => (a < b ? -1 : 1));
 }
 
+/** Draw the neighbors on both sides of a resource. Return { width, height, shapes }. */
+function drawRow(iri, left, right) {
+  const height = Math.max(left.length, right.length, 1) * ROW_HEIGHT + 16;
+  const shapes = [
+    ...left.flatMap((neighbor, index) => drawNeighbor(neighbor, 0, rowY(index, left.length, height), height, true)),
+    ...right.flatMap((neighbor, index) =>
+      drawNeighbor(neighbor, WIDTH - NODE_WIDTH, rowY(index, right.length, height), height, false),
+    ),
+    drawNode(iri, (WIDTH - NODE_WIDTH) / 2, height / 2, true),
+  ];
+  return { width: WIDTH, height, shapes };
+}
+
+/** Draw the neighbors above and below a resource, each under the name of its link. Return { width, height, shapes }. */
+function drawColumn(iri, above, below) {
+  const findY = index => index * COLUMN_ROW_HEIGHT + ROW_HEIGHT;
+  const centerY = findY(above.length);
+  const shapes = [...above, null, ...below].flatMap((neighbor, index) => {
+    if (!neighbor) return [];
+    const y = findY(index);
+    return [
+      svg("path", { class: "edge", d: `M${COLUMN_INDENT / 2} ${centerY} V${y} H${COLUMN_INDENT}` }),
+      drawPropertyNames(neighbor[1], { x: COLUMN_INDENT + 4, y: y - ROW_HEIGHT / 2 }, MAX_LABEL_CHARACTERS),
+      drawNode(neighbor[0], COLUMN_INDENT, y, false),
+    ];
+  });
+  const height = findY(above.length + below.length) + ROW_HEIGHT / 2;
+  return { width: COLUMN_WIDTH, height, shapes: [...shapes, drawNode(iri, 1, centerY, true)] };
+}
+
 const rowY = (index, count, height) => height / 2 + (index - (count - 1) / 2) * ROW_HEIGHT;
 
 /** Draw a neighbor and its labeled edge to the center. */
@@ -77,18 +111,22 @@ function drawNeighbor([iri, properties], x, y, height, isLeft) {
     : [toX, toX - EDGE_LABEL_WIDTH, fromX];
   const middleX = (bendX + innerX) / 2;
   const pathData = `M${outerX} ${y} H${bendX} C${middleX} ${y} ${middleX} ${height / 2} ${innerX} ${height / 2}`;
-  const text = svg("text", {
-    class: "property",
-    x: isLeft ? fromX + 4 : toX - 4,
-    y: y - 4,
-    "text-anchor": isLeft ? "start" : "end",
-  });
+  const position = { x: isLeft ? fromX + 4 : toX - 4, y: y - 4, "text-anchor": isLeft ? "start" : "end" };
+  return [
+    svg("path", { class: "edge", d: pathData }),
+    drawPropertyNames(properties, position, MAX_EDGE_CHARACTERS),
+    drawNode(iri, x, y, false),
+  ];
+}
+
+function drawPropertyNames(properties, position, maxLength) {
+  const text = svg("text", { class: "property", ...position });
   const showNames = () => {
-    text.textContent = truncate(properties.map(value => termText({ type: "uri", value })).join(", "), 19);
+    text.textContent = truncate(properties.map(value => termText({ type: "uri", value })).join(", "), maxLength);
   };
   showNames();
   for (const property of properties) requestLabel(property, showNames);
-  return [svg("path", { class: "edge", d: pathData }), text, drawNode(iri, x, y, false)];
+  return text;
 }
 
 function drawNode(iri, x, y, isCenter) {

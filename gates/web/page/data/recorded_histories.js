@@ -6,7 +6,6 @@ import { pinToDashboard } from "../dashboards/pin_dialog.js";
 import { HistoryDisplay } from "../history/history_display.js";
 import { HistoryResults } from "../history/history_results.js";
 import { ALL_TIME, TIME_RANGES } from "../history/time_ranges.js";
-import { termText } from "../rdf/term_view.js";
 import { serializeTerm } from "../rdf/terms.js";
 import { createProblemNotice } from "../results/results_status.js";
 import { segmentedControl } from "../ui/controls.js";
@@ -65,17 +64,6 @@ export class RecordedHistories {
     this.cardsByName.set(name, card);
     this.element.append(card.element);
     this.element.hidden = false;
-  }
-
-  /**
-   * Give each chart the unit of the series in the dataset that its key names. The resource's own unit applies only to
-   * a single key, because several may measure different things.
-   */
-  setUnits(ownUnit, allSeries) {
-    for (const card of this.cardsByName.values()) {
-      const unit = card.findSeries(allSeries)?.unit ?? (this.seriesCount === 1 ? ownUnit : undefined);
-      card.display.setUnit(termText(unit));
-    }
   }
 
   destroy() {
@@ -152,15 +140,6 @@ class HistoryCard {
     const keys = [...new Set(rows.flatMap(Object.keys))];
     const names = nameRows(rows, { keys }, this.display.textOf);
     this.choices.forEach(({ option }, index) => setText(option, names[index].name || this.getResourceName()));
-  }
-
-  /** Return the one series that shares a term, such as the property, with the selected key, or else undefined. */
-  findSeries(allSeries) {
-    const terms = Object.values(this.choices[this.keySelect.selectedIndex].row).map(serializeTerm);
-    const matches = allSeries.filter(({ dimensions }) =>
-      dimensions.some(({ term }) => term && terms.includes(serializeTerm(term))),
-    );
-    return matches.length === 1 ? matches[0] : undefined;
   }
 
   selectKey() {

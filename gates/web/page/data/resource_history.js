@@ -3,6 +3,7 @@
 import { pinToDashboard } from "../dashboards/pin_dialog.js";
 import { ALL_TIME, TIME_RANGES, measureRange } from "../history/time_ranges.js";
 import { queryParameters } from "../query/query_route.js";
+import { termText } from "../rdf/term_view.js";
 import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
 import { createProblemNotice } from "../results/results_status.js";
@@ -26,6 +27,12 @@ const BUCKETS = [
   { name: "day", ms: 24 * HOUR_MS, length: 10, suffix: "T00:00:00" },
   { name: "month", ms: Infinity, length: 7, suffix: "-01T00:00:00" },
 ];
+
+/** Return the name of a series, with its unit if its quantity has been measured in several. */
+function nameChoice({ name, subject, unit }, allSeries) {
+  const hasOtherUnit = allSeries.some(other => other.subject === subject && other.unit?.value !== unit?.value);
+  return (name || "Value") + (hasOtherUnit ? ` (${termText(unit) || "no unit"})` : "");
+}
 
 /** Card with a chart, and the choice of its series and period. */
 export class ResourceHistory {
@@ -76,11 +83,12 @@ export class ResourceHistory {
     this.allSeries = allSeries;
     this.element.hidden = allSeries.length === 0;
     this.seriesSelect.hidden = allSeries.length < 2;
-    const choices = JSON.stringify(allSeries.map(({ key, name }) => [key, name]));
+    const names = allSeries.map(series => nameChoice(series, allSeries));
+    const choices = JSON.stringify([allSeries.map(({ key }) => key), names]);
     if (choices !== this.choices) {
       const { value } = this.seriesSelect;
       this.seriesSelect.replaceChildren(
-        ...allSeries.map(({ key, name }) => el("option", { value: key, selected: key === value }, name || "Value")),
+        ...allSeries.map(({ key }, index) => el("option", { value: key, selected: key === value }, names[index])),
       );
     }
     this.choices = choices;

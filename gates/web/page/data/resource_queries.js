@@ -99,7 +99,7 @@ export const pathPattern = (writer, path, object) =>
  */
 export function buildSeriesQuery(
   title,
-  { link, valuePath, timePath, dimensions, unit, hasDates, allowsText },
+  { link, valuePath, timePath, dimensions, unit, hasDates },
   { limit = MAX_POINTS, duration, bucket } = {},
 ) {
   const writer = new QueryWriter();
@@ -116,7 +116,7 @@ export function buildSeriesQuery(
           `FILTER ${term ? "" : "NOT "}EXISTS { ${pathPattern(writer, path, term ? writer.term(term) : "?any")} }`,
       ),
     ]),
-    `FILTER(${allowsText && limit === 1 ? "isLiteral" : "isNumeric"}(${value}))`, // a chart needs numbers
+    `FILTER(${limit === 1 ? "isLiteral" : "isNumeric"}(${value}))`, // a chart needs numbers
     duration &&
       `FILTER(${hasDates ? `${xsd("dateTime")}(${time})` : time} > NOW() - "${duration}"^^${xsd("duration")})`,
     bucket &&

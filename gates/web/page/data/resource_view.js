@@ -20,20 +20,21 @@ import { routeHref } from "../ui/router.js";
 import { ResourceValidation } from "../validation/resource_validation.js";
 import { LinkedSensors } from "./linked_sensors.js";
 import { Neighborhood } from "./neighborhood.js";
+import { findOwnUnit } from "./present_values.js";
 import { RecordedHistories } from "./recorded_histories.js";
 import { ResourceHistory } from "./resource_history.js";
 import { ResourcePlace } from "./resource_place.js";
 import { renderClassBadges } from "./resource_search.js";
 import { ResourceTriples } from "./resource_triples.js";
-import { ResourceValues, findOwnUnit } from "./resource_values.js";
+import { ResourceValues } from "./resource_values.js";
 import { fetchHasSensorClass, isSensorClass } from "./sensor_discovery.js";
-import { MAX_SERIES, describeSeries, discoverSeries } from "./series_discovery.js";
+import { MAX_SERIES, describeSeries, discoverSeries, isObservedByOthers } from "./series_discovery.js";
 
 // The pause between inspections doubles, because the shape of a busy sensor's data rarely changes.
 const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [1000, 60_000];
 const NO_HISTORY =
   "No history is stored for this sensor. To record its values, add a [history.NAME] to the broker’s settings. " +
-  "A chart also appears when it has several observations, each with a time and a number.";
+  "A chart also appears when it has several SOSA observations, each with a time and a number.";
 
 let showsExactTerms = false; // stays as it is from one resource to the next
 
@@ -198,17 +199,18 @@ export class ResourceView {
         [this.properties, this.references].map(triples => triples.inspect(signal)),
       );
       this.instancesButton.hidden = !incoming.some(({ property }) => property === RDF_TYPE);
-      this.series = await discoverSeries(
-        [...incoming, ...outgoing].filter(({ leadsToNodes }) => leadsToNodes),
-        await fetchHasSensorClass(this.iri, signal),
-        signal,
-      );
+      const links = [...incoming, ...outgoing].filter(({ leadsToNodes }) => leadsToNodes);
+      this.series = await discoverSeries(links, signal);
+      const isSensor = !this.series.every(isObservedByOthers) || (await fetchHasSensorClass(this.iri, signal));
       for (const { term } of this.series.flatMap(({ dimensions }) => dimensions))
         if (term?.type === "uri") requestLabel(term.value, this.scheduleRender);
       signal.throwIfAborted();
       // The neighbors that are the resource's own readings are no sensors.
       const readingLinks = new Set(this.series.map(({ link }) => link));
-      this.sensors.search([...incoming, ...outgoing].filter(link => !readingLinks.has(link)));
+      this.sensors.search(
+        links.filter(link => !readingLinks.has(link)),
+        isSensor,
+      );
       this.error = "";
     } catch (error) {
       this.error = error.message;
@@ -243,7 +245,6 @@ export class ResourceView {
     this.place.show(rows);
     this.offerObservations(allSeries.filter(({ count, hasNumbers }) => count > 1 && hasNumbers));
     this.history.setTitle(this.recordedHistories.element.hidden ? "History" : "Observations in the dataset");
-    this.recordedHistories.setUnits(findOwnUnit(rows), allSeries);
     this.diagram.show(
       this.iri,
       rows.filter(row => !inferredTypeRows.has(row)),

@@ -49,7 +49,8 @@ const OBSERVATION = "?observation sosa:madeBySensor ?sensor ; sosa:resultTime ?t
 const deleteObservations = condition => `DELETE { ${OBSERVATION} ; a sosa:Observation }
   WHERE { ${SENSOR_VALUES} ${OBSERVATION} FILTER(STRSTARTS(STR(?observation), STR(?sensor)) && ${condition}) }`;
 
-export const ASK_SAMPLE = `${PROLOGUE}ASK { ${IS_LOADED} }`;
+/** The query that has a row while the dataset has the sample, with the ?time of the latest readings. */
+export const SELECT_SAMPLE = `${PROLOGUE}SELECT ?time { ${IS_LOADED} OPTIONAL { ${SENSORS[0].name} sample:time ?time } }`;
 export const INSERT_STATIONS = `${PROLOGUE}INSERT DATA { ${DESCRIPTIONS} }`;
 /** The update that deletes the sample. Triples that others have added about its resources remain. */
 export const DELETE_SAMPLE = `${PROLOGUE}${deleteObservations("true")} ; ${DELETE_VALUES} ; DELETE DATA { ${DESCRIPTIONS} }`;

@@ -5,12 +5,15 @@
 // class says so, if it has observations, or if a history records it. A value alone says nothing, because catalogs and
 // thesauri have values too. Observations expire, so a sensor stays one while the page is open. Every query starts from
 // known resources, and has a limit.
+//
+// The neighbors of a sensor, such as its station or its spare, are no candidates unless a link says that they are its parts.
 
 import { selectRows, sendQuery } from "../api/broker.js";
 import { fetchHistories } from "../api/histories.js";
 import { INPUT_READING_LINK } from "../devices/reading_vocabulary.js";
 import { COORDINATE_PROPERTY } from "../rdf/query_builder.js";
 import { RDF_TYPE } from "../rdf/query_writer.js";
+import { MAIN_VALUE_PROPERTY } from "../rdf/units.js";
 import { inAnyGraph } from "./dataset_statistics.js";
 
 const VALUE_PROPERTY = /(value|reading)$/i;
@@ -39,7 +42,7 @@ const TO_FED = /^(feeds|\^isFedBy)$/;
 const TO_FEEDER = /^(isFedBy|\^feeds)$/;
 const TO_CONTENT =
   /^(isLocationOf|contains|hosts|hasProperty|\^(hasLocation|locatedIn|isContainedIn|isHostedBy|isPropertyOf))$/;
-const TO_POINT = /^(hasPoint|\^isPointOf)$/;
+const TO_POINT = /^(hasPoint|hosts|hasSubSystem|consistsOf|\^(isPointOf|isHostedBy))$/;
 
 /** Return whether a property gives a sensor's present value. */
 export const isValueProperty = iri => VALUE_PROPERTY.test(iri) && !LIMIT_PROPERTY.test(iri);
@@ -62,10 +65,11 @@ const hasClass = (variable, regex) => exists(`${variable} a ?class FILTER(${matc
 /**
  * Fetch the sensors of a resource, given the results of `fetchLinks`. Those with values come first.
  *
- * Each is { iri, holder, hasValue, hasReadings, isSetpoint, isCertain }. `holder` is the holder's IRI, or undefined for a
- * neighbor. `knownIris` is the Set of the sensors that an earlier call has returned.
+ * Each is { iri, holder, hasMainValue, hasReadings, isSetpoint, isCertain }. `holder` is the holder's IRI, or undefined for a
+ * neighbor. `isSensor` says that the resource itself is a sensor. `knownIris` is the Set of the sensors that an earlier
+ * call has returned.
  */
-export async function discoverSensors(iri, allLinks, knownIris, signal) {
+export async function discoverSensors(iri, allLinks, isSensor, knownIris, signal) {
   const links = allLinks.filter(
     ({ leadsToNodes, count, property }) =>
       leadsToNodes && count <= MAX_CANDIDATES && property !== RDF_TYPE && !READING_LINK.test(property),
@@ -78,7 +82,8 @@ export async function discoverSensors(iri, allLinks, knownIris, signal) {
   const isFedSpace = findPaths(TO_FEEDER).length > 0 && findPaths(TO_FED).length === 0;
   const feeders = await findHolders(isFedSpace ? [iri, ...zones] : zones, FEEDER_PATHS);
   const holders = [...zones, ...feeders, ...(await findHolders([iri], findPaths(TO_CONTENT)))];
-  const neighborPaths = [...new Set([...findPaths(TO_POINT), ...links.map(writePath)])].slice(0, MAX_LINKS);
+  const otherPaths = isSensor ? [] : links.map(writePath);
+  const neighborPaths = [...new Set([...findPaths(TO_POINT), ...otherPaths])].slice(0, MAX_LINKS);
   const candidates = [
     ...(await follow(holders, POINT_PATHS, "true", MAX_CANDIDATES, signal)),
     ...(await follow([iri], neighborPaths, "true", MAX_CANDIDATES, signal)),
@@ -105,14 +110,17 @@ async function selectSensors(iris, knownIris, signal) {
   if (iris.length === 0) return [];
   const valuePattern = `?sensor ?property ?value
     FILTER(isLiteral(?value) && ${matches("?property", VALUE_PROPERTY)} && !${matches("?property", LIMIT_PROPERTY)})`;
+  const mainValuePattern = `?sensor ?property ?value
+    FILTER(isLiteral(?value) && ${matches("?property", MAIN_VALUE_PROPERTY)})`;
   const readingPattern = `?sensor ?property ?reading FILTER(isIRI(?reading) && ${matches("?property", INPUT_READING_LINK)})`;
   const numberPattern = `?sensor ?property ?value
     FILTER(isNumeric(?value) && !${matches("?property", COORDINATE_PROPERTY)})`;
   const rows = await selectRows(
-    `${PREFIXES} SELECT ?sensor ?hasValue ?hasReadings ?isSetpoint ?isCertain {
+    `${PREFIXES} SELECT ?sensor ?hasMainValue ?hasReadings ?isSetpoint ?isCertain {
       VALUES ?sensor { ${iris.map(iri => `<${iri}>`).join(" ")} }
       BIND(${exists(`?sensor ${READING_PATH} ?reading`)} || ${exists(readingPattern)} AS ?hasReadings)
       BIND(${exists(valuePattern)} AS ?hasValue)
+      BIND(${exists(mainValuePattern)} AS ?hasMainValue)
       BIND(${hasClass("?sensor", /setpoint$/)} AS ?isSetpoint)
       BIND(${exists(numberPattern)} AS ?hasNumber)
       BIND(?hasReadings || ${hasClass("?sensor", SENSOR_CLASS)} AS ?isCertain)
@@ -129,10 +137,10 @@ async function selectSensors(iris, knownIris, signal) {
   );
   return candidates
     .filter(row => isSensor(row) || recordedIris.includes(row.sensor.value))
-    .map(({ sensor, hasValue, hasReadings, isSetpoint, isCertain }) => ({
+    .map(({ sensor, hasMainValue, hasReadings, isSetpoint, isCertain }) => ({
       iri: sensor.value,
       isCertain: isCertain.value === "true",
-      hasValue: hasValue.value === "true",
+      hasMainValue: hasMainValue.value === "true",
       hasReadings: hasReadings.value === "true",
       isSetpoint: isSetpoint.value === "true",
     }));

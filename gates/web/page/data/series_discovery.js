@@ -1,222 +1,173 @@
-// Discovery of a resource's time series from the shape of its readings.
+// Discovery of a resource's time series. A reading is the resource's only if a link of one of the vocabularies below says
+// so. The shape of a node is no proof, because a neighboring sensor or an invoice also has a time and a number.
 //
-// A reading is a node that is linked to the resource in either direction, and has a time and a value. One of them may
-// be a step further away, as with sosa:hasResult. For each link, a sample of the nodes shows which property paths lead
-// to the time and the values, and which are dimensions: terms that many readings share, such as the observed property
-// or the unit. Each value, with each combination of dimensions, is one series:
+// The readings of one link that agree in their *dimensions* are a series:
 //
-//   { key, link, nameIri, timePath, valuePath, dimensions: [{ path, term, isUnit }], unit, hasDates, allowsText,
-//     count, hasNumbers, spanMs }
+//   { key, link, timePath, valuePath, dimensions: [{ role, path, term }], quantity, unit, hasDates, count, hasNumbers,
+//     spanMs }
 //
-// Any number is a value. A text or a boolean is one only if its property is named so, because it could be a remark.
-//
-// The shape alone does not make a node a reading, because an invoice or a file also has a time and a number. Its class,
-// its link or its properties must say that it is an observation. Only a sensor's readings can be in any vocabulary. The
-// devices that a sensor is linked to are then recognized by their labels or classes.
+// The role of a dimension is "quantity", "unit", "procedure", "feature" or "sensor". Its `term` can be undefined.
 
 import { selectRows } from "../api/broker.js";
-import { COORDINATE_PROPERTY } from "../rdf/query_builder.js";
-import { QueryWriter, RDF_TYPE, group, inGraphsOf, readableName } from "../rdf/query_writer.js";
+import { INPUT_READING_LINK, findBase } from "../devices/reading_vocabulary.js";
+import { QueryWriter, inGraphsOf } from "../rdf/query_writer.js";
 import { termText } from "../rdf/term_view.js";
-import { serializeTerm, termToNumber, termToTimestamp } from "../rdf/terms.js";
-import { unitSymbol } from "../rdf/units.js";
+import { plainValue, serializeTerm, termToTimestamp } from "../rdf/terms.js";
 import { linkPattern, pathPattern } from "./resource_queries.js";
-import { isValueProperty } from "./sensor_discovery.js";
 
 export const MAX_SERIES = 50;
 const MAX_LINKS = 30;
-const SAMPLE_NODES = 50;
-const MAX_SAMPLE_ROWS = 2000;
-const OBSERVATION_NAME = /(observation|measurement|reading|madeBySensor|lastKnownValue)s?$/i;
-const OBSERVATION_PROPERTY = /(\/sosa\/(resultTime|phenomenonTime|has(Simple)?Result)|saref.*\/hasTimestamp)$/;
-const BROKER_PROPERTY = /^urn:triplewire:/; // an alarm has a time and a value too, but is no reading
-const DEVICE_CLASS = /(sensor|device|meter|setpoint|station|equipment)$|brickschema\.org/i;
-const LABEL_PROPERTY = /[#/](label|prefLabel|name|title)$/;
-const DIMENSION_PROPERTY = /(property|parameter|metric|quantity|kind|sensor|madeBy|featureOfInterest)$/i;
-export const UNIT_PROPERTY = /[#/:]((has)?units?(Code|Text|OfMeasure)?|uom|isMeasuredIn)$/i;
-const STATIC_TIME_PROPERTY = /(install|commission|calibrat|manufactur|built|birth|expir)/i;
+const SOSA = "http://www.w3.org/ns/sosa/";
+const QUDT = "http://qudt.org/schema/qudt/";
+const SAREF = "https://saref.etsi.org/core/";
+const BRICK = "https://brickschema.org/schema/Brick#";
 
-// These take a row of { property, value }.
-export const isUnitRow = ({ property, value }) =>
-  value.type !== "bnode" &&
-  termToNumber(value) === null &&
-  (UNIT_PROPERTY.test(property.value) || (value.type === "uri" && unitSymbol(value.value) !== null));
-export const isNumberRow = ({ property, value }) =>
-  termToNumber(value) !== null && !COORDINATE_PROPERTY.test(property.value);
-export const isTimeRow = ({ property, value }) =>
-  termToTimestamp(value) !== null && !STATIC_TIME_PROPERTY.test(property.value.split(/[#/]/).at(-1));
+/** The property paths from a SOSA observation to its unit. */
+export const OBSERVATION_UNIT_PATHS = [`${QUDT}unit`, `${QUDT}hasUnit`].flatMap(iri => [
+  [`${SOSA}hasResult`, iri],
+  [iri],
+]);
 
-const isValuePath = path => path.every(iri => isValueProperty(iri) || /result$/i.test(iri));
-export const isValueRow = row =>
-  isNumberRow(row) || (row.value.type === "literal" && isValuePath(row.path ?? [row.property.value]));
+const describeObservation = otherEnd => ({
+  time: [`${SOSA}resultTime`],
+  values: [[`${SOSA}hasSimpleResult`], [`${SOSA}hasResult`, `${QUDT}numericValue`]],
+  dimensions: {
+    quantity: [[`${SOSA}observedProperty`]],
+    unit: OBSERVATION_UNIT_PATHS,
+    procedure: [[`${SOSA}usedProcedure`]],
+    ...otherEnd,
+  },
+});
+const OBSERVATION_OF_SENSOR = describeObservation({ feature: [[`${SOSA}hasFeatureOfInterest`]] });
+const OBSERVATION_OF_FEATURE = describeObservation({ sensor: [[`${SOSA}madeBySensor`]] });
+const MEASUREMENT = {
+  time: [`${SAREF}hasTimestamp`],
+  values: [[`${SAREF}hasValue`], [`${SAREF}hasResult`, `${SAREF}hasValue`]],
+  dimensions: {
+    quantity: [[`${SAREF}relatesToProperty`], [`${SAREF}observes`]],
+    unit: [[`${SAREF}isMeasuredIn`], [`${SAREF}hasResult`, `${SAREF}isMeasuredIn`]],
+  },
+};
+const LAST_KNOWN_VALUE = {
+  time: [`${BRICK}timestamp`],
+  values: [[`${BRICK}value`]],
+  dimensions: { unit: [[`${BRICK}hasUnit`]] },
+};
+// The paths from a reading to its parts, for each link from a resource to its readings. ^ marks an incoming link.
+const SHAPES_BY_LINK = new Map([
+  [`^${SOSA}madeBySensor`, OBSERVATION_OF_SENSOR],
+  [`${SOSA}madeObservation`, OBSERVATION_OF_SENSOR],
+  [`^${SOSA}hasFeatureOfInterest`, OBSERVATION_OF_FEATURE],
+  [`${SOSA}isFeatureOfInterestOf`, OBSERVATION_OF_FEATURE],
+  [`${SAREF}makesMeasurement`, MEASUREMENT],
+  [`^${SAREF}measurementMadeBy`, MEASUREMENT],
+  [`${SAREF}madeExecution`, MEASUREMENT],
+  [`^${SAREF}madeBy`, MEASUREMENT],
+  [`${BRICK}lastKnownValue`, LAST_KNOWN_VALUE],
+]);
 
-/** Fetch the series behind the links of a resource, in a stable order. `isSensor` says that the resource is a sensor. */
-export async function discoverSeries(links, isSensor, signal) {
+/** Return the paths from a link's readings to their parts, or undefined if the link does not lead to readings. */
+function findShape({ property, isIncoming }) {
+  if (isIncoming || !INPUT_READING_LINK.test(property)) return SHAPES_BY_LINK.get((isIncoming ? "^" : "") + property);
+  const base = findBase(property);
+  return {
+    time: [`${base}time`],
+    values: [[`${base}value`]],
+    dimensions: { quantity: [[`${base}property`]], unit: [[`${base}unit`]] },
+  };
+}
+
+/** Return whether a series has the readings that other sensors have made of the resource, such as a room. */
+export const isObservedByOthers = ({ link }) => findShape(link) === OBSERVATION_OF_FEATURE;
+
+/** Fetch the series behind the links of a resource, in a stable order. */
+export async function discoverSeries(links, signal) {
   const seriesByKey = new Map();
-  const candidates = links.filter(({ property }) => property !== RDF_TYPE && !BROKER_PROPERTY.test(property));
-  for (const link of candidates.slice(0, MAX_LINKS)) {
-    for (const shape of await fetchShapes(link, isSensor, signal)) {
-      for (const series of await fetchSeries(link, shape, signal)) {
-        // Two links can lead to the same readings, as sosa:madeBySensor and sosa:madeObservation do.
-        if (series.count > (seriesByKey.get(series.key)?.count ?? 0)) seriesByKey.set(series.key, series);
-      }
+  for (const link of links.filter(findShape).slice(0, MAX_LINKS)) {
+    for (const series of await fetchSeries(link, findShape(link), signal)) {
+      // Two links can lead to the same readings, as sosa:madeBySensor and sosa:madeObservation do.
+      if (series.count > (seriesByKey.get(series.key)?.count ?? 0)) seriesByKey.set(series.key, series);
     }
   }
   return [...seriesByKey.values()].sort((a, b) => a.key.localeCompare(b.key));
 }
 
-/** Fetch rows of { reading, property, value, path } for some of a link's nodes, or for their values of the property `step`. */
-async function fetchSample(link, step, signal) {
+async function fetchSeries(link, shape, signal) {
   const writer = new QueryWriter();
-  const nodes = inGraphsOf(link, [linkPattern(writer, link), step && pathPattern(writer, [step], "?node")]);
-  const rows = await selectRows(
-    writer.select(
-      "Sample",
-      ["DISTINCT ?reading ?property ?value"],
-      [
-        `{ SELECT ?reading ?node ${group(nodes)} LIMIT ${SAMPLE_NODES} }`,
-        ...inGraphsOf(link, [`${step ? "?node" : "?reading"} ?property ?value`]),
-      ],
-      [`LIMIT ${MAX_SAMPLE_ROWS}`],
-    ),
-    signal,
+  const candidates = Object.entries(shape.dimensions).flatMap(([role, paths]) =>
+    paths.map((path, index) => ({ role, path, variable: role + index, isUsual: index === 0 })),
+  );
+  const values = shape.values.map((_, index) => `?value${index}`);
+  const groups = ["?isNested", ...candidates.map(({ variable }) => `?${variable}`)].join(" ");
+  const patterns = [
+    ...inGraphsOf(link, [
+      linkPattern(writer, link),
+      pathPattern(writer, shape.time, "?time"),
+      ...shape.values.map((path, index) => `OPTIONAL { ${pathPattern(writer, path, values[index])} }`),
+      ...candidates.map(({ path, variable }) => `OPTIONAL { ${pathPattern(writer, path, `?${variable}`)} }`),
+    ]),
+    `BIND(COALESCE(${values.join(", ")}) AS ?value) BIND(!BOUND(?value0) AS ?isNested) FILTER(isLiteral(?value))`,
+  ];
+  const projection = [
+    groups,
+    "(COUNT(DISTINCT ?reading) AS ?count) (MIN(?time) AS ?first) (MAX(?time) AS ?last)",
+    "(SUM(IF(isNumeric(?value), 1, 0)) AS ?numbers)",
+  ];
+  const modifiers = [`GROUP BY ${groups} ORDER BY ${groups} LIMIT ${MAX_SERIES + 1}`];
+  const rows = await selectRows(writer.select("Series", projection, patterns, modifiers), signal);
+  // A series without a quantity or a unit says so in its queries, so that it never takes later readings that have one.
+  const usedCandidates = candidates.filter(
+    ({ role, variable, isUsual }) =>
+      (isUsual && ["quantity", "unit"].includes(role)) || rows.some(row => row[variable]),
   );
   return rows
-    .filter(({ value }) => value.value !== link.iri)
-    .map(row => ({ ...row, path: [step, row.property.value].filter(Boolean) }));
+    .filter(row => row.first && !Object.values(row).some(({ type }) => type === "bnode")) // no query can name those
+    .map(row => {
+      const dimensions = usedCandidates.map(({ role, path, variable }) => ({ role, path, term: row[variable] }));
+      const valuePath = shape.values[row.isNested.value === "true" ? 1 : 0];
+      return {
+        key: [...dimensions.flatMap(({ term }) => (term ? [serializeTerm(term)] : [])), ...valuePath].join(" "),
+        link,
+        valuePath,
+        timePath: shape.time,
+        dimensions,
+        quantity: findTerm({ dimensions }, "quantity"),
+        unit: findTerm({ dimensions }, "unit"),
+        hasDates: !row.first.value.includes("T"),
+        count: Number(row.count.value),
+        hasNumbers: Number(row.numbers.value) > 0,
+        spanMs: termToTimestamp(row.last) - termToTimestamp(row.first),
+      };
+    });
 }
 
-/** Return whether a link leads to readings, given the rows of its sample. */
-function leadsToReadings(link, rows, isSensor) {
-  const hasProperty = pattern => rows.some(({ property }) => pattern.test(property.value));
-  const classes = rows.filter(({ property }) => property.value === RDF_TYPE).map(({ value }) => value.value);
-  const leadsToSensor = !link.isIncoming && /sensor$/i.test(link.property);
-  const hasObservationName = [link.property, ...classes].some(iri => OBSERVATION_NAME.test(iri));
-  if (!leadsToSensor && hasObservationName) return true;
-  if (classes.some(iri => DEVICE_CLASS.test(iri))) return false;
-  if (!leadsToSensor && hasProperty(OBSERVATION_PROPERTY)) return true;
-  return isSensor && !hasProperty(LABEL_PROPERTY) && rows.some(row => isTimeRow(row) || isNumberRow(row));
-}
+const findTerm = ({ dimensions }, role) => dimensions.find(item => item.role === role && item.term)?.term;
+const countTerms = (allSeries, role) =>
+  new Set(allSeries.map(series => findTerm(series, role)?.value).filter(Boolean)).size;
 
-/** Fetch a { valuePath, timeRow, dimensionRows } for each value that the readings of a link have. */
-async function fetchShapes(link, isSensor, signal) {
-  const rows = await fetchSample(link, null, signal);
-  if (!leadsToReadings(link, rows, isSensor)) return [];
-  const columns = groupByPath(rows.filter(({ property }) => property.value !== RDF_TYPE));
-  const dimensionRows = columns.filter(isDimension).map(([row]) => row);
-  const hasOwn = (reading, test) => rows.some(row => row.reading.value === reading.value && test(row));
-  for (const [{ reading, property, value }] of columns.filter(column => !isDimension(column))) {
-    if (value.type === "literal" || (hasOwn(reading, isTimeRow) && hasOwn(reading, isValueRow))) continue;
-    const nestedRows = await fetchSample(link, property.value, signal);
-    columns.push(...groupByPath(nestedRows));
-  }
-  const firstRows = test => columns.filter(column => column.some(test)).map(column => column.find(test));
-  const [timeRow] = columns.map(column => column.filter(isTimeRow)).sort((a, b) => b.length - a.length)[0] ?? [];
-  if (!timeRow) return [];
-  return firstRows(isValueRow)
-    .slice(0, MAX_SERIES + 1)
-    .map(({ path }) => ({
-      valuePath: path,
-      timeRow,
-      dimensionRows: [
-        ...firstRows(isUnitRow).filter(row => row.path.length > 1 && row.path[0] === path[0]),
-        ...dimensionRows,
-      ],
-    }));
-}
-
-const groupByPath = rows =>
-  [...Map.groupBy(rows, ({ path }) => path.join(" "))]
-    .sort(([a], [b]) => a.localeCompare(b))
-    .map(([, column]) => column);
-
-function isDimension(column) {
-  const [{ property, value }] = column;
-  if (column.some(row => row.value.type === "bnode") || value.datatype) return false;
-  if (isUnitRow(column[0]) || DIMENSION_PROPERTY.test(property.value)) return true;
-  return (
-    value.type === "uri" &&
-    !/(time|result|value)$/i.test(property.value) &&
-    2 * new Set(column.map(row => row.value.value)).size <= column.length
-  );
-}
-
-async function fetchSeries(link, { valuePath, timeRow, dimensionRows }, signal) {
-  const writer = new QueryWriter();
-  const variables = dimensionRows.map((_, index) => `?dimension${index}`);
-  const allowsText = isValuePath(valuePath);
-  const patterns = inGraphsOf(link, [
-    linkPattern(writer, link),
-    pathPattern(writer, timeRow.path, "?time"),
-    pathPattern(writer, valuePath, "?value"),
-    `FILTER(${allowsText ? "isLiteral" : "isNumeric"}(?value))`,
-    ...dimensionRows.map(({ path }, index) => `OPTIONAL { ${pathPattern(writer, path, variables[index])} }`),
-  ]);
-  const rows = await selectRows(
-    writer.select(
-      "Series",
-      [
-        ...variables,
-        "(COUNT(DISTINCT ?reading) AS ?count) (MIN(?time) AS ?first) (MAX(?time) AS ?last)",
-        "(SUM(IF(isNumeric(?value), 1, 0)) AS ?numbers)",
-      ],
-      patterns,
-      variables.length
-        ? [`GROUP BY ${variables.join(" ")} ORDER BY ${variables.join(" ")} LIMIT ${MAX_SERIES + 1}`]
-        : [],
-    ),
-    signal,
-  );
-  // Links such as ex:indoor and ex:outdoor say what was measured, so their readings are different series.
-  const nameIri =
-    link.isIncoming || /[#/:](has|made|makes)?(observation|measurement|reading)s?$/i.test(link.property)
-      ? null
-      : link.property;
-  return rows.map(row => {
-    const dimensions = dimensionRows.map((sample, index) => ({
-      path: sample.path,
-      term: row[`dimension${index}`],
-      isUnit: isUnitRow(sample),
-    }));
-    return {
-      key: [nameIri, ...dimensions.map(({ term }) => term && serializeTerm(term)), ...valuePath].join(" "),
-      link,
-      nameIri,
-      valuePath,
-      timePath: timeRow.path,
-      dimensions,
-      unit: dimensions.find(({ isUnit, term }) => isUnit && term)?.term,
-      hasDates: !timeRow.value.value.includes("T"),
-      allowsText,
-      count: Number(row.count.value),
-      hasNumbers: Number(row.numbers.value) > 0,
-      spanMs: termToTimestamp(row.last) - termToTimestamp(row.first),
-    };
-  });
-}
-
-/** Give each series a name, which may be empty. The resource's own unit applies if all series measure the same thing. */
+/**
+ * Give each series a `name`, which may be empty, and a `subject`. Series with one subject measure the same thing, as
+ * an input's readings and the imported past of that quantity do.
+ *
+ * @param ownUnit The resource's own unit. It applies to series without a unit if the resource has only one subject.
+ */
 export function describeSeries(allSeries, ownUnit) {
-  const hasOneQuantity = new Set(allSeries.map(({ link }) => link)).size === allSeries.length;
-  return allSeries.map(series => {
-    const differs = ({ path, term }) =>
-      allSeries.some(({ dimensions }) =>
-        dimensions.some(other => other.path.join() === path.join() && other.term?.value !== term?.value),
-      );
-    const named = series.dimensions.filter(
-      dimension => !dimension.isUnit && (differs(dimension) || /property$/i.test(dimension.path[0])),
-    );
-    const words = [
-      ...(named.length ? named : series.dimensions.filter(differs)).map(({ term }) => termText(term)),
-      ...[series.nameIri, ...series.valuePath]
-        .filter(Boolean)
-        .map(readableName)
-        .filter(name => !["Value", "Result"].includes(name)),
-    ];
+  const described = allSeries.map(series => {
+    const peers = allSeries.filter(({ quantity }) => quantity?.value === series.quantity?.value);
+    const roles = ["feature", "sensor"].filter(role => countTerms(peers, role) > 1);
+    // A procedure, such as the daily maximum, gives other values than the plain readings have.
+    if (peers.some(peer => findTerm(peer, "procedure")?.value !== findTerm(series, "procedure")?.value))
+      roles.push("procedure");
+    const terms = ["quantity", ...roles].map(role => findTerm(series, role)).filter(Boolean);
+    return { ...series, subject: terms.map(plainValue).join(" · "), name: terms.map(termText).join(" · ") };
+  });
+  const hasOneSubject = new Set(described.map(({ subject }) => subject)).size === 1;
+  return described.map(series => {
+    const hasNamesake = described.some(({ name, subject }) => name === series.name && subject !== series.subject);
     return {
       ...series,
-      name: words.filter(Boolean).join(" · "),
-      unit: series.unit ?? (hasOneQuantity ? ownUnit : undefined),
+      name: hasNamesake ? `${series.name} (${series.subject})` : series.name,
+      unit: series.unit ?? (hasOneSubject && !isObservedByOthers(series) ? ownUnit : undefined),
     };
   });
 }

@@ -1,19 +1,20 @@
 // One aggregate of a history for each interval, of single keys or of groups that a query forms. The broker computes it.
 
 import { fetchHistories, fetchHistoryRows, parseTime } from "../api/histories.js";
-import { isLimitVariable } from "../charts/value_format.js";
 import { findExtent } from "../charts/values.js";
 import { rowKey, termToNumber } from "../rdf/terms.js";
-import { LOCAL_TIME_ZONE, formatNumber } from "../ui/format.js";
+import { LOCAL_TIME_ZONE, formatIsoTime, formatNumber } from "../ui/format.js";
 import { AGGREGATES, HELD_AGGREGATES, METER_AGGREGATES, WHOLE_RANGE } from "./aggregates.js";
 import { CALENDAR_INTERVALS, findIntervalEnd } from "./calendar_intervals.js";
 import { markCoverage } from "./coverage.js";
 import { IntervalReader, MAX_REREAD_DELAY_MS, deleteFrom } from "./interval_reader.js";
 import { MAX_KEYS, findHistory, nameKeys, toKeyParameters } from "./key_selection.js";
+import { fetchKeyUnits } from "./key_units.js";
 import { Pacer } from "./pacer.js";
 import { Recency, summarizeRecency } from "./recency.js";
 import { MINUTE_MS, parsePeriod } from "./time_ranges.js";
 
+const MAX_LISTED_KEYS = 100_000; // the most that a key query can choose
 const MAX_INTERVALS = 10_000;
 const MAX_GROWTH = 2; // a whole history that has grown by this factor is loaded again, with longer intervals
 const CLOCK_CHANGE_MS = 3_600_000; // by which a day can be longer than usual
@@ -73,11 +74,6 @@ export class Aggregation {
     return this.silence.silentSince;
   }
 
-  /** The rows of the keys that are aggregated. There are none if the history has no time, or too many keys. */
-  get keyRows() {
-    return this.recency.keys.map(({ row }) => row);
-  }
-
   get missingPeriods() {
     return this.reader.missingPeriods;
   }
@@ -92,11 +88,14 @@ export class Aggregation {
    * Return { id, row, points, total, silence } for each series, where `silence` is a result of `summarizeRecency`.
    *
    * The points are results of `markCoverage`, in rising time. With `hasTotals`, `total` is one for the whole range.
+   * A group whose keys are in different units has no values. It has those units in `mixedUnits`.
    */
   listSeries() {
     const keysById = Map.groupBy(this.recency.keys, ({ row }) => rowKey(row, this.labelColumns));
     return [...this.seriesById.values()].map(({ id, row, pointsByTime }) => {
       const keys = keysById.get(id) ?? [];
+      const units = this.units.listUnits(row);
+      if (units.length > 1) return { id, row, silence: summarizeRecency(keys), points: [], mixedUnits: units };
       const points = [...pointsByTime.values()].sort((a, b) => a.time - b.time);
       const [total] = this.totalsById.has(id) ? markCoverage([this.totalsById.get(id)], keys, this) : [];
       return { id, row, silence: summarizeRecency(keys), total, points: markCoverage(points, keys, this) };
@@ -119,6 +118,9 @@ export class Aggregation {
   async update(signal) {
     const change = await this.reader.update(signal);
     if (change) {
+      // The unit of a new key must be known before its values are shown.
+      if (change.rows.some(row => this.readValue(row).keyCount > this.units.countKeys(row)))
+        await this.loadUnits(signal);
       for (const { pointsByTime } of this.seriesById.values()) deleteFrom(pointsByTime, change.start);
       this.addRows(change.rows);
       this.hasOldSummaries = true;
@@ -141,7 +143,7 @@ export class Aggregation {
 
   async load(signal) {
     const { history, selection, aggregate, isFilled } = this;
-    const keyParameters = await this.selectKeys(signal);
+    const keyParameters = (this.keyParameters = await this.selectKeys(signal));
     this.parameters = {
       ...keyParameters,
       aggregates: aggregate,
@@ -156,6 +158,13 @@ export class Aggregation {
     this.interval = this.chooseInterval();
     await this.loadRows(this.bounds, signal);
     if (this.hasTotals) await this.loadTotals(signal);
+    await this.loadUnits(signal);
+  }
+
+  async loadUnits(signal) {
+    const parameters = { ...this.keyParameters, last: 1, limit: MAX_LISTED_KEYS };
+    const { rows } = await fetchHistoryRows(this.history.name, parameters, signal);
+    this.units = await fetchKeyUnits(this, rows, signal);
   }
 
   chooseInterval() {
@@ -197,11 +206,9 @@ export class Aggregation {
     };
     const { variables, rows } = await load(LOCAL_TIME_ZONE).catch(error => {
       if (error.status !== BAD_REQUEST) throw error;
-      return load(formatLocalOffset()); // the broker may not know the browser's name for the zone
+      return load(formatIsoTime(Date.now()).slice(-6)); // the offset, because the broker may not know the zone's name
     });
-    this.labelColumns = variables
-      .slice(0, variables.indexOf("time"))
-      .filter(name => this.selection.combine || !isLimitVariable(name));
+    this.labelColumns = variables.slice(0, variables.indexOf("time"));
     this.addRows(rows);
     this.initialCount = this.countIntervals();
   }
@@ -242,10 +249,4 @@ export class Aggregation {
     const [start, end] = this.findTimeExtent() ?? [0, 0];
     return (end - start) / this.interval.ms;
   }
-}
-
-/** Return the browser's present offset from UTC, such as "+05:30". */
-function formatLocalOffset() {
-  const minutes = -new Date().getTimezoneOffset();
-  return (minutes < 0 ? "-" : "+") + new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
 }

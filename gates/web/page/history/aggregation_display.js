@@ -6,7 +6,7 @@ import { patchChildren } from "../charts/patch.js";
 import { nameRows } from "../charts/row_names.js";
 import { TimeChart } from "../charts/time_chart.js";
 import { renderTrendLine } from "../charts/trend_line.js";
-import { isLimitVariable } from "../charts/value_format.js";
+import { decideFormat, describeProblems } from "../charts/value_format.js";
 import { findExtent } from "../charts/values.js";
 import { el, pluralize, setText } from "../ui/dom.js";
 import { formatAge, formatDateTime, formatNumber } from "../ui/format.js";
@@ -18,6 +18,8 @@ import { findPauses } from "./history_model.js";
 import { describeLastReading } from "./recency.js";
 
 const EMPTY_TEXT = "No values in this period.";
+const MIXED_TEXT = "The units differ.";
+const MAX_NAMED_GROUPS = 3;
 const MAX_ROW_DELAY_MS = 60_000; // by which the present interval may arrive late, or the clocks may differ
 
 /** Base class for views of a HistoryResults that loads an Aggregation. A subclass implements `drawSeries`. */
@@ -28,10 +30,11 @@ class AggregationDisplay extends HistoryDrawing {
     const [start, end] = zoomRange ?? timeRange ?? [-Infinity, Infinity];
     const allSeries = aggregation.listSeries();
     const names = nameSeries(allSeries, aggregation, this.textOf);
+    const formats = this.decideFormats(allSeries.map(({ row }) => row));
     const series = allSeries.map(({ points, ...details }, index) => ({
       ...details,
       ...names[index],
-      format: this.findFormat(details.row),
+      format: formats[index],
       points: points.filter(point => point.end > start && point.time <= end),
     }));
     const missingPeriods = aggregation.missingPeriods.filter(period => period[0] < end && period[1] > start);
@@ -41,7 +44,9 @@ class AggregationDisplay extends HistoryDrawing {
     this.showNotes(
       describeSilence(silence, this.history.isPast),
       describeMissingPeriods(missingPeriods),
-      this.describeUnits(),
+      describeMixedGroups(series),
+      this.describeAxis(series.filter(({ mixedUnits }) => !mixedUnits)),
+      describeProblems(formats),
       aggregation.hasMoreKeys && `Showing the first ${series.length} series.`,
       aggregation.reader.warning && `Warning: ${aggregation.reader.warning}`,
     );
@@ -75,13 +80,14 @@ export class AggregationChart extends AggregationDisplay {
       intervals.some(({ isPartial }) => isPartial) && (this.hasBars ? "pale:\u00a0incomplete" : "○\u00a0incomplete");
     const description = describeAggregation(`${title} per ${interval.name}`, aggregation);
     setText(this.caption, [loneName, description, partialHint].filter(Boolean).join(" · "));
-    Object.assign(this.chart, { zoomRange, unit: this.format.unit, limits: this.format.limits });
+    const drawnSeries = series.filter(({ mixedUnits }) => !mixedUnits);
+    Object.assign(this.chart, { zoomRange, unit: this.findSharedUnit(drawnSeries) });
     this.chart.startAtZero = this.hasBars || ADDITIVE_AGGREGATES.includes(aggregation.aggregate);
     this.chart.show(
-      series.map(({ id, name, row, format, points }) => ({
+      series.map(({ id, name, format, points }) => ({
         id,
         format,
-        name: this.appendOwnUnit(name || this.label, row),
+        name: this.appendOwnUnit(name || this.label, format, drawnSeries),
         points: toLine(points, isFilled),
         partialTimes: new Set(points.filter(({ isPartial }) => isPartial).map(({ time }) => time)),
         describeTime: time => describeCoverage(points.find(point => point.time === time)),
@@ -89,7 +95,7 @@ export class AggregationChart extends AggregationDisplay {
       {
         timeRange: axisRange,
         shadedPeriods: silentSince === null ? missingPeriods : [...missingPeriods, [silentSince, Date.now()]],
-        emptyText: EMPTY_TEXT,
+        emptyText: series.length > drawnSeries.length ? MIXED_TEXT : EMPTY_TEXT,
         ...(this.hasBars && {
           barEnds: endsByTime,
           barAxis: {
@@ -117,7 +123,7 @@ export class TrendNumbers extends AggregationDisplay {
   }
 
   /** Return no note, because numbers share no axis. */
-  describeUnits() {
+  describeAxis() {
     return "";
   }
 
@@ -147,7 +153,7 @@ export class TrendNumbers extends AggregationDisplay {
     const caption = series.length > 1 && [title, sharedSpan].filter(Boolean).join(" · ");
     patchChildren(this.body, [
       ...(caption ? [el("p", { class: "history-caption" }, caption)] : []),
-      renderFigures(figures, (series[0] ?? this).format.limits.length > 0, EMPTY_TEXT),
+      renderFigures(figures, (series[0]?.format ?? decideFormat(this.options)).limits.length > 0, EMPTY_TEXT),
     ]);
   }
 }
@@ -157,7 +163,7 @@ export class TotalBars extends AggregationDisplay {
   constructor(history, label, options) {
     super(history, label, options);
     this.enableScrolling();
-    this.chart = new BarChart(label, { isCompact: true, format: this.format });
+    this.chart = new BarChart(label, { isCompact: true, format: decideFormat(options) });
     this.caption = el("p", { class: "history-caption" });
     this.body.append(this.caption, this.chart.element);
   }
@@ -170,9 +176,9 @@ export class TotalBars extends AggregationDisplay {
         ...findFinalPoint(item, aggregation, this.history.timeRange),
       }))
       .filter(({ value }) => Number.isFinite(value));
-    const span = bars.length ? describeSpan(findExtent(bars.flatMap(bar => bar.span))) : EMPTY_TEXT;
+    const emptyText = series.some(({ mixedUnits }) => mixedUnits) ? MIXED_TEXT : EMPTY_TEXT;
+    const span = bars.length ? describeSpan(findExtent(bars.flatMap(bar => bar.span))) : emptyText;
     setText(this.caption, `${describeAggregation(aggregation.title, aggregation)} · ${span}`);
-    this.chart.format = this.format;
     this.chart.show(bars);
   }
 }
@@ -185,6 +191,16 @@ function findFinalPoint({ points, total }, { hasTotals, history }, timeRange) {
   return isRemoved ? undefined : points.at(-1);
 }
 
+/** Return the note on the groups that have no values because their keys are in different units, or "". */
+function describeMixedGroups(series) {
+  const groups = series.filter(({ mixedUnits }) => mixedUnits);
+  if (groups.length === 0) return "";
+  const units = [...new Set(groups.flatMap(({ mixedUnits }) => mixedUnits))].join(" and ");
+  const names =
+    groups.length > MAX_NAMED_GROUPS ? `${groups.length} groups` : groups.map(({ name }) => name).join(", ");
+  return `Values in ${units} cannot be combined${names && ` for ${names}`}. Select keys with one unit.`;
+}
+
 function describeSilence({ keyCount, silentCount, silentSince }, isPast) {
   if (silentSince !== null)
     return isPast
@@ -195,8 +211,7 @@ function describeSilence({ keyCount, silentCount, silentSince }, isPast) {
 }
 
 /** Return { name, iri } for each series. The name is empty if all keys are combined into one series. */
-function nameSeries(series, { labelColumns }, textOf) {
-  const keys = labelColumns.filter(name => !isLimitVariable(name));
+function nameSeries(series, { labelColumns: keys }, textOf) {
   const rows = series.map(({ row }) => row);
   const names = nameRows(rows, { keys }, textOf);
   return names.map(({ name, iri }) => ({ name: name || (keys.length ? "(none)" : ""), iri }));
@@ -205,8 +220,7 @@ function nameSeries(series, { labelColumns }, textOf) {
 /** Return a caption such as "Mean per hour, sum for each area". */
 function describeAggregation(description, { labelColumns, selection: { combine } }) {
   if (!combine) return description;
-  const labels = labelColumns.filter(name => !isLimitVariable(name));
-  const scope = labels.length ? `for each ${labels.join(" and ")}` : "of all series";
+  const scope = labelColumns.length ? `for each ${labelColumns.join(" and ")}` : "of all series";
   return `${description}, ${COMBINATIONS.get(combine).toLowerCase()} ${scope}`;
 }
 

@@ -16,6 +16,7 @@ import { rowKey, termToNumber } from "../rdf/terms.js";
 import { LOCAL_TIME_ZONE } from "../ui/format.js";
 import { IntervalReader, deleteFrom } from "./interval_reader.js";
 import { MAX_KEYS, findHistory, nameKeys, toKeyParameters } from "./key_selection.js";
+import { fetchKeyUnits } from "./key_units.js";
 import { findSilenceLimit, findUsualSpacing } from "./recency.js";
 import { DAY_MS, chooseInterval } from "./time_ranges.js";
 
@@ -38,6 +39,7 @@ export class Excerpt {
     await excerpt.selectKeys(toKeyParameters(history, selection), signal);
     await excerpt.loadAggregates(signal);
     await excerpt.loadPoints(signal);
+    await excerpt.loadUnits(signal);
     excerpt.initialLength = excerpt.measureLongestSeries();
     return excerpt;
   }
@@ -71,11 +73,6 @@ export class Excerpt {
     // Of a new reading in an aggregate, only the start of its interval is known.
     const limitMs = findSilenceLimit(history, Math.max(0, ...spacings)) + (interval?.ms ?? 0);
     return present - latestTime > limitMs ? latestTime : null;
-  }
-
-  /** The rows of the keys that are drawn. */
-  get keyRows() {
-    return this.allSeries.map(({ row }) => row);
   }
 
   get allSeries() {
@@ -115,7 +112,13 @@ export class Excerpt {
       this.missingPeriods = this.reader.missingPeriods;
       this.addRows(change.rows, true);
     }
+    if (this.allSeries.some(({ row }) => this.units.countKeys(row) === 0)) await this.loadUnits(signal);
     return Boolean(change) || rowCount > 0 || this.missingPeriods.join() !== previousPeriods;
+  }
+
+  async loadUnits(signal) {
+    const rows = this.allSeries.map(({ row }) => row);
+    this.units = await fetchKeyUnits({ history: this.history, labelColumns: this.history.key_columns }, rows, signal);
   }
 
   /** Find the selected keys and their latest time. If there are too many keys, select only the first. */

@@ -4,7 +4,7 @@ import { DrawingView } from "../charts/drawing_view.js";
 import { patchChildren } from "../charts/patch.js";
 import { nameRows } from "../charts/row_names.js";
 import { TimeChart } from "../charts/time_chart.js";
-import { MIXED_QUANTITIES_NOTE, ValueFormat, isLimitVariable } from "../charts/value_format.js";
+import { MIXED_QUANTITIES_NOTE, decideFormat, describeProblems, isLimitVariable } from "../charts/value_format.js";
 import { rowKey } from "../rdf/terms.js";
 import { el, pluralize } from "../ui/dom.js";
 import { formatDateTime } from "../ui/format.js";
@@ -19,7 +19,7 @@ const MAX_DESCRIBED_PERIODS = 2;
 export class HistoryDrawing extends DrawingView {
   constructor(history, label, options) {
     super(label, { isCompact: true, options });
-    Object.assign(this, { history, format: new ValueFormat(options), units: null, limitRows: [] });
+    Object.assign(this, { history, limitRows: [] });
     this.element.classList.add("results-display", "history-display");
     history.addEventListener("points", () => this.redraw());
     this.resizeObserver = new ResizeObserver(
@@ -28,54 +28,47 @@ export class HistoryDrawing extends DrawingView {
     this.resizeObserver.observe(this.element);
   }
 
-  /** Show the unit of the data, unless the tile's options have a unit. */
-  setUnit(unit) {
-    const format = new ValueFormat(this.options, unit);
-    if (format.unit === this.format.unit) return;
-    this.format = format;
-    this.redraw();
-  }
-
-  /** Show the KeyUnits of the series. */
-  setUnits(units) {
-    this.units = units;
-    this.format = new ValueFormat(this.options, units.shared);
-    this.redraw();
-  }
-
   /** Take the limits of the series from the rows of a tile's key query. */
   setLimitRows(rows) {
     this.limitRows = rows;
     this.redraw();
   }
 
-  /** Return the format of the series with a row, which has the series' own limits, and its own unit if units differ. */
-  findFormat(row) {
-    const { key, key_columns: columns } = this.history.excerpt.history;
-    const terms = { ...row, ...Object.fromEntries(key.map((name, index) => [name, row[columns[index]]])) };
-    const rows = this.limitRows.filter(limitRow => {
-      const names = Object.keys(limitRow).filter(name => terms[name] && !isLimitVariable(name));
-      return rowKey(limitRow, names) === rowKey(terms, names);
+  /** Return the format for each series of the excerpt, by the series' rows. */
+  decideFormats(seriesRows) {
+    const { history, units } = this.history.excerpt;
+    const { key, key_columns: columns } = history;
+    const allUnits = seriesRows.flatMap(row => units.listUnits(row));
+    return seriesRows.map(row => {
+      const terms = { ...row, ...Object.fromEntries(key.map((name, index) => [name, row[columns[index]]])) };
+      // The row of a group has its labels in place of a key. A label can be unbound.
+      const groupColumns = this.history.selection.combine && this.history.excerpt.labelColumns;
+      const rows = this.limitRows.filter(limitRow => {
+        const names = groupColumns || Object.keys(limitRow).filter(name => terms[name] && !isLimitVariable(name));
+        return rowKey(limitRow, names) === rowKey(terms, names);
+      });
+      const [unit, otherUnit] = units.listUnits(row);
+      return decideFormat(this.options, otherUnit ? "" : unit, { rows, keyColumns: key, allUnits });
     });
-    const unit = this.findOwnUnit(row);
-    return unit ? new ValueFormat({ ...this.options, unit }, "", rows) : this.format.withLimitsOf(rows);
   }
 
-  /** Return the unit of the series with a row if the series do not share one, or else "". */
-  findOwnUnit(row) {
-    return this.units?.note ? this.units.find(row) : "";
+  /** Return the unit that all series have, or "". */
+  findSharedUnit(series) {
+    const units = new Set(series.map(({ format }) => format.unit));
+    return units.size === 1 ? [...units][0] : "";
   }
 
-  /** Return the note on series whose units differ, if there is one. The tile's option answers for unknown units. */
-  describeUnits() {
-    const note = this.units?.note;
-    return note === MIXED_QUANTITIES_NOTE && this.options.unit ? "" : note;
+  /** Return the note for series on one axis whose units differ or may differ, or "". */
+  describeAxis(series) {
+    const names = [...new Set(series.map(({ format }) => format.unit))].filter(Boolean).sort();
+    if (names.length > 1) return `Different units share this axis: ${names.join(", ")}.`;
+    const isUnknown = series.some(({ format }) => !format.unit);
+    return isUnknown && this.history.excerpt.units.hasSeveralQuantities ? MIXED_QUANTITIES_NOTE : "";
   }
 
-  /** Return the name of a series for a legend, with its unit if the series do not share one. */
-  appendOwnUnit(name, row) {
-    const unit = this.findOwnUnit(row);
-    return unit ? `${name} (${unit})` : name;
+  /** Return the name of one of some series for a legend, with its unit if the series do not share one. */
+  appendOwnUnit(name, { unit }, series) {
+    return unit && !this.findSharedUnit(series) ? `${name} (${unit})` : name;
   }
 
   /** Draw again, as a ResultsDisplay does. */
@@ -117,11 +110,10 @@ export class HistoryDisplay extends HistoryDrawing {
       { keys: excerpt.history.key_columns },
       this.textOf,
     );
-    const series = plan.series.map((item, index) => ({
-      ...item,
-      name: this.appendOwnUnit(names[index].name, item.row),
-      format: this.findFormat(item.row),
-    }));
+    const formats = this.decideFormats(plan.series.map(({ row }) => row));
+    const series = plan.series
+      .map((item, index) => ({ ...item, format: formats[index] }))
+      .map((item, index, all) => ({ ...item, name: this.appendOwnUnit(names[index].name, item.format, all) }));
     const overlaps = ([start, end]) => start < period[1] && end > period[0];
     // The axis of a whole history starts at its first point, so it may not show a missing period.
     const missingPeriods = excerpt.missingPeriods.filter(missing => excerpt.spanMs === Infinity || overlaps(missing));
@@ -134,7 +126,8 @@ export class HistoryDisplay extends HistoryDrawing {
     this.showNotes(
       silentSince !== null && describeLastReading(silentSince),
       describeMissingPeriods(missingPeriods),
-      !plan.isTable && !plan.levels && this.describeUnits(),
+      !plan.isTable && !plan.levels && this.describeAxis(series),
+      describeProblems(formats),
       excerpt.hasMoreKeys && `Showing the first ${pluralize(series.length, "key")}.`,
       describeOmittedTerms(excerpt),
       plan.omittedCount && `Not drawn: ${pluralize(plan.omittedCount, "value")} without a number.`,
@@ -162,8 +155,7 @@ export class HistoryDisplay extends HistoryDrawing {
     } = this.history;
     const hasOnlyOlderPoints = Number.isFinite(latestTime) && latestTime < timeRange[0];
     const hint = hasOnlyOlderPoints ? ` The history ends at ${formatDateTime(latestTime)}.` : "";
-    this.chart.unit = levels ? "" : this.format.unit;
-    this.chart.limits = levels ? [] : this.format.limits;
+    this.chart.unit = levels ? "" : this.findSharedUnit(series);
     this.chart.zoomRange = zoomRange;
     this.chart.show(series, { timeRange, levels, shadedPeriods, emptyText: `No values in this period.${hint}` });
   }

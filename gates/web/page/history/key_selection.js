@@ -1,6 +1,8 @@
 // Finds the history that a tile names, and turns the tile's keys into the parameters of a request.
 
+import { isLimitVariable } from "../charts/value_format.js";
 import { serializeTerm } from "../rdf/terms.js";
+import { tokenize, upperText } from "../rdf/tokenizer.js";
 
 /** The number of series that a chart draws at most. */
 export const MAX_KEYS = 20;
@@ -37,6 +39,21 @@ export function toKeyParameters(history, { keys, defaultKeys = {} }) {
   return Object.fromEntries(
     [...Object.entries(keys), ...defaults].map(([name, terms]) => [columns[variables.indexOf(name)], terms]),
   );
+}
+
+/** Return a key query without its columns of limits, which the broker would take for labels that split the groups. */
+export function omitLimitColumns(sparql, variables) {
+  const columns = variables.filter(name => !isLimitVariable(name));
+  const tokens = tokenize(sparql);
+  const select = tokens.find(token => upperText(token) === "SELECT");
+  if (!select || [0, variables.length].includes(columns.length)) return sparql;
+  // A subquery has no prologue and no FROM, so those stay outside.
+  const first = tokens.findIndex(token => upperText(token) === "FROM");
+  const next = first < 0 ? undefined : tokens.slice(first).find(token => ["WHERE", "{"].includes(upperText(token)));
+  const [start, end] = next ? [tokens[first].start, next.start] : [sparql.length, sparql.length];
+  const projection = columns.map(name => `?${name}`).join(" ");
+  const subquery = sparql.slice(select.start, start) + sparql.slice(end);
+  return `${sparql.slice(0, select.start)}SELECT DISTINCT ${projection} ${sparql.slice(start, end)}{ ${subquery}\n}`;
 }
 
 /** Build parameters that select at least the series of these rows. A request cannot name a blank node. */

@@ -48,7 +48,11 @@ export class MapView extends DrawingView {
       ["unit", "Unit", marks.unitChoices],
       ["coordinates", "Coordinates", isUnambiguous && !this.options.coordinates ? [] : COORDINATE_CHOICES],
     );
-    this.showNotes(describeProblems(problems, marks), marks.hasOtherUnits && "Values in other units have no color.");
+    this.showNotes(
+      describeProblems(problems, marks),
+      marks.hasOtherUnits && "Values in other units have no color.",
+      marks.note,
+    );
     if (isPlan) this.hasBeenBlank = false;
     this.showLegend(marks);
     if (this.map?.isPlan !== isPlan) {

@@ -2,7 +2,7 @@
 
 import { classifyColumns } from "../charts/columns.js";
 import { nameRows } from "../charts/row_names.js";
-import { ValueFormat } from "../charts/value_format.js";
+import { decideFormat, describeProblems, isLimitVariable } from "../charts/value_format.js";
 import { findExtent } from "../charts/values.js";
 import { plainValue, termToNumber } from "../rdf/terms.js";
 import { el, pluralize } from "../ui/dom.js";
@@ -39,11 +39,15 @@ export class Marks {
     const unitIds = [...placesByUnit.keys()].filter(Boolean).sort().slice(0, MAX_UNIT_CHOICES);
     this.unitChoices = unitIds.map(id => [id, textOf(unitOf(placesByUnit.get(id)[0]))]);
     this.hasOtherUnits = placesByUnit.size > 1;
-    // The option `unit` either chooses one of the units in the data, or is the text after the numbers.
-    const [chosenId] = this.unitChoices.find(choice => choice.includes(options.unit)) ?? [];
-    if (chosenId || unitIds.length > 1 || /^\w+:\S/.test(options.unit)) this.options = { ...options, unit: "" };
+    // The option `unit` can name one of the units in the data by its IRI, as the control for it does.
+    const [chosenId, chosenText] = this.unitChoices.find(choice => choice.includes(options.unit)) ?? [];
+    if (chosenId || /^\w+:\S/.test(options.unit)) this.options = { ...options, unit: chosenText };
+    this.allUnits = this.unitVariable ? this.unitChoices.map(([, text]) => text) : [];
     this.coloredPlaces = placesByUnit.get(chosenId ?? unitIds[0] ?? "") ?? [];
-    this.format = this.formatOf(this.coloredPlaces[0]?.row ?? {});
+    this.format = this.formatOf(this.coloredPlaces[0]?.row ?? {}, []);
+    const hasOwnLimits = variables.some(isLimitVariable);
+    const formats = this.coloredPlaces.map(({ row }) => (hasOwnLimits ? this.formatOf(row, [row]) : this.format));
+    this.note = describeProblems([...new Set(formats)]);
     const values = this.coloredPlaces.map(({ value }) => value);
     this.extent = findExtent(values);
     // The scale of colors ends at the limits, because values beyond them have the color of their limit.
@@ -53,14 +57,14 @@ export class Marks {
       this.format.findExceededLimit(this.extent[side]) ? this.fullScale[side] : clamp(end),
     );
     const [min, max] = (this.scale = usualScale[0] < usualScale[1] ? usualScale : this.fullScale);
-    for (const place of this.coloredPlaces) {
+    for (const [index, place] of this.coloredPlaces.entries()) {
       place.level = max > min ? (clamp(place.value) / 2 - min / 2) / (max / 2 - min / 2) : 0.5;
-      place.limit = this.format.findExceededLimit(place.value);
+      place.limit = formats[index].findExceededLimit(place.value);
     }
   }
 
-  formatOf(row) {
-    return new ValueFormat(this.options, this.textOf(row[this.unitVariable]));
+  formatOf(row, rows) {
+    return decideFormat(this.options, this.textOf(row[this.unitVariable]), { rows, allUnits: this.allUnits });
   }
 
   /** Return { name, iri } for each place. */
@@ -74,7 +78,7 @@ export class Marks {
 
   formatQuantity({ row, value, level }) {
     if (value === null) return "";
-    const format = level === undefined ? this.formatOf(row) : this.format;
+    const format = level === undefined ? this.formatOf(row, []) : this.format;
     return format.appendUnit(format.formatNumber(value));
   }
 
@@ -111,7 +115,8 @@ export class Marks {
     const sample = (classes, text) => el("span", { class: `mark ${classes}` }, text);
     const [hasLowOutliers, hasHighOutliers] = scale.map((end, side) => end !== fullScale[side]);
     const formatQuantity = value => format.appendUnit(format.formatNumber(value));
-    const limits = coloredPlaces.length ? format.limits : [];
+    const exceededLimits = coloredPlaces.map(({ limit }) => limit).filter(Boolean);
+    const limits = summarizeLimits(coloredPlaces.length ? [...format.limits, ...exceededLimits] : []);
     return [
       coloredPlaces.some(({ limit }) => !limit) &&
         entry(
@@ -125,7 +130,7 @@ export class Marks {
       ...limits.map(limit =>
         entry(
           sample(limit.id, limit.sign),
-          `${pluralize(coloredPlaces.filter(place => place.limit === limit).length, "place")} ${describeLimit(limit)}`,
+          `${pluralize(exceededLimits.filter(({ id }) => id === limit.id).length, "place")} ${describeLimit(limit)}`,
         ),
       ),
       explainsCounts &&
@@ -139,6 +144,15 @@ export class Marks {
 
 /** Clamp a level to the range 0 to 1, so that an outlier gets the color at the end of the scale. */
 export const clampLevel = level => Math.max(0, Math.min(1, level));
+
+/** Return one limit for each side, the upper first. Places can have their own limits, which are too many to name. */
+function summarizeLimits(limits) {
+  return [...Map.groupBy(limits, ({ id }) => id).values()]
+    .map(([first, ...others]) =>
+      others.every(({ value }) => value === first.value) ? first : { ...first, amount: "the limit" },
+    )
+    .sort((a, b) => b.direction - a.direction);
+}
 
 const describeLimit = ({ word, amount }) => `${word.toLowerCase()} ${amount}`;
 
@@ -156,7 +170,7 @@ export function summarize(places) {
   return {
     subject: subjects.length === 1 ? subjects[0] : null,
     count: subjects.length,
-    limits: [...new Set(exceedingPlaces.map(({ limit }) => limit))].sort((a, b) => b.direction - a.direction),
+    limits: summarizeLimits(exceedingPlaces.map(({ limit }) => limit)),
     level: coloredPlaces.length ? clampLevel(meanLevel) : null,
   };
 }

@@ -7,6 +7,7 @@ import { tokenize, upperText, usedPrefixes } from "./tokenizer.js";
 import { unitSymbol } from "./units.js";
 
 const SOSA = "http://www.w3.org/ns/sosa/";
+const QUDT = "http://qudt.org/schema/qudt/";
 const LABEL_PROPERTY = /(rdf-schema#label|core#prefLabel)$/;
 export const COORDINATE_PROPERTY = /[#/:](lat|latitude|lon|long|lng|longitude|alt)$/i;
 const MAX_LISTED_VALUES = 100;
@@ -71,10 +72,11 @@ export function buildObservationQuery(title, sensors, properties, observationCou
     iris.length <= MAX_LISTED_VALUES && `FILTER(${variable} IN (${iris.map(iri => writer.iri(iri)).join(", ")}))`;
   return writer.select(
     title,
-    ["?sensor", "?value", "?property", "?time"],
+    ["?sensor", "?value", "?unit", "?property", "?time"],
     [
       `?observation ${sosa("madeBySensor")} ?sensor ; ${sosa("observedProperty")} ?property ;`,
       `  ${sosa("hasSimpleResult")} ?value ; ${sosa("resultTime")} ?time .`,
+      `OPTIONAL { ?observation ${sosa("hasResult")}/${writer.iri(`${QUDT}unit`)} ?unit }`,
       restrict("?sensor", sensors),
       restrict("?property", properties),
     ],

@@ -1,6 +1,12 @@
 // Symbols for the units of the QUDT vocabulary, which Brick and SOSA data use.
 
 const QUDT_UNIT = /^https?:\/\/qudt\.org\/vocab\/unit\/(.{1,200})$/;
+/** The properties that give a resource's unit, such as ex:unit and brick:hasUnit. */
+export const UNIT_PROPERTY = /[#/:]((has)?units?(Code|Text|OfMeasure)?|uom|isMeasuredIn)$/i;
+/** The properties of the value that is in a resource's unit, such as ex:value. A batteryValue is in another. */
+export const MAIN_VALUE_PROPERTY =
+  /[#/:](has|hasSimple|numeric|current|present|last|latest)?_?(value|result|reading)$/i;
+
 // The names of other units, such as W and PPB, are readable as they are.
 const SYMBOLS = new Map(
   Object.entries({
@@ -46,6 +52,27 @@ const SYMBOLS = new Map(
     KiloGM: "kg",
     MilliGM: "mg",
     MicroGM: "µg",
+    IN: "in",
+    IN_HG: "inHg",
+    KN: "kn",
+    RAD: "rad",
+    KiloHZ: "kHz",
+    MegaHZ: "MHz",
+    KiloJ: "kJ",
+    MegaJ: "MJ",
+    GigaJ: "GJ",
+    "V-A": "VA",
+    "KiloV-A": "kVA",
+    "V-A_Reactive": "var",
+    "KiloV-A_Reactive": "kvar",
+    "KiloV-A_Reactive-HR": "kvarh",
+    OHM: "Ω",
+    SEC2: "s²",
+    MicroS: "µS",
+    PH: "pH",
+    UNITLESS: "unitless",
+    NUM: "count",
+    UNKNOWN: "(unknown unit)",
   }),
 );
 

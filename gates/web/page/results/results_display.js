@@ -2,7 +2,7 @@
 
 import { VISUALIZATIONS } from "../charts/visualizations.js";
 import { throttle } from "../ui/batching.js";
-import { el } from "../ui/dom.js";
+import { el, setText } from "../ui/dom.js";
 import { ResultsTable } from "./results_table.js";
 import { SAMPLE_ROWS, entriesToRows } from "./row_bag.js";
 
@@ -34,10 +34,12 @@ export class ResultsDisplay {
     this.canvas = el("div", { class: "visualization", hidden: true });
     this.placeholder = el("div", { class: "placeholder", hidden: true }, placeholder);
     this.requirement = el("div", { class: "placeholder", hidden: true });
+    this.tableNote = el("p", { class: "table-note", hidden: true });
     this.element = el(
       "div",
       { class: "results-display" },
       this.table.element,
+      this.tableNote,
       this.canvas,
       this.placeholder,
       this.requirement,
@@ -99,6 +101,7 @@ export class ResultsDisplay {
     const entries = this.entries();
     this.showOnly(entries.length ? this.table.element : this.placeholder);
     this.table.show(entries);
+    setText(this.tableNote, this.table.tileColumns?.note ?? "");
   }
 
   draw() {
@@ -140,6 +143,7 @@ export class ResultsDisplay {
 
   showOnly(visibleChild) {
     for (const child of this.element.children) child.hidden = child !== visibleChild;
+    this.tableNote.hidden = this.table.element.hidden;
   }
 
   destroy() {

@@ -110,7 +110,7 @@ export class ResultsTable {
     if (this.tileColumns) {
       // Only the labels show whether two resources need their IDs to be told apart.
       if (term?.type === "uri" && cachedLabel(term.value) === null) requestLabel(term.value, this.scheduleLayout);
-      return this.tileColumns.renderCell(name, term);
+      return this.tileColumns.renderCell(name, row);
     }
     const render = this.showsExactTerms ? renderExactTerm : renderTerm;
     return this.grid.wrapsText ? render(term, MAX_WRAPPED_CHARACTERS) : render(term);
@@ -128,7 +128,7 @@ export class ResultsTable {
     if (renderedRow === entry.row) return;
     const changedNames = changedVariables(this.results.variables, renderedRow, entry.row);
     this.columnNames.forEach((name, column) => {
-      if (!changedNames.includes(name)) return;
+      if (!changedNames.includes(name) && !this.tileColumns?.dependsOn(name, changedNames)) return;
       setCellContent(cells[column], this.renderCell(name, entry.row)).animate(FLASH_KEYFRAMES, FLASH_MS);
     });
     this.renderedRows.set(entry, entry.row);

@@ -27,6 +27,13 @@ export function formatDateTime(timestamp) {
   return `${date.getFullYear()}-${pad(date.getMonth() + 1)}-${pad(date.getDate())} ${formatTime(timestamp)}`;
 }
 
+/** Format milliseconds since 1970 as the local time with its offset, for files: 2026-05-01T17:38:23+02:00. */
+export function formatIsoTime(timestamp) {
+  const minutes = Math.round(-new Date(timestamp).getTimezoneOffset());
+  const localTime = new Date(timestamp + 60_000 * minutes).toISOString().replace(/(\.000)?Z$/, "");
+  return `${localTime}${minutes < 0 ? "-" : "+"}${pad(Math.floor(Math.abs(minutes) / 60))}:${pad(Math.abs(minutes) % 60)}`;
+}
+
 /** Format how long ago a time was: "just now", "12 min ago", "in 3 h", "2 days ago", or after a month its local date. */
 export function formatAge(timestamp, now = Date.now()) {
   const minutes = Math.floor(Math.abs(now - timestamp) / 60_000);

@@ -1,0 +1,148 @@
+// The units that the data states for the keys of a history. A history stores no units, so they come from, in this order:
+//
+// 1. the column ?unit of a tile's key query;
+// 2. the present reading or the observations of the key's sensor and quantity;
+// 3. the sensor's own unit, if the history records the sensor's main value and nothing else of the sensor;
+// 4. the unit that the history's inputs declare for the quantity, or else the one that all its other keys have.
+
+import { selectRows } from "../api/broker.js";
+import { fetchHistoryRows } from "../api/histories.js";
+import { inAnyGraph } from "../data/dataset_statistics.js";
+import { OBSERVATION_UNIT_PATHS } from "../data/series_discovery.js";
+import { findBase, findQuantityIndex } from "../devices/reading_vocabulary.js";
+import { isValidIri } from "../rdf/prefixes.js";
+import { termText } from "../rdf/term_view.js";
+import { rowKey, serializeTerm } from "../rdf/terms.js";
+import { tokenize } from "../rdf/tokenizer.js";
+import { MAIN_VALUE_PROPERTY, UNIT_PROPERTY } from "../rdf/units.js";
+import { COUNTING_AGGREGATES } from "./aggregates.js";
+
+const SOSA = "http://www.w3.org/ns/sosa/";
+const FORBIDDEN = 403;
+const MAX_BASES = 10;
+const MAX_SENSORS_PER_QUERY = 500;
+const MAX_LISTED_KEYS = 100_000;
+
+/** The units of the series of an Excerpt or an Aggregation. A series is one key, or a group of keys. */
+class KeyUnits {
+  /** @param keys For each key, its `row`, its `quantity` and its `units`. */
+  constructor(labelColumns, keys) {
+    this.labelColumns = labelColumns;
+    this.keysBySeries = Map.groupBy(keys, ({ row }) => rowKey(row, labelColumns));
+    this.hasSeveralQuantities = new Set(keys.map(({ quantity }) => quantity)).size > 1;
+  }
+
+  /** Return the distinct units that are stated for the keys of the series with a row. */
+  listUnits(row) {
+    const keys = this.findKeys(row);
+    const units = [...new Set(keys.flatMap(key => key.units))].sort();
+    // One quantity's unit says nothing about another quantity.
+    const stated = new Set(keys.filter(key => key.units.length > 0).map(({ quantity }) => quantity));
+    const lacksUnit = units.length > 0 && keys.some(({ quantity }) => !stated.has(quantity));
+    return lacksUnit ? [...units, "an unknown unit"] : units;
+  }
+
+  /** Return how many keys the series with a row had when the units were fetched. */
+  countKeys(row) {
+    return this.findKeys(row).length;
+  }
+
+  findKeys(row) {
+    return this.keysBySeries.get(rowKey(row, this.labelColumns)) ?? [];
+  }
+}
+
+/** Fetch the KeyUnits of an Excerpt or an Aggregation, given a row for each of its keys. */
+export async function fetchKeyUnits({ history, labelColumns, aggregate }, keyRows, signal) {
+  if (COUNTING_AGGREGATES.includes(aggregate))
+    return new KeyUnits(
+      labelColumns,
+      keyRows.map(row => ({ row, units: [] })),
+    );
+  const index = findQuantityIndex(history);
+  const sensorColumn = history.key_columns[index === 0 ? 1 : 0];
+  const keys = keyRows.map(row => ({
+    row,
+    sensor: row[sensorColumn],
+    quantity: row[history.key_columns[index]]?.value,
+  }));
+  const statements = await fetchStatements(history, keys, signal).catch(error => {
+    if (error.status !== FORBIDDEN) throw error;
+    return []; // a client may have the right to read a history, but not to run queries
+  });
+  const soleKeys = await selectSoleKeys(history, sensorColumn, statements, signal);
+  const statementsBySensor = Map.groupBy(statements, ({ sensor }) => sensor.value);
+  const statedKeys = keys.map(key => {
+    const ofSensor = statementsBySensor.get(key.sensor.value) ?? [];
+    const sources = [
+      key.row.unit ? [key.row] : [],
+      ofSensor.filter(({ isOwn, property }) => !isOwn && (index < 0 || property?.value === key.quantity)),
+      ofSensor.filter(({ isOwn }) => isOwn && soleKeys.has(key.sensor.value)),
+    ];
+    const units = new Set(sources.find(rows => rows.length > 0)?.map(({ unit }) => termText(unit)));
+    return { ...key, units: [...units] };
+  });
+  const unitsByQuantity = new Map();
+  for (const [quantity, group] of Map.groupBy(statedKeys, key => key.quantity)) {
+    const units = [...new Set(group.flatMap(key => key.units))];
+    const declaredUnit = history.units?.[quantity];
+    unitsByQuantity.set(quantity, declaredUnit ? [declaredUnit] : quantity && units.length === 1 ? units : []);
+  }
+  const convert = unit => (aggregate === "rate" ? `${unit}/h`.replace(/Wh\/h$/, "W") : unit);
+  return new KeyUnits(
+    labelColumns,
+    statedKeys.map(key => ({
+      ...key,
+      units: (key.units.length > 0 ? key.units : unitsByQuantity.get(key.quantity)).map(convert),
+    })),
+  );
+}
+
+/** Fetch rows of { sensor, property, unit, isOwn } for the sensors of some keys. */
+async function fetchStatements(history, keys, signal) {
+  const listIris = values => [...new Set(values)].filter(value => value && isValidIri(value));
+  const sensors = listIris(keys.filter(({ sensor }) => sensor.type === "uri").map(({ sensor }) => sensor.value));
+  const bases = listIris(listIris(keys.map(({ quantity }) => quantity)).map(findBase)).slice(0, MAX_BASES);
+  const patterns = bases.map(
+    base => `?sensor <${base}reading> ?reading . ?reading <${base}property> ?property ; <${base}unit> ?unit`,
+  );
+  if (recordsMainValue(history)) {
+    patterns.push(`?sensor ?link ?unit FILTER(REGEX(STR(?link), "${UNIT_PROPERTY.source}", "i")
+      && !isBlank(?unit) && !isNumeric(?unit)) BIND(true AS ?isOwn)`);
+    // Without a quantity in the key, a history of observations has all of a sensor's, unless its query names one.
+    const takesAny = findQuantityIndex(history) >= 0 || !history.query.includes("observedProperty");
+    if (history.query.includes("madeBySensor") && takesAny) {
+      const path = OBSERVATION_UNIT_PATHS.map(iris => iris.map(iri => `<${iri}>`).join("/")).join("|");
+      patterns.push(`?reading <${SOSA}madeBySensor> ?sensor ; ${path} ?unit
+        OPTIONAL { ?reading <${SOSA}observedProperty> ?property }`);
+    }
+  }
+  const rows = [];
+  for (let start = 0; start < sensors.length && patterns.length > 0; start += MAX_SENSORS_PER_QUERY) {
+    const values = sensors.slice(start, start + MAX_SENSORS_PER_QUERY).map(iri => `<${iri}>`);
+    const branches = patterns.map(pattern => inAnyGraph(`VALUES ?sensor { ${values.join(" ")} } ${pattern}`));
+    const sparql = `SELECT DISTINCT ?sensor ?property ?unit ?isOwn { ${branches.join(" UNION ")} }`;
+    rows.push(...(await selectRows(sparql, signal)));
+  }
+  return rows;
+}
+
+/** Return whether a history's query reads its value with a property such as ex:value, and so does not compute it. */
+function recordsMainValue({ query, value }) {
+  return tokenize(query).some(
+    ({ kind, text }, index, tokens) =>
+      kind === "variable" &&
+      text.slice(1) === value &&
+      MAIN_VALUE_PROPERTY.test(tokens[index - 1].text.replace(/>$/, "")),
+  );
+}
+
+/** Return the Set of those sensors with a unit of their own that have one key in a history. */
+async function selectSoleKeys(history, sensorColumn, statements, signal) {
+  const sensors = statements.filter(({ isOwn }) => isOwn).map(({ sensor }) => sensor);
+  if (history.key.length === 1 || sensors.length === 0) return new Set(sensors.map(({ value }) => value));
+  const parameters = { [sensorColumn]: sensors.map(serializeTerm), last: 1, limit: MAX_LISTED_KEYS };
+  const { rows } = await fetchHistoryRows(history.name, parameters, signal);
+  const groups = [...Map.groupBy(rows, row => row[sensorColumn].value)];
+  return new Set(groups.filter(([, group]) => group.length === 1).map(([iri]) => iri));
+}
