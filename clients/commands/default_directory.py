@@ -54,7 +54,7 @@ def check_default_directory_is_meant(default_url: str) -> None:
 def _has_dataset(directory: Path) -> bool:
     if not os.access(directory, os.X_OK):  # It is missing, or belongs to another user.
         return False
-    from triplewire.broker.server.backup.directory import is_data_directory
+    from triplewire.broker.backup.directory import is_data_directory
 
     return is_data_directory(directory)
 
