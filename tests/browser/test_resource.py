@@ -110,8 +110,9 @@ def test_other_nodes_and_numbers_do_not_pass_for_the_value_of_a_sensor(page, emp
     insert_readings(empty_broker, "[] a hq:Reading ; hq:copiedTo hq:s ; hq:at TIME ; hq:value VALUE", [9])
     insert_readings(empty_broker, "hq:s hq:floor 3 ; hq:spare hq:t . hq:t a hq:Sensor ; hq:value VALUE", [8])
     insert_readings(empty_broker, "hq:s hq:batteryValue VALUE ; brick:hasPoint hq:u . hq:u a hq:Sensor", [80])
+    insert_readings(empty_broker, "hq:v hq:location hq:s ; a hq:Sensor ; hq:value VALUE", [5])
     open_resource(page, "s")
-    expect(page.locator(".linked-sensors li")).to_have_text(["uNo value"])
+    expect(page.locator(".linked-sensors li")).to_have_text(["v5", "uNo value"])
     expect(present_values(page)).to_have_count(3)
     assert sorted(map(str.strip, present_values(page).all_text_contents())) == ["3", "3 ppm 2020-05-01 12:00:03", "80"]
 

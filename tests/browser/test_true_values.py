@@ -96,21 +96,17 @@ class Dump:
         """Return the (time, value, unit) of a sensor's observations for each quantity, and those of its readings."""
         observations, readings = defaultdict(list), defaultdict(list)
 
-        def add(series, node, quantity, time, value, unit):
-            series[shorten(self.find(node, quantity))].append(
-                (
-                    datetime.fromisoformat(self.find(node, time).value),
-                    float(self.find(node, value).value),
-                    SYMBOLS[shorten(unit)],
-                )
-            )
+        def read(node, time, value, unit):
+            moment = datetime.fromisoformat(self.find(node, time).value)
+            return moment, float(self.find(node, value).value), SYMBOLS[shorten(unit)]
 
         for node, properties in self.nodes.items():
             if sensor in properties.get("madeBySensor", []):
                 unit = self.find(node, "hasResult", "unit") if "hasResult" in properties else self.find(sensor, "unit")
-                add(observations, node, "observedProperty", "resultTime", "hasSimpleResult", unit)
+                quantity = shorten(self.find(node, "observedProperty"))
+                observations[quantity].append(read(node, "resultTime", "hasSimpleResult", unit))
         for node in self.nodes.get(sensor, {}).get("reading", []):
-            add(readings, node, "property", "time", "value", self.find(node, "unit"))
+            readings[shorten(self.find(node, "property"))].append(read(node, "time", "value", self.find(node, "unit")))
         return observations, readings
 
     def list_present_values(self, sensor):
@@ -183,6 +179,7 @@ def test_each_resource_shows_only_its_own_values_with_their_units(site, broker):
         site.evaluate("hash => { location.hash = hash }", f"data?thing={quote(resource.value, safe='')}")
         check_cards(site, dump, resource)
         check_observation_charts(site, dump.list_readings(resource)[0])
+        check_recorded_charts(site, dump, resource)
         if shorten(resource) in ("Reykjavik", "Reykjavik-temperature", "mill"):
             save_screenshots(site, f"values-{shorten(resource)}")
 
@@ -220,3 +217,13 @@ def check_observation_charts(page, observations):
         values = [value for _, value, _ in points]
         description = f"1 series, {len(points)} points, {min(values):g} to {max(values):g} {points[0][2]},"
         expect(history.locator(".chart-plot")).to_have_attribute("aria-label", re.compile(re.escape(description)))
+
+
+def check_recorded_charts(page, dump, sensor):
+    history = page.get_by_role("region", name="History: readings")
+    for quantity, [(_, _, unit)] in dump.list_readings(sensor)[1].items():
+        values = [message[quantity] for _, message in MESSAGES if message["id"] == shorten(sensor)]
+        if values:
+            history.get_by_role("combobox").select_option(label=quantity)
+            description = f"{min(values):g} to {max(values):g} {unit}".strip() + ","
+            expect(history.locator(".chart-plot")).to_have_accessible_name(re.compile(re.escape(description)))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from datetime import UTC, datetime, timedelta
 
@@ -74,31 +75,35 @@ def note(page, title):
 
 
 def save_both_widths(page, name):
+    if not os.environ.get("TRIPLEWIRE_SCREENSHOTS"):
+        return
     desktop = page.viewport_size
-    for size, suffix in (({"width": 375, "height": 1900}, "-phone"), ({"width": 1280, "height": 1000}, "")):
+    for size, suffix in (({"width": 375, "height": 1300}, "-phone"), ({"width": 1280, "height": 1000}, "")):
         page.set_viewport_size(size)
-        page.evaluate("() => new Promise(requestAnimationFrame)")
+        page.evaluate("() => new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))")
+        expect(page.locator(".tile:not([data-state=live])")).to_have_count(0)
         save_screenshots(page, name + suffix)
     page.set_viewport_size(desktop)
 
 
 @pytest.mark.promise
 @pytest.mark.parametrize(
-    ("options", "unit", "limits", "context", "expected"),
+    ("options", "value", "context", "expected"),
     [
-        (CELSIUS, "", [], {}, ["°C", [26], 0]),
-        (CELSIUS, "°C", [], {"allUnits": ["°C", "°F"]}, ["°C", [26], 0]),
-        (CELSIUS, "°F", [], {}, ["°F", [], 1]),
-        (CELSIUS, "°F", ["70"], {}, ["°F", [70], 0]),
-        ({"warnAbove": "26"}, "°F", [], {"allUnits": ["", "°F"]}, ["°F", [26], 0]),
-        ({"warnAbove": "26"}, "°F", [], {"allUnits": ["°C", "°F"]}, ["°F", [], 1]),
-        (CELSIUS, "", ["1,5"], {}, ["°C", [26], 1]),
-        ({}, "", ["5", "7"], {}, ["", [7, 5], 0]),
-        ({}, "", ["5", "7"], {"keyColumns": ["sensor"]}, ["", [], 1]),
-        ({}, "", ["5", "5.0"], {"keyColumns": ["sensor"]}, ["", [5], 0]),
+        (CELSIUS, ("", []), {}, ["°C", [26], 0]),
+        (CELSIUS, ("°C", []), {"allUnits": ["°C", "°F"]}, ["°C", [26], 0]),
+        (CELSIUS, ("°F", []), {}, ["°F", [], 1]),
+        (CELSIUS, ("°F", ["70"]), {}, ["°F", [70], 0]),
+        ({"warnAbove": "26"}, ("°F", []), {"allUnits": ["", "°F"]}, ["°F", [26], 0]),
+        ({"warnAbove": "26"}, ("°F", []), {"allUnits": ["°C", "°F"]}, ["°F", [], 1]),
+        (CELSIUS, ("", ["1,5"]), {}, ["°C", [26], 1]),
+        ({}, ("", ["5", "7"]), {}, ["", [7, 5], 0]),
+        ({}, ("", ["5", "7"]), {"keyColumns": ["sensor"]}, ["", [], 1]),
+        ({}, ("", ["5", "5.0"]), {"keyColumns": ["sensor"]}, ["", [5], 0]),
     ],
 )
-def test_unit_and_limits_of_a_value(call, options, unit, limits, context, expected):
+def test_unit_and_limits_of_a_value(call, options, value, context, expected):
+    unit, limits = value
     rows = [
         {"sensor": {"type": "uri", "value": f"urn:{index}"}, "warnAbove": {"type": "literal", "value": limit}}
         for index, limit in enumerate(limits)

@@ -6,10 +6,12 @@
 // thesauri have values too. Observations expire, so a sensor stays one while the page is open. Every query starts from
 // known resources, and has a limit.
 //
-// The neighbors of a sensor, such as its station or its spare, are no candidates unless a link says that they are its parts.
+// The neighbors of a sensor, such as its station or its spare, are no candidates unless a link says that they are its
+// parts, or that it is their place.
 
 import { selectRows, sendQuery } from "../api/broker.js";
 import { fetchHistories } from "../api/histories.js";
+import { isPlaceLink } from "../devices/device_queries.js";
 import { INPUT_READING_LINK } from "../devices/reading_vocabulary.js";
 import { COORDINATE_PROPERTY } from "../rdf/query_builder.js";
 import { RDF_TYPE } from "../rdf/query_writer.js";
@@ -82,7 +84,8 @@ export async function discoverSensors(iri, allLinks, isSensor, knownIris, signal
   const isFedSpace = findPaths(TO_FEEDER).length > 0 && findPaths(TO_FED).length === 0;
   const feeders = await findHolders(isFedSpace ? [iri, ...zones] : zones, FEEDER_PATHS);
   const holders = [...zones, ...feeders, ...(await findHolders([iri], findPaths(TO_CONTENT)))];
-  const otherPaths = isSensor ? [] : links.map(writePath);
+  const isPlaceOf = ({ property, isIncoming }) => isPlaceLink({ iri: property, isIncoming: !isIncoming });
+  const otherPaths = links.filter(link => !isSensor || isPlaceOf(link)).map(writePath);
   const neighborPaths = [...new Set([...findPaths(TO_POINT), ...otherPaths])].slice(0, MAX_LINKS);
   const candidates = [
     ...(await follow(holders, POINT_PATHS, "true", MAX_CANDIDATES, signal)),

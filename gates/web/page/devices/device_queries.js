@@ -25,6 +25,8 @@ const PLACE_LINKS = [
 
 const rankPlaceLink = ({ iri, isIncoming }) =>
   PLACE_LINKS.findIndex(pattern => pattern.test((isIncoming ? "^" : "") + iri.slice(findBase(iri).length)));
+/** Return whether a link from a device, { iri, isIncoming }, leads to the device's place. */
+export const isPlaceLink = link => rankPlaceLink(link) >= 0;
 const union = patterns => patterns.map(pattern => `{ ${pattern} }`).join(" UNION ");
 
 /**
@@ -52,7 +54,7 @@ export async function fetchLayout(signal) {
   }
   const placeLinks = iris
     .flatMap(iri => [false, true].map(isIncoming => ({ iri, isIncoming })))
-    .filter(link => rankPlaceLink(link) >= 0)
+    .filter(isPlaceLink)
     .sort((a, b) => rankPlaceLink(a) - rankPlaceLink(b));
   return { bases, placeLinks: placeLinks.slice(0, MAX_PLACE_LINKS), isTooLarge: readingCount > MAX_READINGS };
 }

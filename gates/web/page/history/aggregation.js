@@ -135,6 +135,7 @@ export class Aggregation {
     const hasMoved = isSliding && Math.abs(Date.now() - this.totalsReadAt) >= MAX_REREAD_DELAY_MS;
     const needsTotals = this.hasTotals && (hasOldSummaries || hasMoved);
     const needsCheck = recency.isDue || (hasOldSummaries && (this.isMeter || this.silence.silentCount > 0));
+    if (recency.isDue) await this.loadUnits(signal); // a sensor can change its unit
     if (needsCheck) await recency.check(signal);
     if (needsTotals) await this.loadTotals(signal);
     this.hasOldSummaries = false;
