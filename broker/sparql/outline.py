@@ -7,7 +7,7 @@ variables keep their scopes.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from itertools import islice, pairwise
 
@@ -37,7 +37,7 @@ class Step:
     terms: list[Fragment] = field(default_factory=list)  # the subject, predicate and object of a triple
     predicates: list[Fragment] = field(default_factory=list)  # the IRIs in its predicate or path
     graph: Fragment | None = None  # the span includes the keyword GRAPH
-    alternatives: list[Step] = field(default_factory=list)  # the triple patterns inside a UNION
+    alternatives: list[Step] = field(default_factory=list)  # the triple patterns inside a UNION, OPTIONAL or EXISTS
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,6 +92,12 @@ def _to_fragment(term: str | tree.Constant) -> Fragment:
     return Fragment(f"?_blank{term.encode().hex()}" if term.startswith("_:") else f"?{term}")
 
 
+def _list_exists_groups(expression: tree.Expression) -> list[tree.GroupGraphPattern]:
+    """Return the patterns of an expression's EXISTS. A NOT EXISTS without matches removes no rows."""
+    parts = expression.subexpressions()
+    return [part.group_pattern for part in parts if isinstance(part, tree.Exists) and not part.is_negated]
+
+
 class _StepFinder:
     """A traversal that yields the steps of a pattern, each with `so_far` relative to that pattern."""
 
@@ -122,15 +128,19 @@ class _StepFinder:
             case tree.TriplesBlock():
                 yield from self._find_in_block(element, whole, graph)
             case tree.Filter(expression):
-                yield replace(whole, kind="filter", variables=sorted(expression.variables))
+                triples = self._list_triples(_list_exists_groups(expression), graph)
+                yield replace(whole, kind="filter", variables=sorted(expression.variables), alternatives=triples)
+            case tree.Bind(expression):
+                yield replace(whole, alternatives=self._list_triples(_list_exists_groups(expression), graph))
+            case tree.OptionalPattern(inner):
+                yield replace(whole, alternatives=self._list_triples([inner], graph))
             case tree.NamedGraphPattern(name, inner, start) if inner.elements:
                 graph = Fragment(_to_fragment(name).text, (start, inner.start_offset))
                 yield from self._find_nested(f"GRAPH {graph.text}", inner, graph)
             case tree.UnionPattern([inner]):
                 yield from self._find_nested("", inner, graph)
             case tree.UnionPattern(branches):
-                steps = (step for branch in branches for step in self.find_in_group(branch, graph))
-                yield replace(whole, alternatives=[step for step in islice(steps, MAX_STEPS) if step.terms])
+                yield replace(whole, alternatives=self._list_triples(branches, graph))
             case tree.SubSelect(select):
                 # An aggregate without GROUP BY has a row even if nothing matches.
                 if select.has_group_by or not select.has_grouping:
@@ -139,6 +149,11 @@ class _StepFinder:
                 yield whole
             case _:
                 yield whole
+
+    def _list_triples(self, groups: Iterable[tree.GroupGraphPattern], graph: Fragment | None) -> list[Step]:
+        steps = (step for group in groups for step in self.find_in_group(group, graph))
+        triples = (triple for step in steps for triple in ([step] if step.terms else step.alternatives))
+        return list(islice(triples, MAX_STEPS))
 
     def _find_nested(self, opening: str, group: tree.GroupGraphPattern, graph: Fragment | None) -> Iterator[Step]:
         for step in self.find_in_group(group, graph):

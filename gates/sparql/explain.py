@@ -10,8 +10,8 @@ rows?". A span is a pair of offsets in the query, in code points. The response h
 
 - `steps`: The required triple patterns and the other elements of the WHERE clause, with filters last in their group.
   Each has a `kind`, a `label`, its `variables`, and `so_far`, the graph pattern up to and including the step. A triple
-  pattern has `terms`, `predicates` and a `graph`, each with `text` and `span`. A UNION lists its triple patterns in
-  `alternatives`.
+  pattern has `terms`, `predicates` and a `graph`, each with `text` and `span`. A step with a UNION, an OPTIONAL or an
+  EXISTS lists the triple patterns inside it in `alternatives`.
 - `truncated`: Whether steps after the first 40 were left out.
 - `base`, `dataset`: The BASE declaration and the FROM clauses.
 - `where_span`: The span inside the braces of the WHERE clause.

@@ -84,7 +84,7 @@ def test_alarms_are_raised_acknowledged_and_cleared_live(site, browser):
         expect(page.get_by_role("row", name="too_warm Alarm rule OK")).to_be_visible()
 
 
-def test_page_of_a_resource_shows_only_its_own_open_alarms(site, browser):
+def test_page_of_a_resource_shows_only_its_own_open_alarms(site, browser, axe):
     post_update(site, "INSERT DATA { <urn:attic> <urn:t> 20 . <urn:hall> <urn:t> 30 }")
     with open_page(browser, site.http, "data?thing=urn:attic") as page:
         notices = page.locator(".resource-alarms .notice")
@@ -99,7 +99,10 @@ def test_page_of_a_resource_shows_only_its_own_open_alarms(site, browser):
         post_update(site, "DELETE DATA { <urn:attic> <urn:t> 20, 26.5 }")
         expect(notices).to_contain_text("missing")
         notices.get_by_role("link").click()
-        acknowledge(page, "missing")
+        click_button(alarm_rows(page).filter(has_text="missing"), "Acknowledge")
+        expect(page.get_by_role("dialog").locator(".warning")).to_be_visible()
+        audit_on_desktop_and_phone(page, axe, "acknowledge-missing")
+        click_button(page.get_by_role("dialog"), "Confirm")
         expect(alarm_rows(page)).to_contain_text(["hallOpen", "atticCleared"])
         page.go_back()
         expect(page.locator(".resource-alarms")).to_be_hidden()
@@ -121,6 +124,7 @@ def test_one_button_acknowledges_the_filtered_alarms_but_ends_none_unasked(site,
         expect(page.locator("#alarm-count")).to_have_text("12")
         select_tab(page, "Alarms")
         page.get_by_role("searchbox").fill("wing 1")
+        page.reload()
         click_button(page, "Acknowledge 4 listed")
         post_update(site, "DELETE DATA { :r1 <urn:t> 30 }")
         expect(alarm_rows(page).first).to_contain_text("missing")

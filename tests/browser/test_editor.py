@@ -12,6 +12,7 @@ from browser.actions import (
     row_count,
     run_query,
     select_tab,
+    send_update,
     set_editor_text,
 )
 from playwright.sync_api import expect
@@ -174,3 +175,14 @@ def test_completion_list_does_not_scroll(page):
     choices = page.locator(f"{PANEL} .cm-tooltip-autocomplete ul")
     expect(choices).to_be_visible()
     assert choices.evaluate("list => list.scrollHeight <= list.clientHeight")
+
+
+def test_property_that_this_window_has_added_is_completed(page):
+    start = "PREFIX m: <https://plant.example/ns/machines#> SELECT * { ?s "
+    set_editor_text(page, PANEL, start)
+    accept_completion(page, "temp", "m:oilTemperature")
+    send_update(page, "INSERT DATA { <urn:new> <https://plant.example/ns/machines#vibration> 1 }")
+    expect(page.locator("#update-status")).to_contain_text("Done")
+    select_tab(page, "Query")
+    set_editor_text(page, PANEL, start)
+    accept_completion(page, "vibr", "m:vibration")

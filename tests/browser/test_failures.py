@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 
 import pytest
-from browser.actions import choose_file, post_update, select_tab, send_update
+from browser.actions import choose_file, post_update, query_status, select_tab, send_update, subscribe
 from browser.dashboards import tile, titles
 from playwright.sync_api import expect
+from support.pages import open_page
 from support.running import RunningBroker
 
 pytestmark = pytest.mark.slow
@@ -87,3 +88,29 @@ def test_number_of_notifications_does_not_depend_on_the_wording_of_the_response(
     page.route("**/update?*", lambda route: route.fulfill(json=reply))
     send_update(page, "INSERT DATA { <urn:b> <urn:value> 2 }")
     expect(page.locator("#update-status")).to_contain_text("7")
+
+
+def test_broker_is_not_online_while_a_query_is_reconnecting(browser, broker):
+    sockets = []
+    is_blocked = False
+
+    def pass_unless_blocked(socket):
+        if is_blocked:
+            socket.close()
+        else:
+            socket.connect_to_server()
+            sockets.append(socket)
+
+    with open_page(browser, broker.http, "query") as page:
+        page.route_web_socket("**/subscribe*", pass_unless_blocked)
+        page.reload()
+        subscribe(page, "SELECT * { ?sensor <urn:value> ?value }")
+        expect(page.locator("#health")).to_have_text("Broker online")
+        is_blocked = True
+        sockets[-1].close()
+        expect(query_status(page)).to_have_text("Reconnecting")
+        with page.expect_response("**/health"):
+            expect(page.locator("#health")).to_have_text("Reconnecting")
+        expect(page.locator("#health")).to_have_text("Reconnecting")
+        is_blocked = False
+        expect(page.locator("#health")).to_have_text("Broker online")

@@ -15,6 +15,7 @@ from support.examples import examples
 
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import CHECKED_DATATYPES
 from triplewire.clients.dashboards.check import SCHEMA
 from triplewire.clients.dashboards.files import check_file, format_file
 from triplewire.jsap.forced_bindings import bind
@@ -58,9 +59,11 @@ def test_substituting_a_variable_that_the_query_assigns_with_as_or_values_is_rej
 
 @pytest.mark.promise
 def test_js_and_python_accept_and_reject_the_same_xsd_literal_values(call):
-    kinds = ["decimal", "integer", "double", "boolean", "dateTime", "dateTimeStamp", "date", "time", "string"]
+    kinds = [datatype.removeprefix(XSD) for datatype in (*sorted(CHECKED_DATATYPES), f"{XSD}string")]
     texts = ["21,5", "21.5", " 7 ", "-.5", "1e3", "INF", "true", "warm", "2026-05-01", "2026-05-01T06:00:00"]
     texts += ["2026-05-01T06:00:00Z", "06:00:00", "2026-13-01", "1.", "24:00:00", "2026-05-01T06:00"]
+    texts += ["eighteen", "2026", "2026-05", "--05", "--02-29", "--02-30", "---31", "2026-02-29", "2024-02-29", "0a"]
+    texts += ["-3", "+0", "128", "256", str(2**63), str(2**64), "P1Y", "PT5M", "P1DT", "P", "06:00:00+15:00", ""]
 
     def validate_in_python(text, kind):
         try:

@@ -17,7 +17,7 @@ from playwright.sync_api import expect
 from support.applications import write_counter_profile
 from support.pages import open_page
 from support.reloading import ReloadableBroker
-from support.running import RunningBroker
+from support.running import RunningBroker, free_port
 from support.waiting import wait_until
 from support.webhooks import WebhookServer
 from websockets.sync.client import connect
@@ -277,3 +277,23 @@ def test_overview_shows_the_last_reload_and_its_result(browser, tmp_path):
             expect(summary.get_by_role("listitem")).to_contain_text(["triggers.typo"])
     finally:
         broker.running.stop()
+
+
+def test_each_failing_input_is_a_problem_whose_text_fits_a_laptop(browser):
+    names = ("door-counters", "temperature-sensors")
+    settings = [
+        f"--set=inputs.{name}.{setting}"
+        for name in names
+        for setting in (f"url=mqtt://127.0.0.1:{free_port()}/{name}/+", "sensor=$topic.2", "values=temperature")
+    ]
+    broker = RunningBroker.start(*settings)
+    try:
+        with open_page(browser, broker.http, "operations", viewport={"width": 1280, "height": 720}) as page:
+            expect(page.locator("#alert-summary")).to_have_text("2 problems")
+            expect(page.locator(".alerts li")).to_contain_text(list(names))
+            save_screenshots(page, "operations-failing")
+            expect(page.locator("#integrations td.prose").first).to_be_in_viewport(ratio=0.99)
+            page.set_viewport_size({"width": 375, "height": 720})
+            save_screenshots(page, "operations-failing-phone", full_page=True)
+    finally:
+        broker.stop()

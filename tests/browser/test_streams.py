@@ -14,6 +14,7 @@ from playwright.sync_api import expect
 from support.pages import open_page
 from support.running import RunningBroker
 from support.running_tracker import RunningTracker
+from support.secured import SecuredBroker
 from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
@@ -23,7 +24,7 @@ EXPECTED_CONSOLE_ERRORS = ("Connecting to", "Fetch API cannot load", "Refused to
 def publish(broker, body):
     """Publish one event to the stream `events`."""
     event = {"Event-Id": str(uuid.uuid4()), "Source-Id": "sensor-1", "Syntax": "text/plain", "Body": body}
-    event["Timestamp"] = "2020-06-01T10:00:00Z"
+    event |= {"Timestamp": "2020-06-01T10:00:00Z", "Event-Type": "added"}
     httpx.post(f"{broker.streams}/events/publish", json=event, timeout=30).raise_for_status()
 
 
@@ -42,7 +43,7 @@ def test_subscribed_stream_shows_its_events_with_local_times_and_their_rate(page
     event_rows = view.locator(".grid tbody tr:not(.gap)")
     expect(event_rows).to_have_count(3)
     expect(event_rows.first.locator("td")).to_have_text(
-        ["2020-06-01 22:00:00", "sensor-1", "text/plain", "<b>item 2</b>"]
+        ["2020-06-01 22:00:00", "added", "sensor-1", "text/plain", "<b>item 2</b>"]
     )
     page.evaluate("moment += 2000")  # the rate counts completed seconds
     expect(page.locator("#stream-rate")).to_contain_text("1.5/s")
@@ -120,3 +121,15 @@ def test_content_security_policy_blocks_requests_to_other_ports_of_the_host(page
 def test_subscribing_to_a_stream_succeeds_when_the_page_is_opened_under_another_host_name(browser, broker):
     with open_page(browser, broker.http.replace("127.0.0.1", "localhost"), "streams", expected=("http",)) as page:
         subscribe_to_events(page)
+
+
+def test_example_of_a_secured_broker_sends_a_token(browser, tmp_path):
+    with SecuredBroker(tmp_path) as secured:
+        url = secured.running.https
+        with open_page(browser, url, "login", expected=("Failed to load",), ignore_https_errors=True) as page:
+            page.get_by_label("Token", exact=True).fill(secured.token())
+            click_button(page, "Use token")
+            expect(page.locator("#user")).to_be_visible()
+            subscribe_to_events(page)
+            command = page.locator("#panel-streams pre").inner_text()
+            assert "Authorization: Bearer $TOKEN" in shlex.split(command, comments=True)

@@ -67,3 +67,8 @@ def test_uncertain_removal_is_marked_and_needs_confirmation(page, empty_broker, 
     expect(page.get_by_role("dialog")).to_contain_text(expected)
     click_button(page.get_by_role("dialog"), "Cancel")
     expect(page.locator("#update-status")).to_contain_text("Canceled")
+
+
+def test_insert_without_matches_does_not_claim_that_its_triples_exist(page):
+    send_update(page, "INSERT { ?s <urn:p> 1 } WHERE { ?s <urn:absent> ?o }")
+    expect(page.locator("#update-status")).to_contain_text("matched nothing")

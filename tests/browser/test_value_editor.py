@@ -226,3 +226,45 @@ def test_viewer_has_no_button_and_the_broker_refuses_the_edit(browser, tmp_path)
             expect(message(page)).to_contain_text("You may not")
         response = secured.http.get("/query", params={"query": "ASK { ?s ?p 21.5 }"}, headers=secured.headers())
         assert response.json()["boolean"]
+
+
+def test_correction_keeps_the_line_ends_of_a_text(open_with, broker):
+    page = open_with(r':s :value "one\r\ntwo\nthre\r\nfour\r"')
+    click_button(page, "Edit value")
+    save(page, page.get_by_label("New value").input_value().replace("thre", "three\nand a half"))
+    expect(page.get_by_role("dialog")).to_be_hidden()
+    assert [term["value"] for term in read_values(broker)] == ["one\r\ntwo\nthree\r\nand a half\r\nfour\r"]
+
+
+def test_time_is_accepted_as_the_page_shows_it(open_with, broker, axe):
+    page = open_with(f':s :value "2026-05-01T17:30:00+02:00"^^<{XSD}dateTime>')
+    expect(page.get_by_role("table", name="Properties")).to_contain_text("2026-05-02 03:30:00")  # in Auckland
+    click_button(page, "Edit value")
+    audit_on_desktop_and_phone(page, axe, "edit-time")
+    save(page, "2026-05-02 04:30:00")
+    expect(page.get_by_role("dialog")).to_be_hidden()
+    assert [term["value"] for term in read_values(broker)] == ["2026-05-01T18:30:00+02:00"]
+
+
+@pytest.mark.parametrize(
+    ("datatype", "old", "typed", "expected"),
+    [
+        ("gYear", "2018", "eighteen", None),
+        ("nonNegativeInteger", "3", "-3", None),
+        ("date", "2026-05-01+02:00", "2026-05-02", "2026-05-02+02:00"),
+        ("time", "17:30:00Z", "18:00:00", "18:00:00Z"),
+        ("dateTime", "2026-05-01T17:30:00", "2026-05-01 18:00", "2026-05-01T18:00:00"),
+        ("dateTime", "2026-05-01T17:30:00.25Z", "2026-05-02 05:30:00", "2026-05-01T17:30:00.25Z"),
+        ("dateTime", "2026-05-01T17:30:00-05:30", "2026-05-02 12:00", "2026-05-01T18:30:00-05:30"),
+        ("dateTime", "2026-05-01T17:30:00+12:00", "2026-05-01T18:00:00", "2026-05-01T18:00:00+12:00"),
+        ("dateTime", "2026-05-01T17:30:00Z", "2026-05-01T18:00:00+01:00", "2026-05-01T18:00:00+01:00"),
+        ("dateTime", "2026-05-01T17:30:00Z", "2026-05-01T18:00:00", None),  # in UTC, or in Auckland?
+        ("dateTime", "2026-05-01T17:30:00Z", "2026-04-05 02:30", None),  # the clocks show it twice
+        ("dateTime", "2026-05-01T17:30:00Z", "2026-09-27 02:30", None),  # the clocks skip it
+        ("dateTime", "2026-05-01T17:30:00Z", "2026-13-01 02:30", None),
+    ],
+)
+def test_typed_value_keeps_its_zone_or_is_refused(call, datatype, old, typed, expected):
+    script = "(() => { try { return it.readInput(...arguments) } catch (error) { return error.message } })()"
+    outcome = call("data/value_input", script, typed, {"type": "literal", "value": old, "datatype": XSD + datatype})
+    assert outcome == expected if expected else outcome.startswith("Not saved")

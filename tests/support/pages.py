@@ -26,9 +26,9 @@ EXPECT_TIMEOUT_MS = 30_000  # the default of 5 s is too short for a busy machine
 expect.set_options(timeout=EXPECT_TIMEOUT_MS)
 
 
-def find_chromium():
+def find_chromium(programs=CHROMIUM_PROGRAMS):
     """Return the path of Chromium."""
-    return next(filter(None, map(shutil.which, CHROMIUM_PROGRAMS)), None) or missing("the program chromium")
+    return next(filter(None, map(shutil.which, programs)), None) or missing("the program chromium")
 
 
 @contextmanager

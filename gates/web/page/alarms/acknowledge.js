@@ -4,6 +4,7 @@ import { fetchUpdateVariables, runNamedUpdate } from "../api/broker.js";
 import { mayRun, mayWriteGraph } from "../api/session.js";
 import { selectValues } from "../dashboards/bindings.js";
 import { NamedRowAction } from "../dashboards/row_action.js";
+import { renderRowValues } from "../dashboards/update_dialog.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { el, pluralize, setText } from "../ui/dom.js";
 import { isMissing } from "./alarm_query.js";
@@ -28,6 +29,18 @@ export class AcknowledgeAction extends NamedRowAction {
 
   renderButton(entry) {
     return canAcknowledge(entry.row) ? super.renderButton(entry) : "";
+  }
+
+  /** Always ask before an acknowledgment that ends the alarm, even if the user has approved the button. */
+  approve(text, row, rowValues, isCurrent) {
+    if (!isMissing(row)) return super.approve(text, row, rowValues, isCurrent);
+    const warning = "Its sensor is missing, so this ends the alarm and sends the all-clear.";
+    return confirmDialog({
+      title: "Acknowledge and end this alarm?",
+      content: [renderRowValues(rowValues), el("p", { class: "notice warning" }, warning)],
+      action: "Confirm",
+      isDestructive: true,
+    });
   }
 
   describe() {

@@ -6,6 +6,7 @@ import { RowSearch } from "../results/row_search.js";
 import { emptyState } from "../ui/controls.js";
 import { button, el, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
+import { recordRoute } from "../ui/router.js";
 import { acknowledgeEntries, chooseEntries } from "./acknowledge.js";
 import { ALARMS_QUERY, MAX_CLEARED_ALARMS, isMissing, isOpen } from "./alarm_query.js";
 import { AlarmTable } from "./alarm_table.js";
@@ -26,6 +27,7 @@ export class AlarmsView {
     this.results = new RecoveringResults();
     this.rules = new RuleList();
     this.search = new RowSearch(() => this.render());
+    this.search.input.addEventListener("input", () => recordRoute(this.id, this.getRoute(), true));
     this.entriesToAcknowledge = [];
     this.acknowledgeButton = button("", () => acknowledgeEntries(this.entriesToAcknowledge, this.results.variables));
     this.missingNote = el("small", {}, "Acknowledging a missing sensor's alarm ends it.");
@@ -61,6 +63,16 @@ export class AlarmsView {
       this.noAlarms,
     );
     for (const type of ["rows", "highlights", "state"]) this.results.addEventListener(type, () => this.render());
+  }
+
+  getRoute() {
+    const { value } = this.search.input;
+    return { parameters: value ? { search: value } : {} };
+  }
+
+  onNavigate(parameters) {
+    this.search.input.value = parameters.get("search") ?? "";
+    this.search.handleInput();
   }
 
   onShow() {

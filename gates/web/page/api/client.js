@@ -8,7 +8,37 @@ import { paths } from "./settings.js";
 const RETRY_MS = 3000; // a person is waiting, and can try again
 const TIMEOUT_MS = 600_000;
 
-export const client = new Triplewire(location.origin, {
+const disconnectedSubscriptions = new Set();
+
+/** Source of the event "change", which says that the result of `isReconnecting` has changed. */
+export const connection = new EventTarget();
+/** Return whether any subscription is waiting for a connection to the broker. */
+export const isReconnecting = () => disconnectedSubscriptions.size > 0;
+
+function setDisconnected(subscription, isDisconnected) {
+  const wasReconnecting = isReconnecting();
+  if (isDisconnected) disconnectedSubscriptions.add(subscription);
+  else disconnectedSubscriptions.delete(subscription);
+  if (isReconnecting() !== wasReconnecting) connection.dispatchEvent(new Event("change"));
+}
+
+/** The client, which also tracks whether its subscriptions are connected. */
+class PageClient extends Triplewire {
+  subscribe(sparql, listener, options = {}) {
+    const subscription = Symbol();
+    const onStatus = (status, error) => {
+      setDisconnected(subscription, status !== "failed" && error?.status === 0);
+      options.onStatus?.(status, error);
+    };
+    const unsubscribe = super.subscribe(sparql, listener, { ...options, onStatus });
+    return () => {
+      unsubscribe();
+      setDisconnected(subscription, false);
+    };
+  }
+}
+
+export const client = new PageClient(location.origin, {
   paths,
   rows: "json",
   retryMs: RETRY_MS,

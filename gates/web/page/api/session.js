@@ -11,7 +11,8 @@
 // A token is held only in this module's memory. The page asks the broker regularly whether the login still holds.
 //
 // One load of the page serves one user. When the login ends or the user changes, this module emits "logout" and accepts
-// no other login, and the shell reloads the page. So no view or cache has to forget what it has shown.
+// no other login, and the shell reloads the page. It also does that when a right to read is withdrawn. So no view or
+// cache has to forget what it has shown.
 
 import { loadBrowserValue, saveBrowserValue } from "../ui/storage.js";
 import { fetchJson } from "./login_requests.js";
@@ -29,6 +30,7 @@ const PENDING_LOGOUT_KEY = `pending-logout:${paths.session}`;
  * or null. A missing right means no known limit.
  */
 let login = null;
+let lastReadableGraphs; // as the broker has last said: a list of IRIs, or null for all
 let hasEnded = false;
 let renewalTimer = null;
 let renewalDueAt = Infinity;
@@ -46,6 +48,7 @@ const otherWindows = new BroadcastChannel(`triplewire-session:${brokerUrl}`);
  * - "renew": the token was replaced in time, and nothing else has changed.
  * - "logout": the login is over. The `detail` has the `reason`, which is "logout", "expiry" or "other-user", and the
  *   promise `finished`, which resolves when the page may be reloaded.
+ * - "restrict": the user may no longer read a graph, so the shell reloads the page.
  * - "unauthorized": a request was rejected for lack of a valid login.
  */
 export const session = new EventTarget();
@@ -125,10 +128,11 @@ const createLoginError = details => Object.assign(new Error("log in"), { status:
 const emit = (eventType, detail = null) => session.dispatchEvent(new CustomEvent(eventType, { detail }));
 
 /** Make `newLogin` the current login, or end the current one if the user has changed or may no longer read. */
-function useLogin(newLogin) {
+function useLogin({ readableGraphs: graphs, ...newLogin }) {
   if (hasEnded) return;
   if (isAdmitted() && identify(newLogin) !== userId()) return endLogin("other-user");
   if (isAdmitted() && may("query") && !newLogin.scopes.includes("query")) return endLogin("expiry");
+  followReadableGraphs(graphs);
   const describeRights = rights => JSON.stringify({ ...rights, token: null });
   const hasChanged = wasRefused || describeRights(newLogin) !== describeRights(login);
   if (!hasChanged && newLogin.token === login.token) return;
@@ -136,6 +140,15 @@ function useLogin(newLogin) {
   wasRefused = false;
   generation += 1;
   emit(hasChanged ? "change" : "renew");
+}
+
+/** Remember which graphs the user may read, if that is known, and emit "restrict" if one of them was withdrawn. */
+function followReadableGraphs(graphs) {
+  if (graphs === undefined) return;
+  const previous = lastReadableGraphs;
+  lastReadableGraphs = graphs;
+  if (previous === undefined || graphs === null) return;
+  if (previous === null || previous.some(iri => !graphs.includes(iri))) emit("restrict");
 }
 
 function endLogin(reason, finished = null) {
@@ -153,7 +166,8 @@ async function fetchIdentity(token = null) {
   const identity = await fetchJson(paths.whoami, { headers: createHeader(token) });
   const { name, authenticated_by: authenticatedBy, scopes, writable_graphs: writableGraphs, streams } = identity;
   if (authenticatedBy === NOBODY && !scopes.includes("query")) throw createLoginError(); // no view would work
-  return { name, authenticatedBy, scopes, writableGraphs, runnableUpdates: identity.runnable_updates, streams };
+  const { readable_graphs: readableGraphs, runnable_updates: runnableUpdates } = identity;
+  return { name, authenticatedBy, scopes, readableGraphs, writableGraphs, runnableUpdates, streams };
 }
 
 /** Ask the broker whether the login still holds, and follow any change of the user or the rights. */
@@ -169,7 +183,8 @@ async function checkLogin() {
   isChecking = false;
   if (generation !== startGeneration) return;
   if (!error?.needsLogin) {
-    if (identity && !hasSession) useLogin({ ...identity, token });
+    if (hasSession) followReadableGraphs(identity?.readableGraphs);
+    else if (identity) useLogin({ ...identity, token });
   } else if (hasSession) {
     renew(); // the session gives a new token, or turns out to be over
   } else {
@@ -235,6 +250,7 @@ function useGrant(grant) {
   scheduleRenewal(expires_in * 1000 * RENEWAL_FRACTION);
   const scopes = scope.split(" ");
   useLogin({ name, authenticatedBy: "broker", token, hasSession: true, scopes, role, writableGraphs, runnableUpdates });
+  if (lastReadableGraphs === undefined) checkLogin(); // a grant does not list them
 }
 
 function post(action, fields = {}) {

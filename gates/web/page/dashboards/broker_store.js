@@ -22,6 +22,8 @@ const PROLOGUE = "PREFIX tw: <urn:triplewire:>";
 const inGraph = pattern => `GRAPH <${DASHBOARDS_GRAPH}> { ${pattern} }`;
 const LIST_QUERY = `${PROLOGUE} SELECT ?dashboard ?title { ${inGraph("?dashboard tw:title ?title")} }`;
 
+let unconfirmedCreation = null;
+
 /** The error of a change to a dashboard that no longer exists. */
 export class DashboardDeletedError extends Error {
   message = "This dashboard has been deleted.";
@@ -41,15 +43,16 @@ export const watchStoredDashboards = (onChange, onError) =>
 export const watchStoredDashboard = (id, onChange, onError) =>
   new Watch(buildQuery(id), rows => onChange(rows.length ? readDashboard(rows) : null), onError);
 
-/** Store a new dashboard, and return its ID. */
+/** Store a new dashboard, and return its ID. If the last attempt to store it has failed, repeat that request. */
 export async function createStoredDashboard(dashboard) {
-  const id = `${
-    toFileName(dashboard.title)
-      .match(/[a-z\d]+/g)
-      ?.join("-")
-      .slice(0, 40) ?? "dashboard"
-  }-${randomHex(4)}`;
-  await write(`INSERT DATA { ${buildQuads(id, dashboard, randomHex(16))} }`);
+  const json = JSON.stringify(dashboard);
+  if (unconfirmedCreation?.json !== json) {
+    const words = toFileName(dashboard.title).match(/[a-z\d]+/g) ?? ["dashboard"];
+    unconfirmedCreation = { json, id: `${words.join("-").slice(0, 40)}-${randomHex(4)}`, revision: randomHex(16) };
+  }
+  const { id, revision } = unconfirmedCreation;
+  await write(`INSERT DATA { ${buildQuads(id, dashboard, revision)} }`, revision);
+  unconfirmedCreation = null;
   return id;
 }
 
@@ -72,13 +75,13 @@ export async function changeStoredDashboard(id, change) {
 
 export const deleteStoredDashboard = id => write(`DELETE WHERE { ${inGraph(`${toSubject(id)} ?property ?value`)} }`);
 
-async function write(update) {
+async function write(update, key = undefined) {
   try {
-    return await sendUpdate(`${PROLOGUE} ${update}`);
+    return await sendUpdate(`${PROLOGUE} ${update}`, {}, key);
   } catch (error) {
     if (error.status === 403)
       throw new Error(`You may not change the broker's dashboards. That needs the right to write ${DASHBOARDS_GRAPH}.`);
-    throw new Error(`The broker ${error.mayBeApplied ? "did not confirm" : "refused"} the change: ${error.message}`);
+    throw new Error(`${error.mayBeApplied ? "The broker did not confirm the change" : "Not saved"}: ${error.reason}`);
   }
 }
 

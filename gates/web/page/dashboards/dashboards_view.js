@@ -31,6 +31,7 @@ import { confirmImport, createSettingsWarning } from "./format_warnings.js";
 import { BROKER, BROWSER, createPlaceField, findLastUsed, openSaved, setLastUsed } from "./places.js";
 import { SelectionBar } from "./selection_bar.js";
 import { editSettings } from "./settings_dialog.js";
+import { createTileAdder } from "./tile_changes.js";
 import { editTile } from "./tile_dialog.js";
 import { TileGrid } from "./tile_grid.js";
 
@@ -311,10 +312,11 @@ export class DashboardsView {
 
   addTile() {
     const { address } = this;
+    const add = createTileAdder();
     editTile(
       "Add tile",
       NEW_TILE,
-      tile => this.edit(address, dashboard => ({ ...dashboard, tiles: [...dashboard.tiles, tile] })),
+      tile => this.edit(address, dashboard => add(dashboard, tile)),
       "To add a tile without SPARQL, click View live in Data, and then Pin.",
     );
   }

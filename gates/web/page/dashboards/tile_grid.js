@@ -7,6 +7,7 @@ import { queryParameters } from "../query/query_route.js";
 import { el } from "../ui/dom.js";
 import { navigate } from "../ui/router.js";
 import { showToast } from "../ui/toast.js";
+import { normalizeTile } from "./tile_changes.js";
 import { Tile } from "./tile.js";
 import { editTile } from "./tile_dialog.js";
 import { enableMoving, enableResizing } from "./tile_dragging.js";
@@ -19,6 +20,12 @@ const contentKey = ({ width, height, ...content }) => JSON.stringify(content);
 function findTile(definitions, definition, expectedIndex) {
   const keys = definitions.map(contentKey);
   return keys[expectedIndex] === contentKey(definition) ? expectedIndex : keys.indexOf(contentKey(definition));
+}
+
+/** Return an object with the `width` and the `height` of `size`, as far as they differ from those of a definition. */
+function listResized(definition, size) {
+  const names = ["width", "height"].filter(name => size[name] !== definition[name]);
+  return Object.fromEntries(names.map(name => [name, size[name]]));
 }
 
 /** Grid of live tiles. */
@@ -71,9 +78,10 @@ export class TileGrid {
           this.tiles.findIndex(({ element }) => element === target),
         ),
       );
-      enableResizing(tile, size =>
-        this.changeTile(tile, (definitions, index) => definitions.with(index, { ...definitions[index], ...size })),
-      );
+      enableResizing(tile, size => {
+        const resized = listResized(tile.definition, size);
+        this.changeTile(tile, (definitions, index) => definitions.with(index, { ...definitions[index], ...resized }));
+      });
     }
     return tile;
   }
@@ -101,20 +109,29 @@ export class TileGrid {
     ];
   }
 
-  /** Let the user edit a tile. After a conflict with another editor, both versions are kept. */
+  /** Let the user edit a tile. If another editor has changed its content meanwhile, both versions are kept. */
   edit(tile) {
     const [original, originalIndex] = [tile.definition, this.tiles.indexOf(tile)];
+    let knownSize = original; // as far as the user has been told
     let knowsOfConflict = false;
+    let lastAttempt = original; // it may have been saved although the broker's response was lost
     const replace = (definitions, edited) => {
-      const index = findTile(definitions, original, originalIndex);
-      if (index >= 0) {
-        const isResized = edited.width !== original.width || edited.height !== original.height;
-        const { width, height } = isResized ? edited : definitions[index];
-        return definitions.with(index, { ...edited, width, height });
+      const indexes = [original, lastAttempt].map(definition => findTile(definitions, definition, originalIndex));
+      const index = indexes.find(candidate => candidate >= 0);
+      if (index === undefined) {
+        if (knowsOfConflict) return definitions.toSpliced(originalIndex + 1, 0, (lastAttempt = normalizeTile(edited)));
+        knowsOfConflict = true;
+        throw new Error(`${CONFLICT_MESSAGE} Save again to add your version as a separate tile.`);
       }
-      if (knowsOfConflict) return definitions.toSpliced(originalIndex + 1, 0, edited);
-      knowsOfConflict = true;
-      throw new Error(`${CONFLICT_MESSAGE} Save again to add your version as a separate tile.`);
+      const latest = definitions[index];
+      const resized = listResized(original, edited);
+      const contested = Object.keys(resized).find(name => ![knownSize[name], edited[name]].includes(latest[name]));
+      if (contested) {
+        knownSize = latest;
+        throw new Error(`Someone else has set the ${contested} to ${latest[contested]}. Save again to replace that.`);
+      }
+      lastAttempt = normalizeTile(edited);
+      return definitions.with(index, { ...edited, width: latest.width, height: latest.height, ...resized });
     };
     editTile("Edit tile", original, edited => this.editTiles(definitions => replace(definitions, edited)));
   }

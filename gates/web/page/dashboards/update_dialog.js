@@ -100,7 +100,8 @@ function renderChange({ isRemoval, subject, property, value }) {
   return el("li", {}, verb, statement, preposition, renderName(subject));
 }
 
-function renderRowValues(rowValues) {
+/** Render [[heading, text], ...] as a list. */
+export function renderRowValues(rowValues) {
   const terms = rowValues.flatMap(([heading, value]) => [
     el("dt", {}, limitText(heading)),
     el("dd", {}, revealCharacters(limitText(value))),

@@ -12,6 +12,7 @@ import { showDialog } from "../ui/dialog.js";
 import { el } from "../ui/dom.js";
 import { downloadFile } from "../ui/download.js";
 import { menuButton } from "../ui/menu.js";
+import { recordRoute } from "../ui/router.js";
 import { confirmRemovals } from "../update/removal_dialog.js";
 import { DatasetOverview } from "./dataset_overview.js";
 import { detectFileKind, importRdfFile } from "./file_import.js";
@@ -58,6 +59,8 @@ export class DataBrowser {
       this.updateVisibility();
       this.sample.refresh();
     });
+    this.search.input.addEventListener("input", () => this.recordOverview());
+    this.overview.graphSelect.addEventListener("change", () => this.recordOverview());
     const importFiles = async files => {
       this.messages.replaceChildren();
       for (const file of files) await this.importFile(file);
@@ -87,30 +90,48 @@ export class DataBrowser {
     this.updateVisibility();
   }
 
+  /** Return to the graph that was chosen last. */
+  getRoute() {
+    const graph = this.overview.graphParameter;
+    return graph === null ? undefined : { parameters: { graph } };
+  }
+
   onNavigate(parameters) {
     const [iri, historyName] = [parameters.get("thing"), parameters.get("history")];
-    if (iri === this.detailView?.iri || historyName === this.detailView?.name) return;
+    if (iri === this.detailView?.iri || String(parameters) === this.detailView?.parameters?.toString()) return;
     this.closeDetail();
     this.overviewPage.hidden = iri !== null || historyName !== null;
     if (!this.overviewPage.hidden) {
       this.devices.start();
+      this.overview.selectGraph(parameters.get("graph"));
       this.overview.startPolling();
       this.histories.poller.start();
+      this.search.setText(parameters.get("search") ?? "");
       return;
     }
     this.leaveOverview();
     this.detailView =
-      iri === null ? new HistoryView(historyName) : new ResourceView(iri, () => this.overview.subscribeToClass(iri));
+      iri === null ? new HistoryView(parameters) : new ResourceView(iri, () => this.overview.subscribeToClass(iri));
     this.element.append(this.detailView.element);
     this.element.scrollIntoView();
     this.detailView.heading.focus();
+  }
+
+  /** Write the search and the choice of the graph to the address. */
+  recordOverview() {
+    const graph = this.overview.graphParameter;
+    const parameters = {
+      ...(this.search.isActive && { search: this.search.input.value }),
+      ...(graph !== null && { graph }),
+    };
+    recordRoute(this.id, { parameters }, true);
   }
 
   leaveOverview() {
     this.devices.stop();
     this.overview.stopPolling();
     this.histories.poller.stop();
-    this.search.clear();
+    this.search.setText("");
   }
 
   onHide() {
@@ -172,7 +193,8 @@ export class DataBrowser {
     clearLabelCache();
     clearVocabularyCache();
     this.isEmpty = false; // until the new counts say otherwise
-    this.search.clear();
+    this.search.setText("");
+    if (this.overviewPage.offsetParent) this.recordOverview();
     this.overview.size.textContent = "Loading…";
     this.devices.poller.refreshNow();
     this.overview.refresh();

@@ -67,6 +67,18 @@ export class DatasetOverview {
     return this.graphSelect.value || null;
   }
 
+  /** The choice of the graph for the page's address: an IRI, "" for the default graph, or null for all graphs. */
+  get graphParameter() {
+    return this.graphSelect.selectedIndex > 0 ? this.graphSelect.value : null;
+  }
+
+  /** Select a graph as `graphParameter` gives it, as soon as the list of graphs has arrived. */
+  selectGraph(parameter) {
+    if (parameter === this.graphParameter) return;
+    this.requestedGraph = parameter ?? ALL_GRAPHS;
+    if (this.isPolling) this.refresh();
+  }
+
   startPolling() {
     if (this.isPolling) return;
     this.isPolling = true;
@@ -87,6 +99,8 @@ export class DatasetOverview {
       const graphs = await fetchGraphNames();
       if (refreshId !== this.latestRefreshId) return;
       this.setGraphOptions(graphs);
+      for (const option of this.graphSelect.options) if (option.value === this.requestedGraph) option.selected = true;
+      this.requestedGraph = null;
       const { graph } = this;
       // A sample must not replace better counts.
       const needsSample = graph !== this.countedGraph && (await exceedsSample(graph));

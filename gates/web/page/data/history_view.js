@@ -1,4 +1,6 @@
 // The page of one history: the fields of the tile dialog, above the tile that they define, which the user can pin.
+//
+// The address has all choices: #data?history=NAME&range=P7D&aggregate=sum&group=Room&key.sensor=<IRI>
 
 import { fetchHistories } from "../api/histories.js";
 import { AggregateFields } from "../dashboards/aggregate_fields.js";
@@ -14,20 +16,33 @@ import { dropdown, field } from "../ui/controls.js";
 import { button, el, setText } from "../ui/dom.js";
 import { limitText } from "../ui/format.js";
 import { icon, labeledButton } from "../ui/icons.js";
-import { routeHref } from "../ui/router.js";
+import { recordRoute, routeHref } from "../ui/router.js";
 import { describeHistory } from "./history_list.js";
 import { findKeyGroupings } from "./key_groupings.js";
 
 const NO_DASHBOARD_SELECTION = { range: null, terms: new Map() };
 const USUAL_RANGE = "P7D";
+const KEY_PARAMETER_PREFIX = "key.";
+// The dropdowns of AggregateFields, which are named like their parameters in the address
+const AGGREGATE_CHOICES = ["aggregate", "every", "combine", "restarts", "closed", "drawing"];
+
+/** Return the { name, keys } that an address selects, or undefined if it leaves the keys to the page. */
+function readKeySelection(parameters) {
+  const names = [...new Set(parameters.keys())].filter(name => name.startsWith(KEY_PARAMETER_PREFIX));
+  const entries = names.map(name => [name.slice(KEY_PARAMETER_PREFIX.length), parameters.getAll(name).filter(Boolean)]);
+  return names.length > 0 ? { name: parameters.get("history"), keys: Object.fromEntries(entries) } : undefined;
+}
 
 /** Live page of one history. Its requests end with `destroy()`. */
 export class HistoryView {
-  constructor(name) {
+  constructor(parameters) {
+    const name = parameters.get("history");
+    this.parameters = parameters; // of the address
     this.name = name;
     this.controller = new AbortController();
     this.groupings = [];
     this.hasChosenCombination = false;
+    this.addressProblem = "";
     this.heading = el("h2", { tabindex: -1 }, limitText(`History: ${name}`));
     this.summary = el("span", { class: "muted spacer" });
     this.problem = el("p", { class: "notice error", role: "alert", hidden: true });
@@ -35,7 +50,7 @@ export class HistoryView {
       class: "primary",
       disabled: true,
     });
-    this.historyFields = new HistoryFields(undefined, NO_DASHBOARD_SELECTION);
+    this.historyFields = new HistoryFields(readKeySelection(parameters), NO_DASHBOARD_SELECTION);
     this.aggregateFields = new AggregateFields({ options: {} }, () => {
       this.hasChosenCombination = true;
     });
@@ -62,10 +77,58 @@ export class HistoryView {
     await this.historyFields.showHistory(history);
     signal.throwIfAborted();
     this.element.append(this.createForm());
-    const start = Date.now() - measureRange(USUAL_RANGE);
-    this.showRange(Date.parse(history.first) < start && start < Date.parse(history.last) ? USUAL_RANGE : ALL_TIME);
+    this.keyVariables = history.key;
+    this.restoreChoices(history);
+    const group = this.parameters.get("group");
+    if (!group) this.showTile();
     this.groupings = await findKeyGroupings(history, signal);
+    signal.throwIfAborted();
     this.groupSelect.append(...this.groupings.map(({ title }, index) => el("option", { value: index }, title)));
+    if (!group) return;
+    const index = this.groupings.findIndex(({ title }) => title === group);
+    if (index < 0) throw new Error(`The keys can no longer be grouped by “${group}”. Choose another property.`);
+    this.groupSelect.value = index;
+    this.showTile();
+  }
+
+  /** Set the fields as the address has them. */
+  restoreChoices(history) {
+    const { parameters, aggregateFields } = this;
+    const start = Date.now() - measureRange(USUAL_RANGE);
+    const isRecent = Date.parse(history.first) < start && start < Date.parse(history.last);
+    const range = parameters.get("range") ?? (isRecent ? USUAL_RANGE : ALL_TIME);
+    const refuse = name => {
+      this.addressProblem = `The link's ${name} “${parameters.get(name)}” is unknown, and was ignored.`;
+    };
+    if (measureRange(range) === null) refuse("range");
+    else this.historyFields.setRange(range);
+    for (const name of AGGREGATE_CHOICES.filter(candidate => parameters.has(candidate))) {
+      const select = aggregateFields[name];
+      if ([...select.options].some(({ value }) => value === parameters.get(name))) select.value = parameters.get(name);
+      else refuse(name);
+    }
+    aggregateFields.showOptionalFields();
+    const suggestion = parameters.has("group") ? suggestCombination(aggregateFields.aggregate.value) : "";
+    this.hasChosenCombination = aggregateFields.combine.value !== suggestion;
+  }
+
+  /** Write the choices to the address, in place of the current entry of the browser's history. */
+  recordChoices() {
+    const parameters = new URLSearchParams({ history: this.name, range: this.historyFields.range.value });
+    for (const name of AGGREGATE_CHOICES) {
+      const { value, selectedIndex } = this.aggregateFields[name];
+      if (selectedIndex > 0) parameters.set(name, value);
+    }
+    const grouping = this.groupings[this.groupSelect.value];
+    if (grouping) parameters.set("group", grouping.title);
+    // An empty value stands for all terms. Without any, the page would choose the most common quantity.
+    const keys = this.historyFields.readKeys();
+    for (const variable of this.keyVariables)
+      for (const term of keys[variable]?.length ? keys[variable] : [""])
+        parameters.append(KEY_PARAMETER_PREFIX + variable, term);
+    this.parameters = parameters;
+    this.addressProblem = "";
+    recordRoute("data", { parameters }, true);
   }
 
   createForm() {
@@ -101,11 +164,13 @@ export class HistoryView {
       this.hasChosenCombination = false;
     }
     if (!this.hasChosenCombination) combine.value = groupSelect.value ? suggestCombination(aggregate.value) : "";
+    this.recordChoices();
     this.showTile();
   }
 
   showRange(range) {
     this.historyFields.setRange(range);
+    this.recordChoices();
     this.showTile();
   }
 
@@ -141,7 +206,8 @@ export class HistoryView {
     };
   }
 
-  showProblem(message) {
+  showProblem(problem) {
+    const message = problem || this.addressProblem;
     this.problem.hidden = !message;
     setText(this.problem, limitText(message));
   }

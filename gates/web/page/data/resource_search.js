@@ -6,13 +6,15 @@
 //
 // One query over a large dataset would time out, and its matches would be lost. So such a dataset is read in parts.
 // The rarer properties with texts come first, because names are among them.
+//
+// The search is repeated, so that what was deleted leaves the screen. The longer it takes, the longer is the pause.
 
 import { selectRows } from "../api/broker.js";
 import { chooseLabel, requestLabel } from "../rdf/labels.js";
 import { abbreviateIri, findDistinguishingPrefixes, isValidIri } from "../rdf/prefixes.js";
 import { renderResourceLink, shortName } from "../rdf/term_view.js";
 import { rowKey } from "../rdf/terms.js";
-import { el, pluralize, statusLine } from "../ui/dom.js";
+import { arrangeChildren, el, pluralize, statusLine } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
 import { blankNodeButton } from "./blank_node_dialog.js";
 import { splitWords, writeTextPattern } from "./resource_search_patterns.js";
@@ -32,6 +34,7 @@ import { isVocabularyIri } from "./vocabularies.js";
 
 const TYPING_DELAY_MS = 250;
 const MAX_TYPED_CHARS = 200; // the broker limits the length of a regular expression
+const [MIN_REFRESH_PAUSE_MS, REFRESH_PAUSE_FACTOR] = [10_000, 20];
 const MAX_RESULTS = 50;
 const MAX_CLASSES = 3;
 // The parts of a large dataset grow, because each query also has to skip the triples before its part.
@@ -54,7 +57,7 @@ export class ResourceSearch {
       "aria-label": "Search data",
       autocomplete: "off",
       maxlength: MAX_TYPED_CHARS,
-      on: { input: () => this.handleInput() },
+      on: { input: () => this.restart() },
     });
     this.status = statusLine();
     this.body = el("tbody");
@@ -79,12 +82,14 @@ export class ResourceSearch {
     return this.input.value.trim() !== "";
   }
 
-  clear() {
-    this.input.value = "";
-    this.handleInput();
+  /** Search for a text, unless the field already has it. */
+  setText(text) {
+    if (text === this.input.value) return;
+    this.input.value = text.slice(0, MAX_TYPED_CHARS);
+    this.restart();
   }
 
-  handleInput() {
+  restart() {
     clearTimeout(this.timer);
     this.controller?.abort();
     this.element.hidden = !this.isActive;
@@ -94,41 +99,74 @@ export class ResourceSearch {
     this.onToggle();
   }
 
+  /** Show the results as they arrive, and then keep them up to date. */
   async search(text) {
     const { signal } = (this.controller = new AbortController());
+    this.body.replaceChildren();
+    this.shownRows = new Map();
+    for (let isFirst = true; !signal.aborted; isFirst = false) {
+      const startedAt = performance.now();
+      if (isFirst || !document.hidden) await this.findResults(text, signal, isFirst);
+      const pauseMs = Math.max(MIN_REFRESH_PAUSE_MS, REFRESH_PAUSE_FACTOR * (performance.now() - startedAt));
+      await new Promise(resolve => setTimeout(resolve, pauseMs));
+    }
+  }
+
+  /** Search once. Without `showsProgress`, the earlier results stay until all the new ones are known. */
+  async findResults(text, signal, showsProgress) {
     const iris = new Set();
+    const rows = new Map();
     const omissions = new Set();
     const overview = this.getOverview();
     const { graphNames } = overview;
     let scanNote = "";
-    const showProgress = () =>
+    const showProgress = () => {
+      if (!showsProgress) return;
+      this.showRows(rows);
       this.status.show(`${iris.size > 0 ? `${pluralize(iris.size, "result")} so far. ` : ""}Searching…${scanNote}`);
+    };
     const queries = listQueries(text, overview, signal, readCount => {
       scanNote = " The dataset is large and has no text index, so this can take minutes.";
       if (readCount > 0) scanNote += ` ${formatNumber(readCount)} triples are done.`;
       showProgress();
     });
     const wordsPattern = new RegExp(splitWords(text).map(writeTextPattern).join("|"), "gu");
-    this.body.replaceChildren();
     try {
       for await (const matches of findMatches(queries, signal, reason => omissions.add(reason))) {
         const newMatches = matches.filter(
           ({ resource }) => iris.size < MAX_RESULTS && !iris.has(resource.value) && iris.add(resource.value),
         );
-        if (newMatches.length) this.body.append(...(await createRows(newMatches, wordsPattern, graphNames, signal)));
-        this.table.hidden = iris.size === 0;
-        if (iris.size === MAX_RESULTS)
-          return void this.status.show(`The first ${MAX_RESULTS} results. Type more to narrow the search.`);
+        for (const match of await addClasses(newMatches, graphNames, signal)) {
+          const key = JSON.stringify(match);
+          rows.set(key, this.shownRows.get(key) ?? createRow(match, wordsPattern));
+        }
+        signal.throwIfAborted();
+        if (iris.size === MAX_RESULTS) break;
         showProgress();
       }
-      const count = pluralize(iris.size, "result");
-      if (omissions.size > 0)
-        this.status.show(`${count}. The search was cut short: ${[...omissions].join("; ")}`, true);
-      else if (iris.size > 0) this.status.show(count);
-      else this.status.show(`No label, name or other text contains “${text}”. Try fewer or shorter words.`);
+      this.showRows(rows);
+      this.showOutcome(text, iris.size, omissions);
     } catch (error) {
       if (!signal.aborted) this.status.show(error.message, true);
     }
+  }
+
+  /** Show rows, which are given by the JSON of their match. Those that stay keep the focus. */
+  showRows(rows) {
+    this.shownRows = rows;
+    arrangeChildren(this.body, [...rows.values()]);
+    this.table.hidden = rows.size === 0;
+  }
+
+  showOutcome(text, resultCount, omissions) {
+    const count = pluralize(resultCount, "result");
+    const isCutShort = omissions.size > 0 && resultCount < MAX_RESULTS;
+    let message = count;
+    if (isCutShort) message = `${count}. The search was cut short: ${[...omissions].join("; ")}`;
+    else if (resultCount === MAX_RESULTS) message = `The first ${MAX_RESULTS} results. Type more to narrow the search.`;
+    else if (resultCount === 0)
+      message = `No label, name or other text contains “${text}”. Try fewer or shorter words.`;
+    if (message !== this.status.element.textContent) this.status.show(message, isCutShort); // or it is announced again
   }
 }
 
@@ -200,21 +238,26 @@ function mergeBlankNodeRows(rows) {
   }));
 }
 
-async function createRows(matches, wordsPattern, graphNames, signal) {
+/** Return the matches with the IRIs of their `classes`. */
+async function addClasses(matches, graphNames, signal) {
   const iris = matches.filter(({ classRows }) => !classRows).map(({ resource }) => resource.value);
   const rows = iris.length > 0 ? await selectRows(buildClassesQuery(iris, graphNames), signal) : [];
   return matches.map(match => {
-    const { type, value } = match.resource;
-    const classRows = match.classRows ?? rows.filter(({ resource }) => resource.value === value);
+    const classRows = match.classRows ?? rows.filter(({ resource }) => resource.value === match.resource.value);
     const classes = classRows.map(row => row.type.value).sort((a, b) => b.length - a.length || a.localeCompare(b));
-    return el(
-      "tr",
-      {},
-      type === "bnode" ? createBlankNodeCell(match, wordsPattern) : createResourceCell(match, wordsPattern),
-      el("td", {}, ...renderClassBadges(classes.slice(0, MAX_CLASSES))),
-      el("td", { class: "example muted" }, type === "bnode" ? "Blank node" : (abbreviateIri(value) ?? value)),
-    );
+    return { ...match, classes };
   });
+}
+
+function createRow(match, wordsPattern) {
+  const { type, value } = match.resource;
+  return el(
+    "tr",
+    {},
+    type === "bnode" ? createBlankNodeCell(match, wordsPattern) : createResourceCell(match, wordsPattern),
+    el("td", {}, ...renderClassBadges(match.classes.slice(0, MAX_CLASSES))),
+    el("td", { class: "example muted" }, type === "bnode" ? "Blank node" : (abbreviateIri(value) ?? value)),
+  );
 }
 
 /** Create the cell with the link to a resource, and with the matching text unless the link already shows that. */

@@ -4,7 +4,7 @@
 // former, and a second subscription to the latter says which rows to mark.
 
 import { findInferredSource } from "../rdf/derived_graphs.js";
-import { cachedLabel, languageRank } from "../rdf/labels.js";
+import { cachedLabel, clearLabelCache, isLabelProperty, languageRank } from "../rdf/labels.js";
 import { findDistinguishingPrefixes, prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
 import { shortName, termText } from "../rdf/term_view.js";
 import { rowKey } from "../rdf/terms.js";
@@ -57,6 +57,10 @@ export class ResourceTriples {
     this.moreBar = el("p", { class: "tools omitted-link more-rows", hidden: true }, this.moreNote, moreButton);
     this.nested = isIncoming ? null : new NestedTriples(iri, () => this.display.refresh());
     this.results.addEventListener("rows", () => this.handleRows()); // before the display's listener
+    this.results.addEventListener("change", ({ detail: { added, removed, changed } }) => {
+      const rows = [added, removed, ...changed].flat();
+      if (rows.some(({ property }) => isLabelProperty(property.value))) clearLabelCache();
+    });
     this.inferred.addEventListener("rows", () => this.handleInferredRows());
     this.display = new ResultsDisplay(this.results, title, {
       placeholder: this.placeholder,

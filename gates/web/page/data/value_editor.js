@@ -5,7 +5,6 @@
 
 import { selectRows, sendUpdate } from "../api/broker.js";
 import { mayWriteGraph } from "../api/session.js";
-import { validateLexicalForm } from "../rdf/datatypes.js";
 import { nameInferredGraph } from "../rdf/derived_graphs.js";
 import { clearLabelCache } from "../rdf/labels.js";
 import { termText } from "../rdf/term_view.js";
@@ -15,20 +14,9 @@ import { openDialog } from "../ui/dialog.js";
 import { button, el, preventOverlap, setText, statusLine } from "../ui/dom.js";
 import { showToast } from "../ui/toast.js";
 import { createRefusalList } from "../validation/refusal.js";
+import { describeExpectedInput, readInput } from "./value_input.js";
 
 const MAX_SINGLE_LINE_CHARACTERS = 80;
-const DURATION = /^-?P(?=.)(\d+Y)?(\d+M)?(\d+D)?(T(?=.)(\d+H)?(\d+M)?(\d+(\.\d+)?S)?)?$/;
-// datatype: what the user must enter
-const EXPECTED_INPUTS = new Map(
-  [
-    [["integer", "int", "long"], "a whole number"],
-    [["decimal", "double", "float"], "a number such as 21.5"],
-    [["dateTime", "dateTimeStamp"], "a time such as 2026-05-01T17:30:00Z"],
-    [["date"], "a date such as 2026-05-01"],
-    [["time"], "a time of day such as 17:30:00"],
-    [["duration", "dayTimeDuration"], "a duration such as PT15M"],
-  ].flatMap(([names, text]) => names.map(name => [XSD + name, text])),
-);
 
 /** Return whether the client can replace the value of an asserted row of { property, value, graph }. */
 export const isEditable = ({ value, graph }) =>
@@ -77,9 +65,7 @@ export class ValueEditor {
   }
 
   showHint() {
-    const { datatype, "xml:lang": language } = this.expected;
-    const kind = EXPECTED_INPUTS.get(datatype) ?? (datatype && `a value of the type ${termText(toIri(datatype))}`);
-    const hint = `Enter ${kind ?? (language ? `a text in the language “${language}”` : "a text")}.`;
+    const hint = `Enter ${describeExpectedInput(this.expected)}.`;
     setText(this.hint, this.graph ? `${hint} It is stored in the graph ${this.graph}.` : hint);
   }
 
@@ -87,7 +73,7 @@ export class ValueEditor {
     this.refusal.clear();
     this.status.show("");
     try {
-      const value = { ...this.expected, value: checkInput(this.input.value, this.expected.datatype) };
+      const value = { ...this.expected, value: readInput(this.input.value, this.expected) };
       const { hasChanged, added } = await sendUpdate(this.buildUpdate(value));
       // A remote store does not report what it has changed.
       if (hasChanged && added !== undefined) this.finish("Saved.");
@@ -148,8 +134,6 @@ export class ValueEditor {
   }
 }
 
-const toIri = value => ({ type: "uri", value });
-
 function createInput({ value, datatype }) {
   const attributes = { autofocus: true, "aria-describedby": "value-hint" };
   if (datatype === `${XSD}boolean`)
@@ -161,23 +145,4 @@ function createInput({ value, datatype }) {
   if (/[\r\n]/.test(value) || value.length > MAX_SINGLE_LINE_CHARACTERS)
     return el("textarea", { ...attributes, rows: 5 }, value);
   return el("input", { ...attributes, value, autocomplete: "off" });
-}
-
-/** Return the lexical form for what the user has typed, or throw if the datatype does not allow it. */
-function checkInput(text, datatype) {
-  const expectedInput = EXPECTED_INPUTS.get(datatype);
-  if (expectedInput === undefined) return validateLexicalForm(text, datatype);
-  const trimmed = text.trim();
-  try {
-    validateLexicalForm(trimmed, datatype);
-    if (/duration$/i.test(datatype) ? DURATION.test(trimmed) : hasNoImpossibleDay(trimmed)) return trimmed;
-  } catch {
-    /* the message below is clearer than the name of a datatype */
-  }
-  throw new Error(`Not saved: ${trimmed ? `“${trimmed}”` : "an empty value"} is not ${expectedInput}.`);
-}
-
-function hasNoImpossibleDay(text) {
-  const [date] = /^\d{4}-\d\d-\d\d/.exec(text) ?? [];
-  return date === undefined || new Date(date).toISOString().startsWith(date);
 }

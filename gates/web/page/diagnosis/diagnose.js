@@ -30,12 +30,35 @@ export async function diagnose(sparql, signal) {
 
 async function findReasons(probe, steps) {
   const index = steps.findIndex(step => step.rowsLeft === 0);
-  if (index < 0) return [explainRemainingRows(probe, steps)];
-  const emptyPatterns = steps.filter(step => step.matches === 0);
-  for (const step of steps[index].alternatives) {
-    if ((await probe.matches(inGraphOf(step))) === false) emptyPatterns.push(step);
+  if (index < 0) {
+    // HAVING can test a count of optional matches.
+    const optionalSteps = probe.outline.modifiers.includes("HAVING") ? steps.filter(isOptional) : [];
+    const findings = await explainEmptyPatterns(probe, await findEmptyParts(probe, optionalSteps));
+    return [...findings, explainRemainingRows(probe, steps)];
   }
-  if (emptyPatterns.length === 0) return [await explainLastRows(probe, steps[index], steps.slice(0, index))];
+  const [step, earlierSteps] = [steps[index], steps.slice(0, index)];
+  const emptyPatterns = steps.filter(({ matches }) => matches === 0);
+  if (step.kind !== "filter") emptyPatterns.push(...(await findEmptyParts(probe, [step])));
+  if (emptyPatterns.length > 0) return explainEmptyPatterns(probe, emptyPatterns);
+  // A filter fails if a pattern in its EXISTS has no matches, or one that should give a value to one of its variables.
+  const sources = step.variables.map(name => earlierSteps.find(({ variables }) => variables.includes(name)));
+  const suspects = step.kind === "filter" ? [step, ...new Set(sources.filter(isOptional))] : [];
+  const findings = await explainEmptyPatterns(probe, await findEmptyParts(probe, suspects));
+  return [...findings, await explainLastRows(probe, step, earlierSteps)];
+}
+
+const isOptional = step => ["optional", "bind"].includes(step?.kind);
+
+/** Return the triple patterns inside some steps that have no matches by themselves. */
+async function findEmptyParts(probe, steps) {
+  const emptyPatterns = [];
+  for (const part of steps.flatMap(({ alternatives }) => alternatives)) {
+    if ((await probe.matches(inGraphOf(part))) === false) emptyPatterns.push(part);
+  }
+  return emptyPatterns;
+}
+
+async function explainEmptyPatterns(probe, emptyPatterns) {
   const findingsByTitle = new Map();
   for (const step of emptyPatterns.slice(0, MAX_EXPLAINED_PATTERNS)) {
     const finding = await explainEmptyPattern(probe, step);

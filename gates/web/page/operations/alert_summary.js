@@ -49,11 +49,13 @@ function collectAlerts({ health, alerts, connections }) {
       severity: "page",
       summary: `One request has blocked all updates for ${formatUptime(health.busy_s)}`,
     },
-    ...Object.entries(health.problems).map(([part, { reason, since }]) => ({
-      severity: "failing",
-      summary: `${part}: ${reason}`,
-      since,
-    })),
+    ...Object.entries(health.problems).flatMap(([part, { reason, since }]) =>
+      splitReason(reason, health[part]?.of).map((text, _, texts) => ({
+        severity: "failing",
+        summary: `${part}: ${text}`,
+        since: texts.length === 1 && since, // it is known only for the first of several
+      })),
+    ),
     slowConnections.length > 0 && { severity: "ticket", summary: `${slowClients} reading notifications too slowly` },
     ...alerts
       .filter(({ alert }) => !REDUNDANT_RULES.includes(alert))
@@ -63,6 +65,14 @@ function collectAlerts({ health, alerts, connections }) {
         since: alert.since * 1000,
       })),
   ].filter(Boolean);
+}
+
+/** Divide the reason for which a part fails into one for each of its `entries` that fails, such as each input. */
+function splitReason(reason, entries = {}) {
+  const troubles = Object.entries(entries).flatMap(([name, { trouble }]) => (trouble ? `${name}: ${trouble}` : []));
+  if (troubles.length < 2) return [reason];
+  const rest = troubles.reduce((text, trouble) => text.replace(trouble, ""), reason.replace(/and [\d,]+ more$/, ""));
+  return [...troubles, rest.replace(/^[; ]+|[; ]+$/g, "")].filter(Boolean);
 }
 
 function renderAlert({ severity, summary, description, since }) {

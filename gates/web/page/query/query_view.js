@@ -1,19 +1,19 @@
-// The Query view: any number of query panels, each with its own tab. Their texts and alerts are saved in localStorage,
+// The Query view: any number of query panels, each with its own tab. Their texts and alerts are saved in the browser,
 // and the URL holds the current panel's last query.
 
 import { hasToken, session } from "../api/session.js";
 import { el, setText } from "../ui/dom.js";
 import { icon, iconButton } from "../ui/icons.js";
 import { navigate, recordRoute } from "../ui/router.js";
-import { generateKey, loadValue, saveValue, storedKeys } from "../ui/storage.js";
+import { generateKey, loadDraft, saveDraft } from "../ui/storage.js";
 import { tabForKey } from "../ui/tabs.js";
 import { showToast } from "../ui/toast.js";
 import { QueryPanel } from "./query_panel.js";
 import { readQueryParameters } from "./query_route.js";
 import { queryTitle } from "./query_title.js";
+import { QUERY_KEY_PREFIX, SavedQueries } from "./saved_queries.js";
 
 const DEFAULT_QUERY = "SELECT ?subject ?predicate ?object\nWHERE { ?subject ?predicate ?object }\nLIMIT 100";
-const PANEL_KEY_PREFIX = "query-";
 
 // Browsers keep history entries across upgrades of the page, so the key `sheet` must not change.
 const routeOf = panel => ({ parameters: panel.routeParameters, state: { sheet: panel.id } });
@@ -46,8 +46,9 @@ export class QueryView {
         iconButton("Plus", "New query", () => this.openEmptyPanel()),
       ),
     );
-    for (const id of storedKeys(PANEL_KEY_PREFIX)) this.restorePanel(id, loadValue(id));
-    this.showPanel(this.panelsById.get(loadValue("current")) ?? this.panels[0] ?? this.addPanel(DEFAULT_QUERY));
+    this.savedQueries = new SavedQueries();
+    for (const [id, state] of this.savedQueries.load()) this.restorePanel(id, state);
+    this.showPanel(this.panelsById.get(loadDraft("current")) ?? this.panels[0] ?? this.addPanel(DEFAULT_QUERY));
     addEventListener("focus", () => this.element.offsetParent && this.onShow());
     session.addEventListener("change", () => hasToken() && this.restartAlerts());
   }
@@ -89,7 +90,6 @@ export class QueryView {
   }
 
   restorePanel(id, saved) {
-    if (typeof saved?.text !== "string") return null;
     const panel = this.addPanel(saved.text, id);
     panel.setEditorOpen(!saved.isEditorHidden);
     if (saved.alert) {
@@ -106,15 +106,20 @@ export class QueryView {
       if (panel.alerts.isEnabled && !panel.results.isLive) panel.run(panel.lastRunSparql, true);
   }
 
-  addPanel(text, id = generateKey(PANEL_KEY_PREFIX)) {
+  addPanel(text, id = generateKey(QUERY_KEY_PREFIX)) {
+    const save = () => this.savedQueries.save(id, panel.savedState, panel.lastRunSparql !== null);
     const panel = new QueryPanel(id, text, {
       onChange: () => {
         if (!this.panelsById.has(id)) return;
-        saveValue(id, panel.savedState);
+        save();
         this.updateTab(panel);
       },
       // Running another query in the same panel replaces the history entry.
-      onRouteChange: () => panel.element.offsetParent && recordRoute("query", routeOf(panel), true),
+      onRouteChange: () => {
+        if (!panel.element.offsetParent) return;
+        save();
+        recordRoute("query", routeOf(panel), true);
+      },
       onReveal: () => {
         navigate("query");
         if (this.panelsById.has(id)) this.selectPanel(panel);
@@ -147,7 +152,7 @@ export class QueryView {
     this.tabsById.delete(panel.id);
     panel.element.hidden = true;
     panel.close();
-    saveValue(panel.id, null);
+    this.savedQueries.remove(panel.id);
   }
 
   /** Update a panel's title, and the counts of unseen changes on its tab, in the sidebar and in the browser's tab. */
@@ -170,7 +175,7 @@ export class QueryView {
       tab.tabIndex = panel === selected ? 0 : -1;
     }
     this.tabsById.get(selected.id).scrollIntoView({ block: "nearest", inline: "nearest" });
-    saveValue("current", selected.id);
+    saveDraft("current", selected.id);
     if (this.element.isConnected) selected.alerts.markSeen();
   }
 

@@ -5,6 +5,7 @@ import { selectRows } from "../api/broker.js";
 import { limitText } from "../ui/format.js";
 import { fetchAlarmLabels } from "./alarm_labels.js";
 import { isValidIri } from "./prefixes.js";
+import { shortName } from "./short_name.js";
 
 const BATCH_DELAY_MS = 150;
 const LIFETIME_MS = 30_000;
@@ -21,6 +22,7 @@ const LABEL_PROPERTIES = [
   "http://purl.org/dc/terms/title",
   "http://purl.org/dc/elements/1.1/title",
 ].map(iri => `<${iri}>`);
+export const isLabelProperty = iri => LABEL_PROPERTIES.includes(`<${iri}>`);
 export const LABEL_PATH = LABEL_PROPERTIES.join("|");
 export const LABEL_PATTERN = `VALUES ?property { ${LABEL_PROPERTIES.join(" ")} }
   { ?resource ?property ?label } UNION { GRAPH ?graph { ?resource ?property ?label } }`;
@@ -33,13 +35,15 @@ let batchTimer = null;
 /**
  * Call `onLabel` with the label of an IRI, now or later. It is not called if the IRI has no label.
  *
- * If the cached label has expired and turns out to have changed, `onLabel` is called again. With `element`, that check
- * is repeated for as long as the element is visible.
+ * If the cached label has expired and turns out to have changed, `onLabel` is called again, and if the label is gone,
+ * with the IRI's short name. With `element`, that check is repeated for as long as the element is visible.
  */
 export function requestLabel(iri, onLabel, element = null) {
-  let shownLabel = null;
+  let shownLabel;
   const onChange = label => {
-    if (label && label !== shownLabel) onLabel((shownLabel = label));
+    if ((label || undefined) === shownLabel) return;
+    shownLabel = label || undefined;
+    onLabel(label || shortName(iri));
   };
   if (element) {
     element.toggleAttribute("data-labeled", true);
@@ -58,9 +62,10 @@ export function cachedLabel(iri) {
 /** Return the IRI of the property that the cached label of an IRI came from, or null. */
 export const cachedLabelProperty = iri => labelCache.get(iri)?.property ?? null;
 
-/** Mark all cached labels as expired. */
+/** Mark all cached labels as expired, and renew those on the screen. */
 export function clearLabelCache() {
   for (const entry of labelCache.values()) entry.expiresAt = 0;
+  renewVisibleLabels();
 }
 
 /** Return whether an entry's time is up, or the clock has been set back since the entry was fetched. */
@@ -78,12 +83,14 @@ function scheduleFetch(iri, ...callbacks) {
   if (batchTimer === null) batchTimer = setTimeout(fetchNextBatch, BATCH_DELAY_MS);
 }
 
-setInterval(() => {
+function renewVisibleLabels() {
   if (document.hidden) return;
   for (const element of document.querySelectorAll("[data-labeled]")) {
     if (requestsByElement.has(element) && !element.closest("[hidden]")) deliverLabel(...requestsByElement.get(element));
   }
-}, LIFETIME_MS / 3);
+}
+
+setInterval(renewVisibleLabels, LIFETIME_MS / 3);
 
 /** Fetch the most recently requested labels, because those are the ones on screen. */
 async function fetchNextBatch() {

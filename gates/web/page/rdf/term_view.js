@@ -4,31 +4,20 @@
 import { setCuttableText } from "../charts/text.js";
 import { showDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
-import { LOCAL_TIME_ZONE, formatDateTime, limitText } from "../ui/format.js";
+import { LOCAL_TIME_ZONE, formatDateTime } from "../ui/format.js";
 import { routeHref } from "../ui/router.js";
 import { cachedLabel, requestLabel } from "./labels.js";
-import { splitIri } from "./prefixes.js";
+import { shortName } from "./short_name.js";
 import { serializeTerm, termToNumber, termToTimestamp } from "./terms.js";
 import { unitSymbol } from "./units.js";
+
+export { shortName };
 
 const MAX_CELL_CHARACTERS = 60;
 const LONG_FRACTION = /\.\d{9}/; // as AVG and floating-point arithmetic produce
 export const TIME_WITH_ZONE = /T.*(Z|[+-]\d\d:\d\d)$/;
 
 export const resourceHref = iri => routeHref("data", { thing: iri });
-
-/** Return the end of an IRI. It includes the previous path segment where that tells resources apart: sensor/12, r12/co2. */
-export function shortName(iri) {
-  const [namespace, localName] = splitIri(iri.replace(/[/#]$/, ""));
-  const parent = /^\w+:\/\/[^/]+\/(?:.*\/)?([^/]+[/#])$/.exec(namespace)?.[1] ?? "";
-  const needsParent = /^(\d+|this|id|me)$/.test(localName) || /^[^.]*\d\/$/.test(parent);
-  const name = (needsParent ? parent : "") + localName || iri;
-  try {
-    return limitText(decodeURIComponent(name));
-  } catch {
-    return limitText(name);
-  }
-}
 
 /** Return the text for a term. A resource has its label only if that is cached: see `requestLabel`. */
 export function termText(term) {

@@ -84,7 +84,7 @@ function blankRoute() {
   history.replaceState(null, "", `#${LOGIN_TAB_ID}`);
 }
 
-/** Reload the page when the login ends, and keep each user away from the others' entries in the history. */
+/** Reload the page when the login ends or shrinks, and keep each user away from the others' entries in the history. */
 export function installLoginEnd() {
   addEventListener("popstate", () => (owner === null && !hasToken() ? hideUsersRoute() : claimRoute()));
   session.addEventListener("logout", async ({ detail: { reason, finished } }) => {
@@ -96,6 +96,10 @@ export function installLoginEnd() {
       if (reason === "expiry") hideUsersRoute();
       else blankRoute();
     }
+    location.reload();
+  });
+  session.addEventListener("restrict", () => {
+    document.body.hidden = true;
     location.reload();
   });
   // The back button can revive a page as it was left, although the login may have ended since.

@@ -1,7 +1,8 @@
 // The latest events of a stream, with a chart of their rate.
 
+import { hasToken, isAnonymous } from "../api/session.js";
 import { createChartCard } from "../operations/chart_card.js";
-import { formatRate, renderTime } from "../operations/figures.js";
+import { badge, formatRate, renderTime } from "../operations/figures.js";
 import { renderTerm } from "../rdf/term_view.js";
 import { announce } from "../ui/announce.js";
 import { FrameBatcher } from "../ui/batching.js";
@@ -13,6 +14,12 @@ const MAX_BODY_CHARACTERS = 10_000;
 const CHART_SECONDS = 60;
 const RATE_SECONDS = 10;
 
+// The types of a query's stream that say what has become of the rows in the body
+const TYPE_STYLES = new Map([
+  ["added", "success"],
+  ["removed", "error"],
+]);
+
 const currentSecond = () => Math.floor(Date.now() / 1000);
 
 /** Table of events, newest first, below a chart and a row with the given controls. */
@@ -21,14 +28,15 @@ export class EventLog {
     this.summary = el("span", { id: "stream-rate", class: "muted" });
     this.chart = createChartCard("Events", "per second", "Measuring…");
     this.grid = new Grid("Events", {
-      renderCells: ({ time, source, syntax, body }) => [
+      renderCells: ({ time, type, source, syntax, body }) => [
         renderTime(time),
+        type && badge(type, TYPE_STYLES.get(type)),
         source,
         syntax,
         renderTerm({ type: "literal", value: body }),
       ],
     });
-    this.grid.setColumns(["Time", "Source", "Syntax", "Body"]);
+    this.grid.setColumns(["Time", "Type", "Source", "Syntax", "Body"]);
     this.example = el("pre", { tabindex: 0 });
     this.placeholder = el(
       "div",
@@ -119,12 +127,13 @@ function parseEvent(data) {
     const body = typeof event.Body === "string" ? event.Body : JSON.stringify(event.Body ?? "");
     return {
       time: event.Timestamp,
+      type: event["Event-Type"] ?? "",
       source: event["Source-Id"] ?? "",
       syntax: event.Syntax ?? "",
       body: truncate(body),
     };
   } catch {
-    return { source: "", syntax: "", body: truncate(data) };
+    return { type: "", source: "", syntax: "", body: truncate(data) };
   }
 }
 
@@ -132,5 +141,11 @@ const truncate = text => (text.length > MAX_BODY_CHARACTERS ? `${text.slice(0, M
 
 function buildPublishCommand({ url }) {
   const event = { "Event-Id": `test-${Date.now()}`, "Source-Id": "test", Syntax: "text/plain", Body: "Hello" };
-  return `# Publish a test event\ncurl ${new URL("publish", url)} -H 'Content-Type: application/json' \\\n  -d '${JSON.stringify(event)}'`;
+  const needsToken = hasToken() || isAnonymous();
+  return [
+    `# Publish a test event${needsToken ? ". TOKEN is a token of a client that may publish to this stream." : ""}`,
+    `curl ${new URL("publish", url)} -H 'Content-Type: application/json' \\`,
+    ...(needsToken ? ['  -H "Authorization: Bearer $TOKEN" \\'] : []),
+    `  -d '${JSON.stringify(event)}'`,
+  ].join("\n");
 }

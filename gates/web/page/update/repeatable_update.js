@@ -5,6 +5,8 @@
 
 import { sendUpdate } from "../api/broker.js";
 import { randomHex } from "../dashboards/random_hex.js";
+import { clearVocabularyCache } from "../editor/dataset_vocabulary.js";
+import { clearLabelCache } from "../rdf/labels.js";
 import { loadWindowValue, saveWindowValue } from "../ui/storage.js";
 
 const STORAGE_KEY = "unconfirmed-updates";
@@ -31,6 +33,8 @@ export async function sendRepeatableUpdate(sparql, graphs = {}) {
   try {
     const outcome = await sendUpdate(sparql, graphs, attempt.key);
     setAttempt(request, null);
+    clearVocabularyCache();
+    clearLabelCache();
     return earlierAttempt && outcome.isReplayed
       ? { ...outcome, message: `${outcome.message}. ${REPLAY_NOTE}` }
       : outcome;
