@@ -31,14 +31,14 @@ TILE = {"title": "a", "sparql": "SELECT (1 AS ?one) {}", "width": 4, "height": 4
 
 
 @contextmanager
-def lost_responses(page):
+def lost_responses(page, url="**/update?*"):
     """Let the page's updates reach the broker, and drop their responses."""
 
     def lose_response(route):
         route.fetch()
         route.abort()
 
-    page.route("**/update?*", lose_response)
+    page.route(url, lose_response)
     yield
     page.unroute_all(behavior="wait")
 
@@ -91,6 +91,19 @@ def test_form_of_a_profile_repeats_its_update_safely(shared_page, empty_broker):
         expect(form.locator("output")).to_contain_text("may or may not")
     click_button(form, "Send")
     expect(form.locator("output")).to_contain_text("Done")
+    assert select_values(empty_broker, COUNT_NODES) == [["1"]]
+
+
+def test_file_is_imported_once_although_the_response_was_lost(shared_page, empty_broker, tmp_path):
+    page = shared_page
+    path = tmp_path / "nodes.ttl"
+    path.write_text("[] <urn:counted> 1 .")
+    select_tab(page, "Data")
+    with lost_responses(page, "**/rdf-graph-store?*"):
+        page.locator("#data-file").set_input_files(path)
+        expect(page.locator("#import-status")).to_contain_text("may or may not")
+    page.locator("#data-file").set_input_files(path)
+    expect(page.locator("#import-status .success")).to_be_visible()
     assert select_values(empty_broker, COUNT_NODES) == [["1"]]
 
 

@@ -6,6 +6,7 @@ import json
 import random
 import re
 from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
 
 import httpx
 import pytest
@@ -132,13 +133,15 @@ def test_input_that_is_behind_shows_its_queue_and_its_lag(page, broker):
     page.unroute("**/health")  # The later tests share this page.
 
 
-def test_input_whose_times_have_no_zone_shows_a_warning(tmp_path, browser):
-    section = {"receive": True, "update": "INSERT DATA { :a :time ?time }", "types": {"time": "xsd:dateTime"}}
+def test_input_with_a_reading_from_the_future_shows_a_warning(tmp_path, browser):
+    section = {"receive": True, "sensor": "id", "time": "time", "values": ["level"]}
     site = ReloadableBroker(tmp_path / "broker.toml", inputs={"posts": section})
     try:
-        httpx.post(f"{site.http}/inputs/posts", json={"time": "2026-05-04T12:00:00"}).raise_for_status()
+        for minutes in (-2, 600, -1):
+            time = (datetime.now(UTC) + timedelta(minutes=minutes)).isoformat()
+            httpx.post(f"{site.http}/inputs/posts", json={"id": "tank", "time": time, "level": 1})
         with open_page(browser, site.http, "operations") as page:
-            expect(page.get_by_role("row", name="posts Input Warning")).to_contain_text("inputs.posts.zone")
+            expect(page.get_by_role("row", name="posts Input Warning")).to_contain_text("future")
     finally:
         site.running.stop()
 

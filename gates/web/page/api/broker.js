@@ -87,10 +87,16 @@ async function describeUpdate(receipt) {
 /**
  * Add an RDF document to the default graph (SPARQL 1.1 Graph Store HTTP Protocol, 5.5), and return the broker's warning.
  *
- * Pass `{}` as `graph` for a dataset, which names its own graphs.
+ * Pass `{}` as `graph` for a dataset, which names its own graphs. The broker applies uploads with the same `key` once.
  */
-export async function uploadRdf(body, mediaType, graph = { default: [""] }) {
-  return (await post(paths.graphs, mediaType, body, "application/json", graph)).warning;
+export async function uploadRdf(body, mediaType, key, graph = { default: [""] }) {
+  const headers = {
+    ...authorizationHeader(),
+    "Content-Type": mediaType,
+    Accept: "application/json",
+    "Idempotency-Key": key,
+  };
+  return (await request(buildUrl(paths.graphs, graph), { method: "POST", headers, body })).warning;
 }
 
 /** Fetch the broker's explanation of how it would evaluate a subscription to a query. */

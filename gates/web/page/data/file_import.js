@@ -1,6 +1,8 @@
 // Reading and uploading of the files that the user drops or selects.
 
 import { selectRows, uploadRdf } from "../api/broker.js";
+import { ConnectionError } from "../api/connection_error.js";
+import { randomHex } from "../dashboards/random_hex.js";
 import { rememberPrefixes } from "../rdf/prefixes.js";
 import { pluralize } from "../ui/dom.js";
 import { inAnyGraph } from "./dataset_statistics.js";
@@ -46,6 +48,8 @@ const OTHER_FILE_KINDS = {
   sparql: "query",
   ru: "update",
 };
+
+const unconfirmedKeys = new Map(); // file -> the idempotency key of its upload
 
 /** Classify a file as "rdf", "table", "profile", "query" or "update". Return null for any other file. */
 export async function detectFileKind(file) {
@@ -96,13 +100,28 @@ export async function importRdfFile(file) {
   const head = new TextDecoder().decode(bytes.slice(0, MAX_PARSED_BYTES));
   const tripleCount = bytes.byteLength <= MAX_PARSED_BYTES ? await countDocumentTriples(head).catch(() => null) : null;
   const sizeBefore = tripleCount === null ? await countStoredTriples() : NaN;
-  const warning = await uploadRdf(bytes, mediaType, extension in DATASET_MEDIA_TYPES ? {} : undefined);
+  const warning = await uploadOnce(file, bytes, mediaType, extension in DATASET_MEDIA_TYPES ? {} : undefined);
   rememberPrefixes(findPrefixes(head, mediaType));
   if (tripleCount !== null)
     return { summary: `Imported ${pluralize(tripleCount, "triple")} from ${file.name}.`, warning };
   const growth = (await countStoredTriples()) - sizeBefore;
   const growthNote = growth >= 0 ? ` The dataset grew by ${pluralize(growth, "triple")}.` : "";
   return { summary: `Imported ${file.name}.${growthNote}`, warning };
+}
+
+/** Upload a file's content. After a lost response, the next upload of that file cannot add its blank nodes again. */
+async function uploadOnce({ name, size, lastModified }, bytes, mediaType, graph) {
+  const fileId = JSON.stringify([name, size, lastModified]);
+  const key = unconfirmedKeys.get(fileId) ?? randomHex(16);
+  try {
+    const warning = await uploadRdf(bytes, mediaType, key, graph);
+    unconfirmedKeys.delete(fileId);
+    return warning;
+  } catch (error) {
+    if (!(error instanceof ConnectionError || error.status >= 500)) throw error;
+    unconfirmedKeys.set(fileId, key);
+    throw new Error(`the file may or may not have been imported: ${error.message}`);
+  }
 }
 
 function findPrefixes(text, mediaType) {

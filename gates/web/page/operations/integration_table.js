@@ -115,7 +115,7 @@ function describeOutcomes(counts) {
 }
 
 function renderName({ name, type }) {
-  if (type !== "Trigger") return name;
+  if (type !== "Trigger") return el("span", { title: name }, name); // a long name is cut
   return el("a", { href: routeHref("operations", { panel: "triggers", trigger: name }) }, name);
 }
 
