@@ -85,6 +85,10 @@ export class LiveSample {
     if (wasRunning && rows.length === 0) this.setRunning(false);
     const time = termToTimestamp(rows[0]?.time);
     this.showState(time > this.pausedAt && Date.now() - time < MAX_READING_AGE_MS);
+    // The overview calls this method too, but rarely if the dataset is large or the broker is busy.
+    clearTimeout(this.refreshTimer);
+    if (!this.isRunning && !document.hidden && this.element.checkVisibility())
+      this.refreshTimer = setTimeout(() => this.refresh(), 2 * READING_INTERVAL_MS);
   }
 
   setRunning(isRunning) {
