@@ -123,7 +123,9 @@ def test_loading_from_hdfs_without_pyspark_suggests_installing_the_spark_extra(c
 
 
 @pytest.mark.slow
-def test_history_commands_import_without_pyspark():
-    program = "import sys; sys.modules['pyspark'] = None; import triplewire.clients.commands.historic.history"
+def test_import_and_archive_commands_load_without_pyspark():
+    program = (
+        "import sys; sys.modules['pyspark'] = None; from triplewire.clients.commands.historic import archive, load"
+    )
     process = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
     assert (process.returncode, process.stderr) == (0, "")
