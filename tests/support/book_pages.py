@@ -38,6 +38,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import httpx
+import pyoxigraph
 from websockets.sync.client import ClientConnection, connect
 
 from triplewire.broker.config import load
@@ -153,6 +154,9 @@ class PageRun:
             (self.directory / block.title).write_text(block.text, encoding="utf-8")
             return
         kind = "update" if _UPDATE.search(block.text) else "query"
+        if "elsewhere" in block.classes:
+            getattr(pyoxigraph.Store(), kind)(block.text)
+            return
         answer = httpx.post(f"{self._main().http}/{kind}", data={kind: block.text}, timeout=_WAIT_S)
         assert answer.status_code == 200, (block.text, answer.text)
 

@@ -130,7 +130,8 @@ def test_damaged_file_is_named_and_does_not_prevent_a_backup_of_the_rest(data, t
     assert run("backup", "--data", data, tmp_path / "rest") == 1
     assert name in capsys.readouterr().err
     assert list_files(tmp_path / "rest") == list_files(tmp_path / "whole") - {name}
-    assert run("verify", tmp_path / "rest") == 0
+    assert run("verify", tmp_path / "rest") == 1  # because the backup lacks a file
+    assert all(line.endswith(": intact") for line in capsys.readouterr().out.splitlines() if line.startswith("file "))
 
 
 @pytest.mark.parametrize("size", [0, 4096, None])
