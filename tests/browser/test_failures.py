@@ -101,7 +101,7 @@ def test_broker_is_not_online_while_a_query_is_reconnecting(browser, broker):
             socket.connect_to_server()
             sockets.append(socket)
 
-    with open_page(browser, broker.http, "query") as page:
+    with open_page(browser, broker.http, "query", expected=EXPECTED_CONSOLE_ERRORS) as page:
         page.route_web_socket("**/subscribe*", pass_unless_blocked)
         page.reload()
         subscribe(page, "SELECT * { ?sensor <urn:value> ?value }")
