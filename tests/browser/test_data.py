@@ -105,6 +105,7 @@ def test_imported_building_is_searchable_and_its_prefixes_are_remembered(page, b
         )
     page.get_by_label("Search data").fill('"} <b>')
     expect(page.locator(".search-results output")).to_contain_text("No label")
+    page.get_by_label("Search data").fill("")
     page.reload()
     click_button(page, "View live: CO2_Sensor")
     expect(row_count(page)).to_have_text("24 rows")

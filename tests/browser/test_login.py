@@ -63,10 +63,10 @@ def test_all_tabs_work_after_login_and_credentials_are_not_stored(page, secured)
     expect(page.locator("#stream-state")).to_have_text("subscribed to events")
     assert any(url.endswith("/events/stream") for url in urls)
     assert not any("eyJ" in url or "access_token" in url for url in urls)
-    assert page.evaluate("sessionStorage.length + document.cookie.length") == 0
+    assert page.evaluate("document.cookie") == ""
     page_data = (
         page.content()
-        + page.evaluate("Object.entries(localStorage).join()")
+        + page.evaluate("[localStorage, sessionStorage].map(Object.entries).join()")
         + page.evaluate("[...document.querySelectorAll('input')].map(node => node.value).join()")
     )
     assert secured.secret("admin") not in page_data

@@ -68,7 +68,8 @@ def test_theme_follows_the_system_until_one_is_chosen_and_saved(browser, broker)
         expect(switch).to_have_text("Theme: light")
         stored_keys = page.evaluate("Object.keys(localStorage).filter(name => !/-(query-.*|current)$/.test(name))")
         assert stored_keys == ["triplewire-theme"]
-        assert page.evaluate("sessionStorage.length + document.cookie.length") == 0
+        assert page.evaluate("Object.keys(sessionStorage)") == ["triplewire-current"]
+        assert page.evaluate("document.cookie") == ""
 
 
 def test_content_security_policy_blocks_inline_scripts_and_inner_html(browser, broker):
