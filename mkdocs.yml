@@ -101,7 +101,6 @@ nav:
       - use/device-messages.md
       - use/outputs.md
       - use/on-call.md
-      - use/history-queries.md
       - use/summaries.md
       - use/inference.md
       - use/validation.md
@@ -117,7 +116,6 @@ nav:
   - Operation:
       - run/deploy.md
       - run/security.md
-      - run/single-sign-on.md
       - run/proxies.md
       - run/changes.md
       - run/upgrade.md
@@ -143,6 +141,7 @@ nav:
       - reference/connectors.md
       - reference/triggers.md
       - reference/history.md
+      - reference/retention.md
       - reference/shacl.md
       - reference/dashboard-file.md
       - reference/http.md

@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 import inspect
+from collections import Counter
 from typing import TYPE_CHECKING
 
 import click
@@ -15,6 +16,8 @@ from triplewire.clients.commands.help import OWN_OPTIONS_SECTION, group_option_h
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+_COMMON_SECTION = "Common options"
+_MIN_COMMON_COUNT = 3
 _INTRODUCTION = """# Command line
 
 `triplewire COMMAND --help` prints the description, options and examples of a command. Defaults are in brackets.
@@ -47,23 +50,40 @@ def command_line_page() -> str:
         for name, command in commands.items()
     ]
     blocks = [_INTRODUCTION, render_table(("command", "purpose"), index)]
-    shared_options: dict[str, dict[str, str]] = {}
-    for command, path in _walk_commands(cli, "triplewire"):
-        blocks.append(f"## {path}")
-        context = click.Context(command, info_name=path, help_option_names=[])
-        blocks += _render_description(context)
-        for heading, options in group_option_help(context).items():
-            if heading != OWN_OPTIONS_SECTION:
-                shared_options.setdefault(heading, {}).update(options)
-                blocks.append(
-                    f"{_render_link(heading)}: {', '.join(_render_option_name(name) for name, _ in options)}."
-                )
-            elif options:
-                blocks.append(_render_options(dict(options)))
+    contexts = [
+        click.Context(command, info_name=path, help_option_names=[])
+        for command, path in _walk_commands(cli, "triplewire")
+    ]
+    common_options = _find_common_options(contexts)
+    shared_options = {_COMMON_SECTION: common_options}
+    for context in contexts:
+        blocks += [f"## {context.info_name}", *_render_description(context)]
+        sections = group_option_help(context)
+        own_options = dict(sections.pop(OWN_OPTIONS_SECTION, ()))
+        common_names = [name for name, text in own_options.items() if common_options.get(name) == text]
+        if descriptions := {name: text for name, text in own_options.items() if name not in common_names}:
+            blocks.append(_render_options(descriptions))
+        if common_names:
+            blocks.append(_render_references(_COMMON_SECTION, common_names))
+        for heading, options in sections.items():
+            shared_options.setdefault(heading, {}).update(options)
+            blocks.append(_render_references(heading, [name for name, _ in options]))
     blocks.append("## Shared options")
     for heading, descriptions in shared_options.items():
         blocks += [f"### {heading}", _render_options(descriptions)]
     return "\n\n".join(blocks) + "\n"
+
+
+def _find_common_options(contexts: list[click.Context]) -> dict[str, str]:
+    """Return the most frequent description of each option that many commands have."""
+    counts = Counter(
+        option for context in contexts for option in group_option_help(context).get(OWN_OPTIONS_SECTION, ())
+    )
+    descriptions: dict[str, str] = {}
+    for (name, text), count in counts.most_common():
+        if count >= _MIN_COMMON_COUNT:
+            descriptions.setdefault(name, text)
+    return descriptions
 
 
 def _walk_commands(group: click.Group, path: str) -> Iterator[tuple[click.Command, str]]:
@@ -89,6 +109,10 @@ def _render_description(context: click.Context) -> Iterator[str]:
 def _render_options(descriptions: dict[str, str]) -> str:
     rows = [(_render_option_name(name), escape_markdown(text)) for name, text in descriptions.items()]
     return render_table(("option", "meaning"), rows)
+
+
+def _render_references(heading: str, names: list[str]) -> str:
+    return f"{_render_link(heading)}: {', '.join(map(_render_option_name, names))}."
 
 
 def _render_option_name(name: str) -> str:

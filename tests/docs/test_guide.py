@@ -20,7 +20,7 @@ from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.short_form import add_input_histories
 
 SENSOR = "http://example.org/sensor/"
-FURTHER_RECIPE_PAGES = ["use/summaries.md", "use/history-queries.md", "use/outputs.md"]
+FURTHER_RECIPE_PAGES = ["use/summaries.md", "use/outputs.md"]
 
 
 def select(url, query):

@@ -1,4 +1,4 @@
-"""The settings of docs/run/single-sign-on.md, with oauth2-proxy, an OpenID Connect provider and Chromium."""
+"""The settings of the manual, with oauth2-proxy, an OpenID Connect provider and Chromium."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from support.running import RunningBroker, free_port, is_listening
 from support.waiting import wait_until
 
 pytestmark = [pytest.mark.interop, pytest.mark.timeout(900)]
-MANUAL = Path(__file__).parents[2] / "docs" / "run" / "single-sign-on.md"
+MANUAL = Path(__file__).parents[2] / "docs" / "run" / "security.md"
 TOKEN_LIFETIME_S = 8
 DASHBOARD = {"title": "Home", "tiles": [{"title": "Kitchen", "sparql": "SELECT ?t { <urn:kitchen> <urn:t> ?t }"}]}
 SET_TEMPERATURE = "DELETE WHERE {{ ?s <urn:t> ?t }}; INSERT DATA {{ <urn:kitchen> <urn:t> {} }}"
@@ -77,7 +77,8 @@ def run_site(folder, *settings):
         '"1m"': '"2s"',
         '"permissions.toml"': f'"{folder / "permissions.toml"}"',
     }
-    for block in parse_fenced_blocks(MANUAL.read_text(encoding="utf-8")):
+    section = MANUAL.read_text(encoding="utf-8").partition("\n## Single sign-on\n")[2].partition("\n## ")[0]
+    for block in parse_fenced_blocks(section):
         text = block.text
         for documented, local in local_values.items():
             text = text.replace(documented, local)
