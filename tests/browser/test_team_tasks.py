@@ -223,8 +223,8 @@ def test_save_the_data_of_a_chart_as_csv(page):
     assert [row[0] for row in save_csv(page, "Mean by floor")] == ["floor", f"{SODA}floor_1"]
     expect(history_chart(page)).to_have_accessible_name(re.compile("1 series"))
     header, *rows = save_csv(page, "Watched zones")
-    assert header == ["time", "sensor", "value"]
-    assert [float(value) for _, _, value in rows] == [float(simulate(0, age)) for age in range(READINGS_PER_ZONE)][::-1]
+    assert header == ["time", "sensor", "value", "unit"]
+    assert [float(row[2]) for row in rows] == [float(simulate(0, age)) for age in range(READINGS_PER_ZONE)][::-1]
 
 
 def test_choose_a_time_range_and_a_floor_and_share_them(page, open_viewer):
