@@ -46,11 +46,11 @@ async def load_topics(config: JournalConfig, scratch_directory: Path | None = No
     """
     with _use_topics(config) as topics:
         for _ in range(_MAX_LOAD_ATTEMPTS):
-            survey = await _survey_topics(topics)
-            if _is_unused(survey):
-                raise StoreError(f"the topic {config.topic} is empty")
             # These errors mean that a newer snapshot has appeared.
             with contextlib.suppress(OffsetOutOfRangeError, JournalRepublished), contextlib.ExitStack() as cleanup:
+                survey = await _survey_topics(topics)
+                if _is_unused(survey):
+                    raise StoreError(f"the topic {config.topic} is empty")
                 content = TopicContent(cleanup.enter_context(contextlib.closing(create_draft(scratch_directory))))
                 await content.load(topics, survey)
                 cleanup.pop_all()

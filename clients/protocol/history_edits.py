@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sized
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import datetime, tzinfo
 from http import HTTPStatus
 from typing import Any, TypedDict, TypeVar
@@ -81,9 +81,8 @@ class Backfill:
     expired: int = 0
     skipped: int = 0
     edits: tuple[str, ...] = ()
-    # Programs must print and compare the same as with earlier releases.
-    out_of_range: int = field(default=0, repr=False)
-    unchanged: int = field(default=0, repr=False, compare=False)
+    out_of_range: int = 0
+    unchanged: int = 0
 
     def __add__(self, other: Backfill) -> Backfill:
         return Backfill(

@@ -9,7 +9,6 @@ import { menuButton } from "./menu.js";
 import { currentRoute, recordRoute } from "./router.js";
 import { hideToast } from "./toast.js";
 
-const LEGACY_TAB_IDS = { subscribe: "query" }; // old links may still use these
 const PHONE = matchMedia("(max-width: 48rem)"); // as in shell.css
 const MAX_PHONE_BUTTONS = 5; // including that of the menu
 
@@ -100,8 +99,7 @@ export class Tabs {
 
   /** Show the tab that the URL names, or the first tab if that one is not available. */
   showCurrentRoute() {
-    const { id: routeId, parameters, state } = currentRoute();
-    const requestedId = LEGACY_TAB_IDS[routeId] ?? routeId;
+    const { id: requestedId, parameters, state } = currentRoute();
     const isAvailable = this.isAvailable(requestedId);
     const id = isAvailable ? requestedId : this.firstId();
     this.show(id);
