@@ -8,12 +8,10 @@ The checkpoint has one JSON value per line: `{"record": SEQUENCE}`, then arrays 
 earlier version, the first line also has `"last": {"SENDER NAME": NUMBER}`, and no lines follow.
 
 The last stored field of a receipt is the graph that a Graph Store write created, or an update's counts of quads as
-`ADDED-REMOVED`. Earlier versions ignore that field for an update, so they can share a journal with this one.
-If the key's owner has a user tag (`broker/model/key_owners.py`), the tag follows in that field after a space, and the
-sender is only the client ID.
+`ADDED-REMOVED`. If the key's owner has a user tag (`broker/model/key_owners.py`), the tag follows in that field after a
+space, and the sender is only the client ID.
 
-In a record, the flag for a created graph is `0;AUTHOR` if the author is not the key's owner, as for an input. Earlier
-versions only compare that field with `1`.
+In a record, the flag for a created graph is `0;AUTHOR` if the author is not the key's owner, as for an input.
 """
 
 from __future__ import annotations

@@ -3,7 +3,6 @@
 Only the last portion has the message's own key. Each earlier one has a key `NAME:NUMBER` of the sender
 `PORTION_SENDER`. The name is a digest of the message's key, and the numbers rise. The request's fingerprint is
 `COUNT@TIME`: the number of elements that are applied so far, in the order of their times, and the last of those times.
-Earlier versions store these as ordinary receipts.
 
 A post without a key of its sender names its portions after its content. A later post with the same content must apply
 in full, so such portions are followed by an empty update with the fingerprint `FINISHED`, which deletes their receipts.

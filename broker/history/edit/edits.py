@@ -1,7 +1,6 @@
 """Edits of a history, and the text with which a journal record carries one.
 
-The text is the record's origin, and the record has no quads. A broker of version 0.3.0 takes the text for the name of a
-client, and applies the record as an update that changes nothing.
+The text is the record's origin, and the record has no quads.
 
 ::
 

@@ -1,7 +1,6 @@
 """The journal record with which the writer or leader tells the other brokers that a history has a new definition.
 
-The record has the form of an edit (`edits.py`), so a broker up to version 0.5.0 applies it as an update that changes
-nothing. `peers.py` explains what the other brokers do with it.
+The record has the form of an edit (`edits.py`). `peers.py` explains what the other brokers do with it.
 
 ::
 

@@ -3,8 +3,7 @@
 Each row is one entry. Its key is the JSON array of the table's name and the row's primary key, and its value is the
 JSON object of the other columns. Temporary triggers note the rows that a transaction changes.
 
-Version 0.3.0 fails on an entry of a table that it does not know. Newer tables therefore have a second namespace, which
-such a broker preserves without reading it.
+The tables that were added after version 0.3.0 have a second namespace, under which existing topics have their entries.
 """
 # ruff: noqa: S608 - the names of tables and columns come from the connectors' own schemas
 
