@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import shutil
 import struct
@@ -30,7 +31,7 @@ def make_record(sequence, inserted, deleted=()):
     return JournalRecord.from_delta(QuadDelta(make_quads(inserted), make_quads(deleted)), sequence, 0, "")
 
 
-def write_copy(directory, before_close=lambda *_: None, *, is_clean=False):
+def write_copy(directory, before_close=lambda *_: None, *, is_clean=False, knows_all_tables=False):
     """Leave a copy with a checkpoint after record 1, which has inserted 100 quads."""
     files = CopyFiles(directory)
     with closing(DiskStoreDraft(files.path)) as draft:
@@ -39,9 +40,13 @@ def write_copy(directory, before_close=lambda *_: None, *, is_clean=False):
         files.replace_store(draft.path)
     store = open_store(files.store_path)
     files.write_mark(1, "witness")
-    files.write_checkpoint(CopyCheckpoint(files.revision, 1, 1, 100, b"details\n\nmore"))
+    checkpoint = CopyCheckpoint(files.revision, 1, 1, 100, b"details\n\nmore")
+    files.write_checkpoint(checkpoint)
     before_close(files, store)
     del store
+    if knows_all_tables:  # A compaction can have ended after the first checkpoint.
+        gc.collect()
+        files.write_checkpoint(checkpoint)
     files.close(is_store_flushed=is_clean)
 
 
@@ -155,10 +160,8 @@ def truncate(path):
 @pytest.mark.parametrize("damage", [flip_byte, truncate, os.unlink])
 @pytest.mark.parametrize("pattern", ["mark", "checkpoint", "store/CURRENT", "store/MANIFEST-*", "store/*.sst"])
 def test_damaged_file_is_noticed(tmp_path, pattern, damage):
-    write_copy(tmp_path)
-    # A compaction can end after the checkpoint, which then does not know the largest table.
-    for path in sorted((tmp_path / "journal-copy").glob(pattern), key=lambda path: path.stat().st_size)[-3:]:
-        damage(path)
+    write_copy(tmp_path, knows_all_tables=True)
+    damage(max((tmp_path / "journal-copy").glob(pattern), key=lambda path: path.stat().st_size))
     with pytest.raises(UnprovenCopy):
         open_saved_copy(tmp_path)
 
