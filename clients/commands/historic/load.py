@@ -1,4 +1,4 @@
-"""The command `import`, or `history load`, which maps files into a broker, a history, a data directory, or parts."""
+"""The command `import`, which maps files into a broker, a history, a data directory, or parts."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests of the commands `history archive`, `history query` and `history rollup`."""
+"""Tests of the commands `archive write`, `archive query` and `archive rollup`."""
 
 from __future__ import annotations
 

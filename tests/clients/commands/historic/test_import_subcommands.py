@@ -33,7 +33,6 @@ def test_subcommand_is_listed_and_has_its_own_help(name, capsys):
         "import {} --mapping m.toml",
         "import {} --mapping=m.toml",
         "import --mapping m.toml {}",
-        "history load {} --mapping m.toml",
     ],
 )
 def test_source_can_have_the_name_of_a_subcommand(name, file, command, capsys):

@@ -1,4 +1,4 @@
-"""Tests of the command `history load`, with the Spark run replaced by a stub."""
+"""Tests of the command `import`, with the Spark run replaced by a stub."""
 
 import json
 import subprocess
