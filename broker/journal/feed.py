@@ -117,13 +117,13 @@ class JournalFeedParser:
         return JournalHeartbeat(sequence, time_ms), HEARTBEAT_SIZE_BYTES
 
 
-def decode_and_normalize_record(frame: RecordFrame, oxigraph_version: str) -> JournalRecord:
+def decode_and_normalize_record(frame: RecordFrame, writer_version: str) -> JournalRecord:
     """Decode the record in a frame, and normalize its N-Quads if another version of Oxigraph wrote them.
 
     Raises:
         ValueError, SyntaxError: The frame does not hold a valid record.
     """
-    return decode_record(frame).convert_from(oxigraph_version)
+    return decode_record(frame).convert_from(writer_version)
 
 
 @dataclass(frozen=True, slots=True)

@@ -118,7 +118,7 @@ class JournalReader:
         segment = self._segment_reader
         assert segment is not None
         assert segment.header is not None
-        return segment.header.oxigraph_version
+        return segment.header.writer_version
 
     def _open_first_segment(self, segment_starts: list[int]) -> SegmentReader:
         index = bisect_right(segment_starts, self.next_sequence_number)

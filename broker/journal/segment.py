@@ -44,7 +44,7 @@ class SegmentHeader(NamedTuple):
 
     first_sequence_number: int
     first_record_time_ms: int
-    oxigraph_version: str
+    writer_version: str
 
 
 def segment_path(directory: Path, first: int) -> Path:
@@ -83,13 +83,13 @@ def read_header(path: Path) -> SegmentHeader | None:
         return None
     if len(data) < SEGMENT_HEADER_BYTES or not data.startswith(_FILE_SIGNATURE):
         raise JournalDamaged(str(path), 0, "the beginning of a segment")
-    _, version, first, time_ms, oxigraph_version, crc = _FILE_HEADER.unpack(data)
+    _, version, first, time_ms, writer_version, crc = _FILE_HEADER.unpack(data)
     if zlib.crc32(data[:-4]) != crc:
         raise JournalDamaged(str(path), 0, "a segment header with a valid checksum")
     refuse_newer_format(version, path)
     if path.name != f"{first:020}.twj":
         raise JournalDamaged(str(path), 12, f"the sequence number in the file name, not {first}")
-    return SegmentHeader(first, time_ms, oxigraph_version.rstrip(b"\0").decode("ascii", "replace"))
+    return SegmentHeader(first, time_ms, writer_version.rstrip(b"\0").decode("ascii", "replace"))
 
 
 class SegmentReader:

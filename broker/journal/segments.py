@@ -134,7 +134,7 @@ class SegmentFiles:
         )
         assert reader.header is not None
         # A segment has lines of only one Oxigraph version. After an upgrade, the next record starts a new segment.
-        if reader.header.oxigraph_version == WRITER_VERSION:
+        if reader.header.writer_version == WRITER_VERSION:
             self._writer = SegmentWriter.reopen(reader.path, reader.offset)
         elif torn_bytes:
             SegmentWriter.reopen(reader.path, reader.offset).close()

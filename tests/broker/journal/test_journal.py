@@ -220,7 +220,7 @@ def test_sequence_numbers_of_deleted_segments_are_not_reused(journal, tmp_path):
     reopened.close()
 
 
-def test_oxigraph_version_change_makes_the_journal_start_a_new_segment_file(journal, tmp_path, monkeypatch):
+def test_writer_version_change_makes_the_journal_start_a_new_segment_file(journal, tmp_path, monkeypatch):
     """Each segment must have lines of one version, so that they can be normalized."""
     record(journal, replacements(2).deltas)
     journal.close()

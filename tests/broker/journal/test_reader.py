@@ -102,7 +102,7 @@ def test_segment_deleted_between_listing_and_opening_raises_store_error(tmp_path
         read_sequences(reader)
 
 
-def test_nquads_written_by_another_oxigraph_version_are_normalized_when_read(tmp_path, journal, monkeypatch):
+def test_nquads_written_by_another_writer_version_are_normalized_when_read(tmp_path, journal, monkeypatch):
     record(journal, [replacement(1)])
     monkeypatch.setattr(record_module, "WRITER_VERSION", "9.9.9")
     monkeypatch.setattr(record_module, "convert_nquads", lambda text, _: text.upper())

@@ -126,7 +126,7 @@ def test_unknown_manifest_format_is_rejected():
         SnapshotManifest.decode(json.dumps(document).encode())
 
 
-def test_nquads_of_a_snapshot_from_another_oxigraph_version_are_normalized_when_read(snapshot, monkeypatch):
+def test_nquads_of_a_snapshot_from_another_writer_version_are_normalized_when_read(snapshot, monkeypatch):
     monkeypatch.setattr(snapshot_module, "WRITER_VERSION", "9.9.9")
     monkeypatch.setattr(snapshot_module, "convert_nquads", lambda text, _: text.upper())
     assert b"HTTP://EXAMPLE.ORG/" in b"".join(snapshot.nquads_chunks())
