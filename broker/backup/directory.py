@@ -48,6 +48,7 @@ from triplewire.broker.runtime.privacy import find_umask_like
 
 from .manifest import MANIFEST_FILE_NAME, read_manifest, write_manifest
 from .side_files import (
+    BOOKKEEPING_KINDS,
     FileKind,
     SideFile,
     is_at_or_below,
@@ -58,7 +59,7 @@ from .side_files import (
 )
 
 # These are in every backup.
-_DATASET_KINDS = {FileKind.HISTORY, FileKind.RECEIPTS, FileKind.CLOCK, FileKind.AGES, FileKind.FORMAT}
+_DATASET_KINDS = {FileKind.HISTORY, *BOOKKEEPING_KINDS}
 _NO_SETTINGS_NOTE = "if the broker has a settings file, add --config, because settings can place state elsewhere"
 
 

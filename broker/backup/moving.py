@@ -44,6 +44,7 @@ from triplewire.gates.connectors.state.shared_tables import ConnectorSession
 
 from .restore import RestoreReport, create_restored_copy, place_outside_state
 from .side_files import (
+    BOOKKEEPING_KINDS,
     LOGIN_KINDS,
     FileKind,
     SideFile,
@@ -55,7 +56,7 @@ from .side_files import (
 )
 
 _CONNECTOR_KINDS = {FileKind.INPUT, FileKind.OUTPUT}
-_SHARED_KINDS = {*_CONNECTOR_KINDS, FileKind.RECEIPTS, FileKind.CLOCK, FileKind.AGES}
+_SHARED_KINDS = {*_CONNECTOR_KINDS, *BOOKKEEPING_KINDS}
 _HISTORY_AGE_PREFIX = "history."
 
 

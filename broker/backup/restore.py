@@ -29,6 +29,7 @@ from .directory import BrokerFileCopier, check_can_be_copied, copy_with_epochs
 from .feeds import reset_undone_feeds
 from .manifest import MANIFEST_FILE_NAME, read_manifest
 from .side_files import (
+    BOOKKEEPING_KINDS,
     SHARED_STATE_FILE_NAME,
     FileKind,
     SideFile,
@@ -37,7 +38,7 @@ from .side_files import (
     summarize_names,
 )
 
-_BOOKKEEPING_KINDS = {FileKind.RECEIPTS, FileKind.CLOCK, FileKind.AGES, FileKind.SHARED_STATE}
+_UNREPORTED_KINDS = {*BOOKKEEPING_KINDS, FileKind.SHARED_STATE}
 _KAFKA_NOTE = "the clients, keys and connectors of brokers on Kafka can only be restored into topics"
 
 
@@ -151,7 +152,7 @@ def accept_losses(source: Path, last_sequence: int, failures: list[str], *, part
 
 
 def _describe_side_files(directory: Path, label: str) -> Iterator[str]:
-    if names := summarize_names(file for file in list_side_files(directory) if file.kind not in _BOOKKEEPING_KINDS):
+    if names := summarize_names(file for file in list_side_files(directory) if file.kind not in _UNREPORTED_KINDS):
         yield f"{label}: {names}"
     if (directory / SHARED_STATE_FILE_NAME).exists():
         yield _KAFKA_NOTE

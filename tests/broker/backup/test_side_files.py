@@ -112,6 +112,7 @@ def test_backup_without_secrets_names_what_it_lacks(data, tmp_path, capsys):
         "repeats.json",
         "clock.json",
         "ages.json",
+        "engine.json",
         "triplewire-format.json",
     }
     report = capsys.readouterr().out
