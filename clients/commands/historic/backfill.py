@@ -203,7 +203,7 @@ class HistoryDestination:
 
     def _summarize(self, uploader: PointUploader, duration_s: float, undo_command: str | None) -> list[str]:
         result = uploader.result
-        lines = [f"{result.stored:,} points stored in {self.name} in {duration_s:.1f} s"]
+        lines = [f"{format_count(result.stored, 'point')} stored in {self.name} in {duration_s:.1f} s"]
         if uploader.previous_line_count:
             lines[0] += f"; {uploader.previous_line_count:,} were sent before (--restart sends them again)"
         if result.unchanged:
