@@ -22,6 +22,14 @@ SHAPES = {
         hq:oVALUE sosa:madeBySensor hq:s ; sosa:resultTime TIME ; sosa:hasSimpleResult VALUE""",
     "result node": """hq:s sosa:madeObservation [ sosa:resultTime TIME ;
         sosa:hasResult [ qudt:numericValue VALUE ; qudt:unit unit:PPM ] ]""",
+    "qudt:value": """[] sosa:madeBySensor hq:s ; sosa:resultTime TIME ;
+        sosa:hasResult [ qudt:value VALUE ; qudt:hasUnit unit:PPM ]""",
+    "QUDT 1.1": """[] sosa:madeBySensor hq:s ; sosa:resultTime TIME ; sosa:hasResult [
+        <http://qudt.org/1.1/schema/qudt#numericValue> VALUE ; <http://qudt.org/1.1/schema/qudt#unit> unit:PPM ]""",
+    "literal result and phenomenon time": (
+        "[] sosa:madeBySensor hq:s ; sosa:phenomenonTime TIME ; sosa:hasResult VALUE ; qudt:unit unit:PPM"
+    ),
+    "blank feature": f"{SOSA} ; qudt:unit unit:PPM ; sosa:hasFeatureOfInterest []",
     "saref": (
         "hq:s saref:makesMeasurement [ saref:hasTimestamp TIME ; saref:hasValue VALUE ; saref:isMeasuredIn unit:PPM ]"
     ),

@@ -91,6 +91,10 @@ export function linkPattern(writer, { iri, property, isIncoming }, variable = "?
 export const pathPattern = (writer, path, object) =>
   `?reading ${path.map(iri => writer.iri(iri)).join("/")} ${object} .`;
 
+/** Write the pattern that binds a variable to a reading's term for a dimension of its series. */
+export const dimensionPattern = (writer, { path, ignoresBlank }, variable) =>
+  pathPattern(writer, path, variable) + (ignoresBlank ? ` FILTER(!isBlank(${variable}))` : "");
+
 /**
  * Build the query for the latest readings of a series, with the variables ?time, ?value and perhaps ?unit.
  *
@@ -111,9 +115,10 @@ export function buildSeriesQuery(
       pathPattern(writer, timePath, time),
       pathPattern(writer, valuePath, value),
       // As a constant in the pattern, a dimension could make the store start from the readings of all sensors.
-      ...dimensions.map(
-        ({ path, term }) =>
-          `FILTER ${term ? "" : "NOT "}EXISTS { ${pathPattern(writer, path, term ? writer.term(term) : "?any")} }`,
+      ...dimensions.map(dimension =>
+        dimension.term
+          ? `FILTER EXISTS { ${pathPattern(writer, dimension.path, writer.term(dimension.term))} }`
+          : `FILTER NOT EXISTS { ${dimensionPattern(writer, dimension, "?any")} }`,
       ),
     ]),
     `FILTER(${limit === 1 ? "isLiteral" : "isNumeric"}(${value}))`, // a chart needs numbers

@@ -3,8 +3,8 @@
 //
 // The readings of one link that agree in their *dimensions* are a series:
 //
-//   { key, link, timePath, valuePath, dimensions: [{ role, path, term }], quantity, unit, hasDates, count, hasNumbers,
-//     spanMs }
+//   { key, link, timePath, valuePath, dimensions: [{ role, path, term, ignoresBlank }], quantity, unit, hasDates,
+//     count, hasNumbers, spanMs }
 //
 // The role of a dimension is "quantity", "unit", "procedure", "feature" or "sensor". Its `term` can be undefined.
 
@@ -13,24 +13,31 @@ import { INPUT_READING_LINK, findBase } from "../devices/reading_vocabulary.js";
 import { QueryWriter, inGraphsOf } from "../rdf/query_writer.js";
 import { termText } from "../rdf/term_view.js";
 import { plainValue, serializeTerm, termToTimestamp } from "../rdf/terms.js";
-import { linkPattern, pathPattern } from "./resource_queries.js";
+import { dimensionPattern, linkPattern, pathPattern } from "./resource_queries.js";
 
 export const MAX_SERIES = 50;
 const MAX_LINKS = 30;
 const SOSA = "http://www.w3.org/ns/sosa/";
 const QUDT = "http://qudt.org/schema/qudt/";
+const QUDT_1 = "http://qudt.org/1.1/schema/qudt#"; // as in the examples of the SOSA specification
 const SAREF = "https://saref.etsi.org/core/";
 const BRICK = "https://brickschema.org/schema/Brick#";
+// No query can name a blank node. In these roles it counts as missing, because it does not change what a value means.
+const ROLES_IGNORING_BLANK = ["feature", "sensor"];
 
 /** The property paths from a SOSA observation to its unit. */
-export const OBSERVATION_UNIT_PATHS = [`${QUDT}unit`, `${QUDT}hasUnit`].flatMap(iri => [
-  [`${SOSA}hasResult`, iri],
-  [iri],
-]);
+export const OBSERVATION_UNIT_PATHS = [
+  ...[`${QUDT}unit`, `${QUDT}hasUnit`].flatMap(iri => [[`${SOSA}hasResult`, iri], [iri]]),
+  [`${SOSA}hasResult`, `${QUDT_1}unit`],
+];
 
 const describeObservation = otherEnd => ({
-  time: [`${SOSA}resultTime`],
-  values: [[`${SOSA}hasSimpleResult`], [`${SOSA}hasResult`, `${QUDT}numericValue`]],
+  times: [[`${SOSA}resultTime`], [`${SOSA}phenomenonTime`]],
+  values: [
+    [`${SOSA}hasSimpleResult`],
+    ...[`${QUDT}numericValue`, `${QUDT}value`, `${QUDT_1}numericValue`].map(iri => [`${SOSA}hasResult`, iri]),
+    [`${SOSA}hasResult`],
+  ],
   dimensions: {
     quantity: [[`${SOSA}observedProperty`]],
     unit: OBSERVATION_UNIT_PATHS,
@@ -41,7 +48,7 @@ const describeObservation = otherEnd => ({
 const OBSERVATION_OF_SENSOR = describeObservation({ feature: [[`${SOSA}hasFeatureOfInterest`]] });
 const OBSERVATION_OF_FEATURE = describeObservation({ sensor: [[`${SOSA}madeBySensor`]] });
 const MEASUREMENT = {
-  time: [`${SAREF}hasTimestamp`],
+  times: [[`${SAREF}hasTimestamp`]],
   values: [[`${SAREF}hasValue`], [`${SAREF}hasResult`, `${SAREF}hasValue`]],
   dimensions: {
     quantity: [[`${SAREF}relatesToProperty`], [`${SAREF}observes`]],
@@ -49,7 +56,7 @@ const MEASUREMENT = {
   },
 };
 const LAST_KNOWN_VALUE = {
-  time: [`${BRICK}timestamp`],
+  times: [[`${BRICK}timestamp`]],
   values: [[`${BRICK}value`]],
   dimensions: { unit: [[`${BRICK}hasUnit`]] },
 };
@@ -71,7 +78,7 @@ function findShape({ property, isIncoming }) {
   if (isIncoming || !INPUT_READING_LINK.test(property)) return SHAPES_BY_LINK.get((isIncoming ? "^" : "") + property);
   const base = findBase(property);
   return {
-    time: [`${base}time`],
+    times: [[`${base}time`]],
     values: [[`${base}value`]],
     dimensions: { quantity: [[`${base}property`]], unit: [[`${base}unit`]] },
   };
@@ -92,21 +99,39 @@ export async function discoverSeries(links, signal) {
   return [...seriesByKey.values()].sort((a, b) => a.key.localeCompare(b.key));
 }
 
+/** Write the patterns that bind ?NAME to the literal at the first path that has a value, and ?NAMEPath to its index. */
+function writeFirstMatch(writer, name, paths) {
+  const variables = paths.map((_, index) => `?${name}${index}`);
+  const index = variables.reduceRight((rest, variable, position) => `IF(BOUND(${variable}), ${position}, ${rest})`, -1);
+  return {
+    optionals: paths.map((path, position) => `OPTIONAL { ${pathPattern(writer, path, variables[position])} }`),
+    bindings: `BIND(COALESCE(${variables.join(", ")}) AS ?${name}) BIND(${index} AS ?${name}Path) FILTER(isLiteral(?${name}))`,
+  };
+}
+
 async function fetchSeries(link, shape, signal) {
   const writer = new QueryWriter();
   const candidates = Object.entries(shape.dimensions).flatMap(([role, paths]) =>
-    paths.map((path, index) => ({ role, path, variable: role + index, isUsual: index === 0 })),
+    paths.map((path, index) => ({
+      role,
+      path,
+      variable: role + index,
+      isUsual: index === 0,
+      ignoresBlank: ROLES_IGNORING_BLANK.includes(role),
+    })),
   );
-  const values = shape.values.map((_, index) => `?value${index}`);
-  const groups = ["?isNested", ...candidates.map(({ variable }) => `?${variable}`)].join(" ");
+  const time = writeFirstMatch(writer, "time", shape.times);
+  const value = writeFirstMatch(writer, "value", shape.values);
+  const groups = ["?timePath", "?valuePath", ...candidates.map(({ variable }) => `?${variable}`)].join(" ");
   const patterns = [
     ...inGraphsOf(link, [
       linkPattern(writer, link),
-      pathPattern(writer, shape.time, "?time"),
-      ...shape.values.map((path, index) => `OPTIONAL { ${pathPattern(writer, path, values[index])} }`),
-      ...candidates.map(({ path, variable }) => `OPTIONAL { ${pathPattern(writer, path, `?${variable}`)} }`),
+      ...time.optionals,
+      ...value.optionals,
+      ...candidates.map(candidate => `OPTIONAL { ${dimensionPattern(writer, candidate, `?${candidate.variable}`)} }`),
     ]),
-    `BIND(COALESCE(${values.join(", ")}) AS ?value) BIND(!BOUND(?value0) AS ?isNested) FILTER(isLiteral(?value))`,
+    time.bindings,
+    value.bindings,
   ];
   const projection = [
     groups,
@@ -123,13 +148,18 @@ async function fetchSeries(link, shape, signal) {
   return rows
     .filter(row => row.first && !Object.values(row).some(({ type }) => type === "bnode")) // no query can name those
     .map(row => {
-      const dimensions = usedCandidates.map(({ role, path, variable }) => ({ role, path, term: row[variable] }));
-      const valuePath = shape.values[row.isNested.value === "true" ? 1 : 0];
+      const dimensions = usedCandidates.map(({ variable, isUsual, ...dimension }) => ({
+        ...dimension,
+        term: row[variable],
+      }));
+      const valuePath = shape.values[row.valuePath.value];
+      const timePath = shape.times[row.timePath.value];
+      const terms = dimensions.flatMap(({ term }) => (term ? [serializeTerm(term)] : []));
       return {
-        key: [...dimensions.flatMap(({ term }) => (term ? [serializeTerm(term)] : [])), ...valuePath].join(" "),
+        key: [...terms, ...valuePath, ...timePath].join(" "),
         link,
         valuePath,
-        timePath: shape.time,
+        timePath,
         dimensions,
         quantity: findTerm({ dimensions }, "quantity"),
         unit: findTerm({ dimensions }, "unit"),
