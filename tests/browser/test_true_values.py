@@ -184,6 +184,29 @@ def test_each_resource_shows_only_its_own_values_with_their_units(site, broker):
             save_screenshots(site, f"values-{shorten(resource)}")
 
 
+def test_list_of_devices_shows_the_readings_of_each_device_with_their_units(site, broker):
+    dump = Dump(broker)
+    expected = {
+        device.value: sorted(
+            f"{quantity} {value:g} {unit}".strip()
+            for quantity, [(_, value, unit)] in dump.list_readings(device)[1].items()
+        )
+        for device, properties in dump.nodes.items()
+        if "reading" in properties
+    }
+    assert len(expected) == 6 + 3
+    site.evaluate("location.hash = 'data'")
+    rows = site.get_by_role("table", name="List of devices").locator("tr:has(.device-values)")
+    expect(rows).to_have_count(len(expected))
+    shown = {
+        row.get_by_role("link").first.get_attribute("title").splitlines()[-1]: sorted(
+            row.locator(".device-values > span").all_text_contents()
+        )
+        for row in rows.all()
+    }
+    assert shown == expected
+
+
 def check_cards(page, dump, resource):
     cards = dump.list_present_values(resource)
     shown = expected = None
