@@ -248,3 +248,56 @@ def test_panel_of_one_series_has_its_name(shared_page, broker):
     show(shared_page, broker, {"title": "Panels", "sparql": sparql, "view": "chart", "height": 6})
     expect(shared_page.locator(".chart-legend button:visible")).to_have_text(["power", "heat"])
     save_screenshots(shared_page, "panels")
+
+
+def test_mean_of_more_sensors_with_their_own_unit_than_a_request_can_name(shared_page, broker):
+    page = shared_page
+    reading = 'ex:property ex:rssi ; ex:value -50 ; ex:time "2020-05-01T06:00:00Z"^^xsd:dateTime'
+    sensors = [f'sensor:many{number} ex:unit "dBm" ; ex:reading [ {reading} ] .' for number in range(1100)]
+    post_update(broker, f"INSERT DATA {{ {' '.join(sensors)} }}")
+    keys = 'SELECT ?sensor (ex:rssi AS ?property) { ?sensor ex:unit "dBm" }'
+    history = {"name": "readings", "keyQuery": keys, "aggregate": "mean", "combine": "mean", "range": "all"}
+    show(page, broker, {"title": "Signal", "view": "number", "history": history})
+    expect(quantities(page, "Signal")).to_have_text([re.compile(r"50\s*dBm")])
+
+
+def insert_pressure(broker, sensor, value, unit):
+    reading = f'ex:property ex:pressure ; ex:value {value} ; ex:time "2020-05-01T06:00:00Z"^^xsd:dateTime'
+    node = f"<http://example.org/reading/{sensor}>"
+    unit_triple = f'{node} ex:unit "{unit}"' if unit else ""
+    post_update(broker, f"INSERT DATA {{ sensor:{sensor} ex:reading {node} . {node} {reading} . {unit_triple} }}")
+
+
+def test_reading_without_a_unit_does_not_get_that_of_other_sensors(shared_page, broker):
+    page = shared_page
+    insert_pressure(broker, "p", 2, "bar")
+    insert_pressure(broker, "q", 30, None)
+    history = {"name": "readings", "keys": {"property": ["<http://example.org/pressure>"]}, "range": "all"}
+    mean = {"history": history | {"aggregate": "mean", "combine": "mean"}, "view": "number"}
+    show(
+        page,
+        broker,
+        {"title": "Each", "history": history, "view": "number", "height": 4},
+        {"title": "Unknown", **mean},
+        {"title": "Equal", **mean, "options": {"unit": "bar"}},
+        {"title": "Other", **mean, "options": {"unit": "psi"}},
+    )
+    expect(quantities(page, "Each")).to_have_text(["2 bar", "30"])
+    expect(quantities(page, "Equal")).to_have_text(["16 bar"])
+    for title in ("Unknown", "Other"):
+        expect(quantities(page, title)).to_have_text(["\u2013"])
+    expect(note(page, "Other")).to_contain_text("psi")
+
+
+def test_card_and_chart_of_a_sensor_follow_a_corrected_unit(browser, broker):
+    report(broker, "wrong", temperature=70)
+    with open_page(browser, broker.http, "data?thing=http://example.org/sensor/wrong") as page:
+        page.clock.install()
+        page.reload()
+        card, chart = page.locator(".resource-values dd"), page.locator(".recorded-histories .chart-plot")
+        expect(card).to_contain_text("70 °C")
+        expect(chart).to_have_accessible_name(re.compile("70 °C"))
+        set_unit(broker, "wrong", "°F")
+        expect(card).to_contain_text("70 °F")
+        page.clock.fast_forward("01:05")
+        expect(chart).to_have_accessible_name(re.compile("70 °F"))

@@ -246,7 +246,7 @@ class AggregationContent extends HistoryContent {
     const { excerpt: aggregation, zoomRange, timeRange } = this.results;
     const { history, labelColumns, aggregate } = aggregation;
     const [start, end] = zoomRange ?? timeRange ?? [];
-    const allSeries = aggregation.listSeries().map(({ row, points, total }) => ({
+    const allSeries = aggregation.listSeries(this.display.options.unit).map(({ row, points, total }) => ({
       row,
       lines: (aggregation.hasTotals ? [total].filter(Boolean) : points)
         .filter(point => point.end > start && point.time <= end)

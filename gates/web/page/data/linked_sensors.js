@@ -157,7 +157,9 @@ class SensorCard {
 
   /** Subscribe to the latest readings of a sensor without a main value, unless that has been done. */
   async inspect({ hasMainValue, hasReadings }, signal) {
-    const hasNews = this.series === null || (hasReadings && !this.hadReadings);
+    // A series ends if its reading gets another unit.
+    const hasEndedSeries = [...this.readings.values()].some(({ hasResults, bag }) => hasResults && bag.size === 0);
+    const hasNews = this.series === null || (hasReadings && !this.hadReadings) || hasEndedSeries;
     if (hasMainValue || !hasNews) return;
     const links = await Promise.all([true, false].map(isIncoming => fetchLinks(this.iri, isIncoming, signal)));
     const allSeries = await discoverSeries(links.flat(), signal);

@@ -19,8 +19,10 @@ export class ResourceValues {
   /**
    * @param getName Returns the label of the resource.
    * @param properties The ResourceTriples that edits the resource's values.
+   * @param onSeriesEnd Called when a series has no readings any more, as after a change of their unit.
    */
-  constructor(iri, getName, properties) {
+  constructor(iri, getName, properties, onSeriesEnd) {
+    this.onSeriesEnd = onSeriesEnd;
     this.properties = properties;
     this.iri = iri;
     this.getName = getName;
@@ -63,6 +65,7 @@ export class ResourceValues {
 
   subscribe(sparql) {
     const results = new QueryResults();
+    results.addEventListener("rows", () => results.bag.size === 0 && this.onSeriesEnd());
     results.run(sparql, { isLive: true });
     for (const type of ["rows", "rejected"]) results.addEventListener(type, () => this.render());
     return results;

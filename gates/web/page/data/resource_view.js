@@ -97,7 +97,12 @@ export class ResourceView {
     this.exactTermsButton = iconButton("Code", "Show IRIs and datatypes", () => this.setExactTerms(!showsExactTerms));
     this.properties.header.append(this.exactTermsButton);
     this.setExactTerms(showsExactTerms);
-    this.values = new ResourceValues(iri, () => this.heading.textContent, this.properties);
+    this.values = new ResourceValues(
+      iri,
+      () => this.heading.textContent,
+      this.properties,
+      () => this.requestInspection(),
+    );
     this.sensors = new LinkedSensors(iri);
     this.place = new ResourcePlace(iri);
     this.diagram = new Neighborhood();

@@ -89,12 +89,14 @@ export class Aggregation {
    *
    * The points are results of `markCoverage`, in rising time. With `hasTotals`, `total` is one for the whole range.
    * A group whose keys are in different units has no values. It has those units in `mixedUnits`.
+   *
+   * @param tileUnit The unit of the keys for which the data states none.
    */
-  listSeries() {
+  listSeries(tileUnit) {
     const keysById = Map.groupBy(this.recency.keys, ({ row }) => rowKey(row, this.labelColumns));
     return [...this.seriesById.values()].map(({ id, row, pointsByTime }) => {
       const keys = keysById.get(id) ?? [];
-      const units = this.units.listUnits(row);
+      const units = this.units.listUnits(row, tileUnit);
       if (units.length > 1) return { id, row, silence: summarizeRecency(keys), points: [], mixedUnits: units };
       const points = [...pointsByTime.values()].sort((a, b) => a.time - b.time);
       const [total] = this.totalsById.has(id) ? markCoverage([this.totalsById.get(id)], keys, this) : [];

@@ -15,6 +15,7 @@ import { describeSpan, labelInterval, listIntervals } from "./calendar_intervals
 import { coversInterval, describeCoverage } from "./coverage.js";
 import { HistoryDrawing, describeMissingPeriods } from "./history_display.js";
 import { findPauses } from "./history_model.js";
+import { UNKNOWN_UNIT } from "./key_units.js";
 import { describeLastReading } from "./recency.js";
 
 const EMPTY_TEXT = "No values in this period.";
@@ -28,7 +29,7 @@ class AggregationDisplay extends HistoryDrawing {
     const { excerpt: aggregation, timeRange, zoomRange } = this.history;
     if (!aggregation) return;
     const [start, end] = zoomRange ?? timeRange ?? [-Infinity, Infinity];
-    const allSeries = aggregation.listSeries();
+    const allSeries = aggregation.listSeries(this.options.unit);
     const names = nameSeries(allSeries, aggregation, this.textOf);
     const formats = this.decideFormats(allSeries.map(({ row }) => row));
     const series = allSeries.map(({ points, ...details }, index) => ({
@@ -195,10 +196,11 @@ function findFinalPoint({ points, total }, { hasTotals, history }, timeRange) {
 function describeMixedGroups(series) {
   const groups = series.filter(({ mixedUnits }) => mixedUnits);
   if (groups.length === 0) return "";
-  const units = [...new Set(groups.flatMap(({ mixedUnits }) => mixedUnits))].join(" and ");
+  const units = [...new Set(groups.flatMap(({ mixedUnits }) => mixedUnits))];
+  const advice = `Select keys with one unit${units.includes(UNKNOWN_UNIT) ? ", or state the missing one" : ""}.`;
   const names =
     groups.length > MAX_NAMED_GROUPS ? `${groups.length} groups` : groups.map(({ name }) => name).join(", ");
-  return `Values in ${units} cannot be combined${names && ` for ${names}`}. Select keys with one unit.`;
+  return `Values in ${units.join(" and ")} cannot be combined${names && ` for ${names}`}. ${advice}`;
 }
 
 function describeSilence({ keyCount, silentCount, silentSince }, isPast) {

@@ -20,6 +20,7 @@ import { fetchKeyUnits } from "./key_units.js";
 import { findSilenceLimit, findUsualSpacing } from "./recency.js";
 import { DAY_MS, chooseInterval } from "./time_ranges.js";
 
+const UNIT_CHECK_INTERVAL_MS = 60_000; // a sensor's unit can be corrected
 const STATE_AGGREGATES = { aggregates: "count,min,max,weighted_mean", fill: "previous" };
 const MAX_KEY_PARAMETER_BYTES = 7000; // nginx refuses a request line of more than 8 KB by default
 const MAX_GROWTH = 2; // an excerpt that has grown by this factor is loaded again, with longer intervals
@@ -112,13 +113,18 @@ export class Excerpt {
       this.missingPeriods = this.reader.missingPeriods;
       this.addRows(change.rows, true);
     }
-    if (this.allSeries.some(({ row }) => this.units.countKeys(row) === 0)) await this.loadUnits(signal);
-    return Boolean(change) || rowCount > 0 || this.missingPeriods.join() !== previousPeriods;
+    const describeUnits = () => JSON.stringify(this.allSeries.map(({ row }) => this.units.listUnits(row)));
+    const previousUnits = describeUnits();
+    const hasOldUnits = Math.abs(Date.now() - this.unitsReadAt) >= UNIT_CHECK_INTERVAL_MS;
+    if (hasOldUnits || this.allSeries.some(({ row }) => this.units.countKeys(row) === 0)) await this.loadUnits(signal);
+    const hasOtherUnits = describeUnits() !== previousUnits;
+    return Boolean(change) || rowCount > 0 || hasOtherUnits || this.missingPeriods.join() !== previousPeriods;
   }
 
   async loadUnits(signal) {
     const rows = this.allSeries.map(({ row }) => row);
     this.units = await fetchKeyUnits({ history: this.history, labelColumns: this.history.key_columns }, rows, signal);
+    this.unitsReadAt = Date.now();
   }
 
   /** Find the selected keys and their latest time. If there are too many keys, select only the first. */

@@ -38,7 +38,7 @@ export class HistoryDrawing extends DrawingView {
   decideFormats(seriesRows) {
     const { history, units } = this.history.excerpt;
     const { key, key_columns: columns } = history;
-    const allUnits = seriesRows.flatMap(row => units.listUnits(row));
+    const allUnits = seriesRows.flatMap(row => units.listUnits(row, this.options.unit));
     return seriesRows.map(row => {
       const terms = { ...row, ...Object.fromEntries(key.map((name, index) => [name, row[columns[index]]])) };
       // The row of a group has its labels in place of a key. A label can be unbound.
@@ -47,7 +47,7 @@ export class HistoryDrawing extends DrawingView {
         const names = groupColumns || Object.keys(limitRow).filter(name => terms[name] && !isLimitVariable(name));
         return rowKey(limitRow, names) === rowKey(terms, names);
       });
-      const [unit, otherUnit] = units.listUnits(row);
+      const [unit, otherUnit] = units.listUnits(row, this.options.unit);
       return decideFormat(this.options, otherUnit ? "" : unit, { rows, keyColumns: key, allUnits });
     });
   }

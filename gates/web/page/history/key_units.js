@@ -3,7 +3,8 @@
 // 1. the column ?unit of a tile's key query;
 // 2. the present reading or the observations of the key's sensor and quantity;
 // 3. the sensor's own unit, if the history records the sensor's main value and nothing else of the sensor;
-// 4. the unit that the history's inputs declare for the quantity, or else the one that all its other keys have.
+// 4. the unit that the history's inputs declare for the quantity;
+// 5. for a key without a present reading, such as an imported one, the unit that the quantity's other keys have.
 
 import { selectRows } from "../api/broker.js";
 import { fetchHistoryRows } from "../api/histories.js";
@@ -19,6 +20,7 @@ import { COUNTING_AGGREGATES } from "./aggregates.js";
 
 const SOSA = "http://www.w3.org/ns/sosa/";
 const FORBIDDEN = 403;
+export const UNKNOWN_UNIT = "an unknown unit";
 const MAX_BASES = 10;
 const MAX_SENSORS_PER_QUERY = 500;
 const MAX_LISTED_KEYS = 100_000;
@@ -32,14 +34,15 @@ class KeyUnits {
     this.hasSeveralQuantities = new Set(keys.map(({ quantity }) => quantity)).size > 1;
   }
 
-  /** Return the distinct units that are stated for the keys of the series with a row. */
-  listUnits(row) {
+  /** Return the distinct units of the series with a row, if any is stated. `tileUnit` is that of its other keys. */
+  listUnits(row, tileUnit) {
     const keys = this.findKeys(row);
-    const units = [...new Set(keys.flatMap(key => key.units))].sort();
-    // One quantity's unit says nothing about another quantity.
-    const stated = new Set(keys.filter(key => key.units.length > 0).map(({ quantity }) => quantity));
-    const lacksUnit = units.length > 0 && keys.some(({ quantity }) => !stated.has(quantity));
-    return lacksUnit ? [...units, "an unknown unit"] : units;
+    if (keys.every(({ units }) => units.length === 0)) return [];
+    // A tile has one unit, which says nothing about a further quantity.
+    const stated = new Set(keys.filter(({ units }) => units.length > 0).map(({ quantity }) => quantity));
+    const assumeUnit = ({ quantity }) => (stated.has(quantity) && tileUnit) || UNKNOWN_UNIT;
+    const units = keys.flatMap(key => (key.units.length > 0 ? key.units : [assumeUnit(key)]));
+    return [...new Set(units)].sort().sort((a, b) => (a === UNKNOWN_UNIT) - (b === UNKNOWN_UNIT));
   }
 
   /** Return how many keys the series with a row had when the units were fetched. */
@@ -74,37 +77,45 @@ export async function fetchKeyUnits({ history, labelColumns, aggregate }, keyRow
   const statementsBySensor = Map.groupBy(statements, ({ sensor }) => sensor.value);
   const statedKeys = keys.map(key => {
     const ofSensor = statementsBySensor.get(key.sensor.value) ?? [];
+    const readings = ofSensor.filter(
+      ({ isOwn, property }) => !isOwn && (index < 0 || property?.value === key.quantity),
+    );
     const sources = [
       key.row.unit ? [key.row] : [],
-      ofSensor.filter(({ isOwn, property }) => !isOwn && (index < 0 || property?.value === key.quantity)),
+      readings.filter(({ unit }) => unit),
       ofSensor.filter(({ isOwn }) => isOwn && soleKeys.has(key.sensor.value)),
     ];
     const units = new Set(sources.find(rows => rows.length > 0)?.map(({ unit }) => termText(unit)));
-    return { ...key, units: [...units] };
+    return { ...key, units: [...units], hasReading: readings.length > 0 };
   });
   const unitsByQuantity = new Map();
   for (const [quantity, group] of Map.groupBy(statedKeys, key => key.quantity)) {
     const units = [...new Set(group.flatMap(key => key.units))];
-    const declaredUnit = history.units?.[quantity];
-    unitsByQuantity.set(quantity, declaredUnit ? [declaredUnit] : quantity && units.length === 1 ? units : []);
+    unitsByQuantity.set(quantity, quantity && units.length === 1 ? units : []);
   }
+  const findUnits = ({ units, quantity, hasReading }) => {
+    if (units.length > 0) return units;
+    if (history.units?.[quantity]) return [history.units[quantity]];
+    return hasReading ? [] : unitsByQuantity.get(quantity);
+  };
   const convert = unit => (aggregate === "rate" ? `${unit}/h`.replace(/Wh\/h$/, "W") : unit);
   return new KeyUnits(
     labelColumns,
     statedKeys.map(key => ({
       ...key,
-      units: (key.units.length > 0 ? key.units : unitsByQuantity.get(key.quantity)).map(convert),
+      units: findUnits(key).map(convert),
     })),
   );
 }
 
-/** Fetch rows of { sensor, property, unit, isOwn } for the sensors of some keys. */
+/** Fetch rows of { sensor, property, unit, isOwn } for the sensors of some keys. A reading can lack the unit. */
 async function fetchStatements(history, keys, signal) {
   const listIris = values => [...new Set(values)].filter(value => value && isValidIri(value));
   const sensors = listIris(keys.filter(({ sensor }) => sensor.type === "uri").map(({ sensor }) => sensor.value));
   const bases = listIris(listIris(keys.map(({ quantity }) => quantity)).map(findBase)).slice(0, MAX_BASES);
   const patterns = bases.map(
-    base => `?sensor <${base}reading> ?reading . ?reading <${base}property> ?property ; <${base}unit> ?unit`,
+    base => `?sensor <${base}reading> ?reading . ?reading <${base}property> ?property
+      OPTIONAL { ?reading <${base}unit> ?unit }`,
   );
   if (recordsMainValue(history)) {
     patterns.push(`?sensor ?link ?unit FILTER(REGEX(STR(?link), "${UNIT_PROPERTY.source}", "i")
@@ -140,9 +151,15 @@ function recordsMainValue({ query, value }) {
 /** Return the Set of those sensors with a unit of their own that have one key in a history. */
 async function selectSoleKeys(history, sensorColumn, statements, signal) {
   const sensors = statements.filter(({ isOwn }) => isOwn).map(({ sensor }) => sensor);
-  if (history.key.length === 1 || sensors.length === 0) return new Set(sensors.map(({ value }) => value));
-  const parameters = { [sensorColumn]: sensors.map(serializeTerm), last: 1, limit: MAX_LISTED_KEYS };
-  const { rows } = await fetchHistoryRows(history.name, parameters, signal);
-  const groups = [...Map.groupBy(rows, row => row[sensorColumn].value)];
-  return new Set(groups.filter(([, group]) => group.length === 1).map(([iri]) => iri));
+  if (history.key.length === 1) return new Set(sensors.map(({ value }) => value));
+  const soleIris = new Set();
+  // The broker limits the number of a request's parameters.
+  for (let start = 0; start < sensors.length; start += MAX_SENSORS_PER_QUERY) {
+    const terms = sensors.slice(start, start + MAX_SENSORS_PER_QUERY).map(serializeTerm);
+    const parameters = { [sensorColumn]: terms, last: 1, limit: MAX_LISTED_KEYS };
+    const { rows } = await fetchHistoryRows(history.name, parameters, signal);
+    for (const [iri, group] of Map.groupBy(rows, row => row[sensorColumn].value))
+      if (group.length === 1) soleIris.add(iri);
+  }
+  return soleIris;
 }
