@@ -1,6 +1,6 @@
 // What all visualizations share: controls for options, a note on what is not drawn, and labels that arrive later.
 
-import { cachedLabel, requestLabel } from "../rdf/labels.js";
+import { cachedLabel, requestLabel, watchLabels } from "../rdf/labels.js";
 import { resourceHref, termText } from "../rdf/term_view.js";
 import { throttle } from "../ui/batching.js";
 import { dropdown } from "../ui/controls.js";
@@ -22,16 +22,26 @@ export class DrawingView {
     this.note = el("p", { class: "drawing-note" });
     this.element = el("div", { class: `drawing${isCompact ? " compact" : ""}` }, this.controls, this.body, this.note);
     this.scheduleRedraw = throttle(() => this.redraw(), LABEL_REDRAW_INTERVAL_MS);
+    this.shownLabels = new Map(); // IRI -> label
+    watchLabels(this.element, this.shownLabels, () => {
+      this.shownLabels.clear();
+      this.scheduleRedraw();
+    });
   }
 
-  /** Return the text for a term, and redraw when its label arrives. */
+  /** Return the text for a term, and redraw when its label arrives, changes or is deleted. */
   textOf = term => {
-    if (term?.type === "uri" && cachedLabel(term.value) === null) requestLabel(term.value, this.scheduleRedraw);
+    if (term?.type === "uri") {
+      const label = cachedLabel(term.value);
+      if (label === null) requestLabel(term.value, this.scheduleRedraw);
+      else this.shownLabels.set(term.value, label);
+    }
     return limitText(termText(term));
   };
 
   show(variables, rows) {
     this.results = { variables, rows };
+    this.shownLabels.clear();
     this.redraw();
   }
 

@@ -29,7 +29,7 @@ export const LABEL_PATTERN = `VALUES ?property { ${LABEL_PROPERTIES.join(" ")} }
 
 const labelCache = new Map(); // IRI -> { label, property, expiresAt }, oldest first; no label if the IRI has none
 const pendingCallbacks = new Map(); // IRI -> callbacks
-const requestsByElement = new WeakMap(); // element -> [IRI, callback]
+const renewalsByElement = new WeakMap(); // element -> the function that checks its labels
 let batchTimer = null;
 
 /**
@@ -45,11 +45,20 @@ export function requestLabel(iri, onLabel, element = null) {
     shownLabel = label || undefined;
     onLabel(label || shortName(iri));
   };
-  if (element) {
-    element.toggleAttribute("data-labeled", true);
-    requestsByElement.set(element, [iri, onChange]);
-  }
+  if (element) renewWhileVisible(element, () => deliverLabel(iri, onChange));
   deliverLabel(iri, onChange);
+}
+
+/** While an element is visible, call `onChange` if a label in `labelsByIri`, a Map that it shows, is out of date. */
+export function watchLabels(element, labelsByIri, onChange) {
+  renewWhileVisible(element, () => {
+    for (const [iri, shownLabel] of [...labelsByIri]) deliverLabel(iri, label => label !== shownLabel && onChange());
+  });
+}
+
+function renewWhileVisible(element, renew) {
+  element.toggleAttribute("data-labeled", true);
+  renewalsByElement.set(element, renew);
 }
 
 /** Return the label of an IRI if it has been fetched, or else null. An expired label is renewed in the background. */
@@ -86,7 +95,7 @@ function scheduleFetch(iri, ...callbacks) {
 function renewVisibleLabels() {
   if (document.hidden) return;
   for (const element of document.querySelectorAll("[data-labeled]")) {
-    if (requestsByElement.has(element) && !element.closest("[hidden]")) deliverLabel(...requestsByElement.get(element));
+    if (!element.closest("[hidden]")) renewalsByElement.get(element)?.();
   }
 }
 
