@@ -6,7 +6,7 @@ import re
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from browser.actions import click_button, post_update, result_cells, run_query, select_tab
+from browser.actions import click_button, post_update, result_cells, run_query, select_tab, select_view
 from browser.audit import audit_on_desktop_and_phone
 from playwright.sync_api import expect
 from support.pages import open_page
@@ -89,6 +89,65 @@ def test_search_and_graph_return_after_back_and_after_a_reload(browser, broker):
         page.get_by_label("Search data").fill("")
         expect(page.get_by_label("Graph", exact=True)).to_have_value("urn:g")
         expect(page).to_have_url(re.compile(r"#data\?graph=urn%3Ag$"))
+
+
+def test_search_in_rows_returns_after_a_reload_and_ends_with_its_query(browser, broker):
+    query = f"SELECT ?n {{ VALUES ?n {{ {' '.join(map(str, range(10, 22)))} }} }}"
+    with open_page(browser, broker.http, "query") as page:
+        run_query(page, query)
+        page.get_by_label("Search rows").first.fill("17")
+        page.reload()
+        expect(result_cells(page)).to_have_text(["17"])
+        expect(page).to_have_url(re.compile("&search=17$"))
+        run_query(page, "SELECT (5 AS ?other) {}")
+        expect(result_cells(page)).to_have_text(["5"])
+        assert "search" not in page.url
+
+
+def test_device_search_and_the_charts_of_a_resource_return_after_a_reload(browser, broker):
+    sosa = "http://www.w3.org/ns/sosa/"
+    triples = [
+        f"""[] <{sosa}madeBySensor> :a ; <{sosa}observedProperty> :{name} ; <{sosa}hasSimpleResult> {day} ;
+            <{sosa}resultTime> "2020-05-0{day}T00:00:00Z"^^xsd:dateTime ."""
+        for name in ("flow", "speed")
+        for day in (1, 2)
+    ]
+    reading = ":property :level ; :value 1 ; :time 0"
+    triples += [f":{name} :reading :{name}1 . :{name}1 {reading} ." for name in ("left", "right")]
+    post_update(broker, f"INSERT DATA {{ {' '.join(triples)} }}")
+    with open_page(browser, broker.http, "data") as page:
+        page.get_by_label("Search devices").fill("left")
+        page.reload()
+        expect(page.get_by_role("table", name="List of devices").get_by_role("link")).to_have_text(["left"])
+
+        page.get_by_label("Search data").fill("Boiler")
+        search_results(page).get_by_role("link", name="Boiler").click()
+        click_button(page, "Show the observations in the dataset")
+        choices = [("History: readings", "power", "24 hours"), ("Observations in the dataset", "speed", "7 days")]
+        for title, series, period in choices:
+            card = page.get_by_role("region", name=title)
+            card.get_by_role("combobox").select_option(label=series)
+            click_button(card, period)
+        page.reload()
+        for title, series, period in choices:
+            card = page.get_by_role("region", name=title)
+            expect(card.locator("option:checked")).to_have_text(series)
+            expect(card.get_by_role("group", name="Period").get_by_role("button", pressed=True)).to_have_text(period)
+        expect(card).to_contain_text("No readings in this period")
+
+
+def test_chart_that_gets_no_new_rows_loses_a_deleted_label(browser, broker):
+    post_update(broker, f"INSERT DATA {{ <urn:mixer> {LABEL} 'Old mixer' }}")
+    with open_page(browser, broker.http, "query") as page:
+        page.clock.install()
+        page.reload()
+        run_query(page, "SELECT * { VALUES (?thing ?speed) { (<urn:mixer> 1) (<urn:press> 2) } }")
+        select_view(page, "Chart")
+        expect(page.locator(".drawing:visible")).to_contain_text("Old mixer")
+        post_update(broker, "DELETE WHERE { <urn:mixer> ?p ?o }")
+        page.clock.fast_forward("05:00")
+        expect(page.locator(".drawing:visible")).not_to_contain_text("Old")
+        expect(page.locator(".drawing:visible")).to_contain_text("mixer")
 
 
 def test_deleted_label_and_search_result_leave_the_screen(browser, broker):

@@ -99,7 +99,7 @@ def test_room_leads_to_a_live_sensor_whose_subscriptions_end_with_its_page(page,
     until_handled(page, lambda: not subscribed_queries(building))
     page.go_back()
     click_button(page, "Open in Query")
-    expect(row_count(page)).to_have_text("12 rows")
+    expect(row_count(page)).to_have_text("4 rows")  # the address has kept the period
 
 
 @pytest.mark.parametrize("shape", SHAPES)

@@ -55,6 +55,16 @@ def test_subscribed_stream_shows_its_events_with_local_times_and_their_rate(page
     expect(view.get_by_role("row", name=re.compile("events publish .* 3 1 "))).to_be_visible()
 
 
+def test_chosen_stream_is_in_the_address(page):
+    subscribe_to_events(page)
+    page.reload()
+    expect(page.locator("#stream-state")).to_have_text("subscribed to events")
+    click_button(page, "Stop")
+    expect(page).to_have_url(re.compile("#streams$"))
+    page.evaluate("location.hash = 'streams?stream=absent'")
+    expect(page.locator("#panel-streams .notice.error")).to_contain_text("absent")
+
+
 def test_example_publishes_an_event_and_leaving_the_view_ends_the_subscription(page, broker):
     subscribe_to_events(page)
     _, url, *_, event = shlex.split(page.locator("#panel-streams pre").inner_text(), comments=True)

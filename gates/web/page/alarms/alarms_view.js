@@ -71,8 +71,7 @@ export class AlarmsView {
   }
 
   onNavigate(parameters) {
-    this.search.input.value = parameters.get("search") ?? "";
-    this.search.handleInput();
+    this.search.setText(parameters.get("search") ?? "");
   }
 
   onShow() {

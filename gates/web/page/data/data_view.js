@@ -60,6 +60,7 @@ export class DataBrowser {
       this.sample.refresh();
     });
     this.search.input.addEventListener("input", () => this.recordOverview());
+    this.devices.search.addEventListener("input", () => this.recordOverview());
     this.overview.graphSelect.addEventListener("change", () => this.recordOverview());
     const importFiles = async files => {
       this.messages.replaceChildren();
@@ -98,10 +99,11 @@ export class DataBrowser {
 
   onNavigate(parameters) {
     const [iri, historyName] = [parameters.get("thing"), parameters.get("history")];
-    if (iri === this.detailView?.iri || String(parameters) === this.detailView?.parameters?.toString()) return;
+    if (String(parameters) === this.detailView?.parameters.toString()) return;
     this.closeDetail();
     this.overviewPage.hidden = iri !== null || historyName !== null;
     if (!this.overviewPage.hidden) {
+      this.devices.setSearch(parameters.get("devices") ?? "");
       this.devices.start();
       this.overview.selectGraph(parameters.get("graph"));
       this.overview.startPolling();
@@ -111,17 +113,20 @@ export class DataBrowser {
     }
     this.leaveOverview();
     this.detailView =
-      iri === null ? new HistoryView(parameters) : new ResourceView(iri, () => this.overview.subscribeToClass(iri));
+      iri === null
+        ? new HistoryView(parameters)
+        : new ResourceView(parameters, () => this.overview.subscribeToClass(iri));
     this.element.append(this.detailView.element);
     this.element.scrollIntoView();
     this.detailView.heading.focus();
   }
 
-  /** Write the search and the choice of the graph to the address. */
+  /** Write the searches and the choice of the graph to the address. */
   recordOverview() {
     const graph = this.overview.graphParameter;
     const parameters = {
       ...(this.search.isActive && { search: this.search.input.value }),
+      ...(this.devices.search.value && { devices: this.devices.search.value }),
       ...(graph !== null && { graph }),
     };
     recordRoute(this.id, { parameters }, true);

@@ -6,7 +6,7 @@ import { pinToDashboard } from "../dashboards/pin_dialog.js";
 import { HistoryDisplay } from "../history/history_display.js";
 import { HistoryResults } from "../history/history_results.js";
 import { ALL_TIME, TIME_RANGES } from "../history/time_ranges.js";
-import { serializeTerm } from "../rdf/terms.js";
+import { plainValue, serializeTerm } from "../rdf/terms.js";
 import { createProblemNotice } from "../results/results_status.js";
 import { segmentedControl } from "../ui/controls.js";
 import { el, setText } from "../ui/dom.js";
@@ -15,14 +15,18 @@ import { Poller } from "../ui/poller.js";
 
 const DISCOVERY_INTERVAL_MS = 10_000;
 
+/** Return the text for one of a card's choices in the address. */
+const writeSeries = ({ row }) => Object.values(row).map(plainValue).join(" ");
+
 /** Section with a card for each history of a resource. A card appears when the resource gets its first point. */
 export class RecordedHistories {
   /**
+   * @param address As for a ResourceHistory. Each history has the parameters series.NAME and range.NAME.
    * @param callbacks `getResourceName()` returns the resource's label. `onChange()` is called after each search, and
    *   when the user chooses a series.
    */
-  constructor(iri, { getResourceName, onChange }) {
-    Object.assign(this, { iri, getResourceName, onChange });
+  constructor(iri, address, { getResourceName, onChange }) {
+    Object.assign(this, { iri, address, getResourceName, onChange });
     this.cardsByName = new Map();
     this.hasSearched = false;
     this.preferredIris = [];
@@ -59,7 +63,7 @@ export class RecordedHistories {
   }
 
   addCard(name) {
-    const card = new HistoryCard(name, this.iri, this.getResourceName);
+    const card = new HistoryCard(name, this.iri, this.address, this.getResourceName);
     card.keySelect.addEventListener("change", this.onChange);
     this.cardsByName.set(name, card);
     this.element.append(card.element);
@@ -74,17 +78,25 @@ export class RecordedHistories {
 
 /** Card with the chart of one history, and the choice of its key and range. */
 class HistoryCard {
-  constructor(name, iri, getResourceName) {
+  constructor(name, iri, address, getResourceName) {
     Object.assign(this, { iri, getResourceName });
+    this.requestedSeries = address.get(`series.${name}`);
+    const range = TIME_RANGES.find(({ id }) => id === address.get(`range.${name}`))?.id ?? ALL_TIME;
+    const periodSwitch = segmentedControl("Period", TIME_RANGES, id => {
+      address.set(`range.${name}`, id);
+      this.results.select({ range: id });
+    });
+    periodSwitch.select(range);
     const title = `History: ${name}`;
     const summary = el("span", { class: "muted spacer history-summary" });
     this.choices = [];
     const change = () => {
       this.isChosenByUser = true;
+      address.set(`series.${name}`, writeSeries(this.choices[this.keySelect.selectedIndex]));
       this.selectKey();
     };
     this.keySelect = el("select", { "aria-label": "Series", hidden: true, on: { change } });
-    this.results = new HistoryResults({ name, keys: null, range: ALL_TIME });
+    this.results = new HistoryResults({ name, keys: null, range });
     const onDraw = text => {
       setText(summary, text);
       this.nameChoices(); // a label may have arrived
@@ -99,7 +111,7 @@ class HistoryCard {
         el("h3", {}, title),
         this.keySelect,
         summary,
-        segmentedControl("Period", TIME_RANGES, range => this.results.select({ range })).element,
+        periodSwitch.element,
         labeledButton("Pin", "Pin", () => this.pin(), { class: "quiet" }),
       ),
       createProblemNotice(this.results),
@@ -124,7 +136,12 @@ class HistoryCard {
     }
     this.keySelect.hidden = variables.length === 1;
     this.nameChoices();
-    if (!this.results.selection.keys) this.selectKey();
+    const requested = !this.isChosenByUser && this.choices.find(choice => writeSeries(choice) === this.requestedSeries);
+    if (requested) {
+      requested.option.selected = true;
+      this.isChosenByUser = true;
+    }
+    if (requested || !this.results.selection.keys) this.selectKey();
   }
 
   prefer(iris) {

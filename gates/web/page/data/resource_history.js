@@ -36,21 +36,31 @@ function nameChoice({ name, subject, unit }, allSeries) {
 
 /** Card with a chart, and the choice of its series and period. */
 export class ResourceHistory {
-  /** @param getResourceName Returns the resource's label, for the titles of tiles and queries. */
-  constructor(getResourceName) {
+  /**
+   * @param getResourceName Returns the resource's label, for the titles of tiles and queries.
+   * @param address Has `get(name)` and `set(name, value)` for the parameters of the page's address.
+   */
+  constructor(getResourceName, address) {
     this.getResourceName = getResourceName;
-    [this.period] = PERIODS;
+    this.address = address;
+    this.period = PERIODS.find(({ id }) => id === address.get("range")) ?? PERIODS[0];
     this.results = new QueryResults();
     this.display = new ResultsDisplay(this.results, "History", {
       isCompact: true,
       placeholder: "No readings in this period. Choose a longer one.",
     });
     this.display.setView("chart");
-    this.seriesSelect = el("select", { "aria-label": "Series", on: { change: () => this.update() } });
+    const change = () => {
+      address.set("series", this.seriesSelect.value);
+      this.update();
+    };
+    this.seriesSelect = el("select", { "aria-label": "Series", on: { change } });
     const periodSwitch = segmentedControl("Period", PERIODS, id => {
       this.period = PERIODS.find(period => period.id === id);
+      address.set("range", id);
       this.update();
     });
+    periodSwitch.select(this.period.id);
     this.summary = el("span", { class: "muted spacer history-summary" });
     this.heading = el("h3", { tabindex: -1 }, "History");
     const openQuery = () => navigate("query", queryParameters({ ...this.describeTile(), isLive: true }));
@@ -86,7 +96,7 @@ export class ResourceHistory {
     const names = allSeries.map(series => nameChoice(series, allSeries));
     const choices = JSON.stringify([allSeries.map(({ key }) => key), names]);
     if (choices !== this.choices) {
-      const { value } = this.seriesSelect;
+      const value = this.address.get("series") ?? this.seriesSelect.value;
       this.seriesSelect.replaceChildren(
         ...allSeries.map(({ key }, index) => el("option", { value: key, selected: key === value }, names[index])),
       );

@@ -16,7 +16,7 @@ import { copyButton } from "../ui/clipboard.js";
 import { emptyState } from "../ui/controls.js";
 import { button, el, setText } from "../ui/dom.js";
 import { icon, iconButton, labeledButton } from "../ui/icons.js";
-import { routeHref } from "../ui/router.js";
+import { recordRoute, routeHref } from "../ui/router.js";
 import { ResourceValidation } from "../validation/resource_validation.js";
 import { LinkedSensors } from "./linked_sensors.js";
 import { Neighborhood } from "./neighborhood.js";
@@ -63,8 +63,20 @@ function createExternalLink(iri) {
 
 /** Live page of one resource. Its queries and subscriptions end with `destroy()`. */
 export class ResourceView {
-  /** @param onViewInstances Called if the resource is a class, and the user asks for its instances. */
-  constructor(iri, onViewInstances) {
+  /**
+   * @param parameters Those of the address: the IRI as `thing`, and the series and the period of each chart.
+   * @param onViewInstances Called if the resource is a class, and the user asks for its instances.
+   */
+  constructor(parameters, onViewInstances) {
+    const iri = parameters.get("thing");
+    this.parameters = parameters;
+    const address = {
+      get: name => parameters.get(name),
+      set(name, value) {
+        parameters.set(name, value);
+        recordRoute("data", { parameters }, true);
+      },
+    };
     this.instancesButton = button("View instances live", () => onViewInstances(), {
       class: "primary",
       hidden: true,
@@ -77,8 +89,8 @@ export class ResourceView {
     this.classes = el("span", { class: "tools" });
     this.problem = el("p", { class: "notice error", role: "alert", hidden: true });
     this.note = el("p", { class: "card muted resource-note", hidden: true });
-    this.history = new ResourceHistory(() => this.heading.textContent);
-    this.wantsObservations = false;
+    this.history = new ResourceHistory(() => this.heading.textContent, address);
+    this.wantsObservations = parameters.has("series") || parameters.has("range");
     this.observationsButton = labeledButton(
       "ChartLine",
       "Show the observations in the dataset",
@@ -88,7 +100,7 @@ export class ResourceView {
         hidden: true,
       },
     );
-    this.recordedHistories = new RecordedHistories(iri, {
+    this.recordedHistories = new RecordedHistories(iri, address, {
       getResourceName: () => this.heading.textContent,
       onChange: () => this.render(),
     });

@@ -182,6 +182,13 @@ export class DeviceList {
     return [...this.devicesByIri.values()];
   }
 
+  /** Search for a text, unless the field already has it. */
+  setSearch(text) {
+    if (text === this.search.value) return;
+    this.search.value = text.slice(0, MAX_TYPED_CHARS);
+    this.scheduleRender();
+  }
+
   showMatches() {
     const patterns = splitWords(this.search.value)
       .filter(Boolean)

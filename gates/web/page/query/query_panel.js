@@ -124,6 +124,7 @@ export class QueryPanel {
       isLive: this.liveSwitch.input.checked,
       view: view.id,
       options,
+      search: this.resultsView.getSearch(this.lastRunSparql),
     });
   }
 
@@ -152,7 +153,8 @@ export class QueryPanel {
   }
 
   /** Show the view of a route, and run its query unless the results are current. */
-  restore({ sparql, isLive, view, options }) {
+  restore({ sparql, isLive, view, options, search }) {
+    this.resultsView.setSearch(sparql, search);
     const { display } = this.resultsView;
     if (display.view.id !== view || JSON.stringify(display.options) !== JSON.stringify(options))
       this.resultsView.setView(view, options);

@@ -19,11 +19,13 @@ export class ResultsView {
   /**
    * @param label Accessible name of the table or drawing.
    * @param settings `placeholder` is shown if the query has no rows, and `tools` are further buttons for the toolbar.
-   *   `onViewChange()` is called when the user changes the view or its options.
+   *   `onViewChange()` is called when the user changes the view, its options or the search.
    */
   constructor(results, label, { placeholder = "No rows", tools = [], onViewChange = () => {} } = {}) {
     this.results = results;
     this.search = new RowSearch(() => this.display.refresh());
+    this.search.input.addEventListener("input", () => onViewChange());
+    this.pendingSearch = null; // { sparql, text }, until the results of that query arrive
     this.noRows = el("div", {}, placeholder);
     this.noMatches = el("div", {}, "No matching rows");
     this.display = new ResultsDisplay(results, label, {
@@ -74,6 +76,18 @@ export class ResultsView {
     this.offerViews();
   }
 
+  /** Return the text that is searched for in the rows of a query. */
+  getSearch(sparql) {
+    if (sparql === this.sparql) return this.search.input.value;
+    return sparql === this.pendingSearch?.sparql ? this.pendingSearch.text : "";
+  }
+
+  /** Search the rows of a query, now or when they arrive. */
+  setSearch(sparql, text) {
+    if (sparql === this.sparql) this.search.setText(text);
+    else this.pendingSearch = { sparql, text };
+  }
+
   reset() {
     const { sparql, variables, bag } = this.results;
     // The view was chosen for other columns. Number would reduce any results to a count, and hide why there are no rows.
@@ -83,8 +97,11 @@ export class ResultsView {
     const isUnsuitable = bag.size === 0 ? hasOtherColumns || acceptsAnything : hasOtherColumns && acceptsAnything;
     if (isEdited && isUnsuitable) this.setView("table", {});
     this.columns = variables.join();
+    const searchText = this.getSearch(sparql);
     if (sparql !== this.sparql) this.search.reset(prefixesByNamespace(declaredPrefixes(sparql)));
     this.sparql = sparql;
+    this.pendingSearch = null;
+    this.search.setText(searchText);
     this.element.hidden = false;
     if (bag.size > 0 && !this.display.view.accepts(variables, bag.sampleRows())) this.setView("table", {});
     this.offerViews();

@@ -34,6 +34,13 @@ export class RowSearch {
     this.startSearch("");
   }
 
+  /** Search for a text, unless the field already has it. */
+  setText(text) {
+    if (text === this.input.value) return;
+    this.input.value = text;
+    this.handleInput();
+  }
+
   startSearch(text) {
     clearTimeout(this.labelTimer);
     this.searchId += 1;

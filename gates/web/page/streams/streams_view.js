@@ -7,8 +7,9 @@ import { badge, formatRate, renderTime } from "../operations/figures.js";
 import { PolledTable } from "../operations/polled_table.js";
 import { Poller } from "../ui/poller.js";
 import { emptyState } from "../ui/controls.js";
-import { button, el } from "../ui/dom.js";
+import { button, el, setText } from "../ui/dom.js";
 import { labeledButton } from "../ui/icons.js";
+import { recordRoute } from "../ui/router.js";
 import { EventLog } from "./event_log.js";
 import { EventStream } from "./event_stream.js";
 
@@ -17,9 +18,9 @@ const POLL_INTERVAL_MS = 2000;
 export function createStreamsView() {
   const poller = new Poller(refresh, POLL_INTERVAL_MS);
   const problem = el("output", { class: "notice error", hidden: true });
-  const table = createStreamTable(subscribe, ({ url }) => url === subscribedUrl);
+  const table = createStreamTable(choose, ({ url }) => url === subscribedUrl);
   const state = el("output", { id: "stream-state" });
-  const stopButton = labeledButton("Square", "Stop", () => stop());
+  const stopButton = labeledButton("Square", "Stop", () => choose(null));
   const eventLog = new EventLog(stopButton, state);
   const introduction = el(
     "div",
@@ -33,11 +34,27 @@ export function createStreamsView() {
   let eventStream = null;
   let subscribedUrl = null;
   let streams = [];
+  let requestedTitle = null; // from the address, until the list has that stream
   session.addEventListener("logout", () => stop());
 
   function showState(text, style = "") {
     state.textContent = text;
     state.className = `badge ${style}`;
+  }
+
+  /** Subscribe to a stream, or with null to none, and write that choice to the address. */
+  function choose(stream) {
+    requestedTitle = null;
+    recordRoute("streams", { parameters: stream ? { stream: stream.title } : {} }, true);
+    if (stream) subscribe(stream);
+    else stop();
+  }
+
+  function subscribeToRequested() {
+    const stream = streams.find(({ title }) => title === requestedTitle);
+    if (!stream) return;
+    requestedTitle = null;
+    if (stream.url !== subscribedUrl) subscribe(stream);
   }
 
   function subscribe(stream) {
@@ -74,7 +91,9 @@ export function createStreamsView() {
       if (signal.aborted) return;
       table.show(streams);
       introduction.hidden = streams.length === 0;
-      problem.hidden = true;
+      subscribeToRequested();
+      problem.hidden = requestedTitle === null;
+      if (requestedTitle !== null) setText(problem, `There is no stream “${requestedTitle}” that you may read.`);
     } catch (error) {
       if (signal.aborted) return;
       problem.hidden = false;
@@ -95,6 +114,11 @@ export function createStreamsView() {
     icon: "Radio",
     element: el("div", { class: "view streams" }, header, problem, table.element, introduction, eventLog.element),
     onShow: () => poller.start(),
+    onNavigate(parameters) {
+      requestedTitle = parameters.get("stream");
+      if (requestedTitle === null) stop();
+      else subscribeToRequested();
+    },
     onHide() {
       poller.stop();
       stop("stopped when you left this view");
