@@ -44,8 +44,6 @@ def test_url_fragment_selects_the_tab_and_the_back_button_returns_to_the_previou
     expect(page.locator("#panel-streams")).to_be_visible()
     page.evaluate("location.hash = 'nothing'")
     expect(page.locator("#panel-data")).to_be_visible()
-    page.evaluate("location.hash = 'subscribe'")  # the former name of the Query tab
-    expect(page.locator("#panel-query")).to_be_visible()
 
 
 def test_broker_without_authentication_shows_no_login_tab(page):

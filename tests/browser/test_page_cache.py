@@ -25,16 +25,9 @@ def evaluate_after_navigation(page, script):
         return None
 
 
-@pytest.mark.parametrize("ending", ["logout in another window", "end of the session"])
-def test_back_after_the_end_of_a_login_shows_the_login_form(tmp_path, ending):
-    with SecuredBroker(tmp_path) as secured, sync_playwright() as playwright:
-        secured.update(f"INSERT DATA {{ <urn:a> <urn:salary> '{SECRET}' }}").raise_for_status()
-        browser = playwright.chromium.launch(
-            executable_path=find_chromium(("chromium", "chromium-browser")),  # the headless shell has no such cache
-            args=[*CHROMIUM_FLAGS, "--ignore-certificate-errors"],
-            ignore_default_args=["--disable-back-forward-cache"],
-        )
-        context = browser.new_context()
+def go_back_after_the_end_of_a_login(browser, secured, ending):
+    """Return what the page showed when it came out of the cache, or None if the browser has not cached it."""
+    with browser.new_context() as context:
         context.add_init_script(RECORD_REVIVAL)
         page = context.new_page()
         url = secured.running.https
@@ -57,7 +50,21 @@ def test_back_after_the_end_of_a_login_shows_the_login_form(tmp_path, ending):
         page.evaluate("setTimeout(() => history.back())")
         wait_until(lambda: evaluate_after_navigation(page, "Boolean(document.querySelector('.entry-page'))"))
         assert SECRET not in page.content()
-        revived_text = page.evaluate("sessionStorage.revivedText")
+        return page.evaluate("sessionStorage.revivedText")
+
+
+@pytest.mark.timeout(600)
+def test_back_after_the_end_of_a_login_shows_the_login_form(tmp_path):
+    with SecuredBroker(tmp_path) as secured, sync_playwright() as playwright:
+        secured.update(f"INSERT DATA {{ <urn:a> <urn:salary> '{SECRET}' }}").raise_for_status()
+        browser = playwright.chromium.launch(
+            executable_path=find_chromium(("chromium", "chromium-browser")),  # the headless shell has no such cache
+            args=[*CHROMIUM_FLAGS, "--ignore-certificate-errors"],
+            ignore_default_args=["--disable-back-forward-cache"],
+        )
         # A logout's message to the other windows may make the browser drop the cached page.
-        assert revived_text == "" or (revived_text is None and ending == "logout in another window")
+        assert not go_back_after_the_end_of_a_login(browser, secured, "logout in another window")
+        # The browser is free not to cache a page, and sometimes does not on a busy machine.
+        revived_texts = (go_back_after_the_end_of_a_login(browser, secured, "end of the session") for _ in range(5))
+        assert next((text for text in revived_texts if text is not None), None) == ""
         browser.close()
