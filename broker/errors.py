@@ -41,6 +41,7 @@ A `BrokerError` has the code, the HTTP status and the description that the clien
           WaitTimedOut                     scheduler.timeout_s; the request has not run
         ShuttingDown                  503
         NotTheJournalWriter           503  another broker is the writer; nothing has changed
+        ProtocolMismatch              503  two brokers have different protocols; nothing has changed
         UpdateOutcomeUnknown          503  the writer changed; the update may have been applied
         JournalTopicDamaged           503  the topics in Kafka have lost messages; nothing has changed
       EngineError                     500  the broker's fault: logged with a traceback

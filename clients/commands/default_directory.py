@@ -56,7 +56,8 @@ def _has_dataset(directory: Path) -> bool:
         return False
     from triplewire.broker.backup.directory import is_data_directory
 
-    return is_data_directory(directory)
+    # The directory of a follower has a lock, but no journal.
+    return (directory / "lock").exists() or is_data_directory(directory)
 
 
 def _find_running_broker(directory: Path) -> OwnerFile | None:

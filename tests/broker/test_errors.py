@@ -87,6 +87,7 @@ CODES = {
     "WaitTimedOut": ("timeout", 504),
     "ShuttingDown": ("shutting_down", 503),
     "NotTheJournalWriter": ("not_the_writer", 503),
+    "ProtocolMismatch": ("protocol_mismatch", 503),
     "JournalTopicDamaged": ("journal_damaged", 503),
     "UpdateOutcomeUnknown": ("outcome_unknown", 503),
     "EngineError": ("internal_error", 500),

@@ -15,7 +15,7 @@ from support.node_client import run_in_node
 from support.running import RunningBroker
 
 from triplewire.broker.config import FollowConfig, PathsConfig
-from triplewire.broker.errors import BrokerRefused, UnsupportedOperation
+from triplewire.broker.errors import BrokerRefused, ProtocolMismatch
 from triplewire.broker.model import Refusal, Update
 from triplewire.broker.replication.forwarder import AppliedRecordTracker, UpdateForwarder
 from triplewire.clients import Iri, cli, connect
@@ -67,12 +67,12 @@ def test_follower_has_the_leader_evaluate_the_refusals(config, tmp_path):
         assert rows(follower, "SELECT ?slot { ?booking <urn:slot> ?slot }") == ["1", "2", "3"]
 
 
-async def test_leader_without_the_route_for_refusals_applies_nothing(broker):
+async def test_leader_without_the_route_for_writes_applies_nothing(broker):
     """A broker without a journal lacks that route, as do earlier versions."""
     forwarder = UpdateForwarder(FollowConfig(url=broker.http), PathsConfig(), None, AppliedRecordTracker())
     refusal = Refusal("Never", "INSERT { [] <urn:p> 1 } WHERE {}")
     try:
-        with pytest.raises(UnsupportedOperation):
+        with pytest.raises(ProtocolMismatch):
             await forwarder.submit(Update("INSERT DATA { <urn:unchecked> <urn:p> 1 }", refusals=(refusal,)))
     finally:
         await forwarder.close()
