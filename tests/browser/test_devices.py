@@ -217,6 +217,8 @@ def test_large_list_draws_only_the_rows_in_sight_and_a_huge_one_only_alarms(site
             expect(device_rows(page).last).to_contain_text("d4999")
         page.get_by_label("Search devices").fill("d4321")
         expect_names(page, "d4321")
+        page.get_by_label("Search devices").fill("")  # The address keeps a search across the reload.
+        expect(device_rows(page).first).to_contain_text("wet")
         digits = " ".join(map(str, range(10)))
         readings = "?device <urn:x:reading> [ <urn:x:property> ?n ]"
         post_update(site, f"INSERT {{ {readings} }} WHERE {{ ?device <urn:x:reading> [] VALUES ?n {{ {digits} }} }}")
