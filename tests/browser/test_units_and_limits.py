@@ -25,6 +25,13 @@ sensor = "id"
 time = "at"
 values = { temperature = { unit = "°C" }, energy = { unit = "kWh" }, rssi = "rssi" }
 history = "readings"
+
+[history.observations]
+query = '''PREFIX sosa: <http://www.w3.org/ns/sosa/> SELECT * { [] sosa:madeBySensor ?sensor ;
+    sosa:observedProperty ?property ; sosa:resultTime ?time ; sosa:hasSimpleResult ?value }'''
+key = ["sensor", "property"]
+time = "time"
+value = "value"
 """
 TEMPERATURES = {"a": 21.5, "b": 25, "c": 28, "d": 68}  # the last is in °F
 FACTS = """
@@ -268,11 +275,22 @@ def insert_pressure(broker, sensor, value, unit):
     post_update(broker, f"INSERT DATA {{ sensor:{sensor} ex:reading {node} . {node} {reading} . {unit_triple} }}")
 
 
-def test_reading_without_a_unit_does_not_get_that_of_other_sensors(shared_page, broker):
+def insert_observed_pressure(broker, sensor, value, unit):
+    observation = f"""[] sosa:madeBySensor sensor:observing-{sensor} ; sosa:observedProperty ex:pressure ;
+        sosa:hasSimpleResult {value} ; sosa:resultTime "2020-05-01T06:00:00Z"^^xsd:dateTime"""
+    if unit:
+        observation += f' ; <http://qudt.org/schema/qudt/unit> "{unit}"'
+    post_update(broker, f"PREFIX sosa: <http://www.w3.org/ns/sosa/> INSERT DATA {{ {observation} }}")
+
+
+@pytest.mark.parametrize(
+    ("name", "insert"), [("readings", insert_pressure), ("observations", insert_observed_pressure)]
+)
+def test_reading_without_a_unit_does_not_get_that_of_other_sensors(shared_page, broker, name, insert):
     page = shared_page
-    insert_pressure(broker, "p", 2, "bar")
-    insert_pressure(broker, "q", 30, None)
-    history = {"name": "readings", "keys": {"property": ["<http://example.org/pressure>"]}, "range": "all"}
+    insert(broker, "p", 2, "bar")
+    insert(broker, "q", 30, None)
+    history = {"name": name, "keys": {"property": ["<http://example.org/pressure>"]}, "range": "all"}
     mean = {"history": history | {"aggregate": "mean", "combine": "mean"}, "view": "number"}
     show(
         page,

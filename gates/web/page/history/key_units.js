@@ -4,7 +4,7 @@
 // 2. the present reading or the observations of the key's sensor and quantity;
 // 3. the sensor's own unit, if the history records the sensor's main value and nothing else of the sensor;
 // 4. the unit that the history's inputs declare for the quantity;
-// 5. for a key without a present reading, such as an imported one, the unit that the quantity's other keys have.
+// 5. for a key without a reading in the dataset, such as a backfilled one, the unit that the quantity's other keys have.
 
 import { selectRows } from "../api/broker.js";
 import { fetchHistoryRows } from "../api/histories.js";
@@ -124,7 +124,7 @@ async function fetchStatements(history, keys, signal) {
     const takesAny = findQuantityIndex(history) >= 0 || !history.query.includes("observedProperty");
     if (history.query.includes("madeBySensor") && takesAny) {
       const path = OBSERVATION_UNIT_PATHS.map(iris => iris.map(iri => `<${iri}>`).join("/")).join("|");
-      patterns.push(`?reading <${SOSA}madeBySensor> ?sensor ; ${path} ?unit
+      patterns.push(`?reading <${SOSA}madeBySensor> ?sensor OPTIONAL { ?reading ${path} ?unit }
         OPTIONAL { ?reading <${SOSA}observedProperty> ?property }`);
     }
   }
