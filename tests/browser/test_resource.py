@@ -166,6 +166,28 @@ def test_history_appears_when_it_is_stored_with_one_series_for_each_property(pag
     expect(page.locator(".resource-note")).to_be_hidden()
 
 
+def test_reading_with_two_times_is_in_one_series(page, empty_broker):
+    without_result_time = SOSA.replace("resultTime", "phenomenonTime")
+    insert_readings(empty_broker, without_result_time, [1, 2])
+    insert_readings(empty_broker, f"{SOSA} ; sosa:phenomenonTime TIME", [3, 4, 5])
+    open_resource(page, "s")
+    choice = page.get_by_role("combobox", name="Series")
+    expect(choice.get_by_role("option")).to_have_text([re.compile("phenomenon"), re.compile("result")])
+    expect(history_summary(page)).to_have_text("2 readings")
+    choice.select_option(index=1)
+    expect(history_summary(page)).to_have_text("3 readings")
+    expect(present_values(page)).to_have_text(["5 2020-05-01 12:00:05"])
+    assert_incremental(empty_broker)
+
+
+def test_named_feature_does_not_get_the_value_of_a_blank_one(page, empty_broker):
+    insert_readings(empty_broker, f"{SOSA} ; sosa:hasFeatureOfInterest hq:kitchen", [1])
+    insert_readings(empty_broker, f"{SOSA} ; sosa:hasFeatureOfInterest []", [2])
+    open_resource(page, "s")
+    expect(present_values(page)).to_have_count(2)
+    expect(page.locator(".resource-values > div", has_text="kitchen").locator("strong")).to_have_text("1")
+
+
 def test_long_history_is_averaged_and_does_not_bury_other_references(page, empty_broker):
     insert_readings(empty_broker, SOSA, range(5100))
     post_update(empty_broker, f"{PROLOGUE} INSERT DATA {{ hq:room brick:hasPoint hq:s }}")

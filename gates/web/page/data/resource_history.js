@@ -28,10 +28,17 @@ const BUCKETS = [
   { name: "month", ms: Infinity, length: 7, suffix: "-01T00:00:00" },
 ];
 
-/** Return the name of a series, with its unit if its quantity has been measured in several. */
-function nameChoice({ name, subject, unit }, allSeries) {
-  const hasOtherUnit = allSeries.some(other => other.subject === subject && other.unit?.value !== unit?.value);
-  return (name || "Value") + (hasOtherUnit ? ` (${termText(unit) || "no unit"})` : "");
+const listProperties = ({ timePath, valuePath }) => [...timePath, ...valuePath];
+
+/** Return the name of a series, with the unit or the properties that tell it from other series of its subject. */
+function nameChoice(series, allSeries) {
+  const peers = allSeries.filter(({ subject }) => subject === series.subject);
+  const namesakes = peers.filter(({ unit }) => unit?.value === series.unit?.value);
+  const details = listProperties(series)
+    .filter(iri => !namesakes.every(other => listProperties(other).includes(iri)))
+    .map(iri => termText({ type: "uri", value: iri }));
+  if (namesakes.length < peers.length) details.unshift(termText(series.unit) || "no unit");
+  return (series.name || "Value") + (details.length > 0 ? ` (${details.join(", ")})` : "");
 }
 
 /** Card with a chart, and the choice of its series and period. */

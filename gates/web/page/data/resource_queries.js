@@ -103,7 +103,7 @@ export const dimensionPattern = (writer, { path, ignoresBlank }, variable) =>
  */
 export function buildSeriesQuery(
   title,
-  { link, valuePath, timePath, dimensions, unit, hasDates },
+  { link, valuePath, timePath, absentPaths, dimensions, unit, hasDates },
   { limit = MAX_POINTS, duration, bucket } = {},
 ) {
   const writer = new QueryWriter();
@@ -114,6 +114,7 @@ export function buildSeriesQuery(
       linkPattern(writer, link),
       pathPattern(writer, timePath, time),
       pathPattern(writer, valuePath, value),
+      ...absentPaths.map(path => `FILTER NOT EXISTS { ${pathPattern(writer, path, "?any")} }`),
       // As a constant in the pattern, a dimension could make the store start from the readings of all sensors.
       ...dimensions.map(dimension =>
         dimension.term

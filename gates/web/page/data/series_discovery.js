@@ -3,10 +3,11 @@
 //
 // The readings of one link that agree in their *dimensions* are a series:
 //
-//   { key, link, timePath, valuePath, dimensions: [{ role, path, term, ignoresBlank }], quantity, unit, hasDates,
-//     count, hasNumbers, spanMs }
+//   { key, link, timePath, valuePath, absentPaths, dimensions: [{ role, path, term, ignoresBlank }], quantity, unit,
+//     hasDates, count, hasNumbers, spanMs }
 //
 // The role of a dimension is "quantity", "unit", "procedure", "feature" or "sensor". Its `term` can be undefined.
+// A reading with one of the `absentPaths` belongs to another series, whose path to the time or the value is preferred.
 
 import { selectRows } from "../api/broker.js";
 import { INPUT_READING_LINK, findBase } from "../devices/reading_vocabulary.js";
@@ -22,7 +23,7 @@ const QUDT = "http://qudt.org/schema/qudt/";
 const QUDT_1 = "http://qudt.org/1.1/schema/qudt#"; // as in the examples of the SOSA specification
 const SAREF = "https://saref.etsi.org/core/";
 const BRICK = "https://brickschema.org/schema/Brick#";
-// No query can name a blank node. In these roles it counts as missing, because it does not change what a value means.
+// No query can name a blank node. In these roles it counts as missing, because each observation can have its own.
 const ROLES_IGNORING_BLANK = ["feature", "sensor"];
 
 /** The property paths from a SOSA observation to its unit. */
@@ -145,6 +146,10 @@ async function fetchSeries(link, shape, signal) {
     ({ role, variable, isUsual }) =>
       (isUsual && ["quantity", "unit"].includes(role)) || rows.some(row => row[variable]),
   );
+  const listPreferredPaths = (paths, variable, row) =>
+    paths
+      .slice(0, row[variable].value)
+      .filter((_, index) => rows.some(other => other[variable].value === String(index)));
   return rows
     .filter(row => row.first && !Object.values(row).some(({ type }) => type === "bnode")) // no query can name those
     .map(row => {
@@ -160,6 +165,10 @@ async function fetchSeries(link, shape, signal) {
         link,
         valuePath,
         timePath,
+        absentPaths: [
+          ...listPreferredPaths(shape.times, "timePath", row),
+          ...listPreferredPaths(shape.values, "valuePath", row),
+        ],
         dimensions,
         quantity: findTerm({ dimensions }, "quantity"),
         unit: findTerm({ dimensions }, "unit"),
@@ -172,8 +181,12 @@ async function fetchSeries(link, shape, signal) {
 }
 
 const findTerm = ({ dimensions }, role) => dimensions.find(item => item.role === role && item.term)?.term;
-const countTerms = (allSeries, role) =>
-  new Set(allSeries.map(series => findTerm(series, role)?.value).filter(Boolean)).size;
+
+/** Count the terms that series have in a role. A missing term counts too, unless the series' link has no such role. */
+function countTerms(allSeries, role) {
+  const withRole = allSeries.filter(({ dimensions }) => dimensions.some(dimension => dimension.role === role));
+  return new Set(withRole.map(series => findTerm(series, role)?.value)).size;
+}
 
 /**
  * Give each series a `name`, which may be empty, and a `subject`. Series with one subject measure the same thing, as
