@@ -28,6 +28,7 @@ def test_values_under_old_and_present_names_remain(tmp_path):
     path = tmp_path / "broker.toml"
     path.write_text(SETTINGS)
     upgrade_settings_file(path)
+    upgrade_settings_file(path)  # must not overwrite the saved original
     config = load(path, environment={})
     assert (config.security.tokens_without_tls, config.security.attempts_per_minute) == (True, 5)
     assert (config.follow.silence_s, config.stream.heartbeat_s) == (300, 40)
