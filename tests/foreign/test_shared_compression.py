@@ -35,12 +35,13 @@ COLLECT = """([url, request, count]) => new Promise((resolve, reject) => {
 })"""
 
 
-def collect_in_chromium(*arguments):
-    with chromium() as browser:
-        return browser.new_page().evaluate(COLLECT, list(arguments))
+def collect_in_chromium(broker, *arguments):
+    with chromium() as browser, browser.new_page() as page:
+        page.goto(f"{broker.http}/health")  # The broker refuses the opaque origin of about:blank.
+        return page.evaluate(COLLECT, list(arguments))
 
 
-def collect_in_node(*arguments):
+def collect_in_node(_broker, *arguments):
     """Use the package ws, because the WebSocket of Node 20 offers no compression."""
     source = f"""const WebSocket = require("ws");
         ({COLLECT})({json.dumps(arguments)}).then((all) => process.stdout.write(JSON.stringify(all), process.exit))"""
@@ -52,7 +53,7 @@ def collect_in_node(*arguments):
     return json.loads(result.stdout)
 
 
-def collect_in_python(url, request, count):
+def collect_in_python(_broker, url, request, count):
     with connect(url, proxy=None) as websocket:
         websocket.send(request)
         return [websocket.recv(60) for _ in range(count)]
@@ -93,7 +94,7 @@ def test_client_decodes_shared_and_own_compression(broker, collect, offer):
     ):
         sparql.update("DROP ALL")
         sparql.wait_for_health(subscriptions=0)
-        collecting = pool.submit(collect, url, SUBSCRIBE, 1 + len(updates))
+        collecting = pool.submit(collect, broker, url, SUBSCRIBE, 1 + len(updates))
         sparql.wait_for_health(within_s=120, subscriptions=1)
         for texts in updates:
             sparql.update(f"INSERT DATA {{ <urn:s> <urn:p> {', '.join(map(repr, texts))} }}")
