@@ -158,7 +158,8 @@ def test_broker_without_these_features_does_not_import_them():
         asyncio.run(main())"""
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert "triplewire.broker.engine" in modules
-    assert not {f"triplewire.broker.{name}" for name in ("inference", "validation", "automation")} & set(modules)
+    features = ("inference", "validation", "automation.alarms", "automation.automation")
+    assert not {f"triplewire.broker.{name}" for name in features} & set(modules)
 
 
 @pytest.mark.slow

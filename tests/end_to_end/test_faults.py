@@ -223,16 +223,7 @@ def test_clock_jump_is_reported_and_does_not_affect_later_timestamps(tmp_path, b
     time.sleep(1.1)  # `now` is rounded down to a whole second, and must be after the last update
     now = datetime.now(UTC).isoformat(timespec="seconds")
     out = tmp_path / "out.nq"
-    command = [
-        sys.executable,
-        "-P",
-        "-m",
-        "triplewire.clients",
-        "journal",
-        "restore",
-        str(tmp_path / "data"),
-        str(out),
-    ]
+    command = [sys.executable, "-P", "-m", "triplewire.clients", "journal", "export", str(tmp_path / "data"), str(out)]
     result = preloaded.run([*command, "--at", now], capture_output=True, text=True, check=True)
     assert len(out.read_text().splitlines()) == 12
     assert "clock" in result.stderr

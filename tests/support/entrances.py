@@ -52,7 +52,8 @@ def assert_meanings(entrance, expected):
         except (ConfigError, MappingError, BadParameter):
             return REFUSED
 
-    assert {spelling: attempt(spelling) for spelling in expected} == expected
+    meanings = {spelling: attempt(spelling) for spelling in expected}
+    assert meanings == expected, meanings
 
 
 def write_import(folder, rows, settings="", time_settings=""):

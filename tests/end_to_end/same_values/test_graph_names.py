@@ -195,7 +195,7 @@ def test_graph_option_of_import(site, tmp_path, monkeypatch):
 
     def import_into(name):
         base = f"http://localhost/{next(NUMBERS)}/"
-        mapping = write_import(tmp_path / str(next(NUMBERS)), [("2026-05-04", "")])
+        mapping = write_import(tmp_path / str(next(NUMBERS)), [("2026-05-04T10:00:00Z", "")])
         mapping.write_text(mapping.read_text().replace(f'base = "{EX}"', f'base = "{base}"'))
         run_command(site, "import", mapping.with_name("rows.csv"), "--mapping", mapping, "--no-spark", "--graph", name)
         return find_written_graphs(site, base)
