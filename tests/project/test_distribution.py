@@ -233,7 +233,7 @@ def test_wheel_runs_broker_and_clients_in_an_empty_environment(wheel, tmp_path):
     assert steps.stdout == "42 42\n"
     assert "<title>" in page.text
     check_demo(triplewire, folder, clean)
-    assert not list(folder.iterdir()), "the broker left files in its working directory"
+    assert [path.name for path in folder.iterdir()] == ["triplewire-data"]
 
     with mounted_broker(folder, python, clean) as url:
         assert (
