@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import codecs
+import json
 import re
 import tomllib
 import unicodedata
@@ -24,8 +25,6 @@ _UNICODE_ENCODINGS: Final = (
     "utf-32-le",
     "utf-32-be",
 )
-HEAD_BYTES: Final = 256
-"""The length of a text's start that tells the Unicode encodings apart."""
 _MAX_SECRET_BYTES: Final = 1 << 20
 _TOML_ERROR_POSITION_PATTERN = re.compile(r"at line (\d+), column (\d+)")
 
@@ -41,15 +40,19 @@ class NotUtf8(UnicodeDecodeError):
 def detect_encoding(data: bytes, *, may_be_windows_1252: bool = False) -> str:
     """Return the name of a codec for a text or its start. That codec also removes a byte order mark.
 
-    Only a format that prescribes no encoding, such as CSV, `may_be_windows_1252`. ASCII and binary data count as UTF-8.
+    Only a format that prescribes no encoding, such as CSV, `may_be_windows_1252`. ASCII counts as UTF-8.
     """
-    import chardet  # Many processes read no text file, and need not load the models.
+    if not may_be_windows_1252:
+        # Only the first bytes count. By its statistics, chardet can take valid UTF-8 with a later NUL for UTF-16.
+        return json.detect_encoding(data)
+
+    import chardet  # Many processes read no such file, and need not load the models.
 
     encoding = chardet.detect(
         data,
-        include_encodings=(*_UNICODE_ENCODINGS, "cp1252") if may_be_windows_1252 else _UNICODE_ENCODINGS,
+        include_encodings=(*_UNICODE_ENCODINGS, "cp1252"),
         no_match_encoding="utf-8",
-        max_bytes=len(data) + 1 if may_be_windows_1252 else HEAD_BYTES,
+        max_bytes=len(data) + 1,
         compat_names=False,
     )["encoding"]
     return "utf-8" if encoding is None or encoding == "ascii" else encoding

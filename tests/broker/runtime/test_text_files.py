@@ -14,6 +14,12 @@ def test_encoding_is_detected_and_bom_is_removed(encoding):
     assert decode_text("K\u00fcche\r\n".encode(encoding)) == "K\u00fcche\r\n"
 
 
+@pytest.mark.parametrize("padding", ["", " ", "  "])
+def test_control_characters_do_not_turn_utf_8_into_utf_16(padding):
+    text = f'<urn:sensor> <urn:frame>{padding} "\x00\x0b\x0e" .\n'
+    assert decode_text(text.encode()) == text
+
+
 def test_unsupported_encoding_raises_error_with_line_number():
     with pytest.raises(UnicodeDecodeError, match=r"^line 2 is not in UTF-8 \(byte 0xFC\): save it as UTF-8$"):
         decode_text("a\nK\u00fcche".encode("windows-1252"))
