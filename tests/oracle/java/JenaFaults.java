@@ -91,6 +91,11 @@ final class JenaFaults {
         return (call.isComparison() && (areDates || areTimes) ? call.map(JenaFaults::toDateTime) : call).proceed();
     }
 
+    static NodeValue compareTimestampsAsDateTimes(Call call) {
+        boolean areDateTimes = call.isComparison() && call.first().isDateTime() && call.last().isDateTime();
+        return (areDateTimes ? call.map(JenaFaults::toBaseType) : call).proceed();
+    }
+
     /** Returns the xsd:dateTime by which XPath compares a date or a time. Any other value stays as it is. */
     static NodeValue toDateTime(NodeValue value) {
         if (value.isDate()) return NodeValue.makeDateTime(value.asString().replaceFirst("^.{10}", "$0T00:00:00"));

@@ -35,6 +35,7 @@ final class Tolerances {
         new Call.Rule("jena-long-fractions", JenaFaults::checkFractionOfSecond),
         new Call.Rule("jena-duration-sums", JenaFaults::addDurations),
         new Call.Rule("jena-time-order", JenaFaults::compareAsDateTimes),
+        new Call.Rule("jena-timestamps", JenaFaults::compareTimestampsAsDateTimes),
         new Call.Rule("no-implicit-timezone", Tolerances::distinguishLocalTimes),
         new Call.Rule("time-arithmetic", Tolerances::addTimes));
 
