@@ -14,17 +14,6 @@ from pathlib import Path
 from typing import Any, Final
 
 BOM: Final = "\ufeff"
-_UNICODE_ENCODINGS: Final = (
-    "ascii",
-    "utf-8",
-    "utf-8-sig",
-    "utf-16",
-    "utf-16-le",
-    "utf-16-be",
-    "utf-32",
-    "utf-32-le",
-    "utf-32-be",
-)
 _MAX_SECRET_BYTES: Final = 1 << 20
 _TOML_ERROR_POSITION_PATTERN = re.compile(r"at line (\d+), column (\d+)")
 
@@ -42,20 +31,22 @@ def detect_encoding(data: bytes, *, may_be_windows_1252: bool = False) -> str:
 
     Only a format that prescribes no encoding, such as CSV, `may_be_windows_1252`. ASCII counts as UTF-8.
     """
-    if not may_be_windows_1252:
-        # Only the first bytes count. By its statistics, chardet can take valid UTF-8 with a later NUL for UTF-16.
-        return json.detect_encoding(data)
+    # Only the first bytes tell UTF-16, because chardet can take valid UTF-8 with a NUL for it. A log that was truncated
+    # while it was written starts with a run of NULs, and is no UTF-32.
+    encoding = "utf-8" if data.startswith(bytes(4)) else json.detect_encoding(data)
+    if encoding != "utf-8" or not may_be_windows_1252:
+        return encoding
 
     import chardet  # Many processes read no such file, and need not load the models.
 
-    encoding = chardet.detect(
+    detected = chardet.detect(
         data,
-        include_encodings=(*_UNICODE_ENCODINGS, "cp1252"),
+        include_encodings=("ascii", "utf-8", "cp1252"),
         no_match_encoding="utf-8",
         max_bytes=len(data) + 1,
         compat_names=False,
-    )["encoding"]
-    return "utf-8" if encoding is None or encoding == "ascii" else encoding
+    )
+    return "cp1252" if detected["encoding"] == "cp1252" else "utf-8"
 
 
 def decode_text(data: bytes, *, may_be_windows_1252: bool = False) -> str:

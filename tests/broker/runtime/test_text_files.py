@@ -14,10 +14,17 @@ def test_encoding_is_detected_and_bom_is_removed(encoding):
     assert decode_text("K\u00fcche\r\n".encode(encoding)) == "K\u00fcche\r\n"
 
 
-@pytest.mark.parametrize("padding", ["", " ", "  "])
-def test_control_characters_do_not_turn_utf_8_into_utf_16(padding):
-    text = f'<urn:sensor> <urn:frame>{padding} "\x00\x0b\x0e" .\n'
-    assert decode_text(text.encode()) == text
+@pytest.mark.parametrize("may_be_windows_1252", [False, True])
+@pytest.mark.parametrize(
+    "text",
+    [
+        *(f'<urn:sensor> <urn:frame>{padding} "\x00\x0b\x0e" .\n' for padding in ("", " ", "  ")),
+        "id,time,vvv\na\x00\x0b\x0e,2026-01-01T10:00:00Z,0.5\n",
+        pytest.param("\x00" * 4096 + '{"room": "K\u00fcche"}\n', id="truncated log"),
+    ],
+)
+def test_utf_8_with_control_characters_is_not_taken_for_a_wide_encoding(text, may_be_windows_1252):
+    assert decode_text(text.encode(), may_be_windows_1252=may_be_windows_1252) == text
 
 
 def test_unsupported_encoding_raises_error_with_line_number():
