@@ -182,10 +182,11 @@ def test_reading_with_two_times_is_in_one_series(page, empty_broker):
 
 def test_named_feature_does_not_get_the_value_of_a_blank_one(page, empty_broker):
     insert_readings(empty_broker, f"{SOSA} ; sosa:hasFeatureOfInterest hq:kitchen", [1])
-    insert_readings(empty_broker, f"{SOSA} ; sosa:hasFeatureOfInterest []", [2])
+    insert_readings(empty_broker, f"{SOSA} ; sosa:hasFeatureOfInterest [] . hq:s brick:hasUnit unit:PPM", [2])
     open_resource(page, "s")
     expect(present_values(page)).to_have_count(2)
-    expect(page.locator(".resource-values > div", has_text="kitchen").locator("strong")).to_have_text("1")
+    kitchen = page.locator(".resource-values > div", has_text="kitchen").locator("dd")
+    expect(kitchen).to_have_text("1 ppm 2020-05-01 12:00:01")
 
 
 def test_long_history_is_averaged_and_does_not_bury_other_references(page, empty_broker):

@@ -192,7 +192,7 @@ function countTerms(allSeries, role) {
  * Give each series a `name`, which may be empty, and a `subject`. Series with one subject measure the same thing, as
  * an input's readings and the imported past of that quantity do.
  *
- * @param ownUnit The resource's own unit. It applies to series without a unit if the resource has only one subject.
+ * @param ownUnit The resource's own unit. It applies to series without a unit if the resource has only one quantity.
  */
 export function describeSeries(allSeries, ownUnit) {
   const described = allSeries.map(series => {
@@ -204,13 +204,15 @@ export function describeSeries(allSeries, ownUnit) {
     const terms = ["quantity", ...roles].map(role => findTerm(series, role)).filter(Boolean);
     return { ...series, subject: terms.map(plainValue).join(" · "), name: terms.map(termText).join(" · ") };
   });
-  const hasOneSubject = new Set(described.map(({ subject }) => subject)).size === 1;
+  const hasOneQuantity = ["quantity", "procedure"].every(
+    role => new Set(allSeries.map(series => findTerm(series, role)?.value)).size === 1,
+  );
   return described.map(series => {
     const hasNamesake = described.some(({ name, subject }) => name === series.name && subject !== series.subject);
     return {
       ...series,
       name: hasNamesake ? `${series.name} (${series.subject})` : series.name,
-      unit: series.unit ?? (hasOneSubject && !isObservedByOthers(series) ? ownUnit : undefined),
+      unit: series.unit ?? (hasOneQuantity && !isObservedByOthers(series) ? ownUnit : undefined),
     };
   });
 }
