@@ -1,6 +1,7 @@
 """Triggers, alarms and retention: the updates that a broker makes by itself.
 
-Start reading at automation.py. A broker that uses none of these features does not import this package.
+Start reading at automation.py. A broker that uses none of these features imports only `confirmed_ages.py` and
+`summaries.py`.
 
 A trigger takes this path:
 
