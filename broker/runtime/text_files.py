@@ -15,6 +15,7 @@ from typing import Any, Final
 
 BOM: Final = "\ufeff"
 _MAX_SECRET_BYTES: Final = 1 << 20
+_UTF_16_START_PATTERN = re.compile(rb"(\0[^\0]){2}|([^\0]\0){2}")  # two Latin characters
 _TOML_ERROR_POSITION_PATTERN = re.compile(r"at line (\d+), column (\d+)")
 
 
@@ -31,9 +32,10 @@ def detect_encoding(data: bytes, *, may_be_windows_1252: bool = False) -> str:
 
     Only a format that prescribes no encoding, such as CSV, `may_be_windows_1252`. ASCII counts as UTF-8.
     """
-    # Only the first bytes tell UTF-16, because chardet can take valid UTF-8 with a NUL for it. A log that was truncated
-    # while it was written starts with a run of NULs, and is no UTF-32.
-    encoding = "utf-8" if data.startswith(bytes(4)) else json.detect_encoding(data)
+    encoding = json.detect_encoding(data)
+    # Both json and chardet can take UTF-8 with stray NULs, as in a truncated log, for a wide encoding without a mark.
+    if encoding.endswith(("-be", "-le")) and not _UTF_16_START_PATTERN.match(data):
+        encoding = "utf-8"
     if encoding != "utf-8" or not may_be_windows_1252:
         return encoding
 

@@ -20,7 +20,7 @@ def test_encoding_is_detected_and_bom_is_removed(encoding):
     [
         *(f'<urn:sensor> <urn:frame>{padding} "\x00\x0b\x0e" .\n' for padding in ("", " ", "  ")),
         "id,time,vvv\na\x00\x0b\x0e,2026-01-01T10:00:00Z,0.5\n",
-        pytest.param("\x00" * 4096 + '{"room": "K\u00fcche"}\n', id="truncated log"),
+        *("\x00" * count + '{"room": "K\u00fcche"}\n' for count in (1, 2, 3, 4, 40)),
     ],
 )
 def test_utf_8_with_control_characters_is_not_taken_for_a_wide_encoding(text, may_be_windows_1252):
