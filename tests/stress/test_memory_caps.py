@@ -88,7 +88,10 @@ def write_under_cap(directory, engine, write, count, free_bytes):
         for name, each in followed.items():
             each.wait_for_rows(count_rows(read_rows(broker, each.query)))
             assert each.error is None or (name == "all values" and "memory" in each.error["error_description"])
-        assert send_update("INSERT DATA { :a :b :c }", broker.http, 0).is_success
+        # A write that only just fits can leave the memory below the floor for insertions.
+        is_inserted = send_update("INSERT DATA { :a :b :c }", broker.http, 0).is_success
+        assert is_inserted or "memory" in httpx.get(f"{broker.http}/health").json()["problems"]
+        assert send_update("DELETE DATA { :a :b :c }", broker.http, 0).is_success
     assert read_totals_after_start(directory, engine, write, cap_bytes) == totals
     return response.is_success
 
