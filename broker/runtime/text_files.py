@@ -42,7 +42,7 @@ def detect_encoding(data: bytes, *, may_be_windows_1252: bool = False) -> str:
     import chardet  # Many processes read no such file, and need not load the models.
 
     detected = chardet.detect(
-        data,
+        data.replace(b"\0", b""),  # or else chardet takes the text for binary data
         include_encodings=("ascii", "utf-8", "cp1252"),
         no_match_encoding="utf-8",
         max_bytes=len(data) + 1,

@@ -38,6 +38,11 @@ def test_rdf_document_may_start_with_bom(encoding):
     assert to_ntriples([turtle], "http://x/", 10) == "<a:s> <a:p> <a:o> .\n"
 
 
+def test_windows_1252_is_detected_in_a_log_that_ends_with_nuls():
+    text = '{"room": "K\u00fcche", "t \u00b0C": 20}\n' * 20 + "\x00" * 512
+    assert decode_text(text.encode("cp1252"), may_be_windows_1252=True) == text
+
+
 def test_windows_1252_is_detected_only_where_the_format_allows_it():
     assert decode_text("K\u00fcche;20 \u00b0C".encode("cp1252"), may_be_windows_1252=True) == "K\u00fcche;20 \u00b0C"
     assert decode_text("K\u00fcche;20 \u00b0C".encode(), may_be_windows_1252=True) == "K\u00fcche;20 \u00b0C"
