@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from .intended import upgrade_settings_file
 from .user import format_settings, serve
 
 _PUBLISHED_STREAMS = ("numbers", "consumed", "ztreamy", "commands")
@@ -36,7 +35,6 @@ def serve_with_settings(defaults: dict[str, object]):
         settings["streams.even.python"] = "own_filter:even"
         environment["PYTHONPATH"] = str(Path.cwd())
     Path("broker.toml").write_text(format_settings(settings), encoding="utf-8")
-    upgrade_settings_file("broker.toml")
     return serve("--config", "broker.toml", "--data", "data", env=environment)
 
 
