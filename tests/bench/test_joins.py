@@ -54,9 +54,10 @@ def run_as_subscription(broker, query):
 @pytest.mark.needs_data("ldbc")
 @pytest.mark.timeout(900)
 def test_reports_cpu_time_of_joins_beside_pyoxigraph():
-    lines = gzip.decompress((LDBC_DATA / "social.nt.gz").read_bytes()).splitlines(keepends=True)
     store = ox.Store()
-    store.bulk_load(b"".join(lines), ox.RdfFormat.N_TRIPLES)
+    store.bulk_load(gzip.decompress((LDBC_DATA / "social.nt.gz").read_bytes()), ox.RdfFormat.N_TRIPLES)
+    # pyoxigraph turns an xsd:long into an xsd:integer, and the broker does not. Both must have the same terms.
+    lines = store.dump(format=ox.RdfFormat.N_TRIPLES, from_graph=ox.DefaultGraph()).splitlines(keepends=True)
     table = BenchmarkTable(f"CPU time in ms, {len(store):,} triples", "query", "pyoxigraph", "query", "subscription")
     ratios = []
     with closing(MeasuredBroker("current")) as broker:
