@@ -182,11 +182,10 @@ async function fetchSeries(link, shape, signal) {
 
 const findTerm = ({ dimensions }, role) => dimensions.find(item => item.role === role && item.term)?.term;
 
-/** Count the terms that series have in a role. A missing term counts too, unless the series' link has no such role. */
-function countTerms(allSeries, role) {
-  const withRole = allSeries.filter(({ dimensions }) => dimensions.some(dimension => dimension.role === role));
-  return new Set(withRole.map(series => findTerm(series, role)?.value)).size;
-}
+/** Return whether series have different terms in a role. A missing term differs from every other. */
+const differIn = (allSeries, role) => new Set(allSeries.map(series => findTerm(series, role)?.value)).size > 1;
+const selectWithRole = (allSeries, role) =>
+  allSeries.filter(({ dimensions }) => dimensions.some(dimension => dimension.role === role));
 
 /**
  * Give each series a `name`, which may be empty, and a `subject`. Series with one subject measure the same thing, as
@@ -197,16 +196,13 @@ function countTerms(allSeries, role) {
 export function describeSeries(allSeries, ownUnit) {
   const described = allSeries.map(series => {
     const peers = allSeries.filter(({ quantity }) => quantity?.value === series.quantity?.value);
-    const roles = ["feature", "sensor"].filter(role => countTerms(peers, role) > 1);
+    const roles = ["feature", "sensor"].filter(role => differIn(selectWithRole(peers, role), role));
     // A procedure, such as the daily maximum, gives other values than the plain readings have.
-    if (peers.some(peer => findTerm(peer, "procedure")?.value !== findTerm(series, "procedure")?.value))
-      roles.push("procedure");
+    if (differIn(peers, "procedure")) roles.push("procedure");
     const terms = ["quantity", ...roles].map(role => findTerm(series, role)).filter(Boolean);
     return { ...series, subject: terms.map(plainValue).join(" · "), name: terms.map(termText).join(" · ") };
   });
-  const hasOneQuantity = ["quantity", "procedure"].every(
-    role => new Set(allSeries.map(series => findTerm(series, role)?.value)).size === 1,
-  );
+  const hasOneQuantity = !differIn(allSeries, "quantity") && !differIn(allSeries, "procedure");
   return described.map(series => {
     const hasNamesake = described.some(({ name, subject }) => name === series.name && subject !== series.subject);
     return {
