@@ -158,8 +158,8 @@ def test_broker_without_these_features_does_not_import_them():
         asyncio.run(main())"""
     modules = subprocess.check_output([sys.executable, "-c", program], text=True).split()
     assert "triplewire.broker.engine" in modules
-    prefixes = tuple(f"triplewire.broker.{name}." for name in ("inference", "validation", "automation"))
-    imported = {name.rpartition(".")[2] for name in modules if name.startswith(prefixes)}
+    assert not {"triplewire.broker.inference", "triplewire.broker.validation"} & set(modules)
+    imported = {name.rpartition(".")[2] for name in modules if name.startswith("triplewire.broker.automation.")}
     assert imported <= {"confirmed_ages", "summaries"}
 
 
