@@ -14,6 +14,7 @@ from .roles import Role
 
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope}
 GENERATION_CLAIM = "gen"  # see `ClientRegistry.get_token_generation`
+SESSION_CLAIM = "sid"
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,6 +37,7 @@ class TokenClaims:
     generation: float | None = None
     are_groups_withheld: bool = False  # the provider has left the groups out, because there are too many
     subject: str = ""
+    session_id: str = ""  # of the web interface's session that has got the token
 
 
 def require_string_claim(claims: Mapping[str, Any], name: str) -> str:

@@ -3,7 +3,7 @@
 The broker stores nothing about a session until it ends. The browser holds a JWT whose HMAC key is derived from the
 broker's *session key* and the client's stored `secret_hash`. So a session outlasts restarts and the rotation of the
 signing keys, and ends when its client is revoked or gets a new secret. Logging out revokes the session's ID like that
-of a token.
+of a token. Each token of the session names that ID, and so ends with it.
 
 The session key is not stored with the clients, so a copy of `clients.db` cannot sign a session, and replacing the key
 ends all sessions. It is the file `keys/session.key`. The brokers of a cluster derive it from their cluster key.

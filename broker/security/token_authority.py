@@ -247,6 +247,8 @@ class TokenAuthority:
         if self._is_from_provider(claims):  # the revoked clients are this broker's own
             client_id = qualify_client_id(client_id, claims.issuer)
         generation = claims.issued_at if claims.generation is None else claims.generation
+        if claims.session_id and self._revocations.is_revoked(client_id, claims.session_id, generation):
+            return True
         return self._revocations.is_revoked(client_id, claims.jti, generation)
 
     def compute_access(self, claims: TokenClaims) -> TokenAccess:

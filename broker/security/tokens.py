@@ -19,6 +19,7 @@ from triplewire.broker.telemetry import metrics
 
 from .claims import (
     GENERATION_CLAIM,
+    SESSION_CLAIM,
     TokenClaims,
     parse_scopes,
     require_string_claim,
@@ -65,10 +66,12 @@ class TokenIssuer:
         role: Role | None = None,
         *,
         generation: float | None = None,
+        session_id: str = "",
     ) -> IssuedToken:
         """Issue a signed token for a client. A token that outlives `security.token_s` may outlive its signing key.
 
         Without a `generation` from the `ClientRegistry`, the time of issue decides which revocations cover the token.
+        A token with a `session_id` ends with that session.
         """
         # Use fractions of a second, which RFC 7519, 2 allows. Whole seconds would shorten a 5 s token by up to a
         # fifth, and leave open whether a token was issued before a revocation in the same second.
@@ -88,6 +91,8 @@ class TokenIssuer:
         }
         if generation is not None:
             claims[GENERATION_CLAIM] = generation
+        if session_id:
+            claims[SESSION_CLAIM] = session_id
         key = self._signing_keys.current_signing_key
         headers = {"kid": key.kid, "typ": "at+jwt"}
         token = jwt.encode(claims, jwt.Key.load(key.private_key, key.algorithm), headers=headers)
@@ -149,6 +154,7 @@ class TokenIssuer:
             expires_at=expires,
             role=role,
             generation=require_time_claim(claims, GENERATION_CLAIM) if GENERATION_CLAIM in claims else None,
+            session_id=require_string_claim(claims, SESSION_CLAIM) if SESSION_CLAIM in claims else "",
         )
 
 

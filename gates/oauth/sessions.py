@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 
 from fastapi import Request, Response
 
-from triplewire.broker.errors import Forbidden, RequestError, Unauthorized
+from triplewire.broker.errors import Forbidden, RequestError
 from triplewire.broker.rights import list_token_scopes
 from triplewire.broker.security.invitations import Invitation, read_invited_name
 from triplewire.broker.security.permissions import Permissions
@@ -79,11 +79,9 @@ class SessionEndpoints:
         return await self._server.database_thread_pool.run(self._renew_blocking, request)
 
     async def end_session(self, request: Request) -> Response:
-        """End the browser's session, and revoke the `token` that the page has got from it. Respond 204."""
-        token = get_form_field(await self._read_form(request), "token")
-        session = await self._end_current_session(request)
-        if session is not None and token is not None:
-            await self._revoke_own_token(session, token)
+        """End the browser's session, and with it the tokens of all its windows. Respond 204."""
+        await self._read_form(request)
+        await self._end_current_session(request)
         response = _build_empty_response()
         for key in self._list_session_keys():
             SessionCookie.for_request(request, key).write(response, "", 0)
@@ -117,23 +115,15 @@ class SessionEndpoints:
         log.info("%r accepted an invitation", client.client_id)
         return client.client_id, accepted.format()
 
-    async def _end_current_session(self, request: Request) -> Session | None:
+    async def _end_current_session(self, request: Request) -> None:
         if not self._read_cookies(request):
-            return None
+            return
         await self._server.catch_up()
         session = await self._server.database_thread_pool.run(self._find_session, request)
         if session is not None:
-            expires = session.compute_extended_expiry(time.time())
+            # The revocation must outlast the session's last token, which can live longer than the session.
+            expires = session.compute_extended_expiry(time.time()) + self._components.max_token_lifetime_s
             await self._server.revoke_token_by_id(session.client.client_id, session.session_id, expires)
-        return session
-
-    async def _revoke_own_token(self, session: Session, token: str) -> None:
-        try:
-            claims = self._components.token_issuer.verify(token)
-        except Unauthorized:
-            return
-        if claims.client_id == session.client.client_id:
-            await self._server.revoke_token_by_id(claims.client_id, claims.jti, claims.expires_at)
 
     # The following methods run on the database's thread, so that no token is issued after its client's revocation.
 
@@ -156,11 +146,14 @@ class SessionEndpoints:
 
     def _extend_session(self, request: Request, session: Session) -> Response:
         client, key = session.client, self._list_session_keys()[0]
-        response = self._issue_token(client.client_id, Invitation.parse(client.secret_hash), session.generation)
+        invitation = Invitation.parse(client.secret_hash)
+        response = self._issue_token(client.client_id, invitation, session.generation, session.session_id)
         SessionCookie.for_request(request, key).write(response, session.encode(key, time.time()), int(SESSION_IDLE_S))
         return response
 
-    def _issue_token(self, client_id: str, invitation: Invitation | None, generation: float) -> Response:
+    def _issue_token(
+        self, client_id: str, invitation: Invitation | None, generation: float, session_id: str = ""
+    ) -> Response:
         """Issue a new token, whatever `security.token_while_valid` says, because a page forgets it at each reload."""
         policy = self._components.registration_policy
         role = None if invitation is None else invitation.role
@@ -173,7 +166,12 @@ class SessionEndpoints:
         if not token_scopes:
             raise RequestError("the permissions do not allow this client anything", code="invalid_scope")
         token = self._components.token_issuer.issue(
-            client_id, token_scopes, policy.token_lifetime_s(client_id), role, generation=generation
+            client_id,
+            token_scopes,
+            policy.token_lifetime_s(client_id),
+            role,
+            generation=generation,
+            session_id=session_id,
         )
         metrics.TOKENS_ISSUED.inc()
         if rights.has_own_graph:  # the token determines that graph's name

@@ -123,14 +123,17 @@ def test_revoking_or_inviting_again_ends_the_session_and_its_tokens(secured, end
     assert browser.post("renew").status_code == 204
 
 
-def test_logout_ends_only_its_own_session(secured):
+def test_logout_ends_all_tokens_of_its_session_and_no_other_session(secured):
     laptop, phone = Browser(secured), Browser(secured)
     credentials = {"client_id": "all", "client_secret": secured.secret("all")}
-    token, _ = (browser.post("start", **credentials).json()["access_token"] for browser in (laptop, phone))
+    first_window, on_phone = (bearer(browser.post("start", **credentials)) for browser in (laptop, phone))
+    second_window, unused = bearer(laptop.post("renew")), bearer(laptop.post("renew"))
+    assert [query(secured, headers).status_code for headers in (first_window, second_window)] == [200, 200]
     copy = Browser(secured, laptop.cookies)
-    assert laptop.post("end", token=token).status_code == 204
+    assert laptop.post("end").status_code == 204
     assert copy.post("renew").status_code == 204
-    assert query(secured, {"Authorization": f"Bearer {token}"}).status_code == 401
+    assert [query(secured, headers).status_code for headers in (first_window, second_window, unused)] == [401] * 3
+    assert query(secured, on_phone).status_code == 200
     assert query(secured, bearer(phone.post("renew"))).status_code == 200
 
 

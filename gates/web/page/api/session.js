@@ -118,7 +118,7 @@ export async function setToken(token) {
 
 /** End the login in all windows of this browser. */
 export function logOut() {
-  endLogin("logout", paths.session ? endSession(login?.hasSession ? login.token : "") : null);
+  endLogin("logout", paths.session ? endSession() : null);
   otherWindows.postMessage("logout");
 }
 
@@ -206,13 +206,13 @@ async function startSession(fields) {
 }
 
 /** End the session at the broker. Only the broker can delete the cookie, so a failure is retried, also after a reload. */
-async function endSession(token = "") {
+async function endSession() {
   saveBrowserValue(PENDING_LOGOUT_KEY, true);
   try {
-    await post("end", { token });
+    await post("end");
     saveBrowserValue(PENDING_LOGOUT_KEY, null);
   } catch {
-    setTimeout(() => loadBrowserValue(PENDING_LOGOUT_KEY) && endSession(token), RETRY_MS);
+    setTimeout(() => loadBrowserValue(PENDING_LOGOUT_KEY) && endSession(), RETRY_MS);
   }
 }
 
