@@ -1,9 +1,14 @@
 """Which web pages may use the broker (`http.allowed_origins`). All its ports share the policy.
 
 CORS headers alone would not protect the data, because browsers send form posts and open WebSockets without asking
-first. So the broker refuses the request itself, by two rules:
+first. So the broker refuses the request itself, by three rules:
 
 - The Origin header, if there is one, must be listed or be the broker's own.
+- A browser sends no Origin for an image, a script, a frame, a link, or a GET in the mode `no-cors`. The page cannot read
+  the response, but can time it. So Sec-Fetch-Site must show that the broker's own page or the user has caused the
+  request, or else Referer must name an allowed page. A page can suppress that header, but not forge it. Browsers send
+  Sec-Fetch-Site only over TLS and to loopback addresses. Elsewhere, an address that the user has typed looks like
+  another site's frame, and is refused too. A link to the web interface or to /health is always allowed.
 - The Host header must not be a name that another site controls. That site could point its name at the broker, and its
   pages would then have the broker's own origin (DNS rebinding). An IP address, this machine's name and a configured
   host are always accepted. Other names depend on the address at which the request arrives:
@@ -15,7 +20,7 @@ first. So the broker refuses the request itself, by two rules:
 
   A private name, such as `nas` or `nas.local`, cannot be registered on the internet, so a program may always use one.
 
-Both rules ignore Forwarded and X-Forwarded-Host, because such a page can set those headers.
+The rules ignore Forwarded and X-Forwarded-Host, because such a page can set those headers.
 """
 
 from __future__ import annotations
@@ -36,6 +41,7 @@ if TYPE_CHECKING:
     from websockets.http11 import Request
 
 _PRIVATE_DOMAINS = (".local", ".internal", ".home.arpa")  # RFC 6762, ICANN's resolution 2024.07.29.06, and RFC 8375
+_LINKABLE_PATHS = frozenset({"", "/", "/health"})  # no link can make these read the dataset
 
 
 @dataclass(slots=True)
@@ -57,10 +63,11 @@ class OriginPolicy:
     has_logins: bool = False
     web_interface_ports: set[int] = field(default_factory=set)
 
-    def find_refusal(self, headers: Mapping[str, str], local_address: Any) -> Forbidden | None:
+    def find_refusal(self, headers: Mapping[str, str], local_address: Any, web_path: str | None = None) -> Forbidden | None:
         """Return the error for a request with these headers, or None if the request is allowed.
 
-        `local_address` is the socket address at which the request arrived.
+        `local_address` is the socket address at which the request arrived. `web_path` is the request's path below the
+        web interface, or None on a port that has no web interface.
         """
         origin = headers.get("origin")
         host = headers.get("host")
@@ -72,11 +79,34 @@ class OriginPolicy:
             )
         if not self.allows_origin(origin, host):
             return Forbidden(f"the origin {origin!r:.100} is not in http.allowed_origins", code="origin_not_allowed")
-        return None
+        return self._find_refusal_without_origin(headers, web_path) if origin is None else None
 
-    def find_login_refusal(self, headers: Mapping[str, str]) -> Forbidden | None:
-        """Return the error for a request whose page may not use the browser's login, or None if it may."""
+    def _find_refusal_without_origin(self, headers: Mapping[str, str], web_path: str | None) -> Forbidden | None:
+        site = headers.get("sec-fetch-site")
+        if site == "same-origin" or not is_from_browser(headers):
+            return None
+        # A page's speculation rules also cause requests with "none", which Sec-Purpose tells from the user's.
+        if site == "none" and "sec-purpose" not in headers:
+            return None
+        if web_path in _LINKABLE_PATHS and headers.get("sec-fetch-dest", "document") == "document":
+            return None
+        page = _cut_off_path(headers.get("referer", ""))
+        if page and self.allows_origin(page, headers.get("host")):
+            return None
+        return Forbidden(
+            "a browser may request this only for a page in http.allowed_origins that sends Origin or Referer;"
+            " use the web interface, or a program such as curl",
+            code="origin_not_allowed",
+        )
+
+    def find_login_refusal(self, headers: Mapping[str, str], web_path: str | None = None) -> Forbidden | None:
+        """Return the error for a request whose page may not use the browser's login, or None if it may.
+
+        `web_path` is as for `find_refusal`.
+        """
         origin = headers.get("origin")
+        if origin is None:
+            return self._find_refusal_without_origin(headers, web_path)
         # Only the browser can set Sec-Fetch-Site. It identifies our own pages if a proxy has replaced the Host header.
         if headers.get("sec-fetch-site") == "same-origin" or self.allows_origin(origin, headers.get("host")):
             return None
@@ -171,6 +201,10 @@ def _is_this_machine(hostname: str) -> bool:
     return is_loopback(hostname) or hostname in {"0.0.0.0", "::", socket.gethostname().lower()}  # noqa: S104
 
 
+def _cut_off_path(url: str) -> str:
+    return "/".join(url.split("/")[:3])
+
+
 def _is_private_name(hostname: str) -> bool:
     return "." not in hostname or hostname.endswith(_PRIVATE_DOMAINS)
 
@@ -188,7 +222,7 @@ def create_origin_policy(config: Config, *, has_authorize_function: bool = False
         return None
     origins = frozenset(filter(None, map(parse_origin, entries)))
     own_urls = config.stream.url, config.journal.url, config.relay.streams_at, config.relay.links_at
-    own_origins = (parse_origin("/".join(url.split("/")[:3])) for url in own_urls)
+    own_origins = (parse_origin(_cut_off_path(url)) for url in own_urls)
     hostnames = {origin.hostname for origin in (*origins, *own_origins) if origin is not None}
     hostnames |= {section.host.lower() for section in (config.http, config.websocket, config.stream, config.tls)}
     hostnames.add(socket.gethostname().lower())

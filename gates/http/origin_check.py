@@ -29,7 +29,7 @@ class OriginCheckMiddleware:
 
     async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
         """Respond with 403 if the policy refuses the request, and otherwise call the application."""
-        error = self._policy.find_refusal(RequestHead(scope).headers, scope.get("server"))
+        error = self._policy.find_refusal(RequestHead(scope).headers, scope.get("server"), _get_web_path(scope))
         if error is None:
             await self._application(scope, receive, send)
         else:
@@ -41,7 +41,7 @@ class OriginCheckMiddleware:
         A handler serves only identical heads, so the headers are checked once and not for each request.
         """
         headers = RequestHead(scope).headers
-        if self._policy.find_refusal(headers, local_address=None) is not None:
+        if self._policy.find_refusal(headers, None, _get_web_path(scope)) is not None:
             return None
         handler: FastPathRequestHandler | None = self._application.create_fast_path_handler(scope)
         if handler is None or self._policy.allows_host(headers, is_on_loopback=True):
@@ -76,7 +76,7 @@ class CookieCheckMiddleware:
     async def __call__(self, scope: AsgiScope, receive: Receive, send: Send) -> None:
         """Respond with 403 if a foreign page uses the browser's login, and otherwise call the application."""
         headers = RequestHead(scope).headers
-        error = self._policy.find_login_refusal(headers)
+        error = self._policy.find_login_refusal(headers, _get_web_path(scope))
         if error is not None and self._has_browser_login(scope, headers):
             await refuse_request(scope, send, error)
         else:
@@ -122,11 +122,13 @@ class ProxyLoginCheckMiddleware:
         headers = RequestHead(scope).headers
         if "cookie" not in headers or not headers.get("authorization", "").lower().startswith("bearer"):
             return None
-        # An image, a script or a frame is requested without an Origin header. Only a link may lead here.
-        is_foreign = headers.get("sec-fetch-site") in {"same-site", "cross-site"}
-        if is_foreign and "origin" not in headers and headers.get("sec-fetch-dest") != "document":
-            return Forbidden("another page may not embed responses with the browser's login", code="origin_not_allowed")
-        return self._policy.find_login_refusal(headers)
+        return self._policy.find_login_refusal(headers, _get_web_path(scope))
+
+
+def _get_web_path(scope: AsgiScope) -> str:
+    """Return a request's path without the mount point of a host application."""
+    path: str = scope["path"]
+    return path.removeprefix(scope.get("root_path", "").rstrip("/"))
 
 
 def report_refusal(protocol: str, error: BrokerError) -> None:
