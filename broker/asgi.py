@@ -121,7 +121,9 @@ class BrokerApplication:
             _keep_warnings_visible(stack)
             create_private_folders(self._config)
             try:
-                await stack.enter_async_context(serve_broker(self._config, self._open_gates))
+                await stack.enter_async_context(
+                    serve_broker(self._config, self._open_gates, has_authorize_function=self._authorize is not None)
+                )
             except DirectoryInUse as error:
                 raise DirectoryInUse(
                     f"{error.description}: only one process can open a data directory, so run the server with"

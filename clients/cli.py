@@ -89,6 +89,9 @@ COMMANDS_BY_HELP_SECTION = {
         "register": LazyCommand(".login", "Register a program as a client"),
         "login": LazyCommand(".login", "Get a token"),
         "logout": LazyCommand(".login", "Revoke the token"),
+        "unprotect": LazyCommand(
+            f"{_SERVER_COMMANDS_PACKAGE}.unprotect", "Let a data directory be used without its logins or shapes"
+        ),
         "keys": LazyCommand(f"{_SERVER_COMMANDS_PACKAGE}.keys", "Create and renew a TLS certificate"),
     },
     "Build applications": {

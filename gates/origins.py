@@ -63,7 +63,9 @@ class OriginPolicy:
     has_logins: bool = False
     web_interface_ports: set[int] = field(default_factory=set)
 
-    def find_refusal(self, headers: Mapping[str, str], local_address: Any, web_path: str | None = None) -> Forbidden | None:
+    def find_refusal(
+        self, headers: Mapping[str, str], local_address: Any, web_path: str | None = None
+    ) -> Forbidden | None:
         """Return the error for a request with these headers, or None if the request is allowed.
 
         `local_address` is the socket address at which the request arrived. `web_path` is the request's path below the

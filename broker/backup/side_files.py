@@ -22,6 +22,7 @@ from triplewire.broker.config import Config
 from triplewire.broker.dataset.dataset_id import DATASET_ID_FILE
 from triplewire.broker.dataset.engine_file import ENGINE_FILE_NAME
 from triplewire.broker.dataset.own_files import LOADING_FOLDER
+from triplewire.broker.dataset.protection_file import PROTECTION_FILE_NAME, decode_protections
 from triplewire.broker.history.storage.schema import FILE_SUFFIX, HISTORY_FOLDER, connect_for_reading
 from triplewire.broker.journal.copy_folder import COPY_FOLDER
 from triplewire.broker.journal.directory_format import FORMAT_FILE_NAME
@@ -73,11 +74,19 @@ class FileKind(Enum):
     AGES = f"/{AGES_FILE_NAME}"
     FORMAT = f"/{FORMAT_FILE_NAME}"
     ENGINE = f"/{ENGINE_FILE_NAME}"
+    PROTECTION = f"/{PROTECTION_FILE_NAME}"
     OTHER = "*"
 
 
 # The broker's own notes, which mean nothing to an operator who reads a report.
-BOOKKEEPING_KINDS = {FileKind.RECEIPTS, FileKind.CLOCK, FileKind.AGES, FileKind.FORMAT, FileKind.ENGINE}
+BOOKKEEPING_KINDS = {
+    FileKind.RECEIPTS,
+    FileKind.CLOCK,
+    FileKind.AGES,
+    FileKind.FORMAT,
+    FileKind.ENGINE,
+    FileKind.PROTECTION,
+}
 LOGIN_KINDS = {FileKind.CLIENTS, FileKind.SIGNING_KEY, FileKind.SESSION_KEY}
 
 # What a broker lacks after a file was set aside. A repair leaves the other kinds alone. A stream repairs itself,
@@ -160,6 +169,8 @@ class SideFile:
                 ClockState.decode(self.path.read_bytes())
             case FileKind.AGES:
                 decode_ages(self.path.read_bytes())
+            case FileKind.PROTECTION:
+                decode_protections(self.path.read_bytes())
             case FileKind.FORMAT | FileKind.ENGINE | FileKind.OTHER:
                 self.path.open("rb").close()
 

@@ -34,6 +34,7 @@ from .epochs import forget_epochs
 from .first_snapshot import FirstSnapshot
 from .opening import open_dataset
 from .own_files import LOADING_FOLDER, check_store_folder, remove_store
+from .protection_file import Protection, build_protection_error, read_protections, write_protections
 
 JOURNAL_CLIENT_NAME = "load"
 _QUADS_PER_JOURNAL_RECORD = 10_000
@@ -47,11 +48,16 @@ class OfflineRdfLoader:
         """Open the directory. By default, use the engine that it remembers.
 
         Raises:
-            StoreError: A broker is using the directory, or its files can't be read or written.
+            StoreError: A broker is using the directory, shapes protect it, or its files can't be read or written.
             JournalDamaged: The stored data can't be trusted.
         """
         self._directory = directory
         self._dataset = open_dataset(StoreConfig(data=str(directory), engine=engine or "auto"), JournalConfig())
+        try:
+            self._check_needs_no_shapes()
+        except BaseException:
+            self._dataset.close()
+            raise
         assert self._dataset.persistent_storage is not None
         journal = self._dataset.persistent_storage.journal
         # A dataset without a history needs no records, only a snapshot.
@@ -63,6 +69,15 @@ class OfflineRdfLoader:
         self._needs_snapshot = False
         self._quad_count: int | None = None
         self._first_snapshot: FirstSnapshot | None = None  # exists only while it has every quad of the store
+
+    def _check_needs_no_shapes(self) -> None:
+        """Raise `StoreError` if the site's shapes refuse invalid data, because the loader does not know them."""
+        protections = read_protections(self._directory)
+        if protections.get(Protection.SHAPES, bool(DerivedKind.REPORT.list_graphs(self.store))):
+            remedy = "start the broker, and repeat the command while it runs"
+            raise build_protection_error(self._directory, [Protection.SHAPES], remedy)
+        if Protection.SHAPES not in protections:  # or else the report in a loaded dump would look like this site's
+            write_protections(self._directory, protections | {Protection.SHAPES: False})
 
     @property
     def store(self) -> OxigraphStore:

@@ -16,6 +16,7 @@ from triplewire.broker.journal.snapshot import SNAPSHOT_DRAFT_GLOB, SNAPSHOTS_FO
 from triplewire.broker.runtime.files import fsync_folder, fsync_folder_recursively
 
 from .engine_file import ENGINE_FILE_NAME
+from .protection_file import PROTECTION_FILE_NAME
 
 LOADING_FOLDER: Final = "loading"  # a store that is being filled, before it replaces the directory's store
 
@@ -25,6 +26,7 @@ _STATE_FILES: Final = (
     "count.json",
     ENGINE_FILE_NAME,
     "epochs.json",
+    PROTECTION_FILE_NAME,
     "repeats.json",
     "store.json",
 )

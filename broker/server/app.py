@@ -35,6 +35,7 @@ from .banner import format_startup_banner
 from .clock_keeping import resume_clock
 from .disk_monitor import DiskMonitor
 from .ports import ListeningAddresses, bind_http_sockets, open_http_ports, open_websocket_ports
+from .protection import ProtectionKeeper, check_protection
 from .settings.checking import CheckedSettings, check_settings
 from .settings.literal_graphs import LiteralGraphWatcher
 from .settings.source import SettingsSource
@@ -94,6 +95,7 @@ async def serve_broker(
     take_store: StoreTaker | None = None,
     clock: Callable[[], int] = time.time_ns,
     monotonic_clock: Callable[[], float] = seconds_since_boot,
+    has_authorize_function: bool = False,
 ) -> AsyncIterator[RunningServer]:
     """Run a broker for the duration of the block. Then finish the accepted requests, flush the store, and close it.
 
@@ -101,6 +103,7 @@ async def serve_broker(
     certificate and the permissions reload.
     With `repair`, a broker on Kafka starts with what is readable of damaged topics. `clock` is as for `Broker`,
     and `monotonic_clock` as for `DeletionClock`. `take_store` provides the initial data of a broker in memory.
+    `has_authorize_function` says that `open_gates` logs the clients in.
 
     Raises:
         ConfigError: A setting, or a file that it names, is invalid.
@@ -109,6 +112,7 @@ async def serve_broker(
     """
     settings = check_settings(config)
     check_kind_of_directory(config)  # before the logins create their files
+    check_protection(config, has_authorize_function=has_authorize_function)
     tls = ServerCertificate(config.tls) if config.tls.certificate else None
     file_guard = FileGuard()
     async with contextlib.AsyncExitStack() as stack:
@@ -118,6 +122,10 @@ async def serve_broker(
         store = open_store_without_derivers(config, deletion_clock, take_store)
         stack.callback(store.close)
         broker = Broker(config, store, access_control, clock=clock, tls=tls, source=source)
+        if config.store.data and isinstance(store, EmbeddedStore):
+            keeper = ProtectionKeeper(config, store.dataset.store, has_authorize_function=has_authorize_function)
+            stack.callback(keeper.close)
+            broker.applier.add_listener(lambda _: keeper.record(broker.config))
         broker.status.add_source(lambda: Status(problems={"storage": file_guard.describe_problem()}))
         disk_monitor = DiskMonitor(lambda: broker.config)
         broker.status.add_source(disk_monitor.status)
@@ -253,6 +261,7 @@ def run(
     check_room_for_threads(_OTHER_WORKER_THREADS + config.scheduler.readers + config.scheduler.evaluators)
     programs.configure_server_process(config.log)
     check_kind_of_directory(config)
+    check_protection(config)  # before a repair changes anything
     if repair:
         from triplewire.broker.backup.side_files import repair_files
 

@@ -77,9 +77,15 @@ def resolve_graph_option(name: str | None, url: str | None, access: CredentialAn
     """Return the IRI for an option such as `--graph`, or None if it was not given. See `GraphResolver`.
 
     `url` is None if the command uses no running broker.
+
+    Raises:
+        click.BadParameter: The name has a prefix that only a running broker can know.
     """
     if name is None:
         return None
+    if url is None and has_undeclared_prefix(name, STANDARD_PREFIXES):
+        reason = f"only a running broker knows the prefix of {name}; write the IRI in full, or as '<{name}>'"
+        raise click.BadParameter(reason, param_hint="--graph")
     if url is None or find_prefix(name) is None:
         return GraphResolver(None).resolve(name)
     with create_client(url, access) as client:

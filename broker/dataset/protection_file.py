@@ -1,0 +1,80 @@
+"""The file in which a data directory remembers how its site protects the data.
+
+The protections are settings, which a command can forget. So a broker records those that it has, and a start or a load
+that lacks one of them is refused until the owner gives it up with `triplewire unprotect`. Every backup has the file.
+
+Releases up to 2.0 did not write the file. For a protection that it does not mention, the directory's contents decide:
+`clients.db` shows logins, and a validation report shows shapes, which may have refused updates.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Collection, Mapping
+from enum import StrEnum
+from pathlib import Path
+from typing import Final
+
+from triplewire.broker.errors import StoreError
+from triplewire.broker.runtime.files import write_atomically
+
+PROTECTION_FILE_NAME: Final = "protection.json"
+
+
+class Protection(StrEnum):
+    """A way in which settings protect a dataset. The values are stored."""
+
+    LOGINS = "logins"
+    PERMISSIONS = "permissions"
+    SHAPES = "shapes"
+
+
+_DESCRIPTIONS: Final = {
+    Protection.LOGINS: "logins (security.enabled, --secure)",
+    Protection.PERMISSIONS: "a permissions file (security.permissions)",
+    Protection.SHAPES: "shapes that refuse invalid data (validation.refuse)",
+}
+
+
+def read_protections(directory: Path) -> dict[Protection, bool]:
+    """Return whether a directory needs each protection, without those for which that is unknown.
+
+    Raises:
+        StoreError: The file is unreadable or damaged.
+    """
+    path = directory / PROTECTION_FILE_NAME
+    try:
+        protections = decode_protections(path.read_bytes())
+    except (FileNotFoundError, NotADirectoryError):
+        protections = {}
+    except OSError as error:
+        raise StoreError(f"{path} can't be read: {error.strerror}") from error
+    except ValueError as error:
+        raise StoreError(f"{path} is damaged: delete it, and start the broker with the site's settings") from error
+    if (directory / "clients.db").exists():
+        protections.setdefault(Protection.LOGINS, True)
+    return protections
+
+
+def decode_protections(content: bytes) -> dict[Protection, bool]:
+    """Parse the file's content. Raise `ValueError` if it is damaged."""
+    members = json.loads(content)
+    if not isinstance(members, dict) or not all(isinstance(value, bool) for value in members.values()):
+        raise ValueError("expected an object of booleans")
+    return {Protection(name): is_needed for name, is_needed in members.items()}
+
+
+def write_protections(directory: Path, protections: Mapping[Protection, bool]) -> None:
+    """Replace the file of a locked directory. Raise `OSError` if it cannot be written."""
+    write_atomically(directory / PROTECTION_FILE_NAME, json.dumps(protections, sort_keys=True).encode())
+
+
+def build_protection_error(directory: Path, missing: Collection[Protection], remedy: str) -> StoreError:
+    """Return the error for a command that lacks protections which a directory needs."""
+    descriptions = " and ".join(_DESCRIPTIONS[protection] for protection in missing)
+    command = shlex.join(["triplewire", "unprotect", *missing, "--data", str(directory)])
+    return StoreError(
+        f"the data in {directory} was protected by {descriptions}, which this command lacks: {remedy}. "
+        f"To give up that protection, run `{command}`"
+    )
