@@ -22,7 +22,15 @@ from urllib.parse import quote, unquote
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode
 
 from triplewire.broker.errors import Forbidden, InvalidSetting
-from triplewire.broker.rights import CALLER_NAMESPACE, OWN_GRAPH, GraphSet, Rights, graph_name_to_term
+from triplewire.broker.rights import (
+    CALLER_NAMESPACE,
+    DEFAULT_GRAPH,
+    OWN_GRAPH,
+    GraphSet,
+    Rights,
+    graph_name_for_rights,
+    graph_name_to_term,
+)
 from triplewire.broker.values.graph_names import is_absolute_iri
 
 SourceGraph: TypeAlias = NamedNode | DefaultGraph
@@ -164,10 +172,15 @@ def _check_entry(entry: str, setting: str) -> None:
 SourceSelections: TypeAlias = Mapping[DerivedKind, GraphSelection]
 
 
+def may_read_report(rights: Rights, source: SourceGraph) -> bool:
+    """Return whether a client may learn the results of validating a graph, which can quote the default graph too."""
+    return rights.may_read(graph_name_for_rights(source)) and rights.may_read(DEFAULT_GRAPH)
+
+
 def extend_rights(rights: Rights, selections: SourceSelections) -> Rights:
     """Return rights in which a derived graph is readable exactly if its source is readable and selected.
 
-    `urn:triplewire:inferred` is the exception: permissions list it like an ordinary graph.
+    A report also needs the default graph. Permissions list `urn:triplewire:inferred` like an ordinary graph.
     """
     if rights.readable_graphs is None:
         return rights
@@ -177,5 +190,7 @@ def extend_rights(rights: Rights, selections: SourceSelections) -> Rights:
         if graph == INFERRED_GRAPH or not is_derived_graph(graph):
             readable.add(name)
         derived_graphs = {kind.name_graph(graph) for kind, selection in selections.items() if graph in selection}
+        if not may_read_report(rights, graph):
+            derived_graphs.discard(DerivedKind.REPORT.name_graph(graph))
         readable.update(derived.value for derived in derived_graphs - {INFERRED_GRAPH})
     return replace(rights, readable_graphs=frozenset(readable))

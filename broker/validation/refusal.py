@@ -10,7 +10,7 @@ from pyoxigraph import Literal, NamedNode, Quad
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.errors import ValidationFailed
 from triplewire.broker.model import QuadDelta, Term
-from triplewire.broker.model.derived_graphs import DerivedKind
+from triplewire.broker.model.derived_graphs import DerivedKind, may_read_report
 from triplewire.broker.rights import CALLER_NAMESPACE, Rights, graph_name_for_rights
 
 from .new_violations import Violation, find_new_violations
@@ -27,12 +27,12 @@ _RETURNED_NAMES_BY_PROPERTY = {PATH_TEXT: "pathText"} | {
 def find_refusal(delta: QuadDelta, rights: Rights, dataset: Dataset) -> ValidationFailed | None:
     """Return the error for an unwritten delta that adds violations to a report, or None if it adds none.
 
-    The error neither lists nor counts the violations in graphs that `rights` do not allow reading.
+    The error neither lists nor counts the violations in reports that `rights` do not allow reading.
     """
     violations = _omit_unchanged_own_graphs(find_new_violations(delta, dataset), delta)
     if not violations:
         return None
-    readable = [violation for violation in violations if rights.may_read(graph_name_for_rights(violation.source))]
+    readable = [violation for violation in violations if may_read_report(rights, violation.source)]
     if not readable:
         return ValidationFailed("the update would violate the shapes, so nothing has changed")
     results: dict[object, dict[str, Term]] = {
