@@ -8,8 +8,9 @@ listed, and is in no listed group, gets `[default]`. Without a file, every clien
 so an identity provider needs a file.
 
 An invited person has the scopes of a role. The graphs are those of the group with the role's name, which also lists the
-named updates that the person may run. Without that group, a role has all graphs, unless users have their own graphs.
-Rights cannot say "all but those", so the role then has only the default graph and the person's own.
+named updates that the person may run. Without that group, a role has all graphs, unless some can be private:
+a section lists the graphs that it may read, or users have their own graphs. Rights cannot say "all but those", so the
+role then has only the default graph and the person's own.
 
 Callers without a login get `[anonymous]`, if the file has that section. It grants no streams and no administration, and
 adds nothing to the permissions of any client.
@@ -63,7 +64,7 @@ ScopesAndRights: TypeAlias = tuple[frozenset[Scope], Rights]
 _NO_PERMISSIONS: ScopesAndRights = (frozenset(), NO_RIGHTS)
 _PERMISSIONS_IF_NO_FILE_CONFIGURED: ScopesAndRights = (GRANTABLE_SCOPES - {Scope.ADMIN}, ALL_RIGHTS)
 _DEFAULT_AND_OWN_GRAPH = frozenset({DEFAULT_GRAPH, OWN_GRAPH})
-_ROLE_RIGHTS_BESIDE_OWN_GRAPHS = Rights(
+_ROLE_RIGHTS_BESIDE_PRIVATE_GRAPHS = Rights(
     _DEFAULT_AND_OWN_GRAPH | {INFERRED_GRAPH.value}, _DEFAULT_AND_OWN_GRAPH, _DEFAULT_AND_OWN_GRAPH
 )
 _SCOPES_BY_NAME = {scope.value: scope for scope in Scope if scope in GRANTABLE_SCOPES}
@@ -214,8 +215,8 @@ class Permissions:
         """Return what an invited person may do. Neither the person's name nor `[default]` affects that."""
         if (group := self._parsed_permissions.permissions_by_group.get(role.data_role.value)) is not None:
             _, rights = group
-        elif self.has_own_graphs or self.grants_own_graphs():
-            rights = _ROLE_RIGHTS_BESIDE_OWN_GRAPHS
+        elif self.has_own_graphs or self.grants_own_graphs() or self._lists_readable_graphs():
+            rights = _ROLE_RIGHTS_BESIDE_PRIVATE_GRAPHS
         else:
             rights = ALL_RIGHTS
         return role.scopes, role.limit_rights(rights)
@@ -240,6 +241,9 @@ class Permissions:
     def grants_own_graphs(self) -> bool:
         """Return whether any section lists the graph "self"."""
         return any(rights.has_own_graph for rights in self._list_section_rights())
+
+    def _lists_readable_graphs(self) -> bool:
+        return any(rights.readable_graphs for rights in self._list_section_rights())
 
     def _list_section_rights(self) -> list[Rights]:
         table = self._parsed_permissions
