@@ -17,14 +17,16 @@ from triplewire.broker.errors import Forbidden
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import is_derived_graph, refuse_derived_graphs
 from triplewire.broker.model.quad_sets import list_graphs
-from triplewire.broker.rights import DEFAULT_GRAPH, Rights, graph_name_for_rights
+from triplewire.broker.rights import DEFAULT_GRAPH, GraphSet, Rights, graph_name_for_rights, unite_names
 from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_group_pattern
 from triplewire.broker.sparql.texts import parse_named_node
 from triplewire.broker.sparql.tree import (
     Bind,
+    Column,
     Constant,
     NamedGraphPattern,
+    Select,
     Service,
     SubjectOrObject,
     Term,
@@ -33,6 +35,7 @@ from triplewire.broker.sparql.tree import (
     TriplesBlock,
     Values,
     children_of,
+    variables_in_scope,
     walk,
 )
 
@@ -97,7 +100,14 @@ def _refuse_reading_write_only_graphs(operation: ModifyOperation, rights: Rights
     if not (operation.using_graphs or operation.using_named_graphs):
         default_graphs = [operation.with_graph or DefaultGraph()]
     where = parse_group_pattern(operation.where_text).syntax_tree
-    for graph in _list_read_graphs(where, default_graphs, _collect_assigned_iris(where)):
+    assigned_iris = _collect_assigned_iris(where)
+    if _may_miss_own_target(operation, where, assigned_iris, rights):
+        raise Forbidden(
+            "a variable in the WHERE clause can stand for a graph that the update changes, but that this client may "
+            "not read; name the graphs with VALUES or USING NAMED, add them to `read` in the permissions, or use a "
+            "named update"
+        )
+    for graph in _list_read_graphs(where, default_graphs, assigned_iris):
         name = graph_name_for_rights(graph)
         if rights.may_read(name):
             continue
@@ -106,6 +116,57 @@ def _refuse_reading_write_only_graphs(operation: ModifyOperation, rights: Rights
                 f"the WHERE clause reads {_describe_graph(name)}, which this client may change but not read; "
                 "add the graph to `read` in the permissions, or use a named update"
             )
+
+
+def _may_miss_own_target(
+    operation: ModifyOperation, where: TreeNode, assigned_iris: Mapping[str, list[str]], rights: Rights
+) -> bool:
+    """Check whether `GRAPH ?g` can stand for an unreadable graph that the operation changes, whatever the data is."""
+    computed = _collect_computed_variables(where)
+    graph_variables = {
+        node.graph_name
+        for node in walk(where, services=False)
+        if isinstance(node, NamedGraphPattern) and isinstance(node.graph_name, str)
+    }
+    if all(name in assigned_iris and name not in computed for name in graph_variables):
+        return False
+    targets: GraphSet = frozenset()
+    for template in filter(None, (operation.delete_template, operation.insert_template)):
+        for *_, term in template.quads:
+            if not isinstance(term, TemplateVariable):
+                graph = operation.with_graph if isinstance(term, DefaultGraph) else term
+                names = [graph.value] if isinstance(graph, NamedNode) else []
+            elif term.name in computed:
+                targets = None
+                continue
+            else:  # GRAPH itself binds the variable only to readable graphs
+                names = [parse_named_node(iri).value for iri in assigned_iris.get(term.name, [])]
+            targets = unite_names(targets, frozenset(names))
+    if operation.using_graphs or operation.using_named_graphs:
+        listed = frozenset(graph.value for graph in operation.using_named_graphs)
+        targets = listed if targets is None else targets & listed
+    if targets is None:
+        targets = unite_names(rights.writable_graphs, rights.appendable_graphs)
+    return targets is None or any(
+        name != DEFAULT_GRAPH and rights.may_append(name) and not rights.may_read(name) for name in targets
+    )
+
+
+def _collect_computed_variables(where: TreeNode) -> set[str]:
+    """Return the variables that can get a value from the data or from an expression."""
+    names: set[str] = set()
+    for node in walk(where, services=False):
+        match node:
+            case Bind(Term()):
+                pass
+            case TriplesBlock() | Bind() | Values(rows=None):
+                names |= variables_in_scope(node)
+            case Service(variables):
+                names |= variables
+            case Select():
+                columns = [column for column in (*node.columns, *node.group_by) if isinstance(column, Column)]
+                names.update(column.variable for column in columns if column.expression is not None)
+    return names
 
 
 def _may_insert_into(operation: ModifyOperation, graph: GraphRef) -> bool:
