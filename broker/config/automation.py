@@ -50,6 +50,7 @@ class TriggerConfig:
     id: str = ""
     bindings: dict[str, str] = field(default_factory=dict)
     max_depth: PositiveInt = 100
+    reveals: tuple[str, ...] = ()
 
     @property
     def is_enabled(self) -> bool:

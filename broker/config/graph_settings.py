@@ -2,7 +2,7 @@
 
 | settings | `ex:site` means |
 |---|---|
-| `inference.graphs`, `validation.graphs`, an output's `default_graphs` | both the prefixed name and `<ex:site>` |
+| `inference.graphs`, `validation.graphs`, an output's `default_graphs`, `reveals` | both the prefixed name and `<ex:site>` |
 | `retention.NAME.graphs` | the prefixed name, so that a policy never deletes from a graph that it did not name |
 | all others | the prefixed name, and the broker warns if it has a graph `<ex:site>` |
 
@@ -80,6 +80,10 @@ def check_graph_prefixes(config: Config, problems: ProblemCollector) -> None:
     ]
     for name, output in config.outputs.items():
         names += _pair_with_setting(f"outputs.{name}.default_graphs", output.default_graphs)
+    for name, trigger in config.triggers.items():
+        names += _pair_with_setting(f"triggers.{name}.reveals", trigger.reveals)
+    for name, summary in config.summaries.items():
+        names += _pair_with_setting(f"summaries.{name}.reveals", summary.reveals)
     for setting, name in names:
         if has_undeclared_prefix(name, config.sparql.prefixes):
             reason = (

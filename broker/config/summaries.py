@@ -12,6 +12,7 @@ class SummaryConfig:
 
     query: str = ""
     every_s: Annotated[float, SettingConstraint("be at least 0.1", lambda seconds: seconds >= 0.1)] = 60.0
+    reveals: tuple[str, ...] = ()
 
     @property
     def is_enabled(self) -> bool:

@@ -127,13 +127,13 @@ class Broker:
         return self.applier.settings.config
 
     def _reload_permissions(self) -> bool:
-        """Reload the permissions, unless an alarm rule that is running would then reveal private data."""
-        from .settings.private_data import check_running_alarm_rules
+        """Reload the permissions, unless a running alarm rule, trigger or summary would then reveal private data."""
+        from .settings.private_data import check_running_copies
 
         try:
-            check_running_alarm_rules(self.config, self.applier.settings.sections)
+            check_running_copies(self.config, self.applier.settings.sections)
         except ConfigError as error:
-            log.error("the previous permissions stay in force until this rule changes: %s", error)  # noqa: TRY400 - no bug
+            log.error("the previous permissions stay in force until this section changes: %s", error)  # noqa: TRY400 - no bug
             return False
         return self.access_control.reload_permissions()
 

@@ -1,22 +1,35 @@
 """The check of alarm rules, triggers and summaries that copy data to clients who may not read its source.
 
-Such a copy is often intended, so it gets only a warning if the settings say where it goes. An alarm rule without
-`graph` does not say that, and is refused.
+Such a copy is refused, unless the settings say that it is intended. A trigger or a summary says so by listing the source
+in `reveals`. An alarm rule says so with `graph`, whose only purpose is to choose the readers, and then gets a warning.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import json
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
 from typing import Any, NamedTuple
 
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.automation.summaries import GRAPH_PREFIX
+from triplewire.broker.automation.trigger_update import TriggerUpdate
 from triplewire.broker.config import Config
+from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import Query
-from triplewire.broker.rights import DEFAULT_GRAPH, GraphSet, Rights, graph_name_for_rights, unite_names
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.rights import (
+    DEFAULT_GRAPH,
+    NO_GRAPHS,
+    OWN_GRAPH,
+    GraphSet,
+    Rights,
+    graph_name_for_rights,
+    unite_names,
+)
 from triplewire.broker.security.permissions import Permissions
 from triplewire.broker.security.roles import DASHBOARDS_GRAPH
 from triplewire.broker.server.parts.automation import AutomationPart
@@ -26,7 +39,7 @@ from triplewire.broker.server.parts.part import Part
 from triplewire.broker.server.parts.summaries import SummariesPart
 from triplewire.broker.server.streams.broker_streams import list_query_graphs
 from triplewire.broker.sparql import tree
-from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_group_pattern, parse_query
+from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.update.operations import ModifyOperation, parse_operations
 from triplewire.broker.update.templates import TemplateVariable
@@ -41,13 +54,13 @@ class _Flow(NamedTuple):
     sources: GraphSet
     target: str | None
     remedy: str
-    is_target_chosen: bool = True
+    is_intended: bool = False
 
     def reveals_data_to(self, rights: Rights) -> bool:
         if rights.readable_graphs is None or rights.may_read_all(self.sources):
             return False
         if self.target is None:
-            return bool(rights.readable_graphs - {DEFAULT_GRAPH, DASHBOARDS_GRAPH})
+            return bool(rights.readable_graphs - {DEFAULT_GRAPH, DASHBOARDS_GRAPH, INFERRED_GRAPH.value})
         return rights.may_read(self.target)
 
     def describe(self, readers: str) -> str:
@@ -75,28 +88,32 @@ def check_spreading_data(
         if not names:
             continue
         description = flow.describe(", ".join(names))
-        if flow.is_target_chosen:
+        if flow.is_intended:
             problems.warnings.append(f"{flow.section} {description}")
         else:
             problems.add(InvalidSetting(flow.section, description))
 
 
-def check_running_alarm_rules(config: Config, sections: Mapping[type[Part[Any]], Any]) -> None:
-    """Raise `ConfigError` if the permissions file, as it is now, refuses an alarm rule of the settings in force."""
-    if config.alarms and sections and (permissions := check_permissions(config, ProblemCollector())):
+def check_running_copies(config: Config, sections: Mapping[type[Part[Any]], Any]) -> None:
+    """Raise `ConfigError` if the permissions file, as it is now, refuses a copy that the settings in force make."""
+    has_copies = config.alarms or config.triggers or config.summaries
+    if has_copies and sections and (permissions := check_permissions(config, ProblemCollector())):
         problems = ProblemCollector()
         check_spreading_data(config, sections, permissions, problems)
         problems.raise_if_any()
 
 
-def check_alarm_graphs_for_grants(config: Config, sections: Mapping[type[Part[Any]], Any]) -> None:
-    """Raise `InvalidSetting` if an alarm rule without `graph` reads other graphs than the one that it writes.
+def check_copies_for_grants(config: Config, sections: Mapping[type[Part[Any]], Any]) -> None:
+    """Raise `ConfigError` if a section copies data into another graph, and does not say that this is intended.
 
     This is for a broker whose host application grants the rights, so that the broker cannot know them in advance.
     """
-    for flow in _list_alarm_flows(config, sections):
-        if not flow.is_target_chosen and flow.reveals_data_to(Rights(frozenset({DEFAULT_GRAPH}))):
-            raise InvalidSetting(flow.section, flow.describe("a user whom `authorize` admits"))
+    problems = ProblemCollector()
+    for flow in _list_flows(config, sections):
+        reader = Rights(frozenset({OWN_GRAPH if flow.target is None else flow.target}))
+        if not flow.is_intended and flow.reveals_data_to(reader):
+            problems.add(InvalidSetting(flow.section, flow.describe("a user whom `authorize` admits")))
+    problems.raise_if_any()
 
 
 def _format_graph(graph: str | None) -> str:
@@ -115,27 +132,70 @@ def _list_alarm_flows(config: Config, sections: Mapping[type[Part[Any]], Any]) -
 def _list_flows(config: Config, sections: Mapping[type[Part[Any]], Any]) -> Iterator[_Flow]:
     yield from _list_alarm_flows(config, sections)
     for name, update in sections[AutomationPart].trigger_updates.items():
-        for target in dict.fromkeys(_list_trigger_targets(update.text, config)):
-            yield _Flow(f"triggers.{name}", update.analysis.list_graphs(), target, "insert it into a private graph")
+        for sources, target in dict.fromkeys(_list_trigger_copies(update, config)):
+            private = _omit_revealed(sources, config.triggers[name].reveals, config)
+            yield _Flow(
+                f"triggers.{name}", private, target, f"insert it into a private graph, {_advise(private, target)}"
+            )
     history_graphs = {name: history.graphs for name, history in sections[HistoriesPart].items()}
     for name, summary in sections[SummariesPart].items():
-        sources = _find_summary_sources(summary.query, history_graphs, config)
-        yield _Flow(f"summaries.{name}", sources, GRAPH_PREFIX + name, "remove the summary's graph from `read`")
+        private = _omit_revealed(_find_summary_sources(summary.query, history_graphs, config), summary.reveals, config)
+        target = GRAPH_PREFIX + name
+        remedy = f"remove the summary's graph from `read`, {_advise(private, target)}"
+        yield _Flow(f"summaries.{name}", private, target, remedy)
 
 
-def _list_trigger_targets(sparql: str, config: Config) -> Iterator[str | None]:
-    (operation,) = parse_operations(sparql, config.sparql.prefixes, config.sparql.base_iri)
+def _omit_revealed(sources: GraphSet, revealed_names: Collection[str], config: Config) -> GraphSet:
+    """Return the sources that a section's setting `reveals` does not list."""
+    if "*" in revealed_names:
+        return NO_GRAPHS
+    if sources is None:
+        return None
+    iris = expand_selection(revealed_names, config.sparql.prefixes)
+    return sources - {DEFAULT_GRAPH if iri == "default" else iri for iri in iris}
+
+
+def _advise(sources: GraphSet, target: str | None) -> str:
+    names = ["*"] if sources is None else [graph or "default" for graph in sorted(sources - {target})]
+    return f"and otherwise add {json.dumps(names)} to `reveals`"
+
+
+def _list_trigger_copies(update: TriggerUpdate, config: Config) -> Iterator[tuple[GraphSet, str | None]]:
+    """Yield the sources and the target for each quad that a trigger inserts."""
+    (operation,) = parse_operations(update.text, config.sparql.prefixes, config.sparql.base_iri)
     assert isinstance(operation, ModifyOperation)
     if operation.insert_template is None:
         return
-    read_graphs = parse_group_pattern(operation.where_text).graph_names
+    sources = update.analysis.list_graphs()
     for *_, graph in operation.insert_template.quads:
         if isinstance(graph, DefaultGraph):
-            yield graph_name_for_rights(operation.with_graph or graph)
+            yield sources, graph_name_for_rights(operation.with_graph or graph)
         elif isinstance(graph, NamedNode):
-            yield graph.value
-        elif isinstance(graph, TemplateVariable) and read_graphs != [graph.name]:  # or else the data stays in its graph
-            yield None
+            yield sources, graph.value
+        elif isinstance(graph, TemplateVariable):
+            yield _find_sources_beside(graph.name, update, config), None
+
+
+def _find_sources_beside(variable: str, update: TriggerUpdate, config: Config) -> GraphSet:
+    """Return the graphs that a trigger reads, apart from `GRAPH ?variable`, whose data stays in its graph."""
+    parsed = parse_query(update.query.sparql, Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes))
+    rewriter = SparqlTextRewriter(parsed)
+    for pattern in _list_patterns_within(variable, parsed.syntax_tree.where):
+        rewriter.replace(pattern.keyword_offset, pattern.group_pattern.end_offset, "{ }")
+    return list_query_graphs(config, replace(update.query, sparql=rewriter.text()))
+
+
+def _list_patterns_within(variable: str, node: tree.TreeNode) -> Iterator[tree.NamedGraphPattern]:
+    """Yield the GRAPH patterns below a node that read nothing but the graph of `variable`."""
+    if isinstance(node, tree.SubSelect) and variable not in tree.variables_in_scope(node):
+        return  # the same name means another variable there
+    if isinstance(node, tree.NamedGraphPattern) and node.graph_name == variable:
+        inner_nodes = tree.walk(node.group_pattern)
+        if not any(isinstance(inner, tree.NamedGraphPattern | tree.Service) for inner in inner_nodes):
+            yield node
+        return
+    for child in tree.children_of(node):
+        yield from _list_patterns_within(variable, child)
 
 
 def _find_summary_sources(sparql: str, history_graphs: Mapping[str, GraphSet], config: Config) -> GraphSet:

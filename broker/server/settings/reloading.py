@@ -145,7 +145,8 @@ class SettingsReloader:
         if not report.is_dry_run:
             self._file_contents = contents
             self._credential_digests = credential_digests
-            if changes.affect("sparql", "alarms"):  # the permissions may need a new prefix, or a rule's new graph
+            # The permissions may need a new prefix, or have waited for a section that copies private data.
+            if changes.affect("sparql", "alarms", "triggers", "summaries"):
                 self._credentials.reload()
 
     def _check_is_running(self) -> None:
