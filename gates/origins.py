@@ -4,8 +4,8 @@ CORS headers alone would not protect the data, because browsers send form posts 
 first. So the broker refuses the request itself, by three rules:
 
 - The Origin header, if there is one, must be listed or be the broker's own.
-- A browser sends no Origin for an image, a script, a frame, a link, or a GET in the mode `no-cors`. The page cannot read
-  the response, but can time it. So Sec-Fetch-Site must show that the broker's own page or the user has caused the
+- A browser sends no Origin for an image, a script, a frame, a link, or a GET in the mode `no-cors`. The page cannot
+  read the response, but can time it. So Sec-Fetch-Site must show that the broker's own page or the user has caused the
   request, or else Referer must name an allowed page. A page can suppress that header, but not forge it. Browsers send
   Sec-Fetch-Site only over TLS and to loopback addresses. Elsewhere, an address that the user has typed looks like
   another site's frame, and is refused too. A link to the web interface or to /health is always allowed.

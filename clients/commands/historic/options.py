@@ -30,7 +30,7 @@ from triplewire.clients.commands.common import (
     url_option,
 )
 from triplewire.clients.commands.default_directory import find_default_directory
-from triplewire.clients.commands.graph_options import resolve_graph_option
+from triplewire.clients.commands.graph_options import GraphResolver, resolve_graph_option
 from triplewire.clients.commands.help import SectionOption
 from triplewire.clients.commands.waiting import WaitingTransport
 from triplewire.clients.historic.errors import SparkRequired
@@ -214,7 +214,10 @@ def _build_destination(
     if data is None and not needs_no_broker:
         data = find_default_directory(may_be_stopped=True)
     url, access, data = choose_load_target(url, access, data, engine)
-    graph = resolve_graph_option(graph, None if data is not None or needs_no_broker else url, access)
+    if graph is not None and needs_no_broker and is_option_given("dry_run"):
+        graph = GraphResolver(None).resolve(graph)  # the import itself will ask the broker for the prefix
+    else:
+        graph = resolve_graph_option(graph, None if data is not None or needs_no_broker else url, access)
     if graph is not None and not is_absolute_iri(graph):
         raise click.BadParameter(f"{graph!r} is not an absolute IRI", param_hint="--graph")
     return LoadDestination(url, data, engine, graph, access)
