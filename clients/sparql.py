@@ -30,6 +30,7 @@ from triplewire.clients.protocol.histories import (
 )
 from triplewire.clients.protocol.history_edits import HistoryEditFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
+from triplewire.clients.protocol.identity import Identity, fetch_identity
 from triplewire.clients.protocol.prefixes import fetch_prefixes
 from triplewire.clients.protocol.retried_updates import RetriedUpdateFlows
 from triplewire.jsap.forced_bindings import bind, check_variable_names
@@ -186,6 +187,10 @@ class SparqlClient(Closing):
         Raises like `query`.
         """
         return self._driver.run_flow(fetch_prefixes(self._flows, self._endpoint_urls.query))
+
+    def whoami(self) -> Identity:
+        """Return the client's own name, IRI and rights, as the broker knows them. Raises like `query`."""
+        return self._driver.run_flow(fetch_identity(self._flows, self._endpoint_urls.query))
 
     def dataset_facts(self) -> DatasetFacts:
         """Return the dataset's `id`, and `has_union` for its default graph, as far as the server states them."""
@@ -357,6 +362,10 @@ class AsyncSparqlClient(AsyncClosing):
     async def prefixes(self) -> dict[str, str] | None:
         """Return the prefixes that need no declaration. See `SparqlClient.prefixes`."""
         return await self._driver.run_flow(fetch_prefixes(self._flows, self._endpoint_urls.query))
+
+    async def whoami(self) -> Identity:
+        """Return the client's own name, IRI and rights. See `SparqlClient.whoami`."""
+        return await self._driver.run_flow(fetch_identity(self._flows, self._endpoint_urls.query))
 
     async def dataset_facts(self) -> DatasetFacts:
         """Return what the server states about its dataset. See `SparqlClient.dataset_facts`."""

@@ -90,7 +90,7 @@ def run_mapping(
     doubts = (*report.doubts, *find_result_doubts(plan, report.first, conflicts))
     report = replace(omissions.add_to_report(report), conflicts=conflicts, doubts=doubts)
     settings.review_report(report)
-    PartsManifest.for_mapping(output.parts, plan, merger.part_format).write(output.folder)
+    PartsManifest.for_mapping(output.parts, plan, merger.part_format, report).write(output.folder)
     return report
 
 

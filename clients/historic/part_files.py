@@ -68,6 +68,8 @@ class NQuadsPartFiles:
         manifest = json.loads(data)
         self.mapping_hash = str(manifest.get("mapping_without_paths", ""))  # Up to 1.0.0, parts had none.
         self.source_paths = manifest.get("sources", [])
+        self.row_count: int = manifest.get("rows", 0)
+        self.rejected_row_count: int | None = manifest.get("rejected")  # Up to 2.0.0, parts had none.
 
     @property
     def total_lines(self) -> int:

@@ -105,7 +105,7 @@ def _preview_register(
     register = Register.from_quads(mapping, preview.quads)
     headings, *table = register.build_table()
     response |= {"headings": headings, "table": table, "is_too_large": not preview.is_complete}
-    response |= _describe_rejections(preview)
+    response |= _describe_rejections(preview, max_fraction=0)  # The thing of a rejected row would be removed.
     if conflicts := register.describe_conflicts():
         return response | {"problem": conflicts}
     if not preview.is_complete:
@@ -120,21 +120,21 @@ def _preview_register(
     return response | {"updates": list(register.build_updates())} if with_updates and not draft.doubts else response
 
 
-def _describe_rejections(preview: ImportPreview) -> dict[str, Any]:
+def _describe_rejections(preview: ImportPreview, max_fraction: float = _MAX_REJECTED_FRACTION) -> dict[str, Any]:
     return {
         "rejected": len(preview.rejections),
         "rejections": preview.rejections[:_MAX_LISTED_REJECTIONS],
         "notes": preview.notes,
-        "warning": _describe_contradictions(preview),
+        "warning": _describe_contradictions(preview, max_fraction),
     }
 
 
-def _describe_contradictions(preview: ImportPreview) -> str | None:
+def _describe_contradictions(preview: ImportPreview, max_fraction: float) -> str | None:
     """Return what would stop the command. The page imports such a file only with the user's consent."""
     texts = list(preview.doubts)
     if preview.conflicts is not None and not preview.conflicts.is_within_one_file:
         texts.append(preview.conflicts.describe())
-    if len(preview.rejections) > _MAX_REJECTED_FRACTION * preview.checked_rows:
+    if len(preview.rejections) > max_fraction * preview.checked_rows:
         texts.append(f"{len(preview.rejections):,} of {preview.checked_rows:,} rows have invalid values")
     return ". ".join(texts) or None
 

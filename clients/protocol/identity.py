@@ -22,12 +22,14 @@ class Identity:
             client has none.
         groups: The groups in an identity provider's token.
         scopes: The operations that the client may perform.
+        readable_graphs: The graphs that the client may read, with "" for the default graph. None if it may read all.
     """
 
     name: str | None
     caller: Iri | None
     groups: tuple[str, ...]
     scopes: tuple[str, ...]
+    readable_graphs: tuple[str, ...] | None = None
 
 
 def fetch_identity(requests: HttpRequestFlows, query_url: str) -> HttpFlow[Identity]:
@@ -38,6 +40,8 @@ def fetch_identity(requests: HttpRequestFlows, query_url: str) -> HttpFlow[Ident
         members = json.loads(reply.body)
         name = members["name"]
         caller = Iri(members["caller"]) if members.get("caller") else None
-        return Identity(name, caller, tuple(members["groups"]), tuple(members["scopes"]))
+        graphs = members["readable_graphs"]
+        readable_graphs = None if graphs is None else tuple(graphs)
+        return Identity(name, caller, tuple(members["groups"]), tuple(members["scopes"]), readable_graphs)
     except (ValueError, LookupError, TypeError) as error:
         raise BrokerMisbehaved(f"the response of {call.url} does not describe a client") from error

@@ -18,8 +18,10 @@ from .options import (
     LoadDestination,
     LoadPacingOptions,
     SparkOptions,
+    is_option_given,
     load_destination_options,
     load_pacing_options,
+    parse_rejection_limit,
     spark_options,
 )
 from .progress import progress_bar
@@ -39,6 +41,13 @@ _ROWS_PER_PROGRESS_UPDATE = 1000
     help="Overwrite readings from other files. Replace a graph even if that removes most of it.",
 )
 @replace_option
+@click.option(
+    "--max-rejected",
+    metavar="SHARE",
+    default="0",
+    show_default=True,
+    help="With --replace, load nothing if the parts lack more rejected rows: a share or a number.",
+)
 @load_destination_options
 @load_pacing_options
 @spark_options
@@ -49,6 +58,7 @@ def parts(
     pace: LoadPacingOptions,
     spark: SparkOptions,
     *,
+    max_rejected: str,
     force: bool,
     replaces_graph: bool,
 ) -> None:
@@ -57,7 +67,10 @@ def parts(
     After an interruption, the same command resumes where it stopped.
     """
     if replaces_graph:
-        GraphReplacement.prepare(destination, force=force).load_part_files(directory, pace, spark)
+        limit = parse_rejection_limit(max_rejected)
+        GraphReplacement.prepare(destination, limit, force=force).load_part_files(directory, pace, spark)
+    elif is_option_given("max_rejected"):
+        raise click.UsageError("--max-rejected applies to parts only with --replace")
     else:
         load_into_dataset(directory, destination, pace, spark, ImportOrigin(), force=force)
 

@@ -17,7 +17,7 @@ from uuid import uuid4
 import click
 
 from triplewire.clients.commands.help import SectionedCommand, format_examples
-from triplewire.clients.historic.errors import HistoryError, MappingError, SparkRequired
+from triplewire.clients.historic.errors import MappingError, SparkRequired
 from triplewire.clients.historic.input_size import estimate_value_count
 from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.loading import open_part_files
@@ -52,6 +52,7 @@ from .options import (
     is_option_given,
     load_destination_options,
     load_pacing_options,
+    parse_rejection_limit,
     spark_options,
 )
 from .preview import (
@@ -197,7 +198,7 @@ class _ImportCommand(SectionedCommand, click.Group):
     metavar="SHARE",
     default=DEFAULT_MAX_REJECTED,
     show_default=True,
-    help="Load nothing if more rows are rejected: a share or a number.",
+    help="Load nothing if more rows are rejected: a share or a number. A register and --replace allow none by default.",
 )
 @click.option(
     "--force",
@@ -259,8 +260,11 @@ def load(  # noqa: PLR0917 - one for each option
         raise spark.explain_need(SparkRequired("--master or --spark-conf is given"), "this import")
     mapping = _read_mapping_or_exit(mapping_file, base)
     paths = _parse_source_arguments(mapping, sources, spark)
-    replacement = GraphReplacement.prepare(destination, force=force) if replaces_graph else None
     is_register = find_register_iri(mapping) and not replaces_graph
+    if (replaces_graph or is_register) and not is_option_given("max_rejected"):
+        max_rejected = "0"  # What the broker has of a rejected row would be deleted.
+    limit = parse_rejection_limit(max_rejected)
+    replacement = GraphReplacement.prepare(destination, limit, force=force) if replaces_graph else None
     register = RegisterDestination.prepare(destination, mapping, force=force) if is_register else None
     located = override_source_paths(mapping, paths)
     backfill = None if history is None else HistoryDestination.prepare(history, destination, mapping_file, located)
@@ -274,7 +278,7 @@ def load(  # noqa: PLR0917 - one for each option
         if result is not None:
             result.notes += describe_unchecked_guesses(mapping_file)
             require_consent(result.doubts, force=force)
-            register.load_rows(result, _parse_rejection_limit(max_rejected))
+            register.load_rows(result, limit)
             return
     target = replacement or register or backfill or destination
     if spark.is_local:
@@ -292,7 +296,7 @@ def load(  # noqa: PLR0917 - one for each option
         temporary_folder=temporary_folder,
         rejected_rows_folder=quarantine,
         report_file=report,
-        rejected_row_limit=_parse_rejection_limit(max_rejected),
+        rejected_row_limit=limit,
         points=None if backfill is None else backfill.points,
         force=force,
         graph=destination.graph if temporary_folder is None else None,
@@ -520,10 +524,3 @@ def _choose_temporary_folder(mapping_file: Path, paths: Mapping[str, str], desti
         graph,
     )
     return ensure_state_folder(os.environ) / f"load-{short_hash(repr(identity))}"
-
-
-def _parse_rejection_limit(text: str) -> RejectedRowLimit:
-    try:
-        return RejectedRowLimit.parse(text)
-    except HistoryError as error:
-        raise click.BadParameter(str(error), param_hint="--max-rejected") from error

@@ -33,13 +33,14 @@ from triplewire.clients.commands.default_directory import find_default_directory
 from triplewire.clients.commands.graph_options import GraphResolver, resolve_graph_option
 from triplewire.clients.commands.help import SectionOption
 from triplewire.clients.commands.waiting import WaitingTransport
-from triplewire.clients.historic.errors import SparkRequired
+from triplewire.clients.historic.errors import HistoryError, SparkRequired
 from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.online import (
     BULK_LOAD_HTTP_URGENCY,
     OnlineLoadSettings,
     UploadChunkSettings,
 )
+from triplewire.clients.historic.parts.report import RejectedRowLimit
 from triplewire.clients.historic.spark.versions import check_installed_spark
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import SparqlClient
@@ -334,3 +335,11 @@ def _translate_job_failures() -> Iterator[None]:
         from triplewire.clients.historic.spark.failures import describe_spark_failure
 
         raise click.ClickException(f"the Spark job failed: {describe_spark_failure(error)}") from error
+
+
+def parse_rejection_limit(text: str) -> RejectedRowLimit:
+    """Parse the value of --max-rejected. Raise `click.BadParameter` if it is invalid."""
+    try:
+        return RejectedRowLimit.parse(text)
+    except HistoryError as error:
+        raise click.BadParameter(str(error), param_hint="--max-rejected") from error

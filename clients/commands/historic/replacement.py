@@ -9,13 +9,14 @@ from typing import Final
 
 import click
 
-from triplewire.broker.errors import BrokerRefused, ClientError
+from triplewire.broker.errors import ClientError
 from triplewire.clients.commands.common import format_count
+from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.loading.import_log import ImportOrigin
 from triplewire.clients.historic.loading.loading import open_part_files
 from triplewire.clients.historic.loading.replacement import build_document, count_triples, replace_graph
-from triplewire.clients.historic.part_files import PartFilesError
-from triplewire.clients.sparql import SparqlClient
+from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesError
+from triplewire.clients.historic.parts.report import RejectedRowLimit
 
 from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
 from .progress import show_spinner
@@ -37,10 +38,11 @@ class GraphReplacement:
 
     broker: LoadDestination
     graph: str
+    rejected_row_limit: RejectedRowLimit
     force: bool
 
     @classmethod
-    def prepare(cls, broker: LoadDestination, *, force: bool) -> GraphReplacement:
+    def prepare(cls, broker: LoadDestination, rejected_row_limit: RejectedRowLimit, *, force: bool) -> GraphReplacement:
         """Check the command's options. Raise `click.UsageError` if they do not name a graph of a running broker."""
         if broker.graph is None or is_option_given("history"):
             raise click.UsageError("--replace needs --graph, a named graph that has nothing but this import")
@@ -49,7 +51,7 @@ class GraphReplacement:
             raise click.UsageError("--out loads nothing, so give --replace to `triplewire import parts`")
         if broker.data is not None:
             raise click.UsageError(f"--replace needs a running broker, and none runs on --data {broker.data}")
-        return cls(broker, broker.graph, force)
+        return cls(broker, broker.graph, rejected_row_limit, force)
 
     @property
     def display_name(self) -> str:
@@ -62,7 +64,7 @@ class GraphReplacement:
             with self.broker.create_client(retries=0) as client:
                 text = f"the import would replace the {format_count(count_triples(client, self.graph), 'triple')}"
             print(f"{text} of <{self.graph}>", file=sys.stderr)
-        except ClientError as error:
+        except (ClientError, HistoryError) as error:
             print(f"note: the triples that the import would replace are not counted: {error}", file=sys.stderr)
 
     def load_part_files(self, directory: str, pace: LoadPacingOptions, spark: SparkOptions) -> None:
@@ -75,10 +77,12 @@ class GraphReplacement:
         files = open_part_files(directory, spark.start_session)
         if files.has_points:
             raise PartFilesError(f"{directory} has the points of a history: repeat the import with --history")
+        self._check_rejected_rows(files)
         started_at = time.monotonic()
         with lock_target(None), self.broker.create_client() as client:
+            stored_count = count_triples(client, self.graph)
             if not self.force:
-                self._check_size(client, files.total_lines)
+                self._check_size(stored_count, files.total_lines)
             with show_spinner("replacing"):
                 replace_graph(client, self.graph, build_document(files, self.graph), pace.retry_timeout_s)
             recorder = self.broker.create_recorder(ImportOrigin())
@@ -86,14 +90,23 @@ class GraphReplacement:
         count = format_count(files.total_lines, "triple")
         print(f"<{self.graph}> was replaced with {count} in {time.monotonic() - started_at:.1f} s", file=sys.stderr)
 
-    def _check_size(self, client: SparqlClient, new_count: int) -> None:
-        """Refuse what looks like a file that is cut off, or like another graph's."""
-        try:
-            stored_count = count_triples(client, self.graph)
-        except BrokerRefused as error:
+    def _check_rejected_rows(self, files: NQuadsPartFiles) -> None:
+        """Refuse parts that lack too many rows, whose triples would be deleted although the files still have them."""
+        limit, count = self.rejected_row_limit, files.rejected_row_count
+        if count is None:
+            if limit.max_fraction != 1:
+                raise click.ClickException(
+                    f"nothing was loaded: the parts in {files.directory} do not say whether rows were rejected. Map "
+                    "the files again, or add --max-rejected 100%"
+                )
+        elif not limit.allows(count, files.row_count):
             raise click.ClickException(
-                f"nothing was loaded, because the graph cannot be read: {error}. To replace it unseen, add --force"
-            ) from error
+                f"nothing was loaded: the parts lack {format_count(count, 'rejected row')}. Correct the files, or "
+                "raise --max-rejected to delete what the graph has of those rows"
+            )
+
+    def _check_size(self, stored_count: int, new_count: int) -> None:
+        """Refuse what looks like a file that is cut off, or like another graph's."""
         if new_count < _MIN_REMAINING_FRACTION * stored_count:
             raise click.ClickException(
                 f"nothing was loaded: <{self.graph}> has {stored_count:,} triples, and the new version only "

@@ -22,8 +22,23 @@ from .retries import send_with_retries
 
 
 def count_triples(client: SparqlClient, graph: str) -> int:
-    """Return the number of triples in a named graph. Raises `ClientError`."""
-    (row,) = client.rows(f"SELECT (COUNT(*) AS ?count) {{ GRAPH {NamedNode(graph)} {{ ?s ?p ?o }} }}")
+    """Return the number of triples in a named graph.
+
+    Raises:
+        HistoryError: The client may not read the graph, or the server does not say whether it may.
+        ClientError: The broker is unavailable.
+    """
+    try:
+        # To a query, a graph that the client may not read looks empty.
+        readable_graphs = client.whoami().readable_graphs
+        (row,) = client.rows(f"SELECT (COUNT(*) AS ?count) {{ GRAPH {NamedNode(graph)} {{ ?s ?p ?o }} }}")
+    except BrokerRefused as error:
+        raise HistoryError(f"<{graph}> cannot be compared with its new version, and so stays: {error}") from error
+    if readable_graphs is not None and graph not in readable_graphs:
+        raise HistoryError(
+            f"<{graph}> cannot be compared with its new version, and so stays: add it to this client's `read` in the "
+            "permissions"
+        )
     return int(row["count"])
 
 

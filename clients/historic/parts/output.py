@@ -57,7 +57,7 @@ class OutputFolder(Protocol):
 class PartsManifest:
     """The list of N-Quads files (parts) that a mapping wrote, with the mapping's hash and the source paths.
 
-    The field names are JSON keys.
+    The field names are JSON keys. `rejected` counts those of the sources' `rows` that the parts lack.
     """
 
     parts: tuple[PartFileManifestEntry, ...]
@@ -66,15 +66,23 @@ class PartsManifest:
     format: str = NQUADS_FORMAT
     version: int = 1
     mapping_without_paths: str = ""
+    rows: int = 0
+    rejected: int = 0
 
     @classmethod
     def for_mapping(
-        cls, parts: tuple[PartFileManifestEntry, ...], plan: MappingPlan, part_format: str
+        cls, parts: tuple[PartFileManifestEntry, ...], plan: MappingPlan, part_format: str, report: MappingReport
     ) -> PartsManifest:
-        """Create the manifest of the parts that `plan` produced."""
+        """Create the manifest of the parts that `plan` produced in the run of `report`."""
         paths = tuple(source.path for source in plan.sources)
         return cls(
-            parts, hash_mapping_plan(plan), paths, part_format, mapping_without_paths=hash_mapping_without_paths(plan)
+            parts,
+            hash_mapping_plan(plan),
+            paths,
+            part_format,
+            mapping_without_paths=hash_mapping_without_paths(plan),
+            rows=report.rows,
+            rejected=report.rejected,
         )
 
     @property

@@ -97,7 +97,7 @@ def run_mapping_without_spark(
     doubts = (*report.doubts, *find_result_doubts(plan, report.first, conflicts))
     report = replace(report.with_parts(parts, merger.part_format), conflicts=conflicts, doubts=doubts)
     settings.review_report(report)
-    PartsManifest.for_mapping(parts, plan, merger.part_format).write(folder)
+    PartsManifest.for_mapping(parts, plan, merger.part_format, report).write(folder)
     return report
 
 
