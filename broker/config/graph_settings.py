@@ -2,7 +2,7 @@
 
 | settings | `ex:site` means |
 |---|---|
-| `inference.graphs`, `validation.graphs`, an output's `default_graphs`, `reveals` | both the prefixed name and `<ex:site>` |
+| `inference.graphs`, `validation.graphs`, `reveals`, an output's `default_graphs` | both that name and `<ex:site>` |
 | `retention.NAME.graphs` | the prefixed name, so that a policy never deletes from a graph that it did not name |
 | all others | the prefixed name, and the broker warns if it has a graph `<ex:site>` |
 

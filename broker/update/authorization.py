@@ -25,7 +25,10 @@ from triplewire.broker.sparql.tree import (
     Bind,
     Column,
     Constant,
+    Exists,
+    Minus,
     NamedGraphPattern,
+    OptionalPattern,
     Select,
     Service,
     SubjectOrObject,
@@ -121,14 +124,14 @@ def _refuse_reading_write_only_graphs(operation: ModifyOperation, rights: Rights
 def _may_miss_own_target(
     operation: ModifyOperation, where: TreeNode, assigned_iris: Mapping[str, list[str]], rights: Rights
 ) -> bool:
-    """Check whether `GRAPH ?g` can stand for an unreadable graph that the operation changes, whatever the data is."""
+    """Check whether `GRAPH ?g` can stand for an unreadable graph that the operation changes, whatever the data is.
+
+    A variable that only lists the graphs with a match does not count, because that is how a client copies what it sees.
+    """
     computed = _collect_computed_variables(where)
-    graph_variables = {
-        node.graph_name
-        for node in walk(where, services=False)
-        if isinstance(node, NamedGraphPattern) and isinstance(node.graph_name, str)
-    }
-    if all(name in assigned_iris and name not in computed for name in graph_variables):
+    tests = [node for node in walk(where, services=False) if isinstance(node, OptionalPattern | Minus | Exists)]
+    tested = {name for test in tests for name in _list_graph_variables(test) if name not in assigned_iris}
+    if not tested and computed.isdisjoint(_list_graph_variables(where)):
         return False
     targets: GraphSet = frozenset()
     for template in filter(None, (operation.delete_template, operation.insert_template)):
@@ -150,6 +153,12 @@ def _may_miss_own_target(
     return targets is None or any(
         name != DEFAULT_GRAPH and rights.may_append(name) and not rights.may_read(name) for name in targets
     )
+
+
+def _list_graph_variables(root: TreeNode) -> Iterator[str]:
+    for node in walk(root, services=False):
+        if isinstance(node, NamedGraphPattern) and isinstance(node.graph_name, str):
+            yield node.graph_name
 
 
 def _collect_computed_variables(where: TreeNode) -> set[str]:

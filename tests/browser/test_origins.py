@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import contextlib
+
 import httpx
 import pytest
 from browser.actions import result_cells, subscribe
@@ -9,6 +11,8 @@ from playwright.sync_api import expect
 from support.mounted import mounted_broker
 from support.pages import CHROMIUM_FLAGS, find_chromium, open_page
 from support.running import RunningBroker, free_port
+from support.running_relay import RunningRelay
+from support.running_tracker import RunningTracker
 
 pytestmark = pytest.mark.slow
 
@@ -46,8 +50,8 @@ def test_page_updates_and_subscribes_only_if_its_origin_is_listed(browser, broke
 
 @pytest.mark.promise
 @pytest.mark.parametrize("page_host", ["elsewhere.example", "rebound.example", "localhost"])
-def test_default_broker_admits_only_pages_of_this_machine(browser, page_host):
-    """The test supplies the page itself. Chromium's own protection of local addresses is off."""
+def test_default_broker_admits_only_pages_of_this_machine(resolving_browser, page_host):
+    """The test supplies the page itself."""
     target = RunningBroker.start()
     http, ws = target.http, target.ws
     origin = f"http://{page_host}:{free_port()}"
@@ -55,16 +59,8 @@ def test_default_broker_admits_only_pages_of_this_machine(browser, page_host):
         http, ws = (url.replace("127.0.0.1", page_host) for url in (http, ws))
         origin = http
     is_allowed = page_host == "localhost"
-    flags = [
-        *CHROMIUM_FLAGS,
-        "--host-resolver-rules=MAP *.example 127.0.0.1",
-        "--disable-features=LocalNetworkAccessChecks",
-    ]
     try:
-        with (
-            browser.browser_type.launch(executable_path=find_chromium(), args=flags) as own_browser,
-            own_browser.new_page() as page,
-        ):
+        with resolving_browser.new_page() as page:
             page.route(f"{origin}/page", lambda route: route.fulfill(content_type="text/html", body=""))
             page.goto(f"{origin}/page")
             assert page.evaluate(USE_BROKER, [http, ws]) == [is_allowed] * 3
@@ -162,3 +158,81 @@ def test_web_interface_uses_the_login_of_the_host_application(browser, tmp_path)
         update = {"update": "INSERT DATA { <urn:a> <urn:p> 7 }"}
         httpx.post(f"{url}/update", data=update, headers={"Cookie": "user=ann"}, timeout=30)
         expect(result_cells(page).first).to_have_text("7")
+
+
+# Each kind of request that a page can cause without an Origin header. The script ends when all have a response.
+EMBED = """async ([urls, referrerPolicy]) => {
+  const embed = (name, attributes) => new Promise((resolve) => {
+    const element = Object.assign(document.createElement(name), { referrerPolicy }, attributes);
+    element.onload = element.onerror = resolve;
+    document.body.append(element);
+  });
+  for (const url of urls) {
+    for (const name of ["img", "script", "iframe"]) await embed(name, { src: `${url}&by=${name}` });
+    await embed("link", { rel: "stylesheet", href: `${url}&by=link` });
+    await fetch(`${url}&by=fetch`, { mode: "no-cors", referrerPolicy }).catch(() => {});
+  }
+}"""
+
+
+@pytest.fixture(scope="module")
+def resolving_browser(browser):
+    """A browser in which every test name is this machine, and whose own protection of local addresses is off."""
+    flags = [
+        *CHROMIUM_FLAGS,
+        "--host-resolver-rules=MAP *.example 127.0.0.1, MAP *.internal 127.0.0.1",
+        "--disable-features=LocalNetworkAccessChecks",
+    ]
+    with browser.browser_type.launch(executable_path=find_chromium(), args=flags) as launched:
+        yield launched
+
+
+@pytest.fixture(scope="module")
+def servers():
+    """The base URLs of a broker's, a relay's and a tracker's ports. Each also answers to the name broker.internal."""
+    known_name = "--set", "http.allowed_origins=auto,http://broker.internal:1"
+    with contextlib.ExitStack() as stack:
+        stack.callback((target := RunningBroker.start(*known_name)).stop)
+        stack.callback((tracker := RunningTracker.start(*known_name)).stop)
+        stack.callback((relay := RunningRelay.start(*known_name, "--tracker", tracker.http)).stop)
+        yield target, relay, tracker
+
+
+@pytest.mark.promise
+@pytest.mark.parametrize("host", ["127.0.0.1", "broker.internal"])  # only the first gets Sec-Fetch-Site
+def test_other_site_reaches_no_data_on_any_port_but_can_link_to_the_page(resolving_browser, servers, host):
+    target, relay, tracker = servers
+    http = target.http.replace("127.0.0.1", host)
+    urls = [
+        f"{target.http}/query?query=ASK%7B%7D",
+        f"{target.http}/subscribe?query=ASK%7B%7D",
+        f"{target.http}/rdf-graph-store?default",
+        f"{target.http}/metrics?",
+        f"{target.ws.replace('ws', 'http', 1)}?",
+        f"{target.streams}/?",
+        f"{target.streams}/events/stream?",
+        f"{relay.streams}/news/stream?",
+        f"{relay.links.replace('ws', 'http', 1)}/metrics?",
+        f"{tracker.http}/metrics?",
+    ]
+    urls = [url.replace("127.0.0.1", host) for url in urls]
+    origin = f"http://elsewhere.example:{free_port()}"
+    with resolving_browser.new_page() as page:
+        # The browser hides the responses from the page, but its network log has their status.
+        statuses = []
+        network = page.context.new_cdp_session(page)
+        network.on("Network.responseReceivedExtraInfo", lambda event: statuses.append(event["statusCode"]))
+        network.send("Network.enable")
+        links = f'<a href="{http}/">page</a> <a href="{urls[0]}">data</a>'
+        page.route(f"{origin}/page", lambda route: route.fulfill(content_type="text/html", body=links))
+        page.goto(f"{origin}/page")
+        for referrer_policy in ("no-referrer", "unsafe-url"):
+            page.evaluate(EMBED, [urls, referrer_policy])
+        assert statuses == [403] * (2 * 5 * len(urls))
+        with page.expect_response(urls[0]) as response:
+            page.get_by_text("data").click()
+        assert response.value.status == 403
+        page.goto(f"{origin}/page")
+        page.get_by_text("page").click()
+        expect(page.get_by_role("tab", name="Query")).to_be_visible()
+        assert page.evaluate("fetch('/query?query=ASK{}').then(({ status }) => status)") == 200

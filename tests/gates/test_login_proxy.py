@@ -121,9 +121,10 @@ def test_own_and_listed_pages_and_programs_can_use_the_proxys_token(secured, pro
 
 
 @pytest.mark.parametrize(("destination", "status"), [("script", 403), ("iframe", 403), ("document", 200)])
-def test_foreign_page_can_link_to_the_broker_but_not_embed_its_responses(secured, proxied, destination, status):
+def test_foreign_page_can_only_link_to_the_web_interface(secured, proxied, destination, status):
     headers = proxied | {"Sec-Fetch-Site": "same-site", "Sec-Fetch-Dest": destination}
-    assert secured.http.get("/query", params={"query": QUERY}, headers=headers).status_code == status
+    assert secured.http.get("/", headers=headers).status_code == status
+    assert secured.http.get("/query", params={"query": QUERY}, headers=headers).status_code == 403
 
 
 def test_token_of_a_message_takes_precedence_even_if_it_is_invalid(secured, proxied):

@@ -79,8 +79,34 @@ def test_policy_on_a_loopback_address(setting, origin, host, is_allowed):
 )
 def test_browser_cannot_use_a_name_that_another_site_controls(address, host, allowed_clients):
     policy = create_policy(f"auto,{LISTED}")
-    refusals = {name: policy.find_refusal(headers | {"host": host}, address) for name, headers in CLIENTS.items()}
+    refusals = {name: policy.find_refusal(headers | {"host": host}, address, "/") for name, headers in CLIENTS.items()}
     assert {name for name, refusal in refusals.items() if refusal is None} == allowed_clients
+
+
+@pytest.mark.parametrize(
+    ("headers", "path", "is_allowed"),
+    [
+        ({"sec-fetch-site": "same-origin"}, "/query", True),
+        ({"sec-fetch-site": "none"}, "/query", True),
+        ({"sec-fetch-site": "none", "sec-purpose": "prefetch"}, "/query", False),
+        ({"sec-fetch-site": "cross-site"}, "/query", False),
+        ({"sec-fetch-site": "same-site"}, "/query", False),
+        ({"sec-fetch-site": "cross-site", "referer": f"{FOREIGN}/"}, "/query", False),
+        ({"sec-fetch-site": "cross-site", "referer": f"{LISTED}/page?a=b"}, "/query", True),
+        ({"sec-fetch-site": "same-site", "referer": "http://localhost:5173/"}, "/query", True),
+        ({"sec-fetch-site": "cross-site", "sec-fetch-dest": "document"}, "/query", False),
+        ({"sec-fetch-site": "cross-site", "sec-fetch-dest": "document"}, "/", True),
+        ({"sec-fetch-site": "cross-site", "sec-fetch-dest": "document"}, None, False),
+        ({"sec-fetch-site": "cross-site", "sec-fetch-dest": "iframe"}, "/", False),
+        ({}, "/query", False),
+        ({}, "/", True),
+        ({"referer": "http://192.0.2.1:8000/"}, "/query", True),
+        ({"referer": f"{FOREIGN}/http://192.0.2.1:8000/"}, "/query", False),
+    ],
+)
+def test_browser_must_show_an_allowed_page_also_without_an_origin(headers, path, is_allowed):
+    headers = headers | CLIENTS["chromium"] | {"host": "192.0.2.1:8000"}
+    assert (create_policy(f"auto,{LISTED}").find_refusal(headers, NETWORK, path) is None) == is_allowed
 
 
 @pytest.mark.parametrize("origin", ["http://sepa.example:9000", "sepa.example:9000"])
@@ -93,7 +119,7 @@ def test_broker_with_logins_admits_all_pages_unless_origins_are_chosen():
     logins = "security.enabled=true", "security.directory=keys"
     assert create_policy("auto", *logins) is None
     policy = create_policy("local", *logins)
-    assert policy.find_refusal(CLIENTS["chromium"] | {"host": "broker.example"}, NETWORK) is None
+    assert policy.find_refusal(CLIENTS["chromium"] | {"host": "broker.example"}, NETWORK, "/") is None
     assert policy.find_refusal({"host": "broker.example", "origin": FOREIGN}, NETWORK).code == "origin_not_allowed"
 
 
@@ -132,13 +158,20 @@ def test_every_port_checks_origin_and_host(restricted, port, target, extra_heade
         with RawHttpConnection(url) as raw:
             raw.send(start, host, f"Origin: {origin}\r\n" if origin else "", "\r\n")
             assert int(raw.line().split()[1]) < 300, origin
-    for headers in (f"{host}Origin: {FOREIGN}", "Host: rebound.example\r\nX-Forwarded-Host: localhost"):
+    for headers in (
+        f"{host}Origin: {FOREIGN}",
+        f"{host}Sec-Fetch-Site: cross-site\r\nSec-Fetch-Dest: image",
+        "Host: rebound.example\r\nX-Forwarded-Host: localhost",
+    ):
         status, _, body = exchange(url, start, headers, "\r\n\r\n")
         assert status == 403
         assert b"http.allowed_origins" in body
 
 
-@pytest.mark.parametrize("headers", [f"Host: localhost\r\nOrigin: {FOREIGN}", "Host: rebound.example"])
+@pytest.mark.parametrize(
+    "headers",
+    [f"Host: localhost\r\nOrigin: {FOREIGN}", "Host: localhost\r\nSec-Fetch-Site: cross-site", "Host: rebound.example"],
+)
 def test_repeated_form_post_is_refused_on_the_fast_path_too(restricted, headers):
     body = "update=INSERT+DATA+{<urn:s>+<urn:p>+1}"
     form = f"Content-Type: application/x-www-form-urlencoded\r\nContent-Length: {len(body)}"

@@ -446,7 +446,13 @@ class Scenario:
             path.write_text(file.text)
             quads = [(s, p, o, g or graph) for s, p, o, g in rename_blank_nodes(file.asserted)]
             self._model.apply(Change(inserted=quads))
+        self._give_up_shapes()
         _run_command("load", *options, *(["--graph", expand(graph)] if graph else []), *paths)
+
+    def _give_up_shapes(self):
+        """Let the next load or start do without the shapes that have refused updates."""
+        if self._data.exists():
+            _run_command("unprotect", "shapes", "--data", self._data)
 
     def _switch_directory(self, asserted, requests_by_key):
         self._data = self._name_path("data")
@@ -497,6 +503,7 @@ class Scenario:
         )
         self._leader_settings = settings
         self._was_reload_refused = False
+        self._give_up_shapes()
         self._leader.start(self._name_path("leader.toml"), settings, self._model.now_s, self._model.clock_error_s)
         self._model.restart()
         self._has_leader_restarted = self._follower.port is not None

@@ -1,7 +1,7 @@
 """The check of alarm rules, triggers and summaries that copy data to clients who may not read its source.
 
-Such a copy is refused, unless the settings say that it is intended. A trigger or a summary says so by listing the source
-in `reveals`. An alarm rule says so with `graph`, whose only purpose is to choose the readers, and then gets a warning.
+Such a copy is refused, unless the settings say that it is intended. A trigger or a summary says so by listing the
+source in `reveals`. An alarm rule says so with `graph`, which only serves to choose the readers, and gets a warning.
 """
 
 from __future__ import annotations

@@ -118,3 +118,47 @@ def test_must_change_still_refuses_if_the_unreadable_graph_is_another_one(memory
     memory.apply_update(Update("INSERT DATA { <urn:s> <urn:v> 1 }"))
     with pytest.raises(Conflict):
         memory.apply_update(Update(text, rights=rights, must_change=True))
+
+
+REGISTER = "INSERT DATA { GRAPH <urn:register> { <urn:d> <urn:in> <urn:g> } GRAPH <urn:g> { <urn:d> <urn:v> 1 } }"
+REPLACE = "DELETE { GRAPH ?g { <urn:d> <urn:v> ?old } } INSERT { GRAPH %s { <urn:d> <urn:v> 2 } } WHERE { %s }"
+LOOKUP = "GRAPH <urn:register> { <urn:d> <urn:in> ?g }"
+OLD_VALUE = "OPTIONAL { GRAPH ?g { <urn:d> <urn:v> ?old } }"
+
+
+@pytest.mark.parametrize("writable_graphs", [frozenset({"urn:g"}), None])
+@pytest.mark.parametrize(
+    "text",
+    [
+        REPLACE % ("?g", f"{LOOKUP} {OLD_VALUE}"),
+        REPLACE % ("?g", f"{LOOKUP} GRAPH ?g {{ <urn:d> <urn:v> ?old }}"),
+        REPLACE % ("?g", f"BIND(IRI('urn:g') AS ?g) {OLD_VALUE}"),
+        REPLACE % ("?g", f"{{ SELECT (IRI('urn:g') AS ?g) {{}} }} {OLD_VALUE}"),
+        REPLACE % ("<urn:g>", OLD_VALUE),
+    ],
+)
+def test_update_whose_variable_can_stand_for_its_write_only_target_is_refused(memory, text, writable_graphs):
+    memory.apply_update(Update(REGISTER))
+    for _ in range(3):  # a repeated shape can take a fast path
+        with pytest.raises(Forbidden, match="`read`"):
+            memory.apply_update(Update(text, rights=Rights(frozenset({"urn:register"}), frozenset(), writable_graphs)))
+    assert memory.quad_count == 2
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        REPLACE % ("?g", "GRAPH ?g { <urn:d> <urn:v> ?old }"),
+        REPLACE % ("?g", f"VALUES ?g {{ <urn:g> }} {OLD_VALUE}"),
+        (REPLACE % ("?g", f"{LOOKUP} {OLD_VALUE}")).replace(
+            "WHERE", "USING NAMED <urn:g> USING NAMED <urn:register> WHERE"
+        ),
+    ],
+)
+def test_variable_that_stands_only_for_readable_graphs_is_allowed(memory, text):
+    memory.apply_update(Update(REGISTER))
+    rights = Rights(frozenset({"urn:register", "urn:g"}), frozenset(), frozenset({"urn:g", "urn:write-only"}))
+    memory.apply_update(Update(text, rights=rights))
+    assert [value.value for (value,) in memory.evaluate(Query("SELECT ?o { GRAPH ?g { ?s <urn:v> ?o } }")).rows] == [
+        "2"
+    ]

@@ -13,6 +13,12 @@ SUMMARY = '[summaries.a]\nquery = "CONSTRUCT { ?s <urn:q> ?v } WHERE { %s }"\n'
 HISTORY = '[history.h]\nquery = "SELECT * { GRAPH <urn:private> { ?s <urn:p> ?v } }"\nkey = ["s"]\nvalue = "v"\n'
 CLAUSE = "SERVICE h:h { [] h:key ?s ; h:max ?v }"
 READER = '[clients.ann]\nscopes = ["query"]\nread = ["default", "urn:shared", "urn:triplewire:summary:a"]\n'
+READERS_OF_THE_SOURCE = f"""{READER}groups = ["viewer"]
+[groups.viewer]
+read = ["urn:private"]
+[groups.editor]
+read = ["*"]
+"""
 
 
 def list_warnings(folder, settings, permissions):
@@ -24,25 +30,35 @@ def list_warnings(folder, settings, permissions):
     return check_settings(load(folder / "broker.toml", environment={})).warnings
 
 
+@pytest.mark.parametrize("graph", ["default", "<urn:shared>"])
+def test_alarm_rule_with_a_graph_gets_a_warning_unless_its_readers_may_read_the_source(tmp_path, graph):
+    settings = ALARM + f'graph = "{graph}"'
+    (warning,) = list_warnings(tmp_path, settings, READER)
+    assert "alarms.a" in warning
+    assert "clients.ann" in warning
+    assert not list_warnings(tmp_path, settings, READERS_OF_THE_SOURCE)
+
+
 @pytest.mark.slow
 @pytest.mark.promise
 @pytest.mark.parametrize(
-    "settings",
+    "section",
     [
-        ALARM + 'graph = "default"',
-        ALARM + 'graph = "<urn:shared>"',
         TRIGGER % "INSERT { ?s <urn:q> ?v }",
         TRIGGER % "WITH <urn:shared> INSERT { ?s <urn:q> ?v }",
         TRIGGER % "INSERT { GRAPH ?s { ?s <urn:q> ?v } }",
+        TRIGGER.replace("WHERE {", "WHERE { GRAPH ?g { ?s a [] }") % "INSERT { GRAPH ?g { ?s <urn:q> ?v } }",
         SUMMARY % "GRAPH <urn:private> { ?s <urn:p> ?v }",
-        SUMMARY % CLAUSE + HISTORY,
+        HISTORY + SUMMARY % CLAUSE,
     ],
 )
-def test_copy_gets_a_warning_unless_its_readers_may_read_the_source(tmp_path, settings):
-    (warning,) = list_warnings(tmp_path, settings, READER)
-    assert settings[1 : settings.index("]")] in warning
-    assert "clients.ann" in warning
-    assert not list_warnings(tmp_path, settings, f'{READER}groups = ["g"]\n[groups.g]\nread = ["urn:private"]')
+def test_copy_is_refused_unless_it_is_intended_or_its_readers_may_read_the_source(tmp_path, section):
+    for setting in ("", 'reveals = ["default", "urn:other"]'):
+        with pytest.raises(ConfigError, match=r"(triggers|summaries)\.a.*clients\.ann.*`reveals`"):
+            list_warnings(tmp_path, section + setting, READER)
+    for setting in ('reveals = ["urn:private"]', 'reveals = ["*"]'):
+        assert not list_warnings(tmp_path, section + setting, READER)
+    assert not list_warnings(tmp_path, section, READERS_OF_THE_SOURCE)
 
 
 @pytest.mark.parametrize(
@@ -67,7 +83,7 @@ def test_each_kind_of_reader_counts(tmp_path, section):
 def test_alarm_rule_needs_a_graph_only_if_it_would_reveal_its_source(tmp_path):
     with pytest.raises(ConfigError, match="`graph`"):
         list_warnings(tmp_path, ALARM, READER)
-    assert not list_warnings(tmp_path, ALARM, READER.replace("urn:shared", "urn:private"))
+    assert not list_warnings(tmp_path, ALARM, READERS_OF_THE_SOURCE)
 
 
 def test_alarm_rule_needs_a_graph_if_a_host_application_grants_the_rights(tmp_path):
@@ -79,7 +95,25 @@ def test_alarm_rule_needs_a_graph_if_a_host_application_grants_the_rights(tmp_pa
     create_app(path, authorize=lambda _: True, alarms__a__graph="<urn:private>")
 
 
-def test_trigger_that_stays_in_its_graph_but_also_reads_a_private_one_gets_a_warning(tmp_path):
-    trigger = TRIGGER.replace("WHERE {", "WHERE { GRAPH ?g { ?s a [] }") % "INSERT { GRAPH ?g { ?s <urn:q> ?v } }"
-    (warning,) = list_warnings(tmp_path, trigger, READER)
-    assert "triggers.a" in warning
+@pytest.mark.parametrize("section", [TRIGGER % "INSERT { ?s <urn:q> ?v }", HISTORY + SUMMARY % CLAUSE])
+def test_copy_must_be_intended_if_a_host_application_grants_the_rights(tmp_path, section):
+    path = tmp_path / "broker.toml"
+    section = 'store.data = "data"\nsparql.prefixes.h = "urn:triplewire:history:"\n' + section
+    path.write_text(section)
+    with pytest.raises(ConfigError, match="`reveals`"):
+        create_app(path, authorize=lambda _: True)
+    path.write_text(section + 'reveals = ["urn:private"]')
+    create_app(path, authorize=lambda _: True)
+
+
+@pytest.mark.parametrize(
+    ("pattern", "source"),
+    [("?s <urn:p> ?v", "default"), ("{ SELECT (SUM(?n) AS ?v) { GRAPH ?g { [] <urn:p> ?n } } }", "*")],
+)
+def test_trigger_that_writes_the_graph_that_it_reads_cannot_bring_other_data_along(tmp_path, pattern, source):
+    update = f"INSERT {{ GRAPH ?g {{ ?s <urn:q> ?v }} }} WHERE {{ GRAPH ?g {{ ?s a [] }} {pattern} }}"
+    trigger = f'[triggers.a]\nupdate = "{update}"\n'
+    tenant = '[clients.ann]\nscopes = ["query"]\nread = ["urn:tenant"]'
+    with pytest.raises(ConfigError, match=r"triggers\.a.*clients\.ann"):
+        list_warnings(tmp_path, trigger, tenant)
+    assert not list_warnings(tmp_path, trigger + f'reveals = ["{source}"]', tenant)

@@ -1,9 +1,11 @@
 """The options `--graph` and `--replace`, for a mapping of things that come in versions."""
 
+import json
 from pathlib import Path
 
 import pytest
 from support.running import RunningBroker
+from support.secured import SecuredBroker
 from support.subscriber import Subscriber, values
 
 from triplewire.clients import cli
@@ -115,3 +117,61 @@ def test_dry_run_counts_the_graph_that_the_brokers_prefix_names(monkeypatch, cap
     finally:
         broker.stop()
     assert "the 2 triples of <urn:t:plan>" in capsys.readouterr().err
+
+
+@pytest.mark.promise
+def test_rejected_row_is_deleted_only_on_request(site):
+    minutes = {f"n{number}": number for number in range(200)}
+    write_calls(**minutes)
+    assert site.run(*OPTIONS, "--no-spark", "--replace") == 0
+    write_calls(**minutes | {"n7": "seven"})
+    assert site.run(*OPTIONS, "--no-spark", "--replace", "--force") == 1
+    assert cli.run(["import", *OPTIONS, "--no-spark", "--out=parts"]) == 0
+    from_parts = "parts", "parts", "--graph=urn:t:plan", "--replace"
+    assert site.run(*from_parts, "--force") == 1
+    assert len(site.client.rows(CALLS)) == 200
+    assert site.run(*from_parts, "--max-rejected=1") == 0
+    assert site.run(*OPTIONS, "--no-spark", "--replace", "--max-rejected=1") == 0
+    assert len(site.client.rows(CALLS)) == 199
+
+
+@pytest.mark.promise
+def test_parts_that_do_not_count_their_rejected_rows_replace_a_graph_only_on_request(site):
+    write_calls(a=1)
+    assert cli.run(["import", *OPTIONS, "--no-spark", "--out=parts"]) == 0
+    manifest = json.loads(Path("parts/manifest.json").read_text())
+    del manifest["rows"], manifest["rejected"]
+    Path("parts/manifest.json").write_text(json.dumps(manifest))
+    assert site.run("parts", "parts", "--graph=urn:t:plan", "--replace") == 1
+    assert site.run("parts", "parts", "--graph=urn:t:plan", "--replace", "--max-rejected=100%") == 0
+
+
+@pytest.mark.promise
+def test_register_keeps_the_thing_of_a_rejected_row(site):
+    rows = "".join(f"d{number},{number}\n" for number in range(200))
+    Path("things.csv").write_text("id,floor\n" + rows)
+    assert cli.run(["import", "draft", "things.csv", "--as=register", "--out=things.toml"]) == 0
+    assert site.run("--mapping=things.toml", "--no-spark") == 0
+    stored = site.read_all()
+    Path("things.csv").write_text("id,floor\n" + rows.replace("d7,7\n", "d7,7,7\n"))
+    assert site.run("--mapping=things.toml", "--no-spark") == 1
+    assert site.read_all() == stored
+    assert site.run("--mapping=things.toml", "--no-spark", "--max-rejected=1") == 0
+    assert site.read_all() < stored
+
+
+@pytest.mark.promise
+def test_graph_that_the_client_may_not_read_is_not_replaced(tmp_path):
+    with SecuredBroker(tmp_path) as secured:
+
+        def replace(identity, *options):
+            login = f"--url={secured.running.http}", f"--token={secured.token(identity)}"
+            graph = "--graph=http://localhost/hidden"
+            return cli.run(["import", "--mapping=calls.yml", graph, "--no-spark", "--replace", *login, *options])
+
+        write_calls(a=1, b=2)
+        assert replace("all") == 0
+        write_calls()
+        assert [replace("some"), replace("some", "--force")] == [1, 1]
+        query = {"query": "ASK { GRAPH ?g { <urn:t:a> ?p ?o } }"}
+        assert secured.http.post("/query", data=query, headers=secured.headers()).json()["boolean"]

@@ -1,0 +1,150 @@
+"""A site's logins, permissions and shapes outlast a start or a load that forgets its settings."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from pathlib import Path
+
+import httpx
+import pytest
+from support.running import RunningBroker
+from support.waiting import wait_until
+
+from triplewire.broker.asgi import create_app
+from triplewire.broker.config import load
+from triplewire.broker.errors import ConfigError, StoreError
+from triplewire.broker.server.protection import check_protection
+from triplewire.clients import cli
+
+pytestmark = [pytest.mark.slow, pytest.mark.promise]
+
+RECORD = Path("triplewire-data/protection.json")
+SHAPES = """
+@prefix sh: <http://www.w3.org/ns/shacl#> .
+[] sh:targetSubjectsOf <urn:code> ; sh:property [ sh:path <urn:code> ; sh:maxLength 4 ] .
+"""
+VALIDATION = '[validation]\nshapes = ["shapes.ttl"]\nrefuse = true\n'
+
+
+@pytest.fixture(autouse=True)
+def site(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("TRIPLEWIRE_URL", raising=False)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
+    Path("shapes.ttl").write_text(SHAPES)
+    Path("broker.toml").write_text(VALIDATION)
+    Path("permissions.toml").write_text("")
+    Path("bad.ttl").write_text('<urn:door> <urn:code> "too long" .')
+
+
+@contextlib.contextmanager
+def serve(*arguments):
+    """Run a broker, and kill it at the end of the block."""
+    broker = RunningBroker.start(*arguments, memory=False)
+    try:
+        yield broker
+    finally:
+        broker.process.kill()
+        broker.stop()
+
+
+def check_start(*settings, data="triplewire-data"):
+    check_protection(load(overrides=[f"store.data={data}", *settings], environment={}))
+
+
+def load_bad_file():
+    return cli.run(["load", "bad.ttl", "--data=triplewire-data"])
+
+
+def test_logins_and_permissions_stay_until_the_owner_gives_them_up():
+    with serve("--secure", "--set=security.permissions=permissions.toml", "--set=security.directory=keys"):
+        assert cli.run(["unprotect", "logins"]) != 0
+    with pytest.raises(RuntimeError, match="unprotect logins permissions --data triplewire-data"), serve():
+        pass
+    with pytest.raises(StoreError, match="unprotect permissions"):
+        check_start("security.enabled=true")
+    assert load_bad_file() == 0
+    assert cli.run(["unprotect", "permissions"]) == 0
+    with pytest.raises(StoreError, match="unprotect logins"):
+        check_start()
+    assert cli.run(["unprotect", "logins"]) == 0
+    with serve() as broker:
+        assert httpx.get(f"{broker.http}/query?query=ASK{{?s ?p ?o}}", timeout=30).json()["boolean"]
+
+
+def test_logins_survive_a_deleted_record_a_backup_and_a_restore():
+    with serve("--secure"):
+        RECORD.unlink()
+        wait_until(RECORD.exists)
+    for name in ("current", "earlier"):
+        assert cli.run(["backup", "--without-secrets", "--data=triplewire-data", name]) == 0
+        assert cli.run(["restore", name, f"--data={name}-restored"]) == 0
+        RECORD.unlink(missing_ok=True)  # as in a directory of 2.0.0
+        for data in ("triplewire-data", name, f"{name}-restored"):
+            with pytest.raises(StoreError, match="unprotect logins"):
+                check_start(data=data)
+
+
+@pytest.mark.parametrize("is_from_earlier_release", [False, True])
+def test_neither_a_start_nor_a_load_gets_past_the_shapes(is_from_earlier_release, capsys):
+    with serve("--config=broker.toml"):
+        assert load_bad_file() != 0
+    if is_from_earlier_release:
+        RECORD.unlink()
+    with pytest.raises(RuntimeError, match="unprotect shapes"), serve():
+        pass
+    Path("codes.csv").write_text("code\ntoo long\n")
+    Path("codes.yml").write_text("mappings: {m: {sources: [[codes.csv~csv]], s: 'urn:a', po: [['urn:code', $(code)]]}}")
+    for command in (["load", "bad.ttl"], ["import", "--mapping=codes.yml", "--no-spark"]):
+        capsys.readouterr()
+        assert cli.run([*command, "--data=triplewire-data"]) != 0
+        assert "unprotect shapes" in capsys.readouterr().err
+    assert cli.run(["unprotect", "shapes"]) == 0
+    assert load_bad_file() == 0
+
+
+def test_reload_changes_whether_the_directory_needs_shapes():
+    with serve("--config=broker.toml"):
+        Path("broker.toml").write_text(VALIDATION.replace("true", "false"))
+        assert cli.run(["reload", "--data=triplewire-data"]) == 0
+        check_start()
+        Path("broker.toml").write_text(VALIDATION)
+        assert cli.run(["reload", "--data=triplewire-data"]) == 0
+    with pytest.raises(StoreError, match="unprotect shapes"):
+        check_start("validation.shapes=shapes.ttl")
+
+
+def test_follower_keeps_its_logins_with_and_without_a_directory():
+    with serve("--data=leader") as leader:
+        following = f"follow.url={leader.http}", "store.engine=disk"
+        with serve("--secure", "--data=copy", *(f"--set={setting}" for setting in following)):
+            pass
+    with pytest.raises(StoreError, match="unprotect logins"):
+        check_start(*following, data="copy")
+    with pytest.raises(ConfigError, match=r"security\.permissions"):
+        check_start(following[0], "security.permissions=permissions.toml", data="")
+
+
+def test_mounted_broker_keeps_the_logins_of_its_host():
+    async def start(**options):
+        async with create_app(store__data="data", **options).lifespan():
+            pass
+
+    for _ in range(2):
+        asyncio.run(start(authorize=lambda _: None))
+    with pytest.raises(StoreError, match="unprotect logins"):
+        asyncio.run(start())
+
+
+def test_damaged_record_opens_nothing():
+    RECORD.parent.mkdir()
+    RECORD.write_bytes(b"\0" * 20)
+    with pytest.raises(StoreError, match=r"protection\.json"):
+        check_start()
+
+
+def test_load_into_a_stopped_broker_refuses_a_prefix_that_only_its_settings_have():
+    assert cli.run(["load", "bad.ttl", "--data=triplewire-data", "--graph=ex:g"]) == 2
+    assert cli.run(["load", "bad.ttl", "--data=triplewire-data", "--graph=<ex:g>"]) == 0
