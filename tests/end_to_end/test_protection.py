@@ -76,6 +76,7 @@ def test_logins_and_permissions_stay_until_the_owner_gives_them_up():
 
 def test_logins_survive_a_deleted_record_a_backup_and_a_restore():
     with serve("--secure"):
+        assert load_bad_file() == 0
         RECORD.unlink()
         wait_until(RECORD.exists)
     for name in ("current", "earlier"):
