@@ -113,6 +113,7 @@ def test_backup_without_secrets_names_what_it_lacks(data, tmp_path, capsys):
         "clock.json",
         "ages.json",
         "engine.json",
+        "protection.json",
         "triplewire-format.json",
     }
     report = capsys.readouterr().out

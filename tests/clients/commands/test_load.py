@@ -158,7 +158,7 @@ def test_offline_load_puts_default_graph_triples_into_target_graph(write, tmp_pa
     data = tmp_path / "data"
     files = [write("a.nt", FILES["a.nt"]), write("a.trig", TRIG)]
 
-    assert cli.run(["load", "--data", str(data), "--graph", "g:3", *files]) == 0
+    assert cli.run(["load", "--data", str(data), "--graph", "<g:3>", *files]) == 0
 
     with opened(data) as store:
         assert store.query("ASK { GRAPH <g:3> { <a:s> <a:p> 'x' } GRAPH <g:1> { ?b <a:p> 'one' } }")
