@@ -76,7 +76,8 @@ def test_invalid_entry_of_a_selection_names_the_setting(entry):
 @pytest.mark.parametrize(
     ("listed", "readable"),
     [
-        ({G.value}, {G.value, REPORT_OF_G[1:-1], INFERRED_OF_G[1:-1]}),
+        ({G.value}, {G.value, INFERRED_OF_G[1:-1]}),
+        ({"", G.value}, {"", REPORT_GRAPH.value, G.value, REPORT_OF_G[1:-1], INFERRED_OF_G[1:-1]}),
         ({""}, {"", REPORT_GRAPH.value}),
         ({"urn:unselected"}, {"urn:unselected"}),
         ({graph[1:-1] for graph in DERIVED_GRAPHS}, {INFERRED_GRAPH.value}),
