@@ -368,6 +368,7 @@ class Scenario:
         self._stop_leader()
         if self._rng.random() < 0.3:
             self._switch_directory(frozenset(), {})
+        self._give_up_shapes()
         self._load(files, "--data", self._data, *self._rng.choice([[], ["--engine", "memory"]]))
         self._start_leader()
 
@@ -446,7 +447,6 @@ class Scenario:
             path.write_text(file.text)
             quads = [(s, p, o, g or graph) for s, p, o, g in rename_blank_nodes(file.asserted)]
             self._model.apply(Change(inserted=quads))
-        self._give_up_shapes()
         _run_command("load", *options, *(["--graph", expand(graph)] if graph else []), *paths)
 
     def _give_up_shapes(self):
