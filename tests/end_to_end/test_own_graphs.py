@@ -157,7 +157,8 @@ def test_role_without_a_group_has_no_other_users_graph(tmp_path, permissions, se
     own = "urn:triplewire:user:person:eve"
     query = "SELECT ?o { { ?s <urn:p> ?o } UNION { GRAPH ?g { ?s <urn:p> ?o } } }"
     (tmp_path / "broker.toml").write_text(settings)
-    with SecuredBroker(tmp_path, permissions=PERMISSIONS + permissions, config=tmp_path / "broker.toml") as broker:
+    permissions = PERMISSIONS.replace('read = ["http://localhost/g"]', 'read = ["*"]') + permissions
+    with SecuredBroker(tmp_path, permissions=permissions, config=tmp_path / "broker.toml") as broker:
         broker.update("INSERT DATA { <urn:s> <urn:p> 1 GRAPH <urn:g> { <urn:s> <urn:p> 4 } }").raise_for_status()
         viewer = broker.invited_headers("vi")
         assert select(broker, viewer, query) == (["1"] if is_limited else ["1", "4"])
@@ -177,7 +178,8 @@ def test_follower_keeps_a_role_out_of_the_own_graphs_in_its_first_copy(tmp_path)
     try:
         with connect(leader.http) as app:
             app.update(f"INSERT DATA {{ <urn:s> <urn:p> 1 GRAPH <{ANN}> {{ <urn:s> <urn:p> 2 }} }}")
-        with SecuredBroker(tmp_path, f"follow.url={leader.http}") as follower:
+        permissions = PERMISSIONS.replace('read = ["http://localhost/g"]', 'read = ["*"]')
+        with SecuredBroker(tmp_path, f"follow.url={leader.http}", permissions=permissions) as follower:
             query = "SELECT ?o { { ?s <urn:p> ?o } UNION { GRAPH ?g { ?s <urn:p> ?o } } }"
             assert select(follower, follower.headers(), query) == ["1", "2"]
             assert select(follower, follower.invited_headers("vi"), query) == ["1"]

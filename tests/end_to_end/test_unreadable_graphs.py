@@ -1,7 +1,7 @@
 """An unreadable graph affects no response about streams, histories or derived graphs.
 
-Two real brokers get the same requests from a client that may write every graph, but read only one. At one of them,
-another client also changes a hidden graph. An anonymous caller may read the same graph as the first client.
+Two real brokers get the same requests from a client that may write every graph, but read only one named graph. At
+one of them, another client also changes a hidden graph. An anonymous caller may read the same as the first client.
 The second test has two users with the right "self", and only one of the brokers has the second user's data.
 `tests/broker/test_rights_properties.py` does the same for the core.
 """
@@ -26,12 +26,12 @@ PREFIX = "PREFIX : <http://example.org/> PREFIX rdfs: <http://www.w3.org/2000/01
 CLIENT = """
 [clients.limited]
 scopes = ["query", "update", "subscribe"]
-read = ["urn:mine"]
+read = ["default", "urn:mine"]
 write = ["*"]
 
 [anonymous]
 scopes = ["query", "subscribe"]
-read = ["urn:mine"]
+read = ["default", "urn:mine"]
 """
 GRAPHS_BY_NAME = {"mine": "<urn:mine>", "hidden": "<urn:hidden>", "any": "?g"}
 DERIVED_GRAPHS = [f"urn:triplewire:{kind}:urn:{name}" for kind in ("inferred", "report") for name in ("mine", "hidden")]

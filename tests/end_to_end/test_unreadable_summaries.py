@@ -32,7 +32,7 @@ PATHS += [f"/query?format=csv&query={quote(query)}" for query in QUERIES]
 
 def start_broker(directory):
     directory.mkdir()
-    settings = [f"store.data={directory / 'data'}"]
+    settings = [f"store.data={directory / 'data'}", "summaries.shown.reveals=urn:shown"]
     for name in ("shown", "hidden"):
         settings += [
             f"history.{name}.query=SELECT * {{ GRAPH <urn:{name}> {{ ?s <urn:v> ?v }} }}",

@@ -28,6 +28,7 @@ from triplewire.clients import cli
 from triplewire.clients.sparql import SparqlClient
 from triplewire.clients.testing import embedded_broker
 
+PERMISSIONS_WITH_DEFAULT_GRAPH = PERMISSIONS.replace('read = ["urn:own"]', 'read = ["default", "urn:own"]')
 FOCUS_NODES = f"SELECT (STRAFTER(STR(?s), 'org/') AS ?name) {{ GRAPH ?g {{ ?result <{SHACL}focusNode> ?s }} }}"
 
 
@@ -94,7 +95,7 @@ def test_follower_has_the_report_on_an_offline_load_and_passes_on_the_results_of
 
 @pytest.mark.slow
 def test_client_sees_only_the_results_of_graphs_that_it_may_read_also_through_a_follower(start, tmp_path):
-    (tmp_path / "permissions.toml").write_text(PERMISSIONS)
+    (tmp_path / "permissions.toml").write_text(PERMISSIONS_WITH_DEFAULT_GRAPH)
     common = "--secure", f"--set=security.permissions={tmp_path}/permissions.toml", "--set=validation.graphs=*"
     common += (f"--set=validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}", "--set=validation.refuse=true")
     leader = start(*common, f"--data={tmp_path}/leader")
@@ -111,12 +112,12 @@ def test_client_sees_only_the_results_of_graphs_that_it_may_read_also_through_a_
             http.post("/update", data={"update": PREFIX + both % ("Room", "Room")}).raise_for_status()
             query = {"query": f"SELECT ?g {{ GRAPH ?g {{ ?g <{SHACL}conforms> true }} }}"}
             reports = http.post("/query", data=query, headers={"Accept": "text/csv"}).text.split()[1:]
-            assert reports == ["urn:triplewire:report:urn:own"]
+            assert sorted(reports) == ["urn:triplewire:report", "urn:triplewire:report:urn:own"]
 
 
 @pytest.mark.slow
 def test_results_of_sparql_constraints_reveal_no_unreadable_graph(start, tmp_path):
-    (tmp_path / "permissions.toml").write_text(PERMISSIONS)
+    (tmp_path / "permissions.toml").write_text(PERMISSIONS_WITH_DEFAULT_GRAPH)
     select = f"{PREFIX} SELECT $this ?value {{ ?any :code ?value }}"
     shapes = write_shapes(tmp_path, f':Shape sh:targetClass :Sensor ; sh:sparql [ sh:select "{select}" ] .')
     broker = start(

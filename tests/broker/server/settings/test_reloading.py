@@ -281,7 +281,8 @@ def test_broker_without_authentication_refuses_browsers_and_proxies(reloadable):
 def test_owner_and_administrators_reload_and_a_reader_gets_the_new_report(tmp_path, shapes):
     path = tmp_path / "broker.toml"
     path.write_text("")
-    with SecuredBroker(tmp_path, permissions=PERMISSIONS, config=path) as secured:
+    permissions = PERMISSIONS.replace('read = ["http://localhost/g"]', 'read = ["default", "http://localhost/g"]')
+    with SecuredBroker(tmp_path, permissions=permissions, config=path) as secured:
         secured.update(f"INSERT DATA {{ GRAPH <http://localhost/g> {{ <{EX}a> a <{EX}Sensor> }} }}")
         path.write_text(f"[validation]\nshapes = {shapes['shapes']}\ngraphs = ['http://localhost/g']\n")
         reader, url = secured.headers("some"), ["--url", secured.running.http]
