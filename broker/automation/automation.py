@@ -9,7 +9,7 @@ The results of SPARQL constraints are written in the same way (`constraints.py`)
 
 Work that does not fit into a request waits for a `ClockTick`, as do retries and retention. The tick timer leaves at
 least half of the core's time to clients. Only if retention cannot keep pace in that half does a request wait for it.
-An input waits for the alarm rules, but outside the core (`rule_watch.py`).
+While triggers start or have runs left, the scheduler passes no update on, and retention waits too (`update_hold.py`).
 
 All of this happens only during a *term*, while the broker is the writer.
 """
@@ -59,6 +59,7 @@ from .rule_watch import RuleWatch
 from .runner import TriggerRunner
 from .trigger import Trigger
 from .trigger_update import TriggerUpdate
+from .update_hold import UpdateHold
 
 if TYPE_CHECKING:
     from .constraints import ConstraintRunner
@@ -80,6 +81,7 @@ class Automation:
         self._runner = TriggerRunner(core, store, self._record_trigger_write, self._take_constraint_messages)
         self._triggers: dict[str, Trigger] = {}  # without those of the alarm rules
         self._alarms = AlarmRuleSet(store, self._runner, self.clock)
+        self._update_hold = UpdateHold(core.awaited_queries)
         self._rule_watch: RuleWatch | None = None
         self._constraints: ConstraintRunner | None = None
         self._chain_of_results = NO_CHAIN  # the runs whose effect on the SPARQL constraints is not written yet
@@ -110,6 +112,11 @@ class Automation:
     def next_clock_tick_at_ns(self) -> int | None:
         """The time at which a subscription, a trigger or retention needs the next `ClockTick`."""
         return find_earliest((self._core.next_clock_tick_at_ns, self._next_work_at_ns))
+
+    @property
+    def holds_updates(self) -> bool:
+        """Whether updates must wait for the triggers. After its term, the broker must refuse them instead."""
+        return self._update_hold.is_active and self._announced_term is not None
 
     def try_update_inline(self, update: Update) -> CoreRequestOutcome | None:
         """Apply a fast update on the calling thread, unless an update of the broker may have to follow it."""
@@ -152,12 +159,6 @@ class Automation:
             result = replace(result, notification_count=len(messages))
         return CoreRequestOutcome(result, messages, self._runner.take_follow_up())
 
-    def are_triggers_current(self) -> bool:
-        """Check whether no trigger waits for its solutions or its turn. Those that wait for a retry do not count."""
-        triggers = self._runner.triggers
-        has_backlog = any(trigger.newest_cause is not None for trigger in self._runner.busy_triggers)
-        return not has_backlog and self._core.list_outdated_subscribers().isdisjoint(triggers)
-
     def _make_own_updates(self, request: CoreRequest) -> None:
         if isinstance(request, ClockTick):
             self._do_scheduled_work()
@@ -165,13 +166,16 @@ class Automation:
             self._postpone_silence(request.elements)
         self._run_constraints(may_subscribe=isinstance(request, ClockTick))
         self._runner.run_triggers(includes_backlog=isinstance(request, ClockTick))
-        if outpaced_policies := self._policies.list_outpaced():
+        if isinstance(request, ClockTick):
+            self._run_retention()
+        outpaced_policies = self._policies.list_outpaced()
+        if outpaced_policies and not self._are_triggers_behind():
             self._policies.mark_changed(outpaced_policies)
             for policy in outpaced_policies:
                 while policy.is_outpaced:
                     self._expire_batch(policy)
             self._runner.run_triggers(includes_backlog=False)
-        if self._runner.triggers or outpaced_policies:
+        if self._runner.triggers or outpaced_policies or isinstance(request, ClockTick):
             self._run_constraints(may_subscribe=False)
 
     def _postpone_silence(self, elements: Elements) -> None:
@@ -197,7 +201,7 @@ class Automation:
         return outcome if self._constraints is None else self._constraints.take_messages(outcome)
 
     def _run_constraints(self, *, may_subscribe: bool) -> None:
-        if self._constraints is not None and not self._list_stale_kinds():
+        if self._constraints is not None and not self._list_stale_kinds() and not self._runner.is_starting:
             self._constraints.run(may_subscribe=may_subscribe)
             self._chain_of_results = NO_CHAIN
             self._runner.save_marks()
@@ -278,7 +282,7 @@ class Automation:
         watch = None
         if rules:
             transitions = self._alarms.list_triggers()
-            watch = RuleWatch(rules, transitions, self._triggers.values(), self._core, self._store)
+            watch = RuleWatch(rules, transitions, self._triggers.values(), self._store)
         self._rule_watch = self._store.input_order.rules = watch
 
     # --- scheduled work -----------------------------------------------------------------------------------------
@@ -295,26 +299,36 @@ class Automation:
         self._recompute_retry.reset()
 
     def _schedule_next_work(self) -> None:
-        if self._rule_watch is not None:
-            self._rule_watch.refresh(self._runner.busy_triggers)
-        times = [trigger.next_work_at_ns for trigger in self._runner.busy_triggers]
-        times += (self._alarms.next_work_at_ns, self._policies.find_next_work_ns())
+        busy_triggers = self._runner.busy_triggers
+        self._update_hold.refresh(() if self._term is None else busy_triggers, self.clock())
+        is_starting = self._runner.is_starting  # then only subscribing is possible, and a tick for more would be idle
+        times = [trigger.next_work_at_ns for trigger in busy_triggers if not (is_starting and trigger.spuid)]
+        times.append(self._alarms.next_work_at_ns)
+        if not is_starting:
+            times.append(self._policies.find_next_work_ns())
         if self._term is not None and self._list_stale_kinds():
             times.append(self._recompute_retry.retry_at_ns)
-        elif self._constraints is not None:
+        elif self._constraints is not None and not is_starting:
             times.append(self._constraints.next_work_at_ns)
         self._next_work_at_ns = None if self._term is None else find_earliest(times)
+
+    def _are_triggers_behind(self) -> bool:
+        self._update_hold.refresh(self._runner.busy_triggers, self.clock())
+        return self._update_hold.is_active
 
     def _do_scheduled_work(self) -> None:
         now_ns = self.clock()
         if self._list_stale_kinds() and self._recompute_retry.retry_at_ns <= now_ns:
             self._recompute_derived_graphs()
         self._retry_due_work(now_ns)
+
+    def _run_retention(self) -> None:
         now_ns = self._deletion_clock.read_ns()
         for policy in self._policies:
             policy.advance_scan(now_ns)
-            if is_due(policy.next_work_at_ns, now_ns):
+            if is_due(policy.next_work_at_ns, now_ns) and not self._are_triggers_behind():
                 self._expire_batch(policy)
+                self._runner.run_triggers(includes_backlog=False)
         self._policies.mark_changed(self._policies)
 
     def _retry_due_work(self, now_ns: int) -> None:
@@ -381,10 +395,12 @@ class Automation:
             report["triggers"] = triggers
         if (alarms := self._alarms.report())["of"]:
             report["alarms"] = alarms
-        if (watch := self._rule_watch) is not None:
-            for name, state in alarms["of"].items():
-                troubles = state["trouble"], watch.describe_slowness(name), (late_problems or {}).get(name)
-                state["trouble"] = "; ".join(filter(None, troubles))
+        waits = self._update_hold.report(self._runner.triggers.values(), self.clock())
+        for name, state in triggers["of"].items():
+            state["trouble"] = "; ".join(filter(None, (state["trouble"], waits.get(f"triggers.{name}"))))
+        for name, state in alarms["of"].items():
+            troubles = state["trouble"], waits.get(f"alarms.{name}"), (late_problems or {}).get(name)
+            state["trouble"] = "; ".join(filter(None, troubles))
         if (policies := self._policies.totals.report())["of"]:
             report["retention"] = {"lag_s": max(policy["lag_s"] for policy in policies["of"].values()), **policies}
         if self._announced_term is None:

@@ -24,19 +24,16 @@ class _Writer(NamedTuple):
 
     written_predicates: Collection[object]
     patterns: Collection[AnalyzedTriplePattern]
-    trigger: Trigger | None = None
 
 
 class RuleReach:
     """An upper bound of what the update `rows` of one rule depends on.
 
     Attributes:
-        triggers: Those of the broker's triggers whose updates can affect the rule.
         is_indirect: Whether the rule also reads what a trigger or a rule of inference writes.
     """
 
     def __init__(self, rows: TriggerUpdate, triggers: Iterable[Trigger], derivers: Derivers) -> None:
-        self.triggers: list[Trigger] = []
         self.is_indirect = False
         self._patterns: dict[NamedNode | None, set[AnalyzedTriplePattern]] = {}  # by predicate
         self._has_validation = derivers.validator is not None
@@ -46,8 +43,6 @@ class RuleReach:
             writers.remove(writer)
             self.is_indirect = True
             self._add_patterns(writer.patterns)
-            if writer.trigger is not None:
-                self.triggers.append(writer.trigger)
 
     def _add_patterns(self, patterns: Iterable[AnalyzedTriplePattern]) -> None:
         for pattern in patterns:
@@ -85,5 +80,5 @@ def _list_writers(triggers: Iterable[Trigger], derivers: Derivers) -> list[_Writ
             has_variable_predicates = True
     for trigger in triggers:
         predicates: Collection[object] = [None] if has_variable_predicates else trigger.update.written_predicates
-        writers.append(_Writer(predicates, _list_patterns(trigger.update), trigger))
+        writers.append(_Writer(predicates, _list_patterns(trigger.update)))
     return writers

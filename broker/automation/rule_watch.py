@@ -1,21 +1,7 @@
-"""The link between inputs and alarm rules, which ensures that the rules judge each reading.
-
-Triggers yield to other requests after a short time, so a write that affects many keys leaves solutions pending. The
-input's next write would remove them. So an input whose writes a rule can read waits while the rules are *behind*:
-
-| a transition of a rule, or a trigger that a rule depends on | the input waits |
-|---|---|
-| has pending solutions | for as long as their number falls |
-| waits for a background evaluation | within a budget of time, which a rule that is always slow uses up |
-| has failed, or is stopped | not at all |
-
-Whenever the input does not wait, `/health` reports the cause.
-"""
+"""The link between inputs and alarm rules, by which a message is divided so that the rules judge each reading."""
 
 from __future__ import annotations
 
-import math
-import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple
@@ -23,7 +9,6 @@ from weakref import WeakKeyDictionary
 
 from pyoxigraph import NamedNode, Quad
 
-from triplewire.broker.engine.core import Core
 from triplewire.broker.model import Claim, Elements, QuadDelta
 from triplewire.broker.readings.elements import ElementPlan
 from triplewire.broker.readings.lateness import list_times, read_time
@@ -36,8 +21,6 @@ from .alarms.rule import AlarmRule
 from .rule_reach import RuleReach
 from .trigger import Trigger
 
-MAX_BACKGROUND_WAIT_S = 20.0
-_BUDGET_REFILL_RATE = 0.05  # so a slow rule takes at most this share of an input's time in the long run
 _OPENING_TRANSITIONS = ("notice", "raise")
 
 
@@ -68,25 +51,14 @@ class RuleWatch:
         rules: Mapping[str, AlarmRule],
         transitions: Collection[Trigger],
         triggers: Collection[Trigger],
-        core: Core,
         store: EmbeddedStore,
     ) -> None:
         self.late_readings = LateWatch(rules, self._count_values)
-        self._core = core
         self._store = store
         self._rules = rules
         self._reaches = {name: RuleReach(rule.row_check, triggers, store.derivers) for name, rule in rules.items()}
-        self._triggers_by_rule = {name: reach.triggers.copy() for name, reach in self._reaches.items()}
-        for transition in transitions:
-            name = transition.section.removeprefix("alarms.")
-            if transition.transition in rules[name].transitions:
-                self._triggers_by_rule[name].append(transition)
-        self._triggers = {each.subscriber_id: each for each in chain.from_iterable(self._triggers_by_rule.values())}
-        self._behind_until = 0.0
+        self._transitions = transitions
         self._transitions_for_silence: WeakKeyDictionary[Claim, list[Trigger]] = WeakKeyDictionary()
-        self._budget_s = MAX_BACKGROUND_WAIT_S
-        self._refreshed_at = time.monotonic()
-        self._is_evaluating = False
 
     def can_read(self, delta: QuadDelta) -> bool:
         """Implement `AlarmRules`."""
@@ -126,27 +98,6 @@ class RuleWatch:
                 properties.update(filter(reach.can_match, kind.properties))
         return properties
 
-    def is_behind(self) -> bool:
-        """Implement `AlarmRules`."""
-        return time.monotonic() < self._behind_until
-
-    def refresh(self, busy_triggers: Iterable[Trigger]) -> None:
-        """Decide from the triggers that have work whether the rules are behind. Call this after each request."""
-        now = time.monotonic()
-        elapsed_s = now - self._refreshed_at
-        self._refreshed_at = now
-        if self._is_evaluating:
-            self._budget_s = max(self._budget_s - elapsed_s, 0.0)
-        else:
-            self._budget_s = min(self._budget_s + _BUDGET_REFILL_RATE * elapsed_s, MAX_BACKGROUND_WAIT_S)
-        self._is_evaluating = not self._triggers.keys().isdisjoint(self._core.list_outdated_subscribers())
-        if any(trigger.is_catching_up and trigger.subscriber_id in self._triggers for trigger in busy_triggers):
-            self._behind_until = math.inf
-        elif self._is_evaluating:
-            self._behind_until = now + self._budget_s
-        else:
-            self._behind_until = 0.0
-
     def find_transitions_for_silence(self, upload: Claim, delta: QuadDelta) -> list[Trigger]:
         """Return the transitions that would raise an alarm for the age of an upload's readings, whatever their values.
 
@@ -158,10 +109,12 @@ class RuleWatch:
             replaced.update(delta.deleted)
             time_predicates = {predicate for (_, predicate, _), _ in list_times(chain(replaced, delta.inserted))}
             values = [quad for quad in replaced if quad.predicate not in time_predicates]
-            names = [name for name in self._rules if self._judges_only_age(name, time_predicates, values)]
-            transitions = chain.from_iterable(self._triggers_by_rule[name] for name in names)
+            rules = self._rules.items()
+            sections = {rule.path for name, rule in rules if self._judges_only_age(name, time_predicates, values)}
             self._transitions_for_silence[upload] = [
-                transition for transition in transitions if transition.transition in _OPENING_TRANSITIONS
+                each
+                for each in self._transitions
+                if each.section in sections and each.transition in _OPENING_TRANSITIONS
             ]
         return self._transitions_for_silence[upload]
 
@@ -172,14 +125,3 @@ class RuleWatch:
         if time_predicates.isdisjoint(source.predicate for source in sources):
             return False
         return rule.query.is_condition_on_age_alone() or not any(map(self._reaches[name].includes, values))
-
-    def describe_slowness(self, name: str) -> str:
-        """Say why a rule can miss alarms, or return an empty string. Any thread may call this."""
-        for trigger in self._triggers_by_rule.get(name, ()):
-            if self._core.is_subscription_lagging(trigger.spuid):
-                subject = "its query" if trigger.transition else f"{trigger.section}, on which it depends,"
-                return (
-                    f"it can miss short alarms, because {subject} is slow and is evaluated in the background; "
-                    "simplify that query with the help of `triplewire explain`, or raise scheduler.evaluation_s"
-                )
-        return ""

@@ -3,13 +3,17 @@
 Each trigger subscribes to its WHERE clause, under a subscriber ID of its own. Every outcome of the core passes
 through the runner, which gives the triggers their messages and keeps the rest for the clients.
 
-The newest solutions run first. Triggers that cause each other thus reach their depth limit quickly, even if each run
-doubles the solutions, and a backlog does not delay the reaction to a new reading. `batches.py` decides which runs
-are written together, and `loops.py` which solutions must not run. Before each write, and at the end of each request,
-the runner brings the stored marks of the handled solutions up to date (`marks.py`).
+The core waits for a trigger's query, however slow it is (`engine/awaited_queries.py`). So the solutions of a trigger
+are always those of the present dataset, once it has started. No trigger runs while another one starts, because that one
+would miss the states in between.
 
-A chain of runs also continues where a solution does not come directly from a write: through a background evaluation,
-through a time that is due at once, and through the deletion of a time that had expired when it was written.
+The newest solutions run first. Triggers that cause each other thus reach their depth limit quickly, even if each run
+doubles the solutions. `batches.py` decides which runs are written together, and `loops.py` which solutions must not
+run. Before each write, and at the end of each request, the runner brings the stored marks of the handled solutions up
+to date (`marks.py`).
+
+A chain of runs also continues where a solution does not come directly from a write: through a time that is due at once,
+and through the deletion of a time that had expired when it was written.
 """
 
 from __future__ import annotations
@@ -98,9 +102,9 @@ class TriggerRunner:
         self._last_chain = NO_CHAIN
         if self._marks and outcome.update_result is not None:
             self._check_for_changed_marks(outcome.update_result.delta)
-        outcome = self._filter_outcome(outcome)
-        messages = self._route_messages(outcome, NO_CHAIN)
-        self._route_follow_up(outcome.follow_up)
+        messages, follow_up = self._route(outcome, NO_CHAIN)
+        if follow_up is not None:
+            self._follow_ups.append(follow_up)
         return messages
 
     def write(self, write: Callable[[BeforeWriteCallback], None], chain: TriggerChain = NO_CHAIN) -> QuadDelta:
@@ -177,8 +181,10 @@ class TriggerRunner:
     def _execute_own_request(self, trigger: Trigger, request: CoreRequest) -> BrokerError | None:
         return call_core_catching_errors(f"the subscription of {trigger.section}", partial(self.execute, request))
 
-    def _is_lagging(self, trigger: Trigger) -> bool:
-        return self._core.is_subscription_lagging(trigger.spuid)
+    @property
+    def is_starting(self) -> bool:
+        """Whether a trigger has yet to get its first solutions. The broker must not write until then."""
+        return any(trigger.is_starting for trigger in self.busy_triggers)
 
     # --- runs ---------------------------------------------------------------------------------------------------
 
@@ -189,7 +195,7 @@ class TriggerRunner:
 
     def run_triggers(self, *, includes_backlog: bool) -> None:
         """Run the triggers for the current request's solutions, or for all pending ones, until the time is used up."""
-        if not self.busy_triggers:
+        if not self.busy_triggers or self.is_starting:
             return
         self._read_marks()
         deadline = 0.0
@@ -204,13 +210,10 @@ class TriggerRunner:
         ]:
             deadline = deadline or time.thread_time() + _MAX_TRIGGER_CPU_S
             cause, trigger = max(candidates, key=lambda candidate: candidate[0].serial_number)
-            # Waiting for a reader process takes no processor time, so such a trigger gets only one run.
-            needs_queries = self._is_lagging(trigger)
             rows = trigger.list_newest_rows(cause)
             run = partial(self._run_batch, trigger, rows, cause)
             if error := call_core_catching_errors(trigger.section, run):
                 trigger.record_failure(rows, cause, error, self._core.clock())
-            if error or needs_queries:
                 finished.add(trigger)
             if time.thread_time() > deadline or time.monotonic() > elapsed_deadline:
                 break
@@ -239,9 +242,6 @@ class TriggerRunner:
         if looping:
             trigger.stop_rows(looping, cause.chain.describe_loop(trigger.section, trigger.max_depth), now_ns)
             return
-        rows[:] = self._confirm_solutions(trigger, rows, cause)
-        if not rows:
-            return
         candidates = trigger.update.build_runs(trigger.to_solutions(rows), now_ns)
         batch = choose_batch(trigger.update, candidates, store, now_ns)
         runs, deleted, inserted = batch
@@ -255,7 +255,6 @@ class TriggerRunner:
         try:
             trigger.run_log.record_run(now_ns, len(applied_rows), deleted, inserted, delta)
             self._record_written_times(delta, chain, now_ns)
-            self._confirm_solutions(trigger, applied_rows, cause._replace(chain=chain))
         finally:
             trigger.record_runs(applied_rows)
 
@@ -288,16 +287,6 @@ class TriggerRunner:
             ):
                 trigger.imminent_chain = chain, self._core.clock() + _MAX_TICK_DELAY_NS
 
-    def _confirm_solutions(self, trigger: Trigger, rows: list[Row], cause: Cause) -> list[Row]:
-        """If a trigger's subscription lags, return the rows that a query confirms, and set the others aside."""
-        if not self._is_lagging(trigger):
-            return rows
-        query = trigger.update.narrow_query(trigger.to_solutions(rows), trigger.variables)
-        with self._store.store_lock:
-            current_rows = set(self._store.queries.evaluate_within_update_limits(query))
-        trigger.record_unconfirmed((row for row in rows if row not in current_rows), cause, self._core.clock())
-        return [row for row in rows if row in current_rows]
-
     # --- marks --------------------------------------------------------------------------------------------------
 
     def save_marks(self, running: Trigger | None = None) -> None:
@@ -328,12 +317,10 @@ class TriggerRunner:
                     self.busy_triggers.add(trigger)
 
     def _read_marks(self) -> None:
-        """Read the marks that may have changed. A subscription that lags may not have their solutions yet."""
+        """Read the marks that may have changed."""
         for trigger in self.busy_triggers:
             marks = self._marks.get(trigger)
             if marks is None or not (marks.must_read or marks.is_waiting) or not trigger.spuid:
-                continue
-            if trigger.subscriber_id in self._core.list_outdated_subscribers():
                 continue
             if marks.must_read:
                 self._read_marks_of(trigger, marks)
@@ -359,59 +346,39 @@ class TriggerRunner:
     # --- messages -----------------------------------------------------------------------------------------------
 
     def _route_own_outcome(self, outcome: CoreRequestOutcome, chain: TriggerChain) -> None:
-        outcome = self._filter_outcome(outcome)
-        if messages := self._route_messages(outcome, chain):
+        messages, follow_up = self._route(outcome, chain)
+        if messages:
             self._follow_ups.append(FollowUp(messages))
-        self._route_follow_up(outcome.follow_up)
+        if follow_up is not None:
+            self._follow_ups.append(follow_up)
 
-    def _route_messages(self, outcome: CoreRequestOutcome, chain: TriggerChain) -> _AddressedMessages:
-        """Give the triggers their messages from an outcome, and return those for clients."""
-        if not self.triggers:
-            return outcome.subscriber_messages
+    def _route(self, outcome: CoreRequestOutcome, chain: TriggerChain) -> tuple[_AddressedMessages, FollowUp | None]:
+        """Give the triggers their messages from an outcome, and return the messages and the follow-up for clients."""
+        outcome = self._filter_outcome(outcome)
+        triggers, follow_up = self.triggers, outcome.follow_up
+        if not triggers:
+            return outcome.subscriber_messages, follow_up
+        messages: list[tuple[SubscriberId, CoreOutputMessage | BrokerError]] = [*outcome.subscriber_messages]
+        if follow_up is not None:  # it has the changes of slow queries, which stem from the same write or tick
+            messages += ((request.subscriber, reply) for request, reply in follow_up.subscribe_replies)
+            messages += follow_up.subscriber_messages
+            follow_up = FollowUp(
+                tuple(entry for entry in follow_up.subscriber_messages if entry[0] not in triggers),
+                tuple(entry for entry in follow_up.subscribe_replies if entry[0].subscriber not in triggers),
+                follow_up.tasks_to_start,
+            )
         serial_number = next(self._serial_numbers)
-        if outcome.update_result is not None and outcome.update_result.delta:
-            self._record_unseen_write(outcome.update_result.delta, chain)
-        for subscriber, message in outcome.subscriber_messages:
-            if (trigger := self.triggers.get(subscriber)) is not None:
-                is_write = outcome.update_result is not None
-                self._deliver(
-                    trigger, message, Cause(serial_number, chain if is_write else self._find_clock_chain(trigger))
-                )
-        return tuple(entry for entry in outcome.subscriber_messages if entry[0] not in self.triggers)
+        is_write = outcome.update_result is not None
+        for subscriber, message in messages:
+            if (trigger := triggers.get(subscriber)) is not None:
+                cause = Cause(serial_number, chain if is_write else self._find_clock_chain(trigger))
+                self._deliver(trigger, message, cause)
+        return tuple(entry for entry in outcome.subscriber_messages if entry[0] not in triggers), follow_up
 
     def _find_clock_chain(self, trigger: Trigger) -> TriggerChain:
         """Return the chain for solutions that the passage of time has brought."""
         chain, valid_until_ns = trigger.imminent_chain
         return chain if self._core.clock() <= valid_until_ns else NO_CHAIN
-
-    def _record_unseen_write(self, delta: QuadDelta, chain: TriggerChain) -> None:
-        """Remember what caused a write, for the triggers that will learn of it from a background evaluation."""
-        if not self._core.has_lagging_subscriptions:
-            return
-        for trigger in filter(self._is_lagging, self.triggers.values()):
-            if self._core.can_affect_subscription(delta, trigger.spuid):
-                trigger.chain_of_unseen_write = chain
-
-    def _route_follow_up(self, follow_up: FollowUp | None) -> None:
-        triggers = self.triggers
-        if follow_up is None:
-            return
-        messages: list[tuple[SubscriberId, CoreOutputMessage | BrokerError]] = [
-            *((request.subscriber, reply) for request, reply in follow_up.subscribe_replies),
-            *follow_up.subscriber_messages,
-        ]
-        for subscriber, message in messages:
-            if (trigger := triggers.get(subscriber)) is not None:
-                chain = trigger.chain_of_unseen_write
-                trigger.chain_of_unseen_write = NO_CHAIN
-                self._deliver(trigger, message, Cause(next(self._serial_numbers), chain))
-        self._follow_ups.append(
-            FollowUp(
-                tuple(entry for entry in follow_up.subscriber_messages if entry[0] not in triggers),
-                tuple(entry for entry in follow_up.subscribe_replies if entry[0].subscriber not in triggers),
-                follow_up.tasks_to_start,
-            )
-        )
 
     def _deliver(self, trigger: Trigger, message: CoreOutputMessage | BrokerError, cause: Cause) -> None:
         if not trigger.is_subscribed:

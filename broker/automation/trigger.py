@@ -7,9 +7,7 @@ A solution enters as *pending*, and leaves whenever the subscription removes it.
        |------> failed -------> pending, after a back-off
        '------> unconfirmed --> pending, after a second
 
-A subscription that lags behind the dataset has unconfirmed solutions: it lists them, but they do not hold. They are
-checked again because they can come back before the subscription has noticed that they were gone. The silence of a
-sensor is unconfirmed too, while its upload is being applied.
+The silence of a sensor is unconfirmed while its upload is being applied.
 
 A run that stores NOW() in place of an old time changes its own solution, if that has the old time. The changed solution
 stays done, because each further run would only replace the time again.
@@ -40,7 +38,7 @@ _MAX_BATCH_SIZE = 100
 _MAX_ACCUMULATING_BATCH_SIZE = 1000
 _ACCUMULATING_BATCHES_PER_BACKLOG = 4
 _MAX_REMEMBERED_NEW_VALUES = 1000
-_MAX_HEALTHY_BACKLOG_S = 60
+MAX_HEALTHY_BACKLOG_S = 60
 
 
 class Cause(NamedTuple):
@@ -63,8 +61,6 @@ class Trigger:
         marks: The stored record of the solutions that are done, or None if the update removes its own solutions.
         is_subscribed: Whether a subscription exists or has been requested.
         spuid: The ID of the subscription, once it has delivered its initial results.
-        chain_of_unseen_write: The chain of the last write that the lagging subscription has not yet reported.
-        is_catching_up: Whether the last request has left new solutions pending, whose number has recently fallen.
         imminent_chain: The chain of a write whose time is about to change the solutions, and until when it applies.
     """
 
@@ -77,7 +73,6 @@ class Trigger:
         self.marks = None if update.removes_own_solutions else Marks(self)
         self.is_subscribed = False
         self.spuid = ""
-        self.chain_of_unseen_write = NO_CHAIN
         self.imminent_chain = NO_CHAIN, 0
         self.run_log = RunLog()
         self.variables: tuple[str, ...] = ()
@@ -92,8 +87,6 @@ class Trigger:
         self._new_values: deque[int] = deque(maxlen=_MAX_REMEMBERED_NEW_VALUES)  # hashes, as a value can be long
         self._batch_size = _MAX_BATCH_SIZE
         self._backlog_since_ns: int | None = None
-        self._smallest_backlog = self._backlog_shrank_at_ns = 0
-        self.is_catching_up = False
         self._recheck_at_ns = 0
         self._retries_singly = False
         self._run_count = self._solution_count = 0
@@ -151,15 +144,19 @@ class Trigger:
         """Forget the subscription, its solutions and its errors."""
         self.is_subscribed = False
         self.spuid = ""
-        self.chain_of_unseen_write = NO_CHAIN
         self._backlog_since_ns = None
-        self.is_catching_up = False
         for rows in (self._rows, self._pending, self._failed, self._unconfirmed, self._stopped):
             rows.clear()
         self._run_retry.reset()
         self.subscribe_retry.reset()
         if self.marks is not None:
             self.marks.reset()
+
+    @property
+    def is_starting(self) -> bool:
+        """Whether the trigger has yet to get its first solutions, and no failure delays those."""
+        retry = self.subscribe_retry
+        return not (self.spuid or retry.error) and (self.is_subscribed or not retry.retry_at_ns)
 
     @property
     def rows(self) -> Collection[Row]:
@@ -185,6 +182,17 @@ class Trigger:
     def newest_cause(self) -> Cause | None:
         """The cause of the newest pending solution, or None if the trigger has nothing to run for."""
         return next(reversed(self._pending.values())) if self._pending and self.spuid else None
+
+    @property
+    def has_new_solutions(self) -> bool:
+        """Whether solutions are pending, other than those that are being retried."""
+        cause = self.newest_cause
+        return cause is not None and cause.serial_number > 0
+
+    @property
+    def pending_count(self) -> int:
+        """The number of pending solutions."""
+        return len(self._pending)
 
     @property
     def next_work_at_ns(self) -> int | None:
@@ -252,17 +260,8 @@ class Trigger:
         """Note since when solutions have been left pending at the end of each request."""
         if not self._pending:
             self._backlog_since_ns = None
-            self.is_catching_up = False
-            return
-        if self._backlog_since_ns is None or len(self._pending) < self._smallest_backlog:
-            self._smallest_backlog = len(self._pending)
-            self._backlog_shrank_at_ns = now_ns
-        if self._backlog_since_ns is None:
+        elif self._backlog_since_ns is None:
             self._backlog_since_ns = now_ns
-        cause = self.newest_cause
-        has_new_rows = cause is not None and cause.serial_number > 0  # unlike those that are retried
-        is_stuck = now_ns - self._backlog_shrank_at_ns > _MAX_HEALTHY_BACKLOG_S * NS_PER_SECOND
-        self.is_catching_up = has_new_rows and not is_stuck
 
     def stop_rows(self, rows: list[Row], reason: str, now_ns: int) -> None:
         """Never run for these pending solutions, because they are part of a loop."""
@@ -280,7 +279,7 @@ class Trigger:
         self.run_log.record_error(now_ns, len(rows), error.description)
 
     def record_unconfirmed(self, rows: Iterable[Row], cause: Cause, now_ns: int) -> None:
-        """Schedule another check of solutions that the subscription lists, but that do not hold now."""
+        """Schedule another check of solutions that wait for the end of an upload."""
         if not self._unconfirmed:
             self._recheck_at_ns = now_ns + NS_PER_SECOND
         self._set_aside(rows, cause, self._unconfirmed)
@@ -330,8 +329,8 @@ class Trigger:
         if self._stopped:
             return f"stopped for {len(self._stopped)} of its solutions, because {self._stop_reason}"
         since_ns = self._backlog_since_ns
-        if since_ns is not None and now_ns - since_ns > _MAX_HEALTHY_BACKLOG_S * NS_PER_SECOND:
-            return f"solutions have been waiting for more than {_MAX_HEALTHY_BACKLOG_S} s"
+        if since_ns is not None and now_ns - since_ns > MAX_HEALTHY_BACKLOG_S * NS_PER_SECOND:
+            return f"solutions have been waiting for more than {MAX_HEALTHY_BACKLOG_S} s"
         return ""
 
 

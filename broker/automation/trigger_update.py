@@ -131,7 +131,7 @@ class TriggerUpdate:
                 default_graphs = (operation.with_graph.value,)
         # With `SELECT *`, a BIND of NOW() would need full evaluation, even if a sub-SELECT hides its variable.
         columns = _format_columns(where, deferred) if removes_own_solutions else "*"
-        self.query = Query(self._format_select(columns), default_graphs, named_graphs)
+        self.query = Query(self._format_select(columns), default_graphs, named_graphs, is_awaited=True)
         self.analysis = analyze_query(
             self.query,
             base_iri=self._base_iri,

@@ -11,7 +11,8 @@ An update has four steps:
 Only then does the next request start, unless a remote endpoint is slow to write; the SEPA paper calls this point the
 end of processing. If the write fails, nothing has changed and only the sender gets an error. If an SPU fails, its own
 subscriptions end with an error and the others continue. If an SPU exceeds the core's time budget, its subscriptions
-move to background evaluation (`background.py`).
+move to background evaluation (`background/`). The core waits for that only if the query is a trigger's
+(`awaited_queries.py`).
 
 The core sends nothing itself. It returns a `CoreRequestOutcome`, which the write queue delivers.
 """
@@ -75,6 +76,7 @@ from triplewire.spu.mistakes import report_mistake
 from triplewire.spu.query_clock import QueryClock
 from triplewire.spu.units.unit import EvaluationStrategy, StateUnavailable
 
+from .awaited_queries import AwaitedQueries
 from .background import BackgroundQueryCoordinator
 from .inline import InlineUpdatePolicy
 from .lag_reporter import LagReporter
@@ -104,6 +106,10 @@ class RequestExecutor(Protocol):
     def next_clock_tick_at_ns(self) -> int | None:
         """The time at which the next `ClockTick` is needed. Any thread may read it."""
 
+    @property
+    def holds_updates(self) -> bool:
+        """Whether updates must wait for work that other requests bring about (`held_updates.py`)."""
+
     def execute_request(self, request: CoreRequest, trace: Trace | None = None) -> CoreRequestOutcome:
         """Execute one request and return its outcome."""
 
@@ -131,7 +137,10 @@ class Core:
 
     Attributes:
         has_rules_to_compile: Whether clock ticks have yet to finish compiling a new plan. Any thread may read it.
+        awaited_queries: The waits for the slow queries of triggers, or None without background evaluation.
     """
+
+    holds_updates = False
 
     def __init__(
         self,
@@ -146,6 +155,7 @@ class Core:
         self.clock = self._query_deadline_schedule.clock
         self.clock_hold = subscriptions.clock_hold
         self._background = background
+        self.awaited_queries = background and AwaitedQueries(store, background, subscriptions.write_budget)
         self._lag_reporter = LagReporter()
         self._write_checks: list[Callable[[QuadDelta, _ClientWrite], None]] = []
         self._inline_update_policy = InlineUpdatePolicy(store, self._apply_update_on_event_loop)
@@ -216,18 +226,6 @@ class Core:
         """Call `check` before each write of a client, with the exact delta and the request. It raises to refuse."""
         self._write_checks.append(check)
 
-    def is_subscription_lagging(self, spuid: str) -> bool:
-        """Check whether the results that a subscription has received can be older than the dataset."""
-        return self._background is not None and self._background.is_lagging(spuid)
-
-    @property
-    def has_lagging_subscriptions(self) -> bool:
-        """Whether `is_subscription_lagging` can be true for any subscription."""
-        background = self._background
-        return background is not None and (
-            background.is_loading_initial_results or self._subscriptions.has_background_groups
-        )
-
     def list_outdated_subscribers(self) -> set[SubscriberId]:
         """Return the subscribers that wait for a background evaluation, and so lack changes of the current dataset."""
         return set() if self._background is None else self._background.list_waiting_subscribers()
@@ -236,10 +234,6 @@ class Core:
         """Return how a subscription is kept current, or None if it does not exist. Any thread may call this."""
         group = self._subscriptions.find_query_group(spuid)
         return None if group is None else group.evaluation_strategy
-
-    def can_affect_subscription(self, delta: QuadDelta, spuid: str) -> bool:
-        """Check whether a delta can change the results of a subscription."""
-        return self._subscriptions.find_query_group(spuid) in self._subscriptions.find_affected_query_groups(delta)
 
     def _apply_update_on_event_loop(self, update: Update, policy: InlineUpdatePolicy) -> CoreRequestOutcome:
         self._request_trace = None
@@ -250,6 +244,8 @@ class Core:
     def _attach_background_output(self, outcome: CoreRequestOutcome) -> CoreRequestOutcome:
         if self._background is None:
             return outcome
+        assert self.awaited_queries is not None
+        self.awaited_queries.finish_evaluations()
         results = self._background.collect_messages_and_tasks()
         if self._lag_reporter.subscribers:
             results = self._lag_reporter.add_reports(results, self._background)
@@ -407,6 +403,8 @@ class Core:
 
         Without background evaluation, the subscriptions to such queries end instead.
         """
+        if group.is_awaited and self.awaited_queries is not None:
+            compute_changes = partial(self.awaited_queries.compute_changes, group, compute_changes)
         try:
             messages = self._build_notifications(group, compute_changes())
         except Exception as error:  # noqa: BLE001 - a failing SPU must not affect other groups
@@ -639,6 +637,8 @@ class Core:
         self._lag_reporter.subscribers.discard(request.subscriber)
         if self._background is not None:
             self._background.remove_subscriber(request.subscriber)
+        if self.awaited_queries is not None:
+            self.awaited_queries.remove_subscriber(request.subscriber)
         return CoreRequestOutcome()
 
 

@@ -42,6 +42,11 @@ class CoreJob:
         """Return True for the first caller, who then either runs or refuses the job."""
         return self._claim.acquire(blocking=False)
 
+    @property
+    def is_claimed(self) -> bool:
+        """Whether `try_claim` has been called."""
+        return self._claim.locked()
+
     def fail(self, error: BrokerError) -> None:
         """Give the sender an error, unless it has an outcome already or has stopped waiting."""
         if not self.result_future.done():

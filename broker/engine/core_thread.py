@@ -2,8 +2,8 @@
 
     event loop --submit--> core thread --> [group commit] --on_finished--> event loop
 
-Jobs run first in, first out, with two exceptions. Other jobs overtake a crowd of subscribers (`job_order.py`), and a
-bulk job yields to ordinary jobs for up to `scheduler.bulk_wait_s`.
+Jobs run first in, first out, with three exceptions. Other jobs overtake a crowd of subscribers (`job_order.py`), a bulk
+job yields to ordinary jobs for up to `scheduler.bulk_wait_s`, and updates wait for the triggers (`held_updates.py`).
 
 The jobs of one iteration of the event loop are handed over together, at its end. Otherwise the two threads would
 pass the GIL back and forth for each of them. If the store must be durable before a response is sent, outcomes pass
@@ -28,6 +28,7 @@ from triplewire.broker.errors import (
     BrokerError,
     EndpointError,
     EngineError,
+    ShuttingDown,
     StoreError,
     WaitTimedOut,
     strip_tracebacks,
@@ -49,6 +50,7 @@ from triplewire.broker.telemetry import metrics
 from .core import RequestExecutor
 from .core_job import CoreCall, CoreJob, FinishedJob, JobRequest
 from .group_commit import GroupCommit
+from .held_updates import UPDATE_REQUESTS, HeldUpdates
 from .job_order import JobLanes
 from .result_stream import call_on_loop
 from .series import UpdateSeries, execute_series
@@ -84,6 +86,8 @@ class CoreThread:
         self._thread = WorkerThreads(1, "core")
         self._normal_priority_jobs: JobLanes[CoreJob] = JobLanes()
         self._low_priority_jobs: deque[CoreJob] = deque()
+        self._held_updates = HeldUpdates(self._must_hold_updates)
+        self._is_paused = self._is_draining = False
         self._calls_to_hand_over: list[Callable[[], None]] = []
         self.finished_jobs: deque[FinishedJob] = deque()
         self._group_commit: GroupCommit | None = None
@@ -126,17 +130,26 @@ class CoreThread:
         self._timeout_timer = None
         now = time.monotonic()
         later_times = []
-        for job in (*self._normal_priority_jobs.list_jobs(), *self._low_priority_jobs.copy()):
+        for job in (
+            *self._normal_priority_jobs.list_jobs(),
+            *self._low_priority_jobs.copy(),
+            *self._held_updates.list_jobs(),
+        ):
             waited_s = now - job.enqueued_at
             if waited_s <= self._config.timeout_s:
                 later_times.append(job.enqueued_at)
             elif self._is_overdue(job, waited_s) and job.try_claim():
                 job.fail(self._create_timeout_error())
+        if self._held_updates:
+            self._thread.submit(self._run_held_update)  # which removes the refused ones
         if later_times:
             self._set_timeout_timer(min(later_times))
 
     def _is_overdue(self, job: CoreJob, waited_s: float) -> bool:
-        return waited_s > self._config.timeout_s and not isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT)
+        if waited_s <= self._config.timeout_s or isinstance(job.request, _REQUESTS_WITHOUT_TIMEOUT):
+            return False
+        # An output that had to subscribe again would miss the updates in between.
+        return not (isinstance(job.request, SubscribeRequest) and job.request.is_internal)
 
     def _create_timeout_error(self) -> WaitTimedOut:
         return WaitTimedOut(f"the request waited more than {self._config.timeout_s} s (scheduler.timeout_s)")
@@ -145,6 +158,25 @@ class CoreThread:
         """Return the seconds that the core thread has spent on its current job, or 0 if it is idle."""
         busy_since = self._busy_since
         return 0.0 if busy_since is None else time.monotonic() - busy_since
+
+    @property
+    def has_held_updates(self) -> bool:
+        """Whether updates wait for the triggers."""
+        return bool(self._held_updates)
+
+    def pause_updates(self) -> None:
+        """Start no further update until `resume_updates`, not even one that is queued."""
+        self._is_paused = True
+
+    def resume_updates(self) -> None:
+        """End the pause of `pause_updates`."""
+        self._is_paused = False
+        self._thread.submit(self._run_held_update)
+
+    def start_draining(self) -> None:
+        """Refuse the updates that have to wait from now on, because no more clock ticks will come."""
+        self._is_draining = True
+        self._thread.submit(self._run_held_update)
 
     async def stop(self) -> None:
         """Let the threads finish their queued jobs and exit, waiting briefly for each."""
@@ -157,7 +189,7 @@ class CoreThread:
     # --- on the core thread -------------------------------------------------------------------------------------
 
     def _run_normal_priority_job(self) -> None:
-        self._run_job(self._normal_priority_jobs.pop())
+        self._run_or_hold_job(self._normal_priority_jobs.pop())
 
     def _run_low_priority_job(self) -> None:
         """Run the oldest low-priority job, or let waiting normal jobs go first if it has not yet waited too long."""
@@ -167,7 +199,18 @@ class CoreThread:
         ):
             self._thread.submit(self._run_low_priority_job)
         else:
-            self._run_job(self._low_priority_jobs.popleft())
+            self._run_or_hold_job(self._low_priority_jobs.popleft())
+
+    def _must_hold_updates(self) -> bool:
+        return not self._is_draining and (self._is_paused or self.executor.holds_updates)
+
+    def _run_or_hold_job(self, job: CoreJob) -> None:
+        if not self._held_updates.try_hold(job):
+            self._run_job(job)
+
+    def _run_held_update(self) -> None:
+        if self._held_updates.can_release:
+            self._run_job(self._held_updates.pop())
 
     def _run_job(self, job: CoreJob) -> None:
         started_at = self._busy_since = time.monotonic()
@@ -176,11 +219,13 @@ class CoreThread:
         self._busy_since = None
         self.queue_wait_histogram.observe(waited_s)
         self.work_duration_histogram.observe(time.monotonic() - started_at)
+        if can_release := self._held_updates.can_release:
+            self._thread.submit(self._run_held_update)
         if self._group_commit is None:
             self.finished_jobs.append((job, outcome))
             self._wake_event_loop()
         else:
-            is_idle = not (self._normal_priority_jobs or self._low_priority_jobs)
+            is_idle = not (self._normal_priority_jobs or self._low_priority_jobs or can_release)
             self._group_commit.add(job, outcome, is_core_idle=is_idle)
 
     def _execute_job_request(self, job: CoreJob, waited_s: float) -> CoreRequestOutcome | BrokerError:
@@ -191,8 +236,10 @@ class CoreThread:
             job.trace.end_span("wait")
         if not job.try_claim() or self._is_overdue(job, waited_s):  # the timer can be late
             return self._create_timeout_error()
+        if self._is_draining and isinstance(job.request, UPDATE_REQUESTS) and self.executor.holds_updates:
+            return ShuttingDown("the broker is shutting down")
         if isinstance(job.request, UpdateSeries):
-            return execute_series(job.request, self._execute_update)
+            return execute_series(job.request, self._execute_update, lambda: self.executor.holds_updates)
         execute = self.executor.execute_request
         if job.trace is not None:
             execute = partial(execute, trace=job.trace)

@@ -12,7 +12,7 @@ and is abandoned before anything changes if one of these conditions fails:
 3. No other thread holds the store's lock.
 4. The planner needs nothing that could be slow. In inline mode the store raises `CannotRunInline` instead of starting
    such work.
-5. The update affects few query groups, and very few that are fully evaluated.
+5. The update affects few query groups, very few that are fully evaluated, and none that the core would wait for.
 
 After the last check inline mode ends, and the update runs to completion as it would on the core thread. An SPU may
 then still wait for a reader process, within the time budget; a query that exceeds it moves to the background. An
@@ -82,4 +82,7 @@ class InlineUpdatePolicy:
         full_count = sum([group.evaluation_strategy is EvaluationStrategy.FULL for group in affected_groups])
         if len(affected_groups) > _MAX_AFFECTED_QUERY_GROUPS or full_count > _MAX_FULLY_EVALUATED_GROUPS:
             raise CannotRunInline
+        for group in affected_groups:
+            if group.is_awaited:
+                raise CannotRunInline
         self._store.set_runs_on_event_loop(enabled=False)

@@ -25,8 +25,6 @@ from triplewire.broker.update.combined import select_elements
 
 from .series import MAX_SERIES_UPDATES, UpdateSeries, is_written
 
-_POLL_INTERVAL_S = 0.005
-
 
 class InputWriter:
     """The part of the scheduler that sees an input's update through to its end.
@@ -34,19 +32,15 @@ class InputWriter:
     Args:
         submit_update: A function that passes an update to the core once.
         submit_series: The same for a series. It must not refuse a series for a full queue.
-        admit: A function that raises `BrokerError` if the broker takes no more updates.
     """
 
     def __init__(
         self,
         submit_update: Callable[[Update], Awaitable[UpdateResult | None]],
         submit_series: Callable[[UpdateSeries], Awaitable[None]],
-        admit: Callable[[], Awaitable[None]],
     ) -> None:
         self._submit_update = submit_update
         self._submit_series = submit_series
-        self._admit = admit
-        self._polling_lock = asyncio.Lock()
         self._claim_released = asyncio.Event()
 
     async def write(self, update: Update) -> UpdateResult | None:
@@ -81,10 +75,6 @@ class InputWriter:
         for claim in wait.earlier:
             while not claim.is_released:
                 await self._claim_released.wait()
-        async with self._polling_lock:  # so that one task polls, however many posts wait
-            while wait.are_rules_behind():
-                await self._admit()
-                await asyncio.sleep(_POLL_INTERVAL_S)
 
     def _release(self, updates: Iterable[Update]) -> None:
         for update in updates:

@@ -40,6 +40,7 @@ class QueryGroup:
             subscription, which is stored directly: with a million instances, a dictionary for each would take half of
             the memory.
         indexed_patterns: The SPU's `watched_patterns` as they are in the registry's index.
+        is_awaited: Whether the group's queries are awaited. Those share no group with other queries.
     """
 
     sharing_key: Hashable
@@ -52,6 +53,7 @@ class QueryGroup:
         default_factory=dict
     )
     indexed_patterns: tuple[AnchoredPattern, ...] = ()
+    is_awaited: bool = False
 
     # --- evaluation ---------------------------------------------------------------------------------------------
 

@@ -12,8 +12,9 @@ it:
 - `write_queue.py` admits updates, subscribes and unsubscribes, and delivers their outcomes in order.
 - `write_admission.py` holds or refuses writes while the broker's triggers and outputs do not run.
 - `core_thread.py` runs those requests one at a time, and `group_commit.py` makes their writes durable.
+- `held_updates.py` lets updates wait on that thread until the triggers have caught up.
 - `series.py` lets several updates of one sender share a turn on that thread.
-- `input_writes.py` applies a message of an input in portions, and lets an input wait for the alarm rules.
+- `input_writes.py` applies a message of an input in portions.
 - `query_pool.py` runs queries on reader threads, independently of the write queue.
 - `inline.py` is the fast path that applies a short update on the event loop while the write queue is empty.
 - `send_queues.py` holds the subscribers' send queues, and `resumable.py` those of lost connections.
@@ -119,7 +120,7 @@ class Scheduler:
         self.update_latency_histogram = self._write_queue.update_latency_histogram
         self.write_admission = WriteAdmission(config.timeout_s)
         self._internal_subscribers: set[SubscriberId] = set()
-        self._input_writer = InputWriter(self._submit_input_update, self._submit_input_series, self._admit_input)
+        self._input_writer = InputWriter(self._submit_input_update, self._submit_input_series)
         self._is_closing = False
 
     # --- updates and subscriptions ------------------------------------------------------------------------------

@@ -3,11 +3,12 @@
 Each update of a series has its own journal record, triggers and notifications, as if it had been submitted alone. The
 updates share only the handover between the threads, and the wait for the disk or for Kafka.
 
-A series ends early in three cases, and its sender then submits the rest again:
+A series ends early in four cases, and its sender then submits the rest again:
 
 - An update fails, is deferred, or has an element that must match and does not. The sender must handle that update
   first, because a later idempotency key would mark it as applied too.
 - The series has reached `MAX_SERIES_UPDATES`, or has run for `MAX_SERIES_S` and must let other clients have their turn.
+- The triggers have yet to run for the last update (`held_updates.py`).
 - An update leaves follow-up work for the event loop: replies to subscribe requests, or tasks to start.
 """
 
@@ -64,7 +65,7 @@ class SeriesExecutor(Protocol):
 
 
 def execute_series(
-    series: UpdateSeries, execute: Callable[[Update], CoreRequestOutcome | BrokerError]
+    series: UpdateSeries, execute: Callable[[Update], CoreRequestOutcome | BrokerError], must_hold: Callable[[], bool]
 ) -> CoreRequestOutcome:
     """Pass the updates of a series to `execute` until the series ends, and return their joint outcome."""
     messages: list[tuple[SubscriberId, CoreOutputMessage]] = []
@@ -91,7 +92,7 @@ def execute_series(
                 follow_up = outcome.follow_up
                 break
             messages += outcome.follow_up.subscriber_messages
-        if series.failure is not None or now >= deadline:
+        if series.failure is not None or now >= deadline or must_hold():
             break
     last_result = series.results[-1] if series.results else None  # with a result, a failed sync fails the job
     return CoreRequestOutcome(last_result, tuple(messages), follow_up)

@@ -107,7 +107,6 @@ class SubscriptionRegistry:
         self._subscription_ids_by_subscriber: dict[SubscriberId, set[str]] = {}
         # A query can have several background groups. New subscribers join the latest.
         self._background_groups_by_query: dict[Query, BackgroundQueryGroup] = {}
-        self._background_group_count = 0
         self._gc_tuner = GcFreezePolicy()
         self._subscription_counts_by_labels: Counter[tuple[str, str]] = Counter()  # by `QueryGroup.metric_labels`
         self._query_group_counts_by_labels: Counter[tuple[str, str]] = Counter()
@@ -200,7 +199,8 @@ class SubscriptionRegistry:
         plan, instance = self._plan_cache.find(analysis)
         if query.readable_graphs is not None and analysis.time_dependence is None:
             plan, instance = share_plan(plan, instance)
-        key = (plan, "own clock") if query.has_own_clock and analysis.time_dependence is not None else plan
+        has_own_clock = query.has_own_clock and analysis.time_dependence is not None
+        key = (plan, has_own_clock, query.is_awaited) if has_own_clock or query.is_awaited else plan
         group = self._query_groups_by_key.get(key)
         if group is None:
             spu = DataflowSpu(plan, self.network, self._analyze_query)
@@ -220,11 +220,6 @@ class SubscriptionRegistry:
         """Return the group that already evaluates `query` in the background, for new subscribers to join, or None."""
         return self._background_groups_by_query.get(query)
 
-    @property
-    def has_background_groups(self) -> bool:
-        """Whether any subscription is evaluated in the background."""
-        return self._background_group_count > 0
-
     def find_background_reason(self, query: Query) -> str | None:
         """Return why the subscriptions to a query are evaluated in the background, or None if none is.
 
@@ -232,7 +227,7 @@ class SubscriptionRegistry:
         """
         for subscribed, group in self._background_groups_by_query.copy().items():
             sparql = subscribed.original_sparql or subscribed.sparql
-            if replace(subscribed, sparql=sparql, has_own_clock=False) == query:
+            if replace(subscribed, sparql=sparql, has_own_clock=False, is_awaited=False) == query:
                 return group.reason
         return None
 
@@ -256,6 +251,7 @@ class SubscriptionRegistry:
     def _initialize_query_group(self, group: QueryGroup, query: Query) -> QueryGroup:
         """Give a new group of subscriptions its creation number, and a clock if its query uses NOW()."""
         group.creation_order = next(self._group_creation_counter)
+        group.is_awaited = query.is_awaited
         timing = None if group.query_analysis is None else group.query_analysis.time_dependence
         if timing is not None:
             assert self._analyze_query is not None
@@ -357,7 +353,6 @@ class SubscriptionRegistry:
         if is_new_group:
             self._query_groups_by_key[group.sharing_key] = group
             self._query_group_counts_by_labels[group.metric_labels] += 1
-            self._background_group_count += isinstance(group, BackgroundQueryGroup)
         group.add_subscription(subscription, instance)
         if group.spu.watched_patterns is not None:
             self._index_patterns(group, group.spu.watched_patterns)
@@ -430,7 +425,6 @@ class SubscriptionRegistry:
             return
         del self._query_groups_by_key[group.sharing_key]
         self._query_group_counts_by_labels[group.metric_labels] -= 1
-        self._background_group_count -= isinstance(group, BackgroundQueryGroup)
         self.query_deadline_schedule.unschedule(group)
         self.clock_hold.remove_group(group)
         if self._background_groups_by_query.get(query) is group:

@@ -151,6 +151,7 @@ class WriteQueue:
         """Let new requests that may write wait until the block ends, or for `max_s`. Blocks must not overlap."""
         assert self._held_jobs is None
         self._held_jobs = []
+        self.core_thread.pause_updates()  # an update that waits for the triggers could otherwise run within the block
         timer = self._loop.call_later(max_s, self._release_held_jobs)
         try:
             yield
@@ -161,6 +162,7 @@ class WriteQueue:
     def _release_held_jobs(self) -> None:
         jobs = self._held_jobs or []
         self._held_jobs = None
+        self.core_thread.resume_updates()
         for job, bulk in jobs:
             self.core_thread.submit(job, bulk=bulk)
 
@@ -327,6 +329,8 @@ class WriteQueue:
 
     def stalled_seconds(self) -> float:
         """Return the seconds for which jobs have waited for the core without any job completing."""
+        if self.core_thread.has_held_updates:  # the core is free, and the triggers report the cause
+            return 0.0
         return time.monotonic() - self._last_progress_at if self._queued_or_running_job_count else 0.0
 
     def stop_clock(self) -> None:
@@ -337,6 +341,7 @@ class WriteQueue:
         """Stop the clock timer and cancel the background tasks, so that the queue can become empty."""
         self._is_draining = True
         self.stop_clock()
+        self.core_thread.start_draining()
         for task in self._background_tasks:
             task.abandon()
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass
 from enum import StrEnum
@@ -33,10 +33,9 @@ class Claim:
 
 
 class Wait(NamedTuple):
-    """An instruction to submit the update again, after the `earlier` updates have ended and the rules have run."""
+    """An instruction to submit the update again, after the `earlier` updates have ended."""
 
     earlier: Collection[Claim]
-    are_rules_behind: Callable[[], bool]
 
 
 class BatchCuts(NamedTuple):

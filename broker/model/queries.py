@@ -72,7 +72,8 @@ class Query:
     query sees only the part of that dataset that is in `readable_graphs`; None means all graphs. If the broker has
     added sort columns or `tables`, `original_sparql` is the client's text. A query that `has_own_clock` shares its
     NOW() with no client's subscription (`engine/clock_hold.py`). In a query that `sees_internal_graphs`, a variable
-    also matches the graphs of inferred triples and of triggers' marks.
+    also matches the graphs of inferred triples and of triggers' marks. A subscription to a query that `is_awaited` gets
+    the change of each write, however slow that query is (`engine/awaited_queries.py`).
 
     Exports use three further fields. With `ignores_union`, the embedded store reads its own default graph despite
     `sparql.union_default_graph`. A query that `is_unlimited` may exceed `limits.query_s` and `limits.result_bytes`.
@@ -92,6 +93,7 @@ class Query:
     ignores_union: bool = field(default=False, repr=False)
     is_unlimited: bool = field(default=False, repr=False)
     is_download: bool = field(default=False, repr=False, kw_only=True)
+    is_awaited: bool = field(default=False, repr=False, kw_only=True)
     dump: QuadDump | None = field(default=None, repr=False)
     tables: QueryTables | None = field(default=None, compare=False, repr=False)
 

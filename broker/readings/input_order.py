@@ -4,7 +4,6 @@ Otherwise the store *defers* the update, for the first of these reasons:
 
 1. An earlier update of one of its sensors is deferred. If this one overtook it, that one's readings would be late.
 2. It is a batch or a message that must be several writes (`portions.py`).
-3. The alarm rules can read it, and have yet to judge the readings that it would replace.
 
 The core does not wait for a deferred update. `broker/engine/input_writes.py` continues with it on the event loop.
 """
@@ -44,9 +43,6 @@ class AlarmRules(Protocol):
     def record_late_readings(self, elements: Elements, plan: ElementPlan) -> set[Quad]:
         """Take note of the late readings of an update, and return the quads that must be written with it."""
 
-    def is_behind(self) -> bool:
-        """Check whether inputs must wait for a rule. Any thread may call this."""
-
 
 class InputOrder:
     """The deferred updates of all inputs. Only the core thread uses it.
@@ -70,8 +66,6 @@ class InputOrder:
             max_span = self._find_max_span(readings)
             if max_span is MAX_RELATED_SPAN or self._may_hide_reading(elements, readings.delta):
                 deferral = self._split(readings, max_span)
-        if deferral is None and self._are_rules_behind() and self._can_rules_read(readings.delta):
-            deferral = Wait((), self._are_rules_behind)
         if deferral is not None:
             self._register(readings)
         return deferral
@@ -116,11 +110,7 @@ class InputOrder:
         self._slots_by_claim = {claim: slots for claim, slots in self._slots_by_claim.items() if not claim.is_released}
         own_slots = readings.collect_slots() if self._slots_by_claim else set()
         earlier = [claim for claim, slots in self._slots_by_claim.items() if not slots.isdisjoint(own_slots)]
-        return Wait(earlier, self._are_rules_behind) if earlier else None
-
-    def _are_rules_behind(self) -> bool:
-        rules = self.rules  # the event loop calls this too, while a reload can remove the rules
-        return rules is not None and rules.is_behind()
+        return Wait(earlier) if earlier else None
 
     def _can_rules_read(self, delta: QuadDelta) -> bool:
         return self.rules is not None and self.rules.can_read(delta)

@@ -88,6 +88,11 @@ class RefreshingExecutor:
         check_due_ns = self._checked_at_ns + _CHECK_INTERVAL_NS
         return check_due_ns if core_due_ns is None else min(check_due_ns, core_due_ns)
 
+    @property
+    def holds_updates(self) -> bool:
+        """Whether updates must wait. A remote store has no triggers, so they never do."""
+        return False
+
     def try_update_inline(self, update: Update) -> None:
         """Return None, because a request over the network can never run on the event loop."""
 

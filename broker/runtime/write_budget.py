@@ -36,10 +36,14 @@ class WriteBudget:
     Args:
         limit_s: The time that one turn may take.
         clock: A function that returns the processor time of the calling thread, in seconds.
+
+    Attributes:
+        charged_s: The time that all turns so far have been charged.
     """
 
     def __init__(self, limit_s: float = math.inf, clock: Callable[[], float] = time.thread_time) -> None:
         self.limit_s = limit_s
+        self.charged_s = 0.0
         self._clock = clock
         self._pool_s = math.inf
         self.start_turn()
@@ -88,7 +92,7 @@ class WriteBudget:
         elapsed_s, self._longest_interval_s = sorted((now - previous, self._longest_interval_s))
         charged_s = max(elapsed_s - self._free_s, 0.0)
         self._free_s -= elapsed_s - charged_s
-        self._pool_s -= charged_s
+        self._charge_pool(charged_s)
         self._share_s -= charged_s
         if self._share_s < 0:
             others = "" if self._has_whole_limit else " together with the update's other queries"
@@ -107,7 +111,11 @@ class WriteBudget:
     def count_reader_wait(self, seconds: float) -> None:
         """Charge the turn and the pool for the time that the core thread has waited for a reader process."""
         self._reader_wait_s += seconds
-        self._pool_s -= max(seconds - _FREE_TURN * self.limit_s, 0.0)
+        self._charge_pool(max(seconds - _FREE_TURN * self.limit_s, 0.0))
+
+    def _charge_pool(self, seconds: float) -> None:
+        self._pool_s -= seconds
+        self.charged_s += seconds
 
     def _compute_share(self) -> float:
         return min(self.limit_s, max(self._pool_s / 2, 0.0))

@@ -23,7 +23,9 @@ An orderly stop:
 5. The outputs queue their last changes, and deliver those that would not outlast the broker.
 6. The parts stop. Only then does the scheduler close, and a writer on Kafka leave the election.
 
-A slow query or receiver must not keep a broker from starting or stopping, so each wait has a time limit.
+Step 3 of a start takes as long as the queries do, each of which ends within `limits.query_s`. If it takes long, the
+broker counts as started meanwhile, so that it can be reloaded and stopped. A slow query or receiver must not keep a
+broker from stopping, so each wait of a stop has a time limit.
 """
 
 from __future__ import annotations
@@ -31,12 +33,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
+import time
 from collections.abc import AsyncIterator
 from functools import partial
 from typing import Any
 
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import ClockTick
+from triplewire.broker.model.lifecycle import Status
 
 from .catch_up import CatchUp
 from .parts.part import Part, PartContext
@@ -63,6 +67,7 @@ class RunningOrder:
         self._scheduler = context.engine.scheduler
         self._admission = self._scheduler.write_admission
         self._role = context.replication.writer_role
+        self._awaited_component: tuple[str, float] | None = None  # for /health, with the start of the wait
 
     def block_updates(self) -> None:
         """Admit no update until the parts run. Call this before any port opens."""
@@ -90,9 +95,7 @@ class RunningOrder:
             stack.callback(self._admission.stop)  # releases the held updates if a part cannot start
             for part in self._parts:
                 await stack.enter_async_context(part.running())
-            await self._wait_for_subscribers("updates begin before the triggers and outputs are ready")
-            self._admission.open()
-            async with self._catch_up.running():
+            async with self._admitting_updates():
                 yield
 
     @contextlib.asynccontextmanager
@@ -111,10 +114,53 @@ class RunningOrder:
                 run = partial(_keep_running, part, was_attempted)
                 await stack.enter_async_context(self._context.supervisor.running(name, run))
                 await was_attempted.wait()
-            await self._wait_for_subscribers("updates begin before the triggers and outputs are ready")
-            self._admission.open()
-            async with self._catch_up.running():
+            async with self._admitting_updates():
                 yield
+
+    @contextlib.asynccontextmanager
+    async def _admitting_updates(self) -> AsyncIterator[None]:
+        """Take steps 3 to 5 of a start. If step 3 takes long, they continue during the block."""
+        is_admitting = asyncio.Event()
+
+        async def admit() -> None:
+            await self._wait_for_start()
+            self._admission.open()
+            if not self._admission.is_open:  # the broker is stopping, or its term has ended
+                is_admitting.set()
+                return
+            async with self._catch_up.running():
+                is_admitting.set()
+                await asyncio.Event().wait()
+
+        async with self._context.supervisor.running("waiting for the triggers and outputs", admit):
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(_MAX_WAIT_S):
+                    await is_admitting.wait()
+            yield
+
+    async def _wait_for_start(self) -> None:
+        """Wait until the own subscribers have their initial results, and the triggers have run for those."""
+        try:
+            self._awaited_component = "outputs", time.monotonic()
+            for part in self._parts:
+                await part.wait_until_subscribed()
+            self._awaited_component = "streams", time.monotonic()
+            await self._streams.wait_until_subscribed()
+        finally:
+            self._awaited_component = None
+        while self._role.is_writer and not await self._context.engine.compute_on_core(self._are_parts_current):
+            await self._scheduler.submit(ClockTick())
+            await asyncio.sleep(_POLL_INTERVAL_S)
+
+    def _are_parts_current(self) -> bool:
+        return all(part.is_current() for part in self._parts)
+
+    def status(self) -> Status:
+        """Report a long wait for the outputs or the streams. Triggers and alarm rules report theirs by name."""
+        component, since = self._awaited_component or ("", time.monotonic())
+        if time.monotonic() - since < _MAX_WAIT_S:
+            return Status()
+        return Status(problems={component: "updates wait until their queries have their first results"})
 
     async def _stop(self) -> None:
         for part in self._parts:
@@ -145,16 +191,14 @@ class RunningOrder:
         return False
 
     async def _check_is_current(self) -> bool:
-        if self._scheduler.has_pending_writes:
-            return False
         engine, subscribers = self._context.engine, self._scheduler.list_internal_subscribers()
 
         def is_current() -> bool:
-            outdated_subscribers = engine.core.list_outdated_subscribers()
-            return subscribers.isdisjoint(outdated_subscribers) and all(part.is_current() for part in self._parts)
+            return subscribers.isdisjoint(engine.core.list_outdated_subscribers()) and self._are_parts_current()
 
+        had_pending_writes = self._scheduler.has_pending_writes
         if await engine.compute_on_core(is_current):
-            return True
+            return not had_pending_writes
         await self._scheduler.submit(ClockTick())  # the triggers work off their backlog only at ticks
         return False
 

@@ -145,6 +145,8 @@ class BrokerStatus:
     def _find_core_problems(self) -> Status:
         scheduler = self._engine.scheduler
         timeout_s = self._get_config().scheduler.timeout_s
+        if (awaited_queries := self._engine.core.awaited_queries) is not None and awaited_queries.is_waiting:
+            return Status()  # the trigger reports this wait, and a restart would not help
         if (busy_s := scheduler.current_request_seconds()) > timeout_s:
             return Status(problems={"core": f"one request has occupied the core for {busy_s:.0f} s"})
         if (stalled_s := scheduler.write_queue_stalled_seconds()) > timeout_s:

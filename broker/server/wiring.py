@@ -116,6 +116,7 @@ class Broker:
             self.applier,
             self.replication,
             self.streams,
+            self.running_order,
         ):
             if each is not None:
                 self.status.add_source(each.status)

@@ -149,9 +149,9 @@ class Connectors:
             yield
 
     async def wait_for_outputs(self) -> None:
-        """Wait until each open output has queued its subscribe request, and so sees every later write."""
+        """Wait until each open output has its initial results, and so sees every later write."""
         for output in list(self._open.outputs.values()):
-            await output.wait_until_requested()
+            await output.wait_until_started()
 
     def have_inputs_caught_up(self) -> bool:
         """Check whether each input that runs has processed the messages that were waiting when it connected."""

@@ -196,6 +196,12 @@ class StreamHub:
         while any(reader.has_unread_events() for reader in readers):  # noqa: ASYNC110 - only for a stop
             await asyncio.sleep(_STORING_POLL_INTERVAL_S)
 
+    async def wait_until_subscribed(self) -> None:
+        """Wait until the streams of subscriptions have their initial results."""
+        for managed in list(self._streams_by_name.values()):
+            if isinstance(managed.event_source, SparqlSubscriptionSource):
+                await managed.event_source.wait_until_started()
+
     async def finish_subscriptions(self) -> None:
         """Let the streams of subscriptions take the notifications so far, and no later ones."""
         await asyncio.gather(*map(_finish_subscription, self._streams_by_name.values()))

@@ -57,12 +57,12 @@ class InternalSubscription:
         self._scheduler = scheduler
         self._limits = limits
         self._send_queue: BoundedSendQueue | None = None  # of the current subscription
-        self._requested_event = asyncio.Event()
+        self._started_event = asyncio.Event()
         self._ended_event = asyncio.Event()
 
-    async def wait_until_requested(self) -> None:
-        """Wait until the first subscribe request is queued, so that the subscription sees every later write."""
-        await self._requested_event.wait()
+    async def wait_until_started(self) -> None:
+        """Wait until the first subscription has its initial results and so sees every later write, or has failed."""
+        await self._started_event.wait()
 
     async def finish_current_subscription(self) -> None:
         """Handle the notifications that have arrived, and end the current subscription, if there is one."""
@@ -115,9 +115,12 @@ class InternalSubscription:
             except (BrokerError, SlowSubscriber) as error:
                 self.last_error = str(error)
                 log.warning("the subscription of %s has ended: %.300s", self.name, error)
+            finally:
+                self._started_event.set()
             if self.successful_subscribe_count > previous_count:
                 backoff.reset()
             await asyncio.sleep(backoff.next_delay_s())
+        self._started_event.set()
 
     async def _subscribe_and_consume(self) -> None:
         query = await self.prepare_query(self._query)
@@ -125,9 +128,9 @@ class InternalSubscription:
         subscriber = self._scheduler.add_subscriber(send_queue)
         self._send_queue = send_queue
         self._ended_event.clear()
-        self._requested_event.set()  # no other task runs before `submit` has queued the request
         try:
             await self._scheduler.submit(SubscribeRequest(query, subscriber, is_internal=True))
+            self._started_event.set()
             self.successful_subscribe_count += 1
             self.last_error = ""
             await send_queue.run_send_loop(self._handle_message_batch)

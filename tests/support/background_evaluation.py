@@ -30,6 +30,7 @@ from triplewire.broker.server.stores import open_store
 from triplewire.broker.store.rows import evaluate_with_variable_values
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.naive import NaiveSpu
+from triplewire.spu.units.unit import EvaluationStrategy
 
 from .clocked import START
 from .stores import embedded
@@ -196,6 +197,11 @@ class RandomlyDeferringCore:
         if self.results_by_spuid:
             spuid = self.rng.choice(sorted(self.results_by_spuid))
             self.subscribe(self.results_by_spuid[spuid].query, SubscriptionResumePoint(spuid, None))
+
+    def is_lagging(self, spuid):
+        """Check whether a subscription is in the background, or on its way back to the core."""
+        is_outdated = any(each.spuid == spuid for each in self.background.list_outdated_subscriptions())
+        return is_outdated or self.core.find_evaluation_strategy(spuid) is EvaluationStrategy.BACKGROUND
 
     def work(self):
         """Complete some of the background evaluations, in random order."""

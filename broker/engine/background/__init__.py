@@ -22,6 +22,9 @@ So a subscription is in one of five states. `coordinator.py` makes all transitio
 
 A *trial* is a brief attempt to evaluate a queued query that may be fast, on an extra thread while the others are busy.
 
+The queries of triggers pass through the same states, but the core waits for their evaluations
+(`broker/engine/awaited_queries.py`).
+
 In any state but *core*, the subscribe request may still be unanswered (`replies.py`).
 
 With a remote store, a burst of updates or an outage also *postpones* queries that are not slow. Their groups return to

@@ -1,9 +1,12 @@
 """The evaluations that wait for a background thread.
 
-They start in order, and all subscribe requests for one query count as one. But the cost of a query that the core has
-not tried is unknown, and a short one should not wait for other clients' long ones. So each such query gets a *trial*:
-an evaluation with a short time limit, on a thread of its own. Trials take the newest query first, because the oldest
-are the next to start anyway. A failed trial costs a reader process, so similar queries then get none for a while.
+They start in order, except that awaited queries go first, because updates wait for their initial results. All subscribe
+requests for one query count as one.
+
+The cost of a query that the core has not tried is unknown, and a short one should not wait for other clients' long
+ones. So each such query gets a *trial*: an evaluation with a short time limit, on a thread of its own. Trials take the
+newest query first, because the oldest are the next to start anyway. A failed trial costs a reader process, so similar
+queries then get none for a while.
 """
 
 from __future__ import annotations
@@ -37,6 +40,8 @@ class EvaluationBacklog:
     def add_request(self, request: SubscribeRequest, *, needs_trial: bool = False) -> None:
         """Queue a subscribe request, together with any earlier ones for its query."""
         self._entries.setdefault(request.query, []).append(request)
+        if request.query.is_awaited:
+            self._entries.move_to_end(request.query, last=False)
         if needs_trial:
             self._untried_queries[request.query] = None
 

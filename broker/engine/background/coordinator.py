@@ -42,7 +42,7 @@ from .groups import GroupEvaluator
 from .loading import InitialResultsLoader
 from .replies import Replies
 from .task_slots import TaskSlots
-from .tasks import FullEvaluationTask, InitialResultsTask, SnapshotStore
+from .tasks import BackgroundQueryTask, FullEvaluationTask, InitialResultsTask, SnapshotStore
 
 log = logging.getLogger("triplewire.broker.core")
 
@@ -69,6 +69,7 @@ class BackgroundQueryCoordinator:
         self._store = store
         self._subscriptions = subscriptions
         self._backlog = EvaluationBacklog()
+        self._stale_awaited_groups: list[BackgroundQueryGroup] = []  # these do not wait for a free thread
         self._slots = TaskSlots(max_concurrent_tasks)
         self._replies = Replies()
         self._loader = InitialResultsLoader(store, self._slots, timeout_s)
@@ -97,20 +98,38 @@ class BackgroundQueryCoordinator:
             for request in requests:
                 self._start_subscription(request, SnapshotPurpose.TRIAL)
 
+    def find_awaited_task(self) -> BackgroundQueryTask | None:
+        """Start waiting evaluations, and return one that an awaited subscription needs after its initial results."""
+        if self._backlog:
+            self._start_waiting_evaluations()
+        while self._stale_awaited_groups:
+            group = self._stale_awaited_groups.pop()
+            if group.subscriptions_by_instance:
+                self._evaluator.start(group)
+            if (task := self._find_started_awaited_task()) is not None:  # so that few snapshots exist at a time
+                return task
+        return self._find_started_awaited_task()
+
+    def _find_started_awaited_task(self) -> BackgroundQueryTask | None:
+        for task in self._slots.awaited_tasks:
+            if any(map(self._is_established, task.list_subscriptions())):
+                return task
+        return None
+
+    def _is_established(self, subscription: Subscription) -> bool:
+        return self._subscriptions.has_subscription(subscription.spuid) and not self._replies.is_pending(subscription)
+
     def finish_task(self, task: OffloadedWork) -> None:
         """Turn the results or the error of a finished background evaluation into messages for its subscribers."""
+        if task not in self._slots:  # the core has waited for the task, before the notice of an evaluator thread
+            return
+        assert isinstance(task, BackgroundQueryTask)
         self._slots.remove(task)
         if isinstance(task, InitialResultsTask):
             self._finish_loading(task)
         else:
             assert isinstance(task, FullEvaluationTask)
             self._finish_full_evaluation(task)
-
-    def is_lagging(self, spuid: str) -> bool:
-        """Check whether the results that a subscription has received can be older than the dataset."""
-        if self._loader.is_waiting(spuid):
-            return True
-        return isinstance(self._subscriptions.find_query_group(spuid), BackgroundQueryGroup)
 
     def list_waiting_subscribers(self) -> set[SubscriberId]:
         """Return the subscribers of the subscriptions for which an evaluation is queued or running."""
@@ -365,7 +384,8 @@ class BackgroundQueryCoordinator:
         return NaiveSpu(self._subscriptions.prepare_full_evaluation(query), delivered)
 
     def _create_background_group(self, query: Query, spu: NaiveSpu, reason: str) -> BackgroundQueryGroup:
-        group = BackgroundQueryGroup(query, spu, self._backlog.add_group, reason)
+        schedule = self._stale_awaited_groups.append if query.is_awaited else self._backlog.add_group
+        group = BackgroundQueryGroup(query, spu, schedule, reason)
         self._subscriptions.register_background_query_group(group)
         return group
 
@@ -384,7 +404,8 @@ class BackgroundQueryCoordinator:
             if not self._evaluator.deliver(group, task):
                 continue
             # A return takes a snapshot, so the groups of a shared task must not all return at once.
-            if group.subscriptions_by_instance and self._slots.free_thread_count > 0 and self._is_return_due(group):
+            has_thread = group.is_awaited or self._slots.free_thread_count > 0
+            if group.subscriptions_by_instance and has_thread and self._is_return_due(group):
                 self._return_to_core(group)
             if group.subscriptions_by_instance and not group.has_current_results:
                 group.request_evaluation()

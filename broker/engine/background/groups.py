@@ -48,8 +48,7 @@ class GroupEvaluator:
 
     def list_subscriptions(self) -> list[Subscription]:
         """List the subscriptions of the groups that are being evaluated."""
-        groups = [group for task in self._tasks for group in task.query_groups]
-        return [subscription for group in groups for subscription in group.subscriptions]
+        return [subscription for task in self._tasks for subscription in task.list_subscriptions()]
 
     def start(self, group: BackgroundQueryGroup) -> None:
         """Start evaluating a group on the current dataset. If no snapshot can be taken, end its subscriptions."""
@@ -63,14 +62,19 @@ class GroupEvaluator:
         """
         snapshot_key = undo is None, self._store.now_ns
         waiting_count = -self._slots.free_thread_count
-        if waiting_count >= _SNAPSHOT_SHARING_THRESHOLD and snapshot_key in self._new_tasks_by_snapshot:
+        purpose = _choose_purpose(groups[0])
+
+        def take_snapshot(check: CancelCheck) -> DatasetSnapshot:
+            return self._store.take_snapshot(check, undo, purpose)
+
+        if groups[0].is_awaited:  # the core runs this task at once, however many of the clients' tasks wait
+            self._start_task(groups, take_snapshot)
+        elif waiting_count >= _SNAPSHOT_SHARING_THRESHOLD and snapshot_key in self._new_tasks_by_snapshot:
             self._new_tasks_by_snapshot[snapshot_key].add_query_groups(groups)
         elif waiting_count >= _MAX_WAITING_SNAPSHOTS:
             for group in groups:
                 self._fail_group(group, _overloaded_error())
-        elif task := self._start_task(
-            groups, lambda check: self._store.take_snapshot(check, undo, SnapshotPurpose.REEVALUATION)
-        ):
+        elif task := self._start_task(groups, take_snapshot):
             self._new_tasks_by_snapshot[snapshot_key] = task
 
     def stop_sharing_snapshots(self) -> None:
@@ -131,13 +135,18 @@ class GroupEvaluator:
         self._store.now_ns = self._subscriptions.query_deadline_schedule.clock()
         if group.query_clock is not None and group.query_clock.is_held:
             self._store.now_ns = group.query_clock.now_ns
-        purpose = SnapshotPurpose.FIRST_RESULTS if group.spu.stored_results is None else SnapshotPurpose.REEVALUATION
+        purpose = SnapshotPurpose.FIRST_RESULTS if group.spu.stored_results is None else _choose_purpose(group)
         return self._store.take_snapshot(check, None, purpose)
 
     def _fail_group(self, group: BackgroundQueryGroup, error: BrokerError) -> None:
         for subscription in group.subscriptions:
             self._replies.send_failure(subscription, error)
         self._subscriptions.end_group_subscriptions(group)
+
+
+def _choose_purpose(group: BackgroundQueryGroup) -> SnapshotPurpose:
+    """Return the purpose of a repeated evaluation. One that updates wait for must not have a low priority."""
+    return SnapshotPurpose.FIRST_RESULTS if group.is_awaited else SnapshotPurpose.REEVALUATION
 
 
 def _overloaded_error() -> BrokerError:

@@ -35,10 +35,6 @@ class InitialResultsLoader:
         """Whether any subscription waits for a task."""
         return bool(self._task_by_spuid)
 
-    def is_waiting(self, spuid: str) -> bool:
-        """Check whether a subscription waits for a task."""
-        return spuid in self._task_by_spuid
-
     def list_subscriptions(self) -> list[Subscription]:
         """List the subscriptions that were added to the running tasks. Some may have ended since."""
         return [subscription for task in self._tasks for subscription in task.waiting_subscriptions]

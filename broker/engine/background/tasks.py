@@ -1,11 +1,13 @@
 """Evaluations that run in the background, each on a snapshot of the dataset.
 
 The core thread creates a task, which takes the snapshot. An evaluator thread calls `run`. The task then returns to the
-core thread in an `OffloadedTaskDone` request, and `coordinator.py` turns its results into messages.
+core thread in an `OffloadedTaskDone` request, and `coordinator.py` turns its results into messages. For an awaited
+query, the core thread calls `run` itself.
 """
 
 from __future__ import annotations
 
+import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Sequence
@@ -70,6 +72,7 @@ class BackgroundQueryTask(ABC):
 
     Attributes:
         error: The reason why the evaluation failed, or None.
+        is_awaited: Whether the task evaluates an awaited query, and so no other kind.
         is_short: Whether the task is a trial (`backlog.py`), which soon fails with `EvaluationTooSlow`.
     """
 
@@ -77,6 +80,8 @@ class BackgroundQueryTask(ABC):
 
     def __init__(self, query: Query, take_snapshot: SnapshotFactory, timeout_s: float) -> None:
         self.error: BrokerError | None = None
+        self.is_awaited = query.is_awaited
+        self._run_lock = threading.Lock()
         self._query = query
         self._timeout_s = timeout_s
         self._started_at: float | None = None
@@ -86,7 +91,14 @@ class BackgroundQueryTask(ABC):
         self._snapshot_time_ns = self._dataset_snapshot.now_ns
 
     def run(self) -> None:
-        """Evaluate the query and release the snapshot. Store any exception in `error`."""
+        """Evaluate the query and release the snapshot. Store any exception in `error`.
+
+        A second caller only waits until the first has finished.
+        """
+        with self._run_lock:
+            self._run_once()
+
+    def _run_once(self) -> None:
         if self._dataset_snapshot is None:
             return
         self._restart_timeout()
@@ -104,6 +116,10 @@ class BackgroundQueryTask(ABC):
     def abandon(self) -> None:
         """Cancel the evaluation. Any thread may call this."""
         self._is_canceled = True
+
+    @abstractmethod
+    def list_subscriptions(self) -> list[Subscription]:
+        """List the subscriptions for which the task runs. Some may have ended."""
 
     @abstractmethod
     def _evaluate(self, snapshot: DatasetSnapshot) -> None:
@@ -173,6 +189,10 @@ class InitialResultsTask(BackgroundQueryTask):
         if self._query_clock is not None:
             self._timestamps_compared_with_now = self._query_clock.read_dataset_timestamps(self._query, snapshot)
 
+    def list_subscriptions(self) -> list[Subscription]:
+        """Implement `BackgroundQueryTask`."""
+        return self.waiting_subscriptions
+
     def evaluates_template_instance(self, spu: Spu, instance: QueryTemplateInstance) -> bool:
         """Check whether this task loads the initial results of the query `instance` for the evaluator `spu`."""
         return self._spu is spu and self._instance == instance
@@ -235,6 +255,10 @@ class FullEvaluationTask(BackgroundQueryTask):
         self.subscription_ids_at_snapshot: set[str] = set()
         self._timestamp_literals_by_group: dict[BackgroundQueryGroup, Collection[Term]] = {}
         self.add_query_groups(groups)
+
+    def list_subscriptions(self) -> list[Subscription]:
+        """Implement `BackgroundQueryTask`."""
+        return [subscription for group in self.query_groups for subscription in group.subscriptions]
 
     def add_query_groups(self, groups: Sequence[BackgroundQueryGroup]) -> None:
         """Add further groups of subscriptions whose queries this task evaluates. The task must not have started."""

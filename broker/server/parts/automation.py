@@ -276,7 +276,7 @@ class AutomationPart(Part[AutomationSections]):
 
     def is_current(self) -> bool:
         """Check whether the triggers have run for all updates so far."""
-        return self._automation is None or self._automation.are_triggers_current()
+        return self._automation is None or not self._automation.holds_updates
 
     def status(self) -> Status:
         """Return the counters and problems of the triggers, the alarms, the policies and the SPARQL constraints."""

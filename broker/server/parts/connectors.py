@@ -130,7 +130,7 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
         return self._connectors.running()
 
     async def wait_until_subscribed(self) -> None:
-        """Wait until the outputs have queued their subscribe requests."""
+        """Wait until the outputs have their initial results."""
         await self._connectors.wait_for_outputs()
 
     async def end_updates(self) -> None:

@@ -116,7 +116,7 @@ class Part(abc.ABC, Generic[_Sections]):
         return contextlib.nullcontext()
 
     async def wait_until_subscribed(self) -> None:
-        """Wait until the part has queued its subscribe requests. `running_order.py` calls this and the next three."""
+        """Wait until the part's subscriptions have results. `running_order.py` calls this and the next three."""
 
     def is_current(self) -> bool:
         """Check, on the core thread, whether the part has done its work for all updates so far."""

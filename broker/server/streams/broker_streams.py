@@ -116,6 +116,10 @@ class BrokerEventStreams:
         finally:
             await self._close_streams()
 
+    async def wait_until_subscribed(self) -> None:
+        """Wait until the streams of subscriptions have their initial results."""
+        await self._hub.wait_until_subscribed()
+
     async def end_updates(self) -> None:
         """Take no more events from publishers and other servers, and wait until the accepted ones are stored."""
         self._stream_port_server.stop_accepting()

@@ -9,7 +9,9 @@ from support.automation import READER_PROCESSES, AutomatedBroker, triggers
 from support.clocked import SECOND, START, time_literal
 from support.examples import examples, slow_after
 
-from triplewire.broker.model import OffloadedTaskDone
+from triplewire.broker.automation.trigger_update import TriggerUpdate
+from triplewire.broker.config import Config
+from triplewire.broker.model import Update
 
 OPEN = """INSERT { ?s :open ?alarm . ?alarm :of ?s }
     WHERE { ?s :value ?v FILTER(?v > 5) FILTER NOT EXISTS { ?s :open ?any } BIND(UUID() AS ?alarm) }"""
@@ -146,34 +148,34 @@ def test_failed_subscription_is_renewed_without_repeating_solutions():
 
 
 @pytest.mark.slow
-def test_trigger_in_the_background_runs_only_for_solutions_that_hold():
-    with AutomatedBroker(triggers=triggers(open=OPEN), scheduler=READER_PROCESSES) as broker:
+def test_trigger_in_the_background_sees_each_state_and_a_client_with_its_query_does_not_wait():
+    with AutomatedBroker(triggers=triggers(open=OPEN, close=CLOSE), scheduler=READER_PROCESSES) as broker:
+        broker.subscribe(TriggerUpdate(Update(OPEN), Config(sparql=broker.store.sparql_config)).query.sparql)
         broker.move_subscriptions_to_background()
-        broker.update("INSERT DATA { :a :value 9 . :b :value 9 }")
-        set_value(broker, "a", 1)
-        assert broker.select(ALARMS) == []
+        for count in (1, 2):
+            set_value(broker, "a", 9)
+            assert broker.select(ALARMS) == ["a"] * count
+            set_value(broker, "a", 1)
+        assert len(broker.tasks) == 1  # the client's, which no update has waited for
         broker.finish_background_tasks()
-        assert broker.select(ALARMS) == ["b"]
+        broker.check_subscriptions()
 
 
 @pytest.mark.slow
 @pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("seed", range(examples(3)))
 @pytest.mark.hypothesis
-def test_triggers_in_the_background_leave_no_solution_unhandled(seed):
-    rng = Random(seed)
+def test_triggers_in_the_background_raise_one_alarm_for_each_crossing(seed):
+    rng, values, expected = Random(seed), dict.fromkeys("ab", 0), []
     with AutomatedBroker(triggers=triggers(open=OPEN, close=CLOSE), scheduler=READER_PROCESSES) as broker:
+        for number in range(3):  # more clients than evaluators, whose tasks never run
+            broker.subscribe(f"SELECT * {{ ?s :value ?v FILTER(?v > {number}) }}")
         broker.move_subscriptions_to_background()
-        for _ in range(25):
-            if broker.tasks and rng.random() < 0.5:
-                task = broker.tasks.pop(rng.randrange(len(broker.tasks)))
-                task.run()
-                broker.execute(OffloadedTaskDone(task))
-            elif rng.random() < 0.3:
-                broker.update("DELETE WHERE { ?s :open ?alarm }")
-            else:
-                set_value(broker, rng.choice("ab"), rng.choice([1, 9]))
-        while broker.advance(1) or broker.tasks:
-            broker.finish_background_tasks()
-        assert broker.select("SELECT ?s { ?s :open ?alarm }") == broker.select("SELECT ?s { ?s :value 9 }")
+        for _ in range(15):
+            sensor, value = rng.choice("ab"), rng.choice([1, 9])
+            expected += [sensor] * (values[sensor] < 9 == value)
+            values[sensor] = value
+            set_value(broker, sensor, value)
+        assert broker.select(ALARMS) == sorted(expected)
         assert not broker.core.status().report["triggers"]["failures"]
+        broker.finish_background_tasks()

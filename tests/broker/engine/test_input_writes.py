@@ -20,7 +20,7 @@ from support.packed_readings import DELAYED, HIGH, LONG_FORM, SHORT_FORM, build_
 from support.scheduling import Inbox
 from support.waiting import until
 
-from triplewire.broker.automation import rule_watch, runner
+from triplewire.broker.automation import runner
 from triplewire.broker.config import Config, InputConfig, build_section
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import Forbidden, MalformedRequest, StoreError, ValidationFailed
@@ -64,8 +64,7 @@ class Site:
         return lambda: [sorted(int(row[0].value) for row in each.delta.added) for each in inbox.messages[1:]]
 
     async def list_alarms(self):
-        rules = self.broker.store.input_order.rules
-        await until(lambda: not rules.is_behind())
+        await self.scheduler.submit(Update("INSERT DATA { }"))  # which waits for the rules
         rows = map(str.split, self.broker.select(packed.ALARMS))
         return sorted((packed.read_sensor(key), since) for key, since in rows)
 
@@ -443,14 +442,6 @@ async def test_upload_is_planned_once_and_its_replay_in_small_writes():
             assert [len(call.args[0].elements.updates) for call in plan.mock_calls[500:]] == [200, 200, 100]
 
 
-async def test_input_waits_for_a_trigger_on_which_a_rule_depends(monkeypatch):
-    monkeypatch.setattr(runner, "_MAX_TRIGGER_CPU_S", 0)
-    async with running_site(alarms={"high": COPY_RULE}, triggers=triggers(copy=COPY)) as site:
-        site.scheduler.stop_clock()  # so that the trigger stays behind
-        await site.post([build_reading(f"s{n}", 0, 4) for n in range(150)])  # the rule itself has nothing to do
-        assert site.broker.store.input_order.rules.is_behind()
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize("is_one_upload", [False, True])
 async def test_input_waits_for_the_rules_in_a_storm(monkeypatch, is_one_upload):
@@ -459,19 +450,6 @@ async def test_input_waits_for_the_rules_in_a_storm(monkeypatch, is_one_upload):
     async with running_site(alarms={"high": HIGH}) as site:
         await asyncio.gather(*map(site.post, [messages[0] + messages[1]] if is_one_upload else messages))
         assert len(await site.list_alarms()) == 350
-
-
-async def test_other_clients_do_not_wait_for_the_rules(monkeypatch):
-    monkeypatch.setattr(runner, "_MAX_TRIGGER_CPU_S", 0)
-    async with running_site(alarms={"high": HIGH}) as site:
-        site.scheduler.stop_clock()  # so that the rule stays behind
-        await site.post([build_reading(f"s{n}", 0, 9) for n in range(150)])
-        waiting_post = asyncio.create_task(site.post([build_reading("s0", 1, 4)]))
-        for _ in range(20):
-            await site.scheduler.submit(Update("INSERT DATA { [] :p 1 }"))
-        assert not waiting_post.done()
-        await site.pass_time(0)
-        await waiting_post
 
 
 async def test_failing_rule_does_not_stop_the_input():
@@ -483,25 +461,10 @@ async def test_failing_rule_does_not_stop_the_input():
 
 
 @pytest.mark.slow
-async def test_rule_in_the_background_is_reported_and_awaited():
+async def test_rule_in_the_background_sees_each_reading():
     async with running_site(alarms={"high": HIGH}, scheduler=READER_PROCESSES, is_in_background=True) as site:
-        assert "scheduler.evaluation_s" in site.broker.core.status().problems["alarms"]
         await site.post(build_series(9, 4, 9, 4))
         assert len(await site.list_alarms()) == 2
-
-
-@pytest.mark.slow
-def test_input_waits_for_the_background_only_within_a_budget(monkeypatch):
-    with AutomatedBroker(alarms={"high": HIGH}, scheduler=READER_PROCESSES) as broker:
-        assert not broker.core.status().problems["alarms"]
-        broker.move_subscriptions_to_background()
-        broker.update("INSERT DATA { :a :value 9 ; :time 0 }")
-        assert broker.store.input_order.rules.is_behind()
-        later = rule_watch.time.monotonic() + rule_watch.MAX_BACKGROUND_WAIT_S
-        monkeypatch.setattr(rule_watch, "time", mock.Mock(monotonic=lambda: later))
-        broker.update("INSERT DATA { :b :value 9 ; :time 0 }")
-        assert not broker.store.input_order.rules.is_behind()
-        broker.finish_background_tasks()
 
 
 @pytest.mark.slow

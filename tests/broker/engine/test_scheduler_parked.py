@@ -36,6 +36,8 @@ class DeferringCore:
         self.next_clock_tick_at_ns = None
         self.clock = time.time_ns
 
+    holds_updates = False
+
     def try_update_inline(self, _):
         """Refuse to run any update inline."""
         return

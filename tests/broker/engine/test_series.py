@@ -54,7 +54,7 @@ def test_triggers_see_each_update_of_a_series(monkeypatch):
     updates = [Update(f"DELETE WHERE {{ :a :value ?v }} ; INSERT DATA {{ :a :value {value} }}") for value in range(3)]
     with AutomatedBroker(triggers=triggers(note=note)) as broker:
         subscribe(broker.core, Query("SELECT * { :log :saw ?v }"))
-        outcome = execute_series(UpdateSeries(updates), broker.core.execute_request)
+        outcome = execute_series(UpdateSeries(updates), broker.core.execute_request, lambda: False)
     assert [message.sequence for _, message in outcome.subscriber_messages] == [1, 2, 3]
 
 

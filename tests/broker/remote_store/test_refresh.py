@@ -21,6 +21,7 @@ from triplewire.broker.model import ClockTick, Query, SubscribeRequest, Update
 from triplewire.broker.remote_store.refresh import MAX_REFRESHES_FOR_SUBSCRIBERS
 from triplewire.broker.remote_store.store import EndpointStore
 from triplewire.broker.server.engine import Engine
+from triplewire.spu.units.unit import EvaluationStrategy
 
 VALUES = "SELECT ?o { ?s <urn:p> ?o }"
 QUERIES = [
@@ -213,7 +214,7 @@ async def test_burst_shares_evaluations_and_then_returns_to_the_core():
 
         assert site.is_current(live)
         assert site.evaluation_count == 3
-        assert not site.engine.core.is_subscription_lagging(live.messages[0].spuid)
+        assert site.engine.core.find_evaluation_strategy(live.messages[0].spuid) is EvaluationStrategy.FULL
 
 
 def draw_update(rng):

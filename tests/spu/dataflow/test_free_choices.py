@@ -58,7 +58,7 @@ def check_scenario(seed, *, forks):
                 core.work()
             allowed = {room: chain.list_results(triples, room) for room in ROOMS}
             for results in core.results_by_spuid.values():
-                if step == 7 or not core.core.is_subscription_lagging(results.spuid):
+                if step == 7 or not core.is_lagging(results.spuid):
                     bags = allowed[rooms[results.query]]
                     bags = {tuple(sorted(set(bag))) for bag in bags} if form.startswith("CONSTRUCT") else bags
                     assert tuple(sorted(map(read_row, results.rows.elements()))) in bags, (seed, step, text)

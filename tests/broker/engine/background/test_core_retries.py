@@ -52,7 +52,7 @@ def pass_busy_second(core, meanwhile=lambda: None):
 def count_seconds_in_background(core, results):
     move_to_background(core, results)
     started_at = core.now_s
-    while core.core.is_subscription_lagging(results.spuid):
+    while core.is_lagging(results.spuid):
         assert core.now_s < started_at + 100
         pass_busy_second(core)
     assert not core.tasks
