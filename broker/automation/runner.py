@@ -218,6 +218,8 @@ class TriggerRunner:
             if time.thread_time() > deadline or time.monotonic() > elapsed_deadline:
                 break
         self.save_marks()
+        if includes_backlog:
+            self._rewrite_outdated_marks()
         for trigger in self.busy_triggers:
             trigger.record_backlog(self._core.clock())
         self.busy_triggers = {trigger for trigger in self.busy_triggers if not trigger.is_idle}
@@ -297,11 +299,22 @@ class TriggerRunner:
             marks = self._marks.get(trigger)
             limit = MAX_MARKS_PER_WRITE if trigger is running else 0
             while marks is not None and marks.change_count > limit:
-                changes = marks.plan_changes()
-                if error := call_core_catching_errors(trigger.section, partial(self._write_marks, trigger, changes)):
-                    marks.retry.record_failure(error, self._core.clock())
+                if not self._try_write_marks(trigger, marks, marks.plan_changes()):
                     break
-                marks.record_write(changes)
+
+    def _rewrite_outdated_marks(self) -> None:
+        for trigger in self._list_busy_triggers():
+            marks = self._marks.get(trigger)
+            if marks is not None and marks.needs_write and not marks.change_count:
+                self._try_write_marks(trigger, marks, marks.plan_rewrite())
+        self.save_marks()
+
+    def _try_write_marks(self, trigger: Trigger, marks: Marks, changes: MarkChanges) -> bool:
+        if error := call_core_catching_errors(trigger.section, partial(self._write_marks, trigger, changes)):
+            marks.retry.record_failure(error, self._core.clock())
+            return False
+        marks.record_write(changes)
+        return True
 
     def _write_marks(self, trigger: Trigger, changes: MarkChanges) -> None:
         write = partial(

@@ -10,7 +10,8 @@ A solution enters as *pending*, and leaves whenever the subscription removes it.
 The silence of a sensor is unconfirmed while its upload is being applied.
 
 A run that stores NOW() in place of an old time changes its own solution, if that has the old time. The changed solution
-stays done, because each further run would only replace the time again.
+stays done, because each further run would only replace the time again. So does a solution whose sum changes only by its
+rounding error (`rounding.py`).
 
 Only which solutions are done is stored (`marks.py`). After a restart or a takeover, all others are pending.
 """
@@ -18,7 +19,7 @@ Only which solutions are done is stored (`marks.py`). After a restart or a takeo
 from __future__ import annotations
 
 from collections import Counter, OrderedDict, deque
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import chain, compress, islice, takewhile
 from typing import Any, NamedTuple
 
@@ -29,8 +30,10 @@ from triplewire.broker.update.plan import Solution
 from triplewire.spu.deadlines import NS_PER_SECOND
 
 from .loops import NO_CHAIN, TriggerChain
-from .marks import Marks, is_about_marks
+from .mark_format import is_about_marks
+from .marks import Marks
 from .retry import RetrySchedule, find_earliest
+from .rounding import list_close_roundings, round_row
 from .run_log import RunLog
 from .trigger_update import Run, TriggerUpdate
 
@@ -61,6 +64,7 @@ class Trigger:
         marks: The stored record of the solutions that are done, or None if the update removes its own solutions.
         is_subscribed: Whether a subscription exists or has been requested.
         spuid: The ID of the subscription, once it has delivered its initial results.
+        summed_columns: The positions of the update's `summed_variables` in a solution.
         imminent_chain: The chain of a write whose time is about to change the solutions, and until when it applies.
     """
 
@@ -76,6 +80,7 @@ class Trigger:
         self.imminent_chain = NO_CHAIN, 0
         self.run_log = RunLog()
         self.variables: tuple[str, ...] = ()
+        self.summed_columns: Sequence[int] = ()
         self.subscribe_retry = RetrySchedule(f"the subscription of {section}")
         self._run_retry = RetrySchedule(section)
         self._rows: Counter[Row] = Counter()
@@ -97,6 +102,7 @@ class Trigger:
         if not notification.sequence:
             self.spuid = notification.spuid
             self.variables = delta.vars
+            self.summed_columns = [n for n, name in enumerate(delta.vars) if name in self.update.summed_variables]
             self.subscribe_retry.reset()
             delta = BindingsDelta.between(delta.vars, self._rows, delta.added)
         if self.marks is not None and any(map(is_about_marks, chain(delta.added, delta.removed))):
@@ -106,6 +112,8 @@ class Trigger:
         new_rows = [row for row in delta.added if row not in self._rows]
         if self._new_values and delta.removed:
             new_rows = self._drop_replacements_of_done_rows(new_rows, delta.removed)
+        if self.summed_columns and delta.removed:
+            new_rows = self._drop_rows_close_to_done_rows(new_rows, delta.removed)
         self._pending.update((row, cause) for row in new_rows)
         delta.apply_in_place(self._rows)
         for row in delta.removed:
@@ -132,6 +140,11 @@ class Trigger:
             for row in new_rows
             if new_values.isdisjoint(map(hash, compress(row, is_replaced))) or tuple(compress(row, is_kept)) not in done
         ]
+
+    def _drop_rows_close_to_done_rows(self, new_rows: list[Row], removed_rows: Iterable[Row]) -> list[Row]:
+        """Leave out the solutions that take the place of done ones, and differ only in the last digits of a sum."""
+        done = {round_row(row, self.summed_columns) for row in removed_rows if self.is_done(row)}
+        return [row for row in new_rows if done.isdisjoint(list_close_roundings(row, self.summed_columns))]
 
     def record_subscription_failure(self, error: BrokerError, now_ns: int) -> None:
         """Suspend the trigger until it has subscribed again."""
@@ -197,7 +210,7 @@ class Trigger:
     @property
     def next_work_at_ns(self) -> int | None:
         """The time at which the trigger has something to do, or None if it waits for new solutions."""
-        if self.marks is not None and self.marks.change_count:
+        if self.marks is not None and self.marks.needs_write:
             return find_earliest((self.marks.retry.retry_at_ns, self._find_next_run_ns()))
         return self._find_next_run_ns()
 
@@ -214,7 +227,7 @@ class Trigger:
     @property
     def is_idle(self) -> bool:
         """Whether the trigger has nothing to do until it receives a message."""
-        if self.marks is not None and (self.marks.must_read or self.marks.change_count or self.marks.is_waiting):
+        if self.marks is not None and (self.marks.must_read or self.marks.needs_write or self.marks.is_waiting):
             return False
         return self.is_subscribed and not (self._pending or self._failed or self._unconfirmed)
 

@@ -36,7 +36,7 @@ from triplewire.spu.deadlines import now_comparison_deadlines
 
 from .binds import BindEvaluator, cut_bind, find_changing_binds
 from .run_effects import SolutionConditions
-from .variables import find_accumulators, find_replaced_variables, find_star_variables
+from .variables import find_accumulators, find_replaced_variables, find_star_variables, find_summed_variables
 
 
 class Run(NamedTuple):
@@ -80,7 +80,9 @@ class TriggerUpdate:
         analysis: The analysis of that query.
         written_predicates: The IRIs and variables that are predicates in the templates.
         conditions: The quads that a solution requires and forbids.
-        replaced_variables, star_variables, accumulators: The variables with the roles that `variables.py` describes.
+        replaced_variables, star_variables, summed_variables, accumulators: The variables with the roles that
+            `variables.py` describes.
+        has_free_choice: Whether the WHERE clause has a SAMPLE, or a LIMIT or OFFSET without ORDER BY.
 
     Raises:
         RequestError: The update is invalid, or cannot be a trigger.
@@ -142,6 +144,8 @@ class TriggerUpdate:
         self.replaced_variables = find_replaced_variables(parsed, where, operation)
         self.written_predicates = {quad[1] for template in operation.templates for quad in template.quads}
         self.star_variables = find_star_variables(where)
+        self.summed_variables = find_summed_variables(where)
+        self.has_free_choice = any(map(_makes_free_choice, tree.walk(where)))
         self.accumulators = find_accumulators(parsed, where, operation, self.analysis)
         self._deferred_binds = BindEvaluator(parsed, deferred, operation.base_declaration, self._base_iri)
         accumulating = find_changing_binds(where, self.accumulators)
@@ -238,6 +242,12 @@ def _check_where_clause(parsed: ParsedSparql[object], where: tree.GroupGraphPatt
             for name in {bind.variable for bind in deferred}.intersection(parsed.variable_names(start, end)):
                 reason = f"?{name} gets its value only when the trigger runs; write its expression here instead"
                 raise syntax_error(parsed.text, start, reason)
+
+
+def _makes_free_choice(node: tree.TreeNode) -> bool:
+    if not isinstance(node, tree.Select):
+        return False
+    return "SAMPLE" in node.functions_outside_where or (node.has_limit_or_offset and not node.order_by)
 
 
 def _format_columns(where: tree.GroupGraphPattern, deferred: list[tree.Bind]) -> str:

@@ -38,6 +38,26 @@ def find_star_variables(where: tree.GroupGraphPattern) -> set[Variable]:
     return {Variable(name) for name, count in counts.items() if count == 1 and not name.startswith("_:")}
 
 
+def find_summed_variables(where: tree.GroupGraphPattern) -> set[str]:
+    """Return the variables whose values can be computed from a SUM or an AVG."""
+    assignments: list[tree.Bind | tree.Column] = []
+    for node in tree.walk(where):
+        if isinstance(node, tree.Bind):
+            assignments.append(node)
+        elif isinstance(node, tree.Select):
+            assignments += node.columns
+    names: set[str] = set()
+    for _ in assignments:  # so many rounds reach the end of any chain of assignments
+        for each in assignments:
+            if each.expression is not None and _depends_on_sum(each.expression, names):
+                names.add(each.variable)
+    return names
+
+
+def _depends_on_sum(expression: tree.Expression, summed_names: set[str]) -> bool:
+    return bool(expression.called_function_names & {"SUM", "AVG"} or summed_names.intersection(expression.variables))
+
+
 def find_accumulators(
     parsed: ParsedSparql[object], where: tree.GroupGraphPattern, operation: ModifyOperation, analysis: QueryAnalysis
 ) -> dict[str, AnalyzedTriplePattern]:

@@ -155,7 +155,9 @@ class Core:
         self.clock = self._query_deadline_schedule.clock
         self.clock_hold = subscriptions.clock_hold
         self._background = background
-        self.awaited_queries = background and AwaitedQueries(store, background, subscriptions.write_budget)
+        self.awaited_queries: AwaitedQueries | None = None
+        if background is not None:
+            self.awaited_queries = AwaitedQueries(store, background, subscriptions.write_budget)
         self._lag_reporter = LagReporter()
         self._write_checks: list[Callable[[QuadDelta, _ClientWrite], None]] = []
         self._inline_update_policy = InlineUpdatePolicy(store, self._apply_update_on_event_loop)

@@ -99,6 +99,8 @@ class AutomationPart(Part[AutomationSections]):
 
                 with problems.collect():
                     update = sections.trigger_updates[name] = load_trigger_update(name, trigger, config)
+                    if update.has_free_choice:
+                        problems.warnings.append(_describe_free_choice(name))
                     contents = [update.text, update.query.default_graphs, update.query.named_graphs]
                     digests.add(f"triggers.{name}", trigger, contents, sparql=[update.text])
         for name, alarm in config.alarms.items():
@@ -306,6 +308,13 @@ class AutomationPart(Part[AutomationSections]):
 def _read_stored_rules(store: EmbeddedStore) -> list[tuple[str, SourceGraph]]:
     with store.store_lock:
         return list_stored_rules(store.match_quads)
+
+
+def _describe_free_choice(name: str) -> str:
+    return (
+        f"triggers.{name}: SAMPLE, or LIMIT without ORDER BY, can choose other solutions after a restart, and the "
+        "trigger then runs for those; use MIN, or an ORDER BY without ties"
+    )
 
 
 def _describe_deletion(section: str, config: Config) -> str:

@@ -183,6 +183,93 @@ def test_edited_or_renamed_trigger_keeps_its_solutions(start, sections, is_remov
         assert broker.select(TICKETS) == ["pump", "valve"]
 
 
+EDITED_TICKET = TICKET.replace(":for ?m", ":for ?m ; :priority 1")
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        [{"renamed": TICKET}],
+        [{"renamed": TICKET}, {"renamed": EDITED_TICKET}, {"third": EDITED_TICKET}],
+        [{"ticket": EDITED_TICKET}, {"renamed": EDITED_TICKET}],
+    ],
+)
+def test_outdated_marks_are_rewritten_between_updates_and_stay_valid_meanwhile(start, monkeypatch, changes):
+    monkeypatch.setattr("triplewire.broker.automation.marks._MAX_REWRITTEN_MARKS_PER_WRITE", 2)
+    machines = [f"m{number:02}" for number in range(30)]
+    with start(ticket=TICKET) as broker:
+        broker.update(" ; ".join(BREAK % machine for machine in machines))
+        first_marks = list_marks(broker)
+        for updates in changes:
+            broker.reload(triggers=triggers(**updates))
+            assert not broker.core.holds_updates
+        for update in (REPAIR, BREAK):
+            broker.update(" ; ".join(update % machine for machine in machines[10:13]))
+        assert len(list_marks(broker) & first_marks) > 15
+    with start(**updates) as broker:
+        broker.advance()
+        assert broker.select(TICKETS) == sorted(machines + machines[10:13])
+        assert len(list_marks(broker)) == 30
+        assert len({(mark.subject, mark.predicate) for mark in list_marks(broker)}) == 1
+
+
+OVERLOAD = """INSERT { [] :for ?site } WHERE {
+    { SELECT ?site (%s AS ?total) { ?meter :at ?site ; :kw ?kw } GROUP BY ?site } BIND(?total / 3 AS ?share) }"""
+
+
+def add_meters(broker, value_format="%.3fe0"):
+    """Give ten sites a running sum of more values than the store adds."""
+    rng = Random(1)
+    for site in range(10):
+        meters = [f"[] :at :s{site} ; :kw {value_format % rng.uniform(1, 9)} ." for _ in range(41)]
+        for triples in (meters[1:], meters[:1]):
+            broker.update(f"INSERT DATA {{ {' '.join(triples)} }}")
+    broker.update("DELETE WHERE { ?ticket :for ?site }")
+
+
+@pytest.mark.quick_cases(1)
+@pytest.mark.parametrize("value_format", ["%.3fe0", "'%.3f'^^xsd:float"])
+@pytest.mark.parametrize("aggregate", ["SUM(?kw)", "AVG(?kw)"])
+def test_rounding_error_of_a_sum_causes_no_run_at_a_start_but_a_change_does(start, aggregate, value_format):
+    with start(overload=OVERLOAD % aggregate) as broker:
+        add_meters(broker, value_format)
+        broker.core.end_term()  # as if the broker were killed before the run
+        broker.update(f"INSERT DATA {{ [] :at :s3 ; :kw {value_format % 0.01} }}")
+    for _ in range(2):
+        with start(overload=OVERLOAD % aggregate) as broker:
+            broker.advance()
+            assert broker.select(TICKETS) == ["s3"]
+            assert len(list_marks(broker)) == 10
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_rounding_error_of_a_sum_causes_no_run_when_its_query_becomes_slow():
+    with AutomatedBroker(triggers=triggers(overload=OVERLOAD % "SUM(?kw)"), scheduler=READER_PROCESSES) as broker:
+        broker.finish_background_tasks()
+        add_meters(broker)
+        broker.move_subscriptions_to_background()
+        broker.update("INSERT DATA { [] :at :s3 ; :kw 1e-6 }")
+        assert broker.select(TICKETS) == ["s3"]
+
+
+def test_mark_of_a_sum_without_a_rounded_digest_is_recognized(start):
+    with start(overload=OVERLOAD % "SUM(?kw)") as broker:
+        add_meters(broker)
+        broker.core.end_term()
+        broker.update(f"""WITH {HANDLED_GRAPH} DELETE {{ ?s ?p ?o }} INSERT {{ ?s ?p ?old }}
+            WHERE {{ ?s ?p ?o BIND(IRI(STRBEFORE(STR(?o), "--")) AS ?old) }}""")
+    with start(overload=OVERLOAD % "SUM(?kw)") as broker:
+        assert broker.select(TICKETS) == []
+
+
+def test_mark_of_a_sum_keeps_its_stored_form(start):
+    with start(overload=OVERLOAD % "SUM(?kw)") as broker:
+        broker.update("INSERT DATA { :a :at :s ; :kw 1e0 }")
+        (mark,) = list_marks(broker)
+    assert mark.object.value.rpartition(":")[2] == "5d58d0c63b6845c91c1461420f0bac2c--b29ab62447252bd0583513b0007378b1"
+
+
 def test_copy_of_a_trigger_has_its_own_solutions(start):
     with start(ticket=TICKET) as broker:
         broker.update(BREAK % "pump")

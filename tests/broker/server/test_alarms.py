@@ -148,8 +148,7 @@ def check_alarms_across_a_kill(broker, pager, kill_and_replace):
 
 @pytest.fixture
 def sections(outputs):
-    # On a busy machine, a query in background evaluation could skip a reading.
-    return {"alarms": {"warm": DELAYED | {"for": "1h"}}, "outputs": outputs, "scheduler": {"evaluation_s": 100.0}}
+    return {"alarms": {"warm": DELAYED | {"for": "1h"}}, "outputs": outputs}
 
 
 @pytest.mark.promise
