@@ -8,9 +8,13 @@ import pytest
 from pyoxigraph import Store
 from support.automation import PREFIXES, AutomatedBroker
 
+from triplewire.broker.config import Config, build_section
+from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import ClockTick
 from triplewire.broker.model.derived_graphs import HANDLED_GRAPH
+from triplewire.broker.server.parts.automation import AutomationPart
+from triplewire.broker.server.parts.section_digests import SectionDigests
 
 DATA = "INSERT DATA { :a :p 1, 2 ; :q :b . [] :p 3 GRAPH :g { :c :p 4 } GRAPH :h { :c :q 5 } }"
 
@@ -88,3 +92,19 @@ def test_trigger_can_come_from_a_jsap_file(tmp_path):
     for mistake in ({"id": "OTHER"}, {"id": ""}, {"bindings": {}}, {"update": "DELETE WHERE { ?s ?p ?o }"}):
         with pytest.raises(InvalidSetting, match=r"triggers\.t"):
             AutomatedBroker(triggers={"t": trigger | mistake})
+
+
+@pytest.mark.parametrize(
+    ("select", "warning_count"),
+    [
+        ("(SAMPLE(?o) AS ?v) { ?s ?p ?o }", 1),
+        ("?v { ?s ?p ?v } LIMIT 1", 1),
+        ("?v { ?s ?p ?v } ORDER BY ?v LIMIT 1", 0),
+        ("(SUM(?o) AS ?v) { ?s ?p ?o }", 0),
+    ],
+)
+def test_check_warns_of_solutions_that_the_data_does_not_decide(select, warning_count):
+    update = f"INSERT {{ GRAPH <urn:g> {{ [] <urn:p> ?v }} }} WHERE {{ SELECT {select} }}"
+    config, problems = build_section(Config, {"triggers": {"t": {"update": update}}}), ProblemCollector()
+    AutomationPart.check(config, problems, SectionDigests(config))
+    assert sum("triggers.t" in warning for warning in problems.warnings) == warning_count

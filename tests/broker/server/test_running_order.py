@@ -8,15 +8,18 @@ import json
 import threading
 from itertools import count
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from support.waiting import until
 from support.webhooks import WebhookServer
 
 from triplewire.broker.config import Config, build_section
-from triplewire.broker.errors import NotTheJournalWriter, ShuttingDown
+from triplewire.broker.engine.background.tasks import InitialResultsTask
+from triplewire.broker.errors import BackgroundPreferred, NotTheJournalWriter, ShuttingDown
 from triplewire.broker.model import Update
 from triplewire.broker.replication.writer_role import ElectedWriterRole
+from triplewire.broker.server import running_order
 from triplewire.broker.server.access.access_control import AccessControl
 from triplewire.broker.server.app import serve_broker
 from triplewire.broker.server.catch_up import CatchUp
@@ -26,6 +29,7 @@ from triplewire.broker.server.running_order import RunningOrder
 from triplewire.broker.server.stores import open_store
 from triplewire.broker.server.wiring import Broker
 from triplewire.gates.stream.stream import Stream
+from triplewire.spu.dataflow.unit import DataflowSpu
 
 VALUES = "SELECT ?v { ?s <urn:value> ?v }"
 THREADS = {"scheduler": {"reader_isolation": "thread"}}
@@ -63,7 +67,7 @@ def events(monkeypatch):
 
 
 @contextlib.asynccontextmanager
-async def serve(sections, on_open=lambda _: None):
+async def serve(sections, on_open=lambda _: None, on_broker=lambda _: None):
     """Run a broker without ports, and yield its scheduler. `on_open` gets that when the ports would open."""
     schedulers = []
 
@@ -71,6 +75,7 @@ async def serve(sections, on_open=lambda _: None):
     async def open_gates(broker, tls):
         async with broker.streams.serve(tls, open_port=False):
             schedulers.append(broker.engine.scheduler)
+            on_broker(broker)
             on_open(broker.engine.scheduler)
             yield ListeningAddresses("", "")
 
@@ -87,6 +92,31 @@ async def test_updates_that_arrive_during_the_start_wait_for_the_outputs(webhook
     async with serve({"outputs": {"hook": {"url": webhook.url, "query": VALUES}}}, send_updates):
         await asyncio.gather(*responses)
     assert list_added_values(request.body for request in webhook.came) == [0, 1, 2]
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+@pytest.mark.parametrize("component", ["outputs", "streams"])
+async def test_updates_wait_for_a_slow_start_however_long_it_takes(webhook, events, monkeypatch, component):
+    may_finish, run = threading.Event(), InitialResultsTask.run
+    monkeypatch.setattr(InitialResultsTask, "run", lambda task: [may_finish.wait(60), run(task)])
+    monkeypatch.setattr(DataflowSpu, "initial_results", Mock(side_effect=BackgroundPreferred("slow")))
+    section = {"url": webhook.url} if component == "outputs" else {"kind": "subscription"}
+    sections = {component: {"slow": section | {"query": VALUES}}, "scheduler": {"evaluation_s": 100.0}}
+    brokers = []
+    with monkeypatch.context() as patch:
+        patch.setattr(running_order, "_MAX_WAIT_S", 0)
+        async with serve(sections, on_broker=brokers.append) as scheduler:
+            try:
+                responses = [scheduler.enqueue_update(replace_value(value)) for value in range(3)]
+                await until(lambda: component in brokers[0].status.health()["problems"])
+                await asyncio.wait(responses, timeout=0.05)  # time for the updates to slip through
+            finally:
+                may_finish.set()
+            await asyncio.gather(*responses)
+            assert component not in brokers[0].status.health()["problems"]
+            patch.undo()
+    assert list_added_values(each.body for each in (*webhook.came, *events)) == [0, 1, 2]
 
 
 async def test_orderly_stop_gives_outputs_and_streams_every_acknowledged_update(webhook, events):

@@ -1,0 +1,200 @@
+"""Updates wait while triggers start, have runs left or evaluate a slow query, and all other requests go on."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import threading
+
+import pytest
+from support.automation import READER_PROCESSES, AutomatedBroker, triggers
+from support.clocked import SECOND, time_literal
+from support.scheduling import Inbox
+from support.waiting import until
+
+from triplewire.broker.automation import runner, update_hold
+from triplewire.broker.config import LimitsConfig, SchedulerConfig
+from triplewire.broker.engine.background.tasks import FullEvaluationTask
+from triplewire.broker.engine.scheduler import Scheduler
+from triplewire.broker.engine.series import UpdateSeries
+from triplewire.broker.errors import BackgroundPreferred, ShuttingDown, WaitTimedOut
+from triplewire.broker.model import ClockTick, Query, SubscribeRequest, Update
+
+TICKET = "INSERT { [] :for ?m } WHERE { ?m :state 'broken' }"
+TICKETS = "SELECT ?m { ?ticket :for ?m }"
+MACHINE_COUNT = 250  # more than two batches
+BREAK_ALL = " ; ".join(f"INSERT DATA {{ :m{number} :state 'broken' }}" for number in range(MACHINE_COUNT))
+REPAIR_ALL = "DELETE WHERE { ?m :state 'broken' }"
+
+
+@pytest.fixture(autouse=True)
+def _one_batch_for_each_request(monkeypatch, _unlimited_time_for_triggers):
+    monkeypatch.setattr(runner, "_MAX_TRIGGER_CPU_S", -1)
+
+
+@contextlib.asynccontextmanager
+async def scheduling(broker, **settings):
+    """Yield a scheduler whose triggers catch up only in the ticks that the test submits."""
+    scheduler = Scheduler(broker.core, broker.store, SchedulerConfig(**settings), LimitsConfig())
+    scheduler.stop_clock()
+    try:
+        yield scheduler
+    finally:
+        await scheduler.close()
+
+
+async def tick_until_done(scheduler, future):
+    while not future.done():
+        await scheduler.submit(ClockTick())
+    await future
+
+
+async def test_updates_wait_in_order_for_a_backlog_while_subscribes_go_on():
+    with AutomatedBroker(triggers=triggers(ticket=TICKET)) as broker:
+        async with scheduling(broker) as scheduler:
+            await scheduler.submit(Update(BREAK_ALL))
+            updates = [scheduler.enqueue_update(Update(text)) for text in (REPAIR_ALL, BREAK_ALL, REPAIR_ALL)]
+            await scheduler.submit(SubscribeRequest(Query(TICKETS), scheduler.add_subscriber(Inbox())))
+            assert not any(update.done() for update in updates)
+            await tick_until_done(scheduler, asyncio.gather(*updates))
+        assert len(broker.select(TICKETS)) == 2 * MACHINE_COUNT
+
+
+async def test_series_ends_at_a_backlog():
+    with AutomatedBroker(triggers=triggers(ticket=TICKET)) as broker:
+        async with scheduling(broker) as scheduler:
+            series = UpdateSeries([Update(BREAK_ALL), Update(REPAIR_ALL)])
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr("triplewire.broker.engine.series.MAX_SERIES_S", 1000)
+                await scheduler.submit_series(series)
+            assert len(series.results) == 1
+
+
+async def test_held_update_times_out_and_leaves_the_queue():
+    with AutomatedBroker(triggers=triggers(ticket=TICKET)) as broker:
+        broker.update(BREAK_ALL)
+        async with scheduling(broker, timeout_s=0.05) as scheduler:
+            with pytest.raises(WaitTimedOut):
+                await scheduler.submit(Update(REPAIR_ALL))
+            await until(lambda: not scheduler.pending_request_count)
+        broker.advance()
+        assert len(broker.select(TICKETS)) == MACHINE_COUNT
+
+
+async def test_held_update_is_refused_at_a_stop():
+    with AutomatedBroker(triggers=triggers(ticket=TICKET)) as broker:
+        broker.update(BREAK_ALL)
+        async with scheduling(broker) as scheduler:
+            update = scheduler.enqueue_update(Update(REPAIR_ALL))
+        with pytest.raises(ShuttingDown):
+            await update
+
+
+async def test_held_update_does_not_run_while_outputs_are_replaced():
+    with AutomatedBroker(triggers=triggers(ticket=TICKET)) as broker:
+        broker.update(BREAK_ALL)
+        async with scheduling(broker) as scheduler:
+            update = scheduler.enqueue_update(Update(REPAIR_ALL))
+            with scheduler.hold_writes(60):
+                await scheduler.call_on_core(lambda: [broker.advance(), broker.core.execute_request(ClockTick())][1])
+                for _ in range(2):
+                    await scheduler.call_on_core()
+                assert not update.done()
+            await update
+
+
+def test_lasting_backlog_is_named_in_the_status_and_the_log(caplog):
+    with AutomatedBroker(triggers=triggers(ticket=TICKET)) as broker:
+        broker.update(BREAK_ALL)
+        assert not broker.core.status().problems["triggers"]
+        broker.now += 2 * SECOND
+        for _ in range(2):
+            assert "ticket" in broker.core.status().problems["triggers"]
+        assert sum("triggers.ticket" in message for message in caplog.messages) == 1
+        broker.advance()
+        assert not broker.core.status().problems["triggers"]
+
+
+def test_retention_waits_for_the_runs_on_expired_events():
+    policy = {"time_property": ":at", "max_age": "PT10S"}
+    log = "INSERT { [] :for ?event } WHERE { ?event :at ?time }"
+    with AutomatedBroker(triggers=triggers(log=log), retention={"old": policy}) as broker:
+        broker.advance()
+        events = " ".join(f":e{number} :at {time_literal(-60)} ." for number in range(MACHINE_COUNT))
+        broker.update(f"INSERT DATA {{ {events} }}")
+        broker.advance(2)
+        assert len(broker.select(TICKETS)) == MACHINE_COUNT
+        assert not broker.select("SELECT ?event { ?event :at ?time }")
+
+
+def test_runs_that_never_get_fewer_end_the_hold_and_are_reported():
+    step = """DELETE { ?s :due ?t } INSERT { ?s :due ?next }
+        WHERE { ?s :due ?t FILTER(?t < NOW()) BIND(?t + "PT1S"^^xsd:dayTimeDuration AS ?next) }"""
+    with AutomatedBroker(triggers=triggers(step=step)) as broker:
+        broker.update(f"INSERT DATA {{ :a :due {time_literal(-1e6)} }}")
+        assert broker.core.holds_updates
+        broker.now += 61 * SECOND
+        broker.execute(ClockTick())
+        assert not broker.core.holds_updates
+        assert "step" in broker.core.status().problems["triggers"]
+
+
+def test_failed_runs_hold_no_updates():
+    with AutomatedBroker(triggers=triggers(ticket=TICKET)) as broker:
+        broker.update(BREAK_ALL)
+        with broker.failing_writes():
+            broker.advance()
+            assert not broker.core.holds_updates
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+def test_no_update_and_no_run_passes_while_a_trigger_starts(monkeypatch):
+    repair = "DELETE { ?m :state 'broken' } WHERE { ?m :state 'broken' ; :spare ?part }"
+    with AutomatedBroker(scheduler=READER_PROCESSES) as broker:
+        broker.update("INSERT DATA { :pump :state 'broken' ; :spare 1 }")
+        evaluate = broker.store.evaluate
+
+        def evaluate_unless_slow(query, *arguments):
+            if "MINUS" in query.sparql:
+                raise BackgroundPreferred("slow")
+            return evaluate(query, *arguments)
+
+        monkeypatch.setattr(broker.store, "evaluate", evaluate_unless_slow)
+        slow_ticket = TICKET.replace("'broken'", "'broken' MINUS { ?x :unused ?y }")  # full evaluation
+        broker.reload(triggers=triggers(repair=repair, ticket=slow_ticket))
+        broker.advance(2)
+        assert broker.core.holds_updates
+        assert "ticket" in broker.core.status().problems["triggers"]
+        assert broker.select("SELECT ?m { ?m :state 'broken' }") == ["pump"]
+        broker.finish_background_tasks()
+        broker.advance()
+        assert not broker.core.holds_updates
+        assert broker.select(TICKETS) == ["pump"]
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+async def test_slow_rule_is_named_while_the_core_waits_for_it_without_the_store_lock(monkeypatch):
+    rule = {"query": "SELECT * { ?sensor :value ?value }", "key": "sensor", "when": "?value > 5"}
+    is_evaluating, may_finish, run = threading.Event(), threading.Event(), FullEvaluationTask.run
+
+    def run_slowly(task):
+        is_evaluating.set()
+        may_finish.wait(60)
+        run(task)
+
+    with AutomatedBroker(alarms={"high": rule}, scheduler=READER_PROCESSES) as broker:
+        broker.move_subscriptions_to_background()
+        monkeypatch.setattr(FullEvaluationTask, "run", run_slowly)
+        monkeypatch.setattr(update_hold, "_MAX_UNREPORTED_WAIT_S", 0)
+        update = asyncio.create_task(asyncio.to_thread(broker.update, "INSERT DATA { :a :value 9 }"))
+        try:
+            await until(is_evaluating.is_set)
+            assert "high" in broker.core.status().problems["alarms"]
+            assert broker.store.store_lock.acquire(timeout=30)  # which a query needs for a new reader process
+            broker.store.store_lock.release()
+        finally:
+            may_finish.set()
+            await update
+        assert broker.select("SELECT ?key { ?key <urn:triplewire:openAlarm> ?alarm }") == ["a"]
