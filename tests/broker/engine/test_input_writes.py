@@ -1,4 +1,4 @@
-"""Portions, cuts of batches and the wait for the rules, with real inputs, a real scheduler and a manual clock."""
+"""Portions and cuts of batches, with real inputs, a real scheduler and a manual clock."""
 
 from __future__ import annotations
 
