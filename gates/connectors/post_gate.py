@@ -7,7 +7,7 @@ import json
 from collections.abc import Awaitable, Callable
 
 from triplewire.broker.config.connectors import INPUTS_URL_PATH
-from triplewire.broker.errors import MethodNotAllowed, RequestTooLarge, Unauthorized
+from triplewire.broker.errors import BrokerError, MethodNotAllowed, RequestTooLarge, Unauthorized, ValidationFailed
 from triplewire.broker.rights import Access, Scope, hash_token
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import IDEMPOTENT_REPLAYED_HEADER, JSON_CONTENT_TYPE, HttpResponse
@@ -18,12 +18,22 @@ from .post import Post, PostOutcome
 
 METHODS = ("POST", "OPTIONS")
 _SENDER_PREFIX = "input\N{NO-BREAK SPACE}"  # no client can register a name with a no-break space
+_HIDDEN_REASON = "the broker's administrator can see the reason with `triplewire connectors`"
 
 
 class PostGate:
-    """The handler that reads a posted message, and passes it to `deliver`. Its route needs the scope `update`."""
+    """The handler that reads a posted message, and passes it to `deliver`. Its route needs the scope `update`.
 
-    def __init__(self, connectors: Connectors, deliver: Callable[[Post], Awaitable[PostOutcome]]) -> None:
+    `may_validate` returns whether shapes can be the reason why a message is set aside.
+    """
+
+    def __init__(
+        self,
+        connectors: Connectors,
+        deliver: Callable[[Post], Awaitable[PostOutcome]],
+        may_validate: Callable[[], bool],
+    ) -> None:
+        self._may_validate = may_validate
         self._connectors = connectors
         self._deliver = deliver
 
@@ -60,8 +70,21 @@ class PostGate:
             self._connectors.count_unread_post(name, error)
             raise
         post = Post(name, body, access.rights, access.key_owner, key or "")
-        outcome = await self._deliver(post)
+        has_only_secret = access.client_id.startswith(_SENDER_PREFIX)
+        outcome = await (self._deliver_hiding_violations if has_only_secret else self._deliver)(post)
         await send_outcome(response, outcome, 202 if outcome.reason and config.accept_refused else 200)
+
+    async def _deliver_hiding_violations(self, post: Post) -> PostOutcome:
+        """Deliver the post of a sender that may read no graph. A violation of the shapes can quote stored values."""
+        try:
+            outcome = await self._deliver(post)
+        except BrokerError as error:
+            if error.code != ValidationFailed.code:  # an error of another broker has only the code
+                raise
+            raise ValidationFailed(f"the message would violate the shapes; {_HIDDEN_REASON}") from error
+        if outcome.reason and self._may_validate():
+            return outcome._replace(reason=_HIDDEN_REASON)
+        return outcome
 
 
 async def send_outcome(response: HttpResponse, outcome: PostOutcome, status: int = 200) -> None:

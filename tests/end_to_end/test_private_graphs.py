@@ -13,6 +13,17 @@ shapes = ["shapes.ttl"]
 graphs = ["urn:tenant"]
 refuse = true
 
+[inputs.strict]
+receive = true
+secret = "secret"
+update = "INSERT DATA { GRAPH <urn:tenant> { <urn:door> a <urn:Lock> } }"
+
+[inputs.lenient]
+receive = true
+secret = "secret"
+accept_refused = true
+update = "INSERT DATA { GRAPH <urn:tenant> { <urn:door> a <urn:Lock> } }"
+
 [triggers.copy]
 update = "INSERT { GRAPH <urn:copy> { ?s <urn:pay> ?v } } WHERE { GRAPH <urn:hr> { ?s <urn:salary> ?v } }"
 """
@@ -32,6 +43,7 @@ scopes = ["query", "update"]
 read = ["default", "urn:tenant"]
 write = ["urn:tenant"]
 """
+INPUT_SECRET = "0123456789abcdef"
 ALL_OBJECTS = "SELECT ?o { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } }"
 
 
@@ -40,7 +52,10 @@ def broker(tmp_path_factory):
     folder = tmp_path_factory.mktemp("private")
     (folder / "shapes.ttl").write_text(SHAPES)
     (folder / "broker.toml").write_text(SETTINGS)
-    with SecuredBroker(folder, permissions=PERMISSIONS, config=folder / "broker.toml") as started:
+    (folder / "secret").write_text(INPUT_SECRET)
+    with SecuredBroker(
+        folder, f"store.data={folder}/data", permissions=PERMISSIONS, config=folder / "broker.toml"
+    ) as started:
         quads = "<urn:door> <urn:code> 'secret' GRAPH <urn:hr> { <urn:ann> <urn:salary> 'plenty' }"
         started.update(f"INSERT DATA {{ {quads} }}", started.owner_headers()).raise_for_status()
         yield started
@@ -60,6 +75,12 @@ def test_report_and_refusal_quote_the_default_graph_only_to_its_readers(broker, 
     assert response.status_code == 200
     assert sees_default_graph or "secret" not in response.text
     assert ("secret" in read(broker, headers, "SELECT ?o { GRAPH ?g { ?s ?p ?o } }")) == sees_default_graph
+
+
+@pytest.mark.parametrize(("name", "status"), [("strict", 422), ("lenient", 202)])
+def test_refusal_of_a_post_quotes_nothing_to_the_holder_of_the_secret(broker, name, status):
+    response = broker.http.post(f"/inputs/{name}", json={}, headers={"Authorization": f"Bearer {INPUT_SECRET}"})
+    assert (response.status_code, "secret" in response.text) == (status, False)
 
 
 @pytest.mark.parametrize("role", ["viewer", "editor", "admin"])

@@ -149,6 +149,11 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
         """Return the counters and problems of the connectors."""
         return self._connectors.status()
 
+    def _may_validate(self) -> bool:
+        """Return whether shapes may check a post. A follower does not know whether its leader has any."""
+        store = self.context.engine.embedded_store
+        return bool(self.context.config.follow.url) or (store is not None and store.derivers.validator is not None)
+
     def add_routes(self, router: Router) -> None:
         """Add /connectors, /inputs, and the route for the posts that other brokers forward."""
         config, replication, wrappers = self.context.config, self.context.replication, self.context.gate_wrappers
@@ -162,7 +167,7 @@ class ConnectorsPart(Part[dict[str, "MessageToUpdateConverter"]]):
             router.add_route(path, forwarded_gate, post_gate.METHODS, Scope.ADMIN)
         if INPUTS_URL_PATH in astuple(config.paths):  # the operator has assigned this path to another endpoint
             return
-        input_gate = post_gate.PostGate(self._connectors, post_router.deliver)
+        input_gate = post_gate.PostGate(self._connectors, post_router.deliver, self._may_validate)
         router.add_route(
             INPUTS_URL_PATH,
             wrappers.add_tracing(input_gate),
