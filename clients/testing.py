@@ -159,6 +159,8 @@ def _load_isolated_config(path: Path, settings: dict[str, object]) -> Config:
         if isinstance(stream, dict) and stream.get("kind") == "relay":
             overrides[f"streams__{name}__keep"] = True  # some mirrors are invalid without it beside a data directory
     config = load_with_keywords(path, overrides | settings)
+    if not config.security.enabled:  # a broker refuses these settings without logins
+        config = replace(config, security=replace(config.security, permissions="", provider=""))
 
     def is_local(section: str, name: str, url: str) -> bool:
         return not url or f"{section}__{name}__url" in settings

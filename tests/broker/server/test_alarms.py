@@ -99,7 +99,7 @@ def test_first_acknowledgment_is_stored_beside_its_alarm_and_needs_a_right(tmp_p
         reader = {{scopes = ["query"], read = ["*"]}}
         caretaker = {{scopes = ["query"], read = ["*"], run = ["acknowledge_alarm"]}}
         tenant = {{scopes = ["query", "update"], read = ["{EX}g"], write = ["{EX}g"]}}"""
-    rules = {"a": TOO_WARM, "b": TOO_WARM | {"graph": ":g"}, "c": TOO_WARM | {"graph": ":h"}}
+    rules = {"a": TOO_WARM | {"graph": "default"}, "b": TOO_WARM | {"graph": ":g"}, "c": TOO_WARM | {"graph": ":h"}}
     sparql = {"prefixes": {"": EX}, "union_default_graph": is_union}
     write_settings(tmp_path / "broker.toml", {"sparql": sparql, "alarms": rules})
     with SecuredBroker(tmp_path, permissions=permissions, config=tmp_path / "broker.toml") as site:
