@@ -20,13 +20,19 @@ def split_form(body: bytes, boundary: str) -> list[FormPart]:
     """Return the parts of a form.
 
     Raises:
-        MalformedRequest: The body is no form with that boundary.
+        MalformedRequest: The body is no form with that boundary, or is truncated.
         RequestTooLarge: The form has too many parts.
     """
     from python_multipart import MultipartParser  # few processes read a form
     from python_multipart.exceptions import FormParserError
 
     parts: list[tuple[list[bytearray], list[bytes]]] = []  # the header lines and the chunks of each
+
+    is_complete = False
+
+    def end_form() -> None:
+        nonlocal is_complete
+        is_complete = True
 
     def begin_part() -> None:
         if len(parts) == MAX_FORM_PARTS:
@@ -42,6 +48,7 @@ def split_form(body: bytes, boundary: str) -> list[FormPart]:
                 "on_header_field": lambda data, start, end: parts[-1][0][-1].extend(data[start:end] + b":"),
                 "on_header_value": lambda data, start, end: parts[-1][0][-1].extend(data[start:end]),
                 "on_part_data": lambda data, start, end: parts[-1][1].append(data[start:end]),
+                "on_end": end_form,
             },
         )
         parser.write(body)
@@ -49,6 +56,8 @@ def split_form(body: bytes, boundary: str) -> list[FormPart]:
         raise MalformedRequest(f"the multipart form is malformed (its lines must end with CR LF): {error}") from error
     if not (boundary and parts):
         raise MalformedRequest("the multipart form has no parts, or its boundary is missing")
+    if not is_complete:  # The parser does not check this (RFC 2046, 5.1.1).
+        raise MalformedRequest("the multipart form is truncated: its closing boundary is missing")
     return [FormPart(_read_headers(lines), b"".join(chunks)) for lines, chunks in parts]
 
 

@@ -205,10 +205,13 @@ def test_malformed_multipart_form_is_rejected(content_type, body, error):
         extract_rdf_documents(body, content_type, MAX_BYTES)
 
 
-def test_multipart_form_without_the_final_boundary_is_accepted():
-    """The gate, not the parser, checks that the body is complete."""
-    body, kind = multipart(("text/turtle", b"<a> <b> 1 ."))
-    assert extract_rdf_documents(body.replace(b"--cut--\r\n", b""), kind, MAX_BYTES)
+def test_multipart_form_that_is_truncated_anywhere_is_rejected():
+    body, kind = multipart(("text/turtle", b"<a> <b> 1 ."), ("text/turtle", b"<a> <b> 2 ."))
+    body = body.removesuffix(b"\r\n")
+    assert len(extract_rdf_documents(body, kind, MAX_BYTES)) == 2
+    for size in range(len(body)):
+        with pytest.raises(MalformedRequest):
+            extract_rdf_documents(body[:size], kind, MAX_BYTES)
 
 
 @settings(max_examples=examples(200))
