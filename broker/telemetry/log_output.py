@@ -1,11 +1,10 @@
-"""Log output that never blocks the broker, even if it is not read, and that limits the lines of a repeating fault."""
+"""Log output that never blocks the broker, even if its target stalls, and that limits repeated lines."""
 
 from __future__ import annotations
 
 import contextlib
 import logging
 import os
-import stat
 import threading
 import time
 from collections import Counter, deque
@@ -66,7 +65,7 @@ class QueuedWriter:
                 self._dropped_line_count = 0
                 self._condition.notify_all()
             if dropped_line_count:
-                log.warning("%d lines were dropped, because standard error was not read", dropped_line_count)
+                log.warning("%d lines were dropped, because standard error was blocked", dropped_line_count)
 
     def _write_fully(self, data: bytes) -> None:
         # `os.write` needs no lock of `sys.stderr`, which the interpreter takes when it exits.
@@ -80,13 +79,12 @@ class QueuedWriter:
 
 
 def open_nonblocking(stream: TextIO) -> TextIO | QueuedWriter:
-    """Wrap a stream in a `QueuedWriter` if writes can wait for a reader, as with a pipe, a socket or a terminal."""
+    """Wrap a stream in a `QueuedWriter` if it has a descriptor. Even a file can block, if its disk stalls."""
     try:
         descriptor = stream.fileno()
-        is_file = stat.S_ISREG(os.fstat(descriptor).st_mode)
     except (OSError, ValueError, AttributeError):  # the stream is closed, or not backed by a descriptor
         return stream
-    return stream if is_file else QueuedWriter(descriptor)
+    return QueuedWriter(descriptor)
 
 
 class RepetitionFilter(logging.Filter):

@@ -77,6 +77,7 @@ def test_text_log_lines_have_timestamp_level_and_message_and_stay_in_order_when_
             wait_until(lambda: " INFO triplewire.gates.sparql update ok " in broker.log)
             http.post("/update", data={"update": "INSERT DATA { <a:a> <a:b> 2, 3 }"}).raise_for_status()
             assert http.post("/update", data={"update": "wrong"}).status_code == 400
+        wait_until(lambda: " POST /update " in broker.log)
         *_, update_line, error_line = broker.log.splitlines()
     finally:
         broker.stop()
