@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from triplewire.broker.errors import ConfigError
+from triplewire.broker.runtime.addresses import format_address
 from triplewire.broker.values.redaction import redact_url_credentials
 
 from .connector_kinds import MQTT
@@ -83,5 +84,5 @@ class TopicAddress(NamedTuple):
     @property
     def display_url(self) -> str:
         """The URL without the user, for logs and status pages."""
-        hosts = ",".join(f"{host}:{port}" for host, port in self.hosts)
+        hosts = ",".join(format_address(host, port) for host, port in self.hosts)
         return f"{self.scheme}://{hosts}/{self.topic}"

@@ -1,4 +1,4 @@
-"""Open and close aiokafka's clients, and work around their bugs. Only this module uses private attributes."""
+"""Open and close aiokafka's clients, and work around their bugs. This needs their private attributes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,8 @@ from typing import Any, NamedTuple
 from aiokafka import AIOKafkaProducer, TopicPartition
 from aiokafka.client import CoordinationType
 from aiokafka.conn import AIOKafkaConnection, create_conn
-from aiokafka.consumer.fetcher import PartitionRecords
+from aiokafka.consumer import fetcher
+from aiokafka.consumer.fetcher import READ_UNCOMMITTED, PartitionRecords
 from aiokafka.errors import (
     GroupAuthorizationFailedError,
     KafkaConnectionError,
@@ -33,7 +34,9 @@ from aiokafka.structs import OffsetAndMetadata
 
 from triplewire.broker.config.connectors import ServerLogin
 from triplewire.broker.config.topic_address import TopicAddress
+from triplewire.broker.runtime.addresses import format_address
 
+from .kafka_headers import LenientRecords
 from .server_login import RenewingPassword, load_tls_context
 
 _CLIENT_ID = "triplewire"
@@ -56,6 +59,7 @@ def _contains_abort_marker(_: object, control_batch: Any) -> bool:
 
 # aiokafka's own method raises an error for an empty batch, so that no consumer could ever read past it.
 PartitionRecords._contains_abort_marker = _contains_abort_marker  # noqa: SLF001
+fetcher.MemoryRecords = LenientRecords
 
 
 def _send(connection: Any, request: Any, expect_response: bool = True) -> Any:
@@ -141,7 +145,7 @@ def client_options(path: str, config: ServerLogin, address: TopicAddress, timeou
         ConfigError: A file that the settings name cannot be used.
     """
     options: dict[str, Any] = {
-        "bootstrap_servers": [f"{host}:{port}" for host, port in address.hosts],
+        "bootstrap_servers": [format_address(host, port) for host, port in address.hosts],
         "client_id": _CLIENT_ID,
         # aiokafka must time out before the caller does, so that it can try another host or report the failure.
         "request_timeout_ms": max(1000, int(timeout_s * 1000 / 3)),
@@ -252,6 +256,22 @@ async def _request_committed_offsets(
             if offset >= 0:
                 commits[TopicPartition(topic, number)] = OffsetAndMetadata(offset, metadata or "")
     return commits
+
+
+async def fetch_high_watermarks(consumer: Any, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
+    """Return the ends of partitions, including the records of open transactions. The consumer must not be fetching.
+
+    For a consumer of committed records, `end_offsets` stops at the first record of such a transaction.
+
+    Raises:
+        KafkaError: Kafka has not told the offsets.
+    """
+    own_level = consumer._fetcher._isolation_level  # noqa: SLF001 - aiokafka has no argument for the level
+    consumer._fetcher._isolation_level = READ_UNCOMMITTED  # noqa: SLF001
+    try:
+        return dict(await consumer.end_offsets(partitions))
+    finally:
+        consumer._fetcher._isolation_level = own_level  # noqa: SLF001
 
 
 def rejoin_group(consumer: Any) -> None:

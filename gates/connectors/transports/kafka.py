@@ -68,7 +68,7 @@ class KafkaSink:
         self._acls = RequiredAcls(f"Write and Read on the topic {address.topic}", transactional_id, transactional_id)
         self._max_transaction_bytes = _MIN_TRANSACTION_BYTES
         self._producer: AIOKafkaProducer | None = None
-        self._last_committed_event_id = ""  # read from Kafka on connecting
+        self._last_committed_event_id = ""  # also read from Kafka on connecting
 
     async def send(self, events: Sequence[OutputEvent]) -> None:
         """Write events to the topic in transactions, skipping those that were committed before a reconnect."""
@@ -112,8 +112,8 @@ class KafkaSink:
             await close_producer(producer)
 
     def _skip_committed_events(self, events: Sequence[OutputEvent]) -> Sequence[OutputEvent]:
+        """Leave out the events that Kafka has, although the queue has failed to remove them or was interrupted."""
         last_id = self._last_committed_event_id
-        self._last_committed_event_id = ""
         committed_count = next((count for count, event in enumerate(events, 1) if event.id == last_id), 0)
         return events[committed_count:]
 
@@ -145,6 +145,7 @@ class KafkaSink:
         checkpoint = OffsetAndMetadata(events[-1].sequence, events[-1].id)
         await producer.send_offsets_to_transaction({self._offset_commit_partition: checkpoint}, self._transactional_id)
         await producer.commit_transaction()
+        self._last_committed_event_id = events[-1].id
 
     async def _enqueue_record(self, producer: AIOKafkaProducer, event: OutputEvent) -> asyncio.Future[Any]:
         cloud_event_headers = {

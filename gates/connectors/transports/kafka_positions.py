@@ -37,7 +37,10 @@ _MAX_SHARING_DELAY_S = 30.0
 
 
 class PartitionOffsets(NamedTuple):
-    """A partition's offsets in Kafka: the range of its records, and the commit of the input's consumer group."""
+    """A partition's offsets in Kafka: the range of its records, and the commit of the input's consumer group.
+
+    The range includes the records of open transactions, because an operator can move the commit past them.
+    """
 
     beginning: int
     end: int
@@ -112,8 +115,10 @@ class KafkaPositions:
             next_offset = max(position.next_offset, offsets.beginning)
             positions[partition] = position._replace(topic_id=topic_id, next_offset=next_offset)
 
-        if deleted_count:
-            losses.append(f"Kafka has deleted {deleted_count} records of {self._topic} before the input read them")
+        if deleted_count:  # Some of those offsets may have been markers of transactions, or aborted records.
+            losses.append(
+                f"Kafka has deleted up to {deleted_count} records of {self._topic} before the input read them"
+            )
         self._positions = positions  # also if a write fails, so that the next attempt does not count the loss again
         # A crash between the two writes repeats the report. In the other order, it would hide the loss.
         if losses:

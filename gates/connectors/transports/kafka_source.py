@@ -28,6 +28,7 @@ from triplewire.broker.outbound.kafka import (
     close_consumer,
     describe_error,
     fetch_committed_offsets,
+    fetch_high_watermarks,
 )
 from triplewire.broker.outbound.kafka_metadata import TopicMetadata, fetch_topic_metadata
 from triplewire.gates.connectors.message import Backlog, InputMessage, KeyLookup, SourceUnavailable
@@ -156,13 +157,14 @@ class KafkaSource:
             topic = await self._wait_for_topic(consumer)
             asked_at = time.monotonic()
             partitions = await self._fetch_offsets(consumer, topic)
+            readable_ends = await consumer.end_offsets([self._to_topic_partition(number) for number in partitions])
         await self._positions.match_topic(topic.cluster_id, topic.topic_id, partitions)
         offsets = self._positions.next_offsets
         consumer.assign([self._to_topic_partition(number) for number in partitions])
         for number in partitions:
             consumer.seek(self._to_topic_partition(number), offsets[number])
 
-        end_offsets = {number: each.end for number, each in partitions.items()}
+        end_offsets = {each.partition: end for each, end in readable_ends.items()}
         self._backlog_tracker = KafkaBacklogTracker()
         self._backlog_tracker.record_survey(offsets, end_offsets, asked_at)
         if self._offsets_to_catch_up is None:
@@ -207,7 +209,7 @@ class KafkaSource:
         partitions = [self._to_topic_partition(number) for number in topic.available_partitions]
         commits = await fetch_committed_offsets(consumer, self._group_id, partitions)
         beginnings = await consumer.beginning_offsets(partitions)
-        ends = await consumer.end_offsets(partitions)  # last, so that no other offset can be past it
+        ends = await fetch_high_watermarks(consumer, partitions)  # last, so that no other offset can be past it
         result = {}
         for partition in partitions:
             offsets = PartitionOffsets(beginnings[partition], ends[partition])

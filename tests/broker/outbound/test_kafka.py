@@ -11,11 +11,13 @@ from types import SimpleNamespace
 import pytest
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient
-from aiokafka.conn import SaslPlainAuthenticator, ScramAuthenticator, create_conn
+from aiokafka.conn import SaslPlainAuthenticator, ScramAuthenticator, create_conn, get_ip_port_afi
+from aiokafka.consumer import fetcher
 from aiokafka.consumer.fetcher import READ_COMMITTED, PartitionRecords
 from aiokafka.consumer.group_coordinator import GroupCoordinator
 from aiokafka.errors import CoordinatorLoadInProgressError, GroupAuthorizationFailedError, TopicAuthorizationFailedError
 from aiokafka.protocol.commit import OffsetFetchResponse_v3
+from aiokafka.record.default_records import _DefaultRecordBatchBuilderPy
 from aiokafka.record.memory_records import MemoryRecords
 from support.cancellation import assert_closing_can_be_cancelled
 
@@ -201,3 +203,31 @@ async def test_refusal_of_a_group_or_of_a_topic_is_raised_as_such():
         await fetch_offsets_from(([], GroupAuthorizationFailedError.errno))
     with pytest.raises(TopicAuthorizationFailedError):
         await fetch_offsets_from(([("t", [(0, -1, "", TopicAuthorizationFailedError.errno)])], 0))
+
+
+def test_ipv6_address_keeps_its_brackets():
+    address = TopicAddress.parse("kafka://[::1]:9094/t")
+    (server,) = client_options("journal", JournalConfig(), address)["bootstrap_servers"]
+    assert get_ip_port_afi(server)[:2] == ("::1", 9094)
+    assert TopicAddress.parse(address.display_url) == address
+
+
+class Latin1Name(str):
+    __slots__ = ()
+
+    def encode(self, *_):
+        return super().encode("latin-1")
+
+
+def build_batch(first_offset, header_names, codec):
+    builder = _DefaultRecordBatchBuilderPy(2, codec, 0, -1, -1, -1, 2**20)
+    for index, name in enumerate(header_names):
+        builder.append(index, 0, None, b"%d" % (first_offset + index) * 100, [(Latin1Name(name), b"")])
+    return struct.pack(">q", first_offset) + bytes(builder.build())[8:]
+
+
+@pytest.mark.parametrize("codec", [0, 1], ids=["plain", "gzip"])
+def test_header_name_that_is_not_utf8_hides_no_record(codec):
+    data = build_batch(0, ["a"], codec) + build_batch(1, ["a", "temp°C", "a"], codec) + build_batch(4, ["°"], codec)
+    records = PartitionRecords(PARTITION, fetcher.MemoryRecords(data), [], 0, None, None, True, READ_COMMITTED)
+    assert [(record.offset, record.value) for record in records] == [(n, b"%d" % n * 100) for n in range(5)]

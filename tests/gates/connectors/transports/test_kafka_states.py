@@ -7,6 +7,7 @@ import shutil
 import subprocess
 
 import pytest
+from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.conn import create_conn
 from aiokafka.protocol.fetch import FetchRequest
 from aiokafka.record.memory_records import MemoryRecords
@@ -130,3 +131,39 @@ async def test_input_reads_past_a_transaction_marker_that_compaction_has_emptied
             assert not health()["trouble"]
             await asyncio.sleep(0.05)
     assert set(await readings()) == {1, 2}
+
+
+@pytest.mark.promise
+async def test_offset_that_was_moved_into_an_open_transaction_counts(relay, connector, readings):
+    address, partition = relay.kafka.address, TopicPartition("moved", 0)
+    await asyncio.to_thread(produce, relay.kafka, "moved", build_readings([1]))
+    async with AIOKafkaProducer(bootstrap_servers=address, transactional_id="moved") as producer:
+        async with connector("inputs", **build_input(relay, "moved")) as health:
+            await until(lambda: health()["taken"] == 1)
+        await asyncio.to_thread(produce, relay.kafka, "moved", build_readings([2]))
+        await producer.begin_transaction()
+        last = await producer.send_and_wait("moved", b'{"n": 3}')
+        async with AIOKafkaConsumer(bootstrap_servers=address, group_id="moved", enable_auto_commit=False) as operator:
+            operator.assign([partition])
+            await operator.commit({partition: last.offset + 1})  # as `--reset-offsets --to-latest` does
+        async with connector("inputs", **build_input(relay, "moved")) as health:
+            await until(lambda: health()["caught_up"])
+            await producer.commit_transaction()
+            await asyncio.to_thread(produce, relay.kafka, "moved", build_readings([4]))
+            while 4 not in await readings():
+                await asyncio.sleep(0.05)
+            assert not health()["trouble"]
+    assert await readings() == [1, 4]
+
+
+@pytest.mark.promise
+async def test_output_repeats_no_batch_that_its_queue_has_failed_to_remove(relay):
+    config = OutputConfig(url=f"kafka://{relay.address}/kept", timeout_s=120)
+    events = [OutputEvent(n, f"run-{n}", "triplewire.added", "2026", None, b"%d" % n) for n in range(3)]
+    sink = create_sink("outputs.a", "/outputs/a", config, "triplewire-kept")
+    try:
+        for count in (2, 2, 3):
+            await sink.send(events[:count])
+    finally:
+        await sink.close()
+    assert await asyncio.to_thread(consume, relay.kafka, "kept") == [b"0", b"1", b"2"]
