@@ -36,6 +36,18 @@ def fsync_folder(folder: Path) -> None:
     _fsync_path(folder)
 
 
+def fsync_file_and_name(path: Path) -> None:
+    """Make a file durable, with its name and that of its folder.
+
+    Call this for a file that an earlier process has left. If that was killed before its sync, the file shows data that
+    a power loss would still take back.
+    """
+    _fsync_path(path)
+    fsync_folder(path.parent)
+    with suppress(PermissionError):  # The folder is not new if its parent is closed to us.
+        fsync_folder(path.absolute().parent.parent)
+
+
 def fsync_folder_recursively(folder: Path) -> None:
     """Make `folder` durable, with its own name and everything below it."""
     for path in (*folder.rglob("*"), folder, folder.parent):

@@ -15,7 +15,7 @@ from triplewire.broker.errors import StoreError
 
 from .file_copies import list_database_files
 from .file_guard import describe_file_loss, guard_file
-from .files import fsync_folder, set_aside
+from .files import fsync_file_and_name, fsync_folder, set_aside
 
 
 class GuardedDatabase:
@@ -40,6 +40,7 @@ class GuardedDatabase:
         if path is not None:
             self._folder_mode = stat.S_IMODE(path.parent.stat().st_mode)
             self._remember_own_files(path)
+            _sync_log(path)
             guard_file(self)
 
     @contextlib.contextmanager
@@ -130,6 +131,18 @@ class GuardedDatabase:
         with self._lock:
             self._path = None
             self.connection.close()
+
+
+def _sync_log(path: Path) -> None:
+    """Make the last transaction durable, which SQLite takes as committed even if a kill has prevented its sync.
+
+    Unlike the database, the log has no locks that closing another descriptor would release.
+    """
+    try:
+        with contextlib.suppress(FileNotFoundError):
+            fsync_file_and_name(path.with_name(f"{path.name}-wal"))
+    except OSError as error:
+        raise sqlite3.OperationalError(f"its log cannot be synced: {error.strerror}") from error
 
 
 def _was_written(previous: os.stat_result, status: os.stat_result) -> bool:

@@ -64,8 +64,7 @@ class UpdateOutbox:
         self._idempotency_key_prefix = uuid.uuid4().hex
         with self._translate_sqlite_errors():
             self._database = connect_exclusively(self.path, self, _FORMAT)
-            # Like the broker's default: a power loss may lose the latest updates, but a crash of the process loses
-            # none.
+            # `put` must not wait for the disk. A power loss may lose the latest updates, but a crash loses none.
             self._database.execute("PRAGMA synchronous = NORMAL")
             self._database.execute(
                 "CREATE TABLE IF NOT EXISTS updates (place INTEGER PRIMARY KEY AUTOINCREMENT, key TEXT, url TEXT, "

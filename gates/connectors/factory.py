@@ -33,7 +33,8 @@ class ConnectorFactory:
         self._merge = merge
         self._limits = config.limits
         self._recognizes_keys = not config.store.query_endpoint
-        self._syncs_keys = config.has_own_journal and config.journal.fsync == "always"
+        # On Kafka, an input's file is only a working copy of the shared state.
+        self._syncs_changes = config.journal.fsync == "always" and not config.journal.kafka
         self._scheduler = scheduler
         self._update_executor = writes
         self._kept_queues: dict[str, UndeliveredEventQueue] = {}
@@ -96,7 +97,7 @@ class ConnectorFactory:
 
         config = settings.config
         state = InputConnectorStateFile(
-            state_path, config.in_flight, session, config.client_id, syncs_keys=self._syncs_keys
+            state_path, config.in_flight, session, config.client_id, syncs_changes=self._syncs_changes
         )
         if state_path is not None and session is None:
             write_origin_note(state_path, config.url, state.mqtt_or_kafka_client_name)

@@ -14,7 +14,7 @@ from pathlib import Path
 from triplewire.broker.config.connectors import OutputConfig
 from triplewire.broker.errors import RequestError, StoreError
 from triplewire.broker.model.shared_state import StateSession
-from triplewire.broker.runtime.files import fsync_descriptor
+from triplewire.broker.runtime.files import fsync_file_and_name
 from triplewire.gates.connectors.events import (
     OutputEvent,
     OutputMessageRows,
@@ -47,7 +47,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
     Each change updates both in one transaction. If changes were missed, because the broker was killed, the
     queue was full or the subscription ended, the difference between the stored and the current results is sent as one
     change. So nothing is lost or repeated. The file is synced before its events are sent, so it is never behind the
-    receiver after a power loss.
+    receiver after a power loss. It is synced again before the next batch, so at most one batch is sent twice.
 
     Event IDs contain a random ID of this run and not of the file, because restoring an older copy of the file would
     otherwise repeat IDs.
@@ -218,7 +218,7 @@ class UndeliveredEventQueue(ConnectorStateFile):
         Raises:
             StoreError: The file cannot be written, so the events will be sent again.
         """
-        with self._transaction("NORMAL"):  # after a power loss, the events are resent with the same IDs
+        with self._transaction("FULL"):
             stored_bytes = self._delete_events_up_to(sent[-1])
             if self.retry_count:
                 for event in sent:
@@ -282,11 +282,11 @@ class UndeliveredEventQueue(ConnectorStateFile):
                 if path.exists() and path.stat().st_size >= self.config.waiting_bytes:
                     path.replace(f"{path}.1")
                 with path.open("a", encoding="utf-8") as file:
-                    print(json.dumps(record), file=file, flush=True)
-                    fsync_descriptor(file.fileno())
+                    print(json.dumps(record), file=file)
+                fsync_file_and_name(path)
             except OSError as error:
                 raise StoreError(f"{path} cannot be written: {error.strerror}") from error
-        with self._transaction("NORMAL"):
+        with self._transaction("FULL"):
             stored_bytes = self._delete_events_up_to(event)
             if self._has_body:
                 self._alarms.record_rejection(event)

@@ -56,12 +56,13 @@ class InputConnectorStateFile(ConnectorStateFile):
         session: StateSession | None = None,
         client_id: str = "",
         *,
-        syncs_keys: bool = False,
+        syncs_changes: bool = False,
     ) -> None:
         """Open or create the file. Up to `in_flight` messages can be unacknowledged, and thus be redelivered.
 
-        A new file gets `client_id`, or else a random one. An existing file keeps its own. `syncs_keys` is for a
-        journal that survives a power loss. A message whose update survived, but not its key, would be applied again.
+        A new file gets `client_id`, or else a random one. An existing file keeps its own. `syncs_changes` is for
+        updates that survive a power loss. A message whose update survived, but not its key, would be applied again. A
+        message that was set aside and acknowledged would be lost.
 
         Raises:
             StoreError: If the file cannot be used, or another process has it open.
@@ -70,7 +71,7 @@ class InputConnectorStateFile(ConnectorStateFile):
         schema = _SQLITE_SCHEMA + SET_ASIDE_SCHEMA + LOSS_SCHEMA + POSITION_SCHEMA + SEEN_VALUES_SCHEMA
         super().__init__(path, schema, session)
         self._max_retained_idempotency_keys = max(_MIN_RETAINED_IDEMPOTENCY_KEYS, in_flight + 1000)
-        self._key_durability = "FULL" if syncs_keys else "NORMAL"
+        self._durability = "FULL" if syncs_changes else "NORMAL"
         self._idempotency_key_prefix = uuid.uuid4().hex
         with self._transaction("FULL"):
             if self._database.execute("SELECT COUNT(*) FROM input").fetchone() == (0,):
@@ -78,7 +79,9 @@ class InputConnectorStateFile(ConnectorStateFile):
                 self._database.execute("INSERT INTO input VALUES (?)", (client_id,))
             (name,) = self._database.execute("SELECT name FROM input").fetchone()
         self.mqtt_or_kafka_client_name: str = name  # the input's MQTT client ID or Kafka consumer group
-        self.set_aside = SetAsideMessages(self._database, self._transaction, self._max_retained_idempotency_keys)
+        self.set_aside = SetAsideMessages(
+            self._database, self._transaction, self._max_retained_idempotency_keys, self._durability
+        )
         self.losses = InputLosses(self._database, self._transaction)
         self.positions = StoredPositions(self._database, self._transaction)
         self.seen_values = SeenValues(self._database, self._transaction)
@@ -110,7 +113,7 @@ class InputConnectorStateFile(ConnectorStateFile):
         Raises:
             StoreError: If the file cannot be written.
         """
-        with self._transaction(self._key_durability):
+        with self._transaction(self._durability):
             keys = self._assign_keys(messages)
             self._database.execute(
                 "DELETE FROM taken WHERE place <= (SELECT MAX(place) FROM taken) - ?",
@@ -184,7 +187,7 @@ class InputConnectorStateFile(ConnectorStateFile):
         Raises:
             StoreError: If the file cannot be written.
         """
-        with self._transaction("NORMAL"):
+        with self._transaction("FULL"):
             self._database.execute("DELETE FROM subscriptions")
             self._database.execute("INSERT INTO subscriptions VALUES (?, 1)", (topic,))
 

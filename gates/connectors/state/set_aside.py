@@ -128,6 +128,7 @@ class SetAsideMessages:
         database: The input's state file.
         transaction: A function that opens a transaction, with a value for SQLite's `PRAGMA synchronous`.
         max_delivery_keys: The number of recent messages whose idempotency keys are kept.
+        durability: That value for a change which is acknowledged like an update. A refused message is always synced.
     """
 
     def __init__(
@@ -135,10 +136,12 @@ class SetAsideMessages:
         database: GuardedDatabase,
         transaction: Callable[[str], AbstractContextManager[None]],
         max_delivery_keys: int,
+        durability: str,
     ) -> None:
         self._database = database
         self._transaction = transaction
         self._max_delivery_keys = max_delivery_keys
+        self._durability = durability
         with transaction("NORMAL"):
             stored = database.execute("SELECT last_number, urgent_through, dropped_count FROM set_aside_summary")
             totals = database.execute("SELECT IFNULL(MIN(number), 0), COUNT(*), IFNULL(SUM(size), 0) FROM set_aside")
@@ -152,8 +155,7 @@ class SetAsideMessages:
         `max_bytes` by itself is never stored. Both count toward `dropped_count`. A message replaces a stored one with
         the same `delivery_key`.
         """
-        # Most messages of a source can have an unmatched element, and an fsync for each would hold up the others.
-        with self._change("FULL" if any(refusal.is_refused for refusal in refusals) else "NORMAL"):
+        with self._change("FULL" if any(refusal.is_refused for refusal in refusals) else self._durability):
             for refusal in refusals:
                 self._delete_delivery(refusal.delivery_key)
                 self._insert(refusal, max_bytes)
@@ -194,7 +196,7 @@ class SetAsideMessages:
 
     def mark_urgent(self) -> None:
         """Mark all stored messages as urgent, so that /health reports a problem until they are applied or discarded."""
-        with self._change("NORMAL"):
+        with self._change(self._durability):
             self._draft = replace(self._draft, urgent_through=self._draft.last_number)
 
     def read_page(self, numbers: range) -> list[SetAsideMessage]:
@@ -225,14 +227,14 @@ class SetAsideMessages:
 
     def record_failure(self, number: int, reason: str, retry_key: str) -> None:
         """Store why a message was refused again, and the idempotency key that it keeps."""
-        with self._transaction("NORMAL"):
+        with self._transaction(self._durability):
             self._database.execute(
                 "UPDATE set_aside SET reason = ?, retry_key = ? WHERE number = ?", (reason, retry_key, number)
             )
 
     def remove(self, numbers: range) -> int:
         """Delete the messages with these numbers, and return their count. `ALL_NUMBERS` also resets `dropped_count`."""
-        with self._change("NORMAL"):
+        with self._change(self._durability):
             if numbers == ALL_NUMBERS:
                 self._draft = replace(self._draft, dropped_count=0)
             return self._delete(numbers)
@@ -243,7 +245,7 @@ class SetAsideMessages:
         with self._transaction("NORMAL"):
             is_stored = self._database.execute(query, (delivery_key,)).fetchall()
         if is_stored:
-            with self._change("NORMAL"):
+            with self._change(self._durability):
                 self._delete_delivery(delivery_key)
 
     def remove_copies(self, body: bytes, body_digest: str | None, delivery_key: str) -> None:
@@ -254,7 +256,7 @@ class SetAsideMessages:
             "WHERE IFNULL(body_digest = IFNULL(?, body_digest), length(body) = ? AND body = ?) "
             "AND IFNULL(part_of, key) IS NOT ?"
         )
-        with self._change("NORMAL"):
+        with self._change(self._durability):
             for (number,) in self._database.execute(query, (body_digest, len(body), body, delivery_key)).fetchall():
                 self._delete(range(number, number + 1))
 
