@@ -157,7 +157,10 @@ class RelayServer:
             config = self._config.streams[name]
             folder = ensure_stream_folder(self._config, config)
             heartbeat_s = configured_heartbeat_interval_s(self._config, config)
-            stream = open_stream(name, config, loop, folder=folder, heartbeat_after_s=heartbeat_s)
+            syncs_events = self._config.journal.fsync == "always"
+            stream = open_stream(
+                name, config, loop, folder=folder, heartbeat_after_s=heartbeat_s, syncs_events=syncs_events
+            )
             stream.history.clock_for_max_age = self._deletion_clock.read_s
             self._streams[name] = stream
             self._replicated_feeds_by_stream[name] = replicate_stream(

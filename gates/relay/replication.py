@@ -165,26 +165,32 @@ class ReplicatedStreamFeed(FeedWrapper):
         if self._is_closing:
             raise ShuttingDown(f"the stream {self.name} has left its overlay")
         self._raise_if_events_unsent()
-        inherited_entries = self._find_entries_from_before_restart(events)
-        receipt = await self._wrapped_feed.publish(events, publisher)
-        if inherited_entries:
-            self._resent_event_numbers.update(entry.event_number for entry in inherited_entries)
-            self._start_send_task([entry.event for entry in inherited_entries], [])
-        if receipt.accepted_event_count:
-            sent = asyncio.get_running_loop().create_future()
-            self._pending_publishes.append(
-                _PendingPublish(
-                    receipt.last_event_number - receipt.accepted_event_count + 1,
-                    receipt.last_event_number,
-                    sent,
-                )
-            )
-            error = await asyncio.shield(sent)
-            if error is not None:
-                raise error
+        # The stream may wait for its disk. If the request were canceled then, it would store events that nobody sends.
+        storing = asyncio.ensure_future(self._store_for_sending(events, publisher))
+        receipt, sent = await asyncio.shield(storing)
+        if sent is not None and (error := await asyncio.shield(sent)) is not None:
+            raise error
         if receipt.duplicate_event_count:
             await self._wait_until_sent()
         return receipt
+
+    async def _store_for_sending(
+        self, events: Sequence[Item], publisher: str
+    ) -> tuple[PublishEventsResult, asyncio.Future[BrokerError | None] | None]:
+        """Store events, and return the receipt with a future for the outcome of sending the new ones, if any."""
+        inherited_entries = self._find_entries_from_before_restart(events)
+        receipt = await self._wrapped_feed.publish(events, publisher)
+        if self._is_closing or self.closed:  # The publisher's retry after the restart sends them.
+            raise ShuttingDown(f"the stream {self.name} has left its overlay")
+        if inherited_entries:
+            self._resent_event_numbers.update(entry.event_number for entry in inherited_entries)
+            self._start_send_task([entry.event for entry in inherited_entries], [])
+        if not receipt.accepted_event_count:
+            return receipt, None
+        sent = asyncio.get_running_loop().create_future()
+        first_number = receipt.last_event_number - receipt.accepted_event_count + 1
+        self._pending_publishes.append(_PendingPublish(first_number, receipt.last_event_number, sent))
+        return receipt, sent
 
     async def accept_events(self, events: Sequence[Item], publisher: str) -> None:
         """Store events from another node, dropping invalid ones. This waits if the store lags behind."""

@@ -284,6 +284,7 @@ class StreamHub:
             loop,
             folder=folder,
             heartbeat_after_s=configured_heartbeat_interval_s(self._config, config),
+            syncs_events=self._config.journal.fsync == "always",
         )
         try:
             stream.source_graphs = (

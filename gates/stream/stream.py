@@ -1,7 +1,8 @@
 """`Stream`, the feed that accepts events, adds them to the history, and notifies its listeners.
 
 Publishing validates, numbers and stores events in a single iteration of the event loop, and then responds to the
-publisher. Listeners are notified in a later iteration, so a publisher never waits for consumers.
+publisher. Listeners are notified in a later iteration, so a publisher never waits for consumers. A persistent stream
+can first wait for its disk (`group_commit.py`).
 
 All consumers receive the same events in the same order, that of their numbers.
 """
@@ -35,6 +36,7 @@ from triplewire.gates.stream.replay.persistent import PersistentReplayBuffer
 
 from .entry import StreamEntry, StreamEntryBatch
 from .feed import FeedListenersMixin, PublishEventsResult
+from .group_commit import StreamGroupCommit
 from .window import MAX_BATCH_BYTES, MAX_BATCH_EVENTS, BatchingWindow
 
 log = logging.getLogger("triplewire.gates.stream")
@@ -65,7 +67,8 @@ class StreamCounts:
 class Stream(FeedListenersMixin):
     """An event stream, which numbers published events, adds them to its history, and sends them to its listeners.
 
-    It continues the numbering of `history`, and must be its only writer.
+    It continues the numbering of `history`, and must be its only writer. With `syncs_events`, a persistent stream takes
+    an event only when it is on the disk.
     """
 
     def __init__(
@@ -76,6 +79,7 @@ class Stream(FeedListenersMixin):
         *,
         source_id: str = "",
         idle_before_heartbeat_s: float = _DEFAULT_IDLE_BEFORE_HEARTBEAT_S,
+        syncs_events: bool = False,
     ) -> None:
         super().__init__()
         self.name = history.name
@@ -93,6 +97,9 @@ class Stream(FeedListenersMixin):
         self.are_other_relays_reachable: Callable[[], bool] = lambda: True
         self.initial_results_reader: Callable[[], Awaitable[StreamEntry]] | None = None  # the hub sets it for a query
         self._loop = loop
+        self._group_commit = None
+        if syncs_events and isinstance(history, PersistentReplayBuffer):
+            self._group_commit = StreamGroupCommit(history, self._number_new_events, self._announce_entries)
         self._evicted_events = EvictedEvents(loop.time())
         # A replicated stream can send a repeated event to the other relays only if the history has it.
         if not config.overlay:
@@ -143,7 +150,10 @@ class Stream(FeedListenersMixin):
             self.history.evict_entries_over_limits()
             if self.history.exceeds_size_limits:
                 raise BacklogFull(f"{len(self.history)} events of {self.name} wait to be stored or copied")
-        return self.accept_events(events, publisher)
+        if self._group_commit is None:
+            return self.accept_events(events, publisher)
+        self._check_may_accept(events, publisher)
+        return await self._group_commit.submit(events, publisher)
 
     async def read_initial_results(self) -> StreamEntry:
         """Return an event with the present results of the stream's query. See `Feed`."""
@@ -152,7 +162,7 @@ class Stream(FeedListenersMixin):
         return await self.initial_results_reader()
 
     def accept_events(self, events: Sequence[Item], publisher: str) -> PublishEventsResult:
-        """Add all of the events to the stream or none, and return the counts of accepted and dropped events.
+        """Add all of the events to the stream or none, without a sync, and count the accepted and dropped ones.
 
         An event whose ID is in the history, or that has recently left it, is dropped, because publishers retry when
         they get no response. So is an event that carries this stream's ID, and thus has looped back through relays.
@@ -162,27 +172,38 @@ class Stream(FeedListenersMixin):
             ShuttingDown: The stream is closed.
             StoreError: The events cannot be persisted.
         """
+        self._check_may_accept(events, publisher)
+        entries_by_id: dict[str, StreamEntry] = {}
+        receipt = self._number_new_events(events, publisher, entries_by_id)
+        entries = list(entries_by_id.values())
+        if entries:
+            self.history.add(entries)
+        self._announce_entries(entries, [receipt])
+        return receipt
+
+    def _check_may_accept(self, events: Sequence[Item], publisher: str) -> None:
         if self.closed:
             raise ShuttingDown(f"the stream {self.name} has ended")
         if any(event.command == STREAM_FINISHED_COMMAND for event in events):
             # Every consumer would conclude that the stream has ended.
             raise Forbidden(f"{STREAM_FINISHED_COMMAND} may not be sent by publishers ({publisher})")
-        entries, receipt, conflicts = self._deduplicate_and_number_events(events)
+
+    def _announce_entries(self, entries: list[StreamEntry], receipts: list[PublishEventsResult]) -> None:
+        """Pass entries that the history has taken to the listeners, and count their requests."""
         if entries:
-            self.history.add(entries)
             self._queue_entries_for_listeners(entries)
-        self.event_counters.taken += receipt.accepted_event_count
-        self.event_counters.duplicates += receipt.duplicate_event_count
-        self.event_counters.loops += receipt.looped_back_event_count
-        if conflicts:
-            self._report_event_id_conflicts(conflicts, publisher)
-        return receipt
+        for receipt in receipts:
+            self.event_counters.taken += receipt.accepted_event_count
+            self.event_counters.duplicates += receipt.duplicate_event_count
+            self.event_counters.loops += receipt.looped_back_event_count
 
     def close(self) -> None:
         """Send the pending events, notify the close listeners, and stop accepting events. This method is idempotent."""
         if self.closed:
             return
         self.closed = True
+        if self._group_commit is not None:
+            self._group_commit.drain()
         for timer in (self._heartbeat_timer, self._batch_send_timer):
             if timer is not None:
                 timer.cancel()
@@ -191,19 +212,18 @@ class Stream(FeedListenersMixin):
         self._close_listeners.notify(None)
         self.history.close()
 
-    def _deduplicate_and_number_events(
-        self, events: Sequence[Item]
-    ) -> tuple[list[StreamEntry], PublishEventsResult, list[Item]]:
-        """Drop the events that this stream has already seen, and number the others consecutively.
+    def _number_new_events(
+        self, events: Sequence[Item], publisher: str, new_entries: dict[str, StreamEntry]
+    ) -> PublishEventsResult:
+        """Drop the events that this stream has already seen, and add the others to `new_entries`, by their IDs.
 
-        Return the new history entries, the counts for the publisher, and the duplicates whose body differs from the
-        original.
+        Their numbers follow those of the history and of `new_entries`. Return the counts for the publisher.
         """
         now = self.history.clock()
         default_timestamp = format_timestamp(now)
-        number = self.history.last_event_number
+        earlier_count = len(new_entries)
+        number = self.history.last_event_number + earlier_count
         loops = 0
-        new_entries: dict[str, StreamEntry] = {}
         conflicts: list[Item] = []
         self._evicted_events.forget_old_events(self._loop.time())
         for event in events:
@@ -220,11 +240,12 @@ class Stream(FeedListenersMixin):
                 )
             elif existing.event.body != event.body:
                 conflicts.append(event)
-        accepted_count = len(new_entries)
-        receipt = PublishEventsResult(
+        if conflicts:
+            self._report_event_id_conflicts(conflicts, publisher)
+        accepted_count = len(new_entries) - earlier_count
+        return PublishEventsResult(
             accepted_count, len(events) - accepted_count - loops, loops, number if accepted_count else 0
         )
-        return [*new_entries.values()], receipt, conflicts
 
     def _report_event_id_conflicts(self, conflicts: list[Item], publisher: str) -> None:
         """Count and log events that were dropped because they reuse an earlier event's ID with a different body.
@@ -306,7 +327,8 @@ class Stream(FeedListenersMixin):
         # Subtract the two times last. A difference of durations can be too small to advance the clock.
         due_at = self._last_batch_sent_at + self._idle_before_heartbeat_s
         wait_s = due_at - self._loop.time()
-        if self._next_batch_entries or wait_s > 0:
+        is_syncing = self._group_commit is not None and self._group_commit.is_syncing
+        if self._next_batch_entries or is_syncing or wait_s > 0:
             self._relays_unreachable_since = None
         elif not self.are_other_relays_reachable():
             # No heartbeat, so that consumers move to another relay.
@@ -361,6 +383,7 @@ def open_stream(
     *,
     folder: Path | None = None,
     heartbeat_after_s: float = _DEFAULT_IDLE_BEFORE_HEARTBEAT_S,
+    syncs_events: bool = False,
 ) -> Stream:
     """Create a stream from its settings. If `config.keep` is set, its recent events are persisted in `folder`.
 
@@ -369,7 +392,14 @@ def open_stream(
     """
     if config.keep and folder is not None:
         history = PersistentReplayBuffer(name, config, folder / f"{name}.items")
-        return Stream(config, history, loop, source_id=history.source_id, idle_before_heartbeat_s=heartbeat_after_s)
+        return Stream(
+            config,
+            history,
+            loop,
+            source_id=history.source_id,
+            idle_before_heartbeat_s=heartbeat_after_s,
+            syncs_events=syncs_events,
+        )
     return Stream(config, ReplayBuffer(name, config), loop, idle_before_heartbeat_s=heartbeat_after_s)
 
 

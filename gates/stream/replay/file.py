@@ -27,7 +27,13 @@ from typing import BinaryIO, NamedTuple
 
 from triplewire.broker.errors import ProtocolError, StoreError
 from triplewire.broker.runtime.file_guard import describe_file_loss, guard_file
-from triplewire.broker.runtime.files import atomic_writer, fsync_descriptor, fsync_folder, set_aside
+from triplewire.broker.runtime.files import (
+    atomic_writer,
+    fsync_descriptor,
+    fsync_file_and_name,
+    fsync_folder,
+    set_aside,
+)
 from triplewire.broker.wire.event_reader import EventReader
 from triplewire.broker.wire.items import EventSizeLimits, encode_event
 from triplewire.gates.stream.entry import StreamEntry
@@ -82,6 +88,7 @@ class ReplayFile:
                 _create_file(path, source_id)
                 contents = ReplayFileContents(source_id, [], 0)
                 size = path.stat().st_size
+            fsync_file_and_name(path)  # A publisher's retry is acknowledged if its event is in the file.
             return cls(path, os.open(path, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC), size), contents
         except OSError as error:
             raise _to_store_error(path, error) from error
@@ -151,6 +158,9 @@ class ReplayFile:
             with draft.open("wb") as file:
                 _write_records(file, *contents)
                 file.flush()
+                with self._lock:  # The old file has synced most of these records, so the new one must too.
+                    self._copy_records_from_offset(file.fileno(), offset)
+                    offset = self.size_bytes
                 fsync_descriptor(file.fileno())
             with self._lock:
                 fd = os.open(draft, os.O_RDWR | os.O_APPEND | os.O_CLOEXEC)

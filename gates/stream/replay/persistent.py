@@ -1,7 +1,8 @@
 """A stream history that survives restarts: each event is written to a file before it is accepted.
 
-The event loop only appends, which takes microseconds. A background thread syncs the file about once a second
-while events arrive, and rewrites it when it is twice as large as the retained events.
+The event loop only appends, which takes microseconds. A background thread syncs the file: at once after
+`write_durably`, and about once a second after `add`. It also rewrites the file when that is twice as large as the
+retained events.
 
 A rewrite drops only events that were evicted some time ago. The next start thus loads the recently evicted ones too,
 and recognizes them if a publisher that got no response sends them again (`evicted.py`).
@@ -18,6 +19,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Iterable
+from concurrent.futures import Future
 from dataclasses import dataclass
 from pathlib import Path
 from uuid import uuid4
@@ -87,7 +89,9 @@ class PersistentReplayBuffer(ReplayBuffer):
         self._sync_failure: _SyncFailure | None = None
         self._append_error = ""
         self._file_changed_event = threading.Event()
-        self._closing_event = threading.Event()
+        self._is_closing = False
+        self._awaited_sync: Future[None] | None = None
+        self._urgent_event = threading.Event()  # ends the wait for the next regular sync
         self._file_sync_thread = threading.Thread(
             target=self._run_sync_and_rewrite_loop, name=f"history of {name}", daemon=True
         )
@@ -102,14 +106,36 @@ class PersistentReplayBuffer(ReplayBuffer):
         entries = [*entries]
         persistent_entries = [entry for entry in entries if entry.event.command != HEARTBEAT_COMMAND]
         if persistent_entries:
-            if (failure := self._sync_failure) is not None:
-                self._request_recovery(failure)
-                raise StoreError(failure.description)
             self._append_to_file(persistent_entries)
         super().add(entries)
         if persistent_entries:
             self._request_rewrite_if_oversized()
             self._file_changed_event.set()
+
+    def write_durably(self, entries: Iterable[StreamEntry]) -> Future[None]:
+        """Append events to the file, and return a future that ends with their sync, or with a `StoreError`.
+
+        If it succeeds, call `add_written`. Write nothing else before.
+        """
+        sync: Future[None] = Future()
+        persistent_entries = [entry for entry in entries if entry.event.command != HEARTBEAT_COMMAND]
+        if not persistent_entries:
+            sync.set_result(None)
+            return sync
+        try:
+            self._append_to_file(persistent_entries)
+        except StoreError as error:
+            sync.set_exception(error)
+            return sync
+        self._awaited_sync = sync
+        self._urgent_event.set()
+        self._file_changed_event.set()
+        return sync
+
+    def add_written(self, entries: Iterable[StreamEntry]) -> None:
+        """Add the events that `write_durably` has synced to the history in memory."""
+        super().add(entries)
+        self._request_rewrite_if_oversized()
 
     @property
     def last_persistence_error(self) -> str:
@@ -119,15 +145,19 @@ class PersistentReplayBuffer(ReplayBuffer):
 
     def close(self) -> None:
         """Sync and close the file. This method is idempotent."""
-        if not self._closing_event.is_set():
+        if not self._is_closing:
             if (failure := self._sync_failure) is not None:
                 self._request_recovery(failure)
-            self._closing_event.set()
+            self._is_closing = True
+            self._urgent_event.set()
             self._file_changed_event.set()
             self._file_sync_thread.join()
             self._file.close()
 
     def _append_to_file(self, entries: list[StreamEntry]) -> None:
+        if (failure := self._sync_failure) is not None:
+            self._request_recovery(failure)
+            raise StoreError(failure.description)
         try:
             self._file.append(entries)
         except StoreError as error:
@@ -168,10 +198,12 @@ class PersistentReplayBuffer(ReplayBuffer):
         is_closing = False
         while not is_closing:
             self._file_changed_event.wait()
-            self._closing_event.wait(self._sync_interval_s)
+            self._urgent_event.wait(self._sync_interval_s)
+            self._urgent_event.clear()
             self._file_changed_event.clear()
-            # This is read before the sync, so that the last sync begins after the last event.
-            is_closing = self._closing_event.is_set()
+            # These are read before the sync, so that it begins after the events that it must cover.
+            is_closing = self._is_closing
+            awaited_sync = self._awaited_sync
             try:
                 if self._sync_failure is None:
                     self._rewrite_file_if_requested()
@@ -182,6 +214,15 @@ class PersistentReplayBuffer(ReplayBuffer):
                 self._record_sync_failure(error.description)
             except Exception as error:  # noqa: BLE001 - the file's state is unknown, as after a failed sync
                 self._record_sync_failure(f"cannot persist the replay buffer: {error!r:.200}")
+            if awaited_sync is not None:
+                self._report_sync(awaited_sync)
+
+    def _report_sync(self, sync: Future[None]) -> None:
+        self._awaited_sync = None
+        if (failure := self._sync_failure) is None:
+            sync.set_result(None)
+        else:
+            sync.set_exception(StoreError(failure.description))
 
     def _rewrite_file_if_requested(self) -> None:
         if self._pending_rewrite_snapshot is not None:

@@ -6,7 +6,7 @@
 
 The number is written after the reader has processed the events, and a crash leaves either the old or the new number. So
 a reader can get its last batch again. The file is not synced. After a power loss, a number that is too low has the same
-effect, and a number that is too high skips no more than the reader's own target has lost.
+effect. It can be too high only if `journal.fsync` is relaxed, and then skips no more than the reader's target has lost.
 """
 
 from __future__ import annotations

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 
 import pytest
 from hypothesis import given, settings
@@ -145,6 +146,22 @@ async def test_events_of_a_cancelled_publish_are_still_sent(feed, carrier):
     carrier.hold.set()
     await until(lambda: feed.event_counts.carried)
     assert ids(carrier.carried) == ["a"]
+
+
+async def test_events_of_a_publish_that_is_cancelled_during_their_sync_are_still_sent(tmp_path, carrier, monkeypatch):
+    stream = open_stream("s", StreamConfig(keep=True), asyncio.get_running_loop(), folder=tmp_path, syncs_events=True)
+    feed = ReplicatedStreamFeed(stream, carrier)
+    is_syncing, may_finish = threading.Event(), threading.Event()
+    monkeypatch.setattr(file, "fsync_descriptor", lambda _: (is_syncing.set(), may_finish.wait()))
+    publishing = asyncio.create_task(feed.publish([item("a")], "us"))
+    await until(is_syncing.is_set)
+    publishing.cancel()
+    await asyncio.wait([publishing])
+    may_finish.set()
+    await feed.publish([item("b")], "us")
+    assert ids(carrier.carried) == ["a", "b"]
+    stream.close()
+    await feed.close()
 
 
 async def test_event_stored_by_an_earlier_process_is_sent_once_when_republished(tmp_path, carrier):
