@@ -65,7 +65,8 @@ class JournalReplicationGate:
         self.follower_count = 0
         # The last record sent to each follower, by its wakeup event.
         self._last_sent_sequence_by_follower: dict[asyncio.Event, int] = {}
-        dataset.add_change_listener(lambda _: self._wake_followers_threadsafe())
+        if dataset.persistent_storage is not None:
+            dataset.persistent_storage.journal.release_listeners.append(self._wake_followers_threadsafe)
 
     def close(self) -> None:
         """End the streams of all followers, because the broker is shutting down."""
@@ -177,7 +178,7 @@ class JournalReplicationGate:
     async def _stream_records(self, response: HttpResponse, journal: Journal, after: int) -> None:
         wakeup = asyncio.Event()
         self._last_sent_sequence_by_follower[wakeup] = after
-        reader = journal.read(after)
+        reader = journal.read_released(after)
         try:
             while True:
                 wakeup.clear()
@@ -191,7 +192,7 @@ class JournalReplicationGate:
                         await response.send_chunk(b"".join(parts))
                         parts = []
                         size = 0
-                parts.append(encode_heartbeat(journal.committed_sequence_number))
+                parts.append(encode_heartbeat(journal.released_sequence_number))
                 await response.send_chunk(b"".join(parts))
                 self._last_sent_sequence_by_follower[wakeup] = reader.next_sequence_number - 1
                 if is_last_round:

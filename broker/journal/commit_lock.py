@@ -1,9 +1,9 @@
 """The file `journal/lock`, through which a backup learns whether the last record of a running broker is committed.
 
 A record is in its segment before the store has it, and is removed again if the store refuses it. Only the last record
-can be in that state. The broker locks one byte of this empty file for each sequence number that is not committed yet.
-It releases the bytes periodically, so that an update costs no system call. Such locks need no disk space, and end with
-the process.
+can be in that state. A record that waits for its sync can be lost too. So the broker locks one byte of this empty file
+for each sequence number that the journal has not released yet. It unlocks the bytes periodically, so that an update
+costs no system call. Such locks need no disk space, and end with the process.
 """
 
 from __future__ import annotations

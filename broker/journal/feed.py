@@ -4,7 +4,7 @@ A snapshot is a series of gzip members. The first is one line of JSON (`Snapshot
 snapshot's parts as stored on disk. Records are framed as in a segment (record.py). Between records, and while the
 leader is idle, heartbeats report the position of the journal::
 
-    "TWJb"  last committed sequence u64  time in ms u64  crc32 u32                                      little endian
+    "TWJb"  last released sequence u64   time in ms u64  crc32 u32                                      little endian
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _READ_CHUNK_BYTES = 256 * 1024
 
 
 class JournalHeartbeat(NamedTuple):
-    """Heartbeat with the leader's last committed sequence number and its current time."""
+    """Heartbeat with the leader's last released sequence number and its current time."""
 
     last_sequence_number: int
     sent_at_ms: int
@@ -138,9 +138,12 @@ class SnapshotStreamHeader:
 
     @classmethod
     def parse(cls, line: bytes) -> SnapshotStreamHeader:
-        """Parse the first line of a snapshot. Raise `ValueError`, `KeyError` or `TypeError` if it is not a header."""
-        content = json.loads(line)
-        return cls(**{**content, "graphs": tuple(content["graphs"])})
+        """Parse the first line of a snapshot. Raise `ValueError` if it is not a header."""
+        try:
+            content = json.loads(line)
+            return cls(**{**content, "graphs": tuple(content["graphs"])})
+        except (ValueError, KeyError, TypeError) as error:
+            raise ValueError(f"not a snapshot: {error!r}") from error
 
 
 class SnapshotStream:
@@ -199,7 +202,7 @@ def load_snapshot(
     """
     members = _read_gzip_members(file)
     try:
-        header = SnapshotStreamHeader.parse(next(members))
+        header = SnapshotStreamHeader.parse(next(members, b""))
         quad_count = 0
         for text in members:
             lines = convert_nquads(text, header.writer)
@@ -208,7 +211,7 @@ def load_snapshot(
             else:
                 load_chunk(lines)
             quad_count += lines.count(b"\n")
-    except (zlib.error, KeyError, TypeError, StopIteration) as error:
+    except zlib.error as error:
         raise ValueError(f"not a snapshot: {error!r}") from error
     if quad_count != header.quads:
         raise ValueError(f"the snapshot has {quad_count} quads instead of {header.quads}")

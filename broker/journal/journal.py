@@ -4,6 +4,9 @@ The writer's thread applies a change in three steps: `append` the record, write 
 `commit_last_record`. If the store rejects the change, the writer calls `undo_last_record` instead, which removes the
 record. Readers and snapshots see only committed records. `sync`, `apply_retention`, reading and snapshots may run on
 other threads.
+
+A committed record is *released* once it is as durable as the settings promise for an acknowledged update. Only then may
+it leave the broker, because a follower or a backup would keep a record that a power loss takes back here.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import math
+import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -32,7 +36,7 @@ from .record import JournalRecord, encode_record
 from .repair import quarantine_all_segments
 from .segment import MAX_SEQUENCE_NUMBER, SEGMENTS_FOLDER
 from .segments import SegmentFiles, count_deletable_segments
-from .snapshot import Snapshot, list_snapshot_sequence_numbers
+from .snapshot import SNAPSHOTS_FOLDER, Snapshot, list_snapshot_sequence_numbers
 
 log = logging.getLogger("triplewire.broker.journal")
 
@@ -52,13 +56,17 @@ class Journal:
 
     Attributes:
         get_first_needed_sequence: If set, returns the oldest record that retention must keep for another component.
+        release_listeners: Functions that are called, on any thread, after records have been released.
     """
 
     def __init__(self, directory: Path, config: JournalConfig, lock: DirectoryLock) -> None:
         self.directory = directory
         self.get_first_needed_sequence: Callable[[], int] | None = None
+        self.release_listeners: list[Callable[[], None]] = []
         self._config = config
+        self._releases_after_sync = config.fsync == "always"
         self._lock = lock
+        self._sync_lock = threading.Lock()
         self._max_segment_age_s = max(config.keep_s / _SEGMENTS_PER_RETENTION, _MIN_SEGMENT_AGE_S)
         if config.snapshots_kept > JournalConfig().snapshots_kept:
             self._max_segment_age_s = math.inf  # Old snapshots must neither expire nor be displaced by daily ones.
@@ -69,6 +77,9 @@ class Journal:
         self.incomplete_tail_bytes = end.incomplete_tail_bytes
         # If the segments were deleted but the snapshots were not, do not reuse the snapshots' sequence numbers.
         self._last_sequence_number = self._committed_sequence_number = max([end.last_sequence_number, *snapshots])
+        self._synced_sequence_number = self._last_sequence_number
+        if snapshots:
+            fsync_folder(directory / SNAPSHOTS_FOLDER)  # A kill may have left the name of the newest one unsynced.
         if self._last_sequence_number > end.last_sequence_number:
             self._segment_files.close()
         self._uncommitted_bytes = 0
@@ -120,7 +131,7 @@ class Journal:
         quarantine_all_segments(self.directory)
         self._segment_files = SegmentFiles(self.directory, self._config)
         self._lost_file_finder = LostFileFinder(self.directory)
-        self._last_sequence_number = self._committed_sequence_number = sequence
+        self._last_sequence_number = self._committed_sequence_number = self._synced_sequence_number = sequence
         self._uncommitted_bytes = 0
         self._appended_record_count = self._appended_bytes = self._synced_bytes = 0
         self._bytes_at_last_snapshot = 0
@@ -134,6 +145,11 @@ class Journal:
     def committed_sequence_number(self) -> int:
         """Sequence number of the last record that has also been applied to the store."""
         return self._committed_sequence_number
+
+    @property
+    def released_sequence_number(self) -> int:
+        """Sequence number of the last record that may leave the broker."""
+        return self._synced_sequence_number if self._releases_after_sync else self._committed_sequence_number
 
     @property
     def last_record_time_ms(self) -> int:
@@ -208,6 +224,8 @@ class Journal:
         self._last_sequence_number = self._committed_sequence_number
         self._uncommitted_bytes = 0
         self._synced_bytes = self._appended_bytes
+        self._synced_sequence_number = self._committed_sequence_number
+        self._announce_release()
 
     def find_loss(self) -> JournalLoss | None:
         """Check whether a segment or the newest snapshot was deleted or replaced. Any thread may call this.
@@ -251,6 +269,12 @@ class Journal:
         """Mark the last appended record as applied to the store, which makes the record visible to readers."""
         self._committed_sequence_number = self._last_sequence_number
         self._uncommitted_bytes = 0
+        if not self._releases_after_sync:
+            self._announce_release()
+
+    def _announce_release(self) -> None:
+        for listener in self.release_listeners:
+            listener()
 
     def undo_last_record(self) -> None:
         """Durably remove the last appended record, whose change the store rejected.
@@ -268,7 +292,13 @@ class Journal:
 
     def is_sync_due(self) -> bool:
         """Return whether there are records that the fsync policy requires the next `sync` to make durable."""
-        return self._appended_bytes != self._synced_bytes and self._config.fsync != "never"
+        is_behind = self._synced_sequence_number < self._committed_sequence_number
+        return (is_behind or self._appended_bytes != self._synced_bytes) and self._config.fsync != "never"
+
+    def release_committed_records(self) -> None:
+        """Sync the journal if a committed record is not released yet. Raise `StoreError` as `sync` does."""
+        if self.released_sequence_number < self._committed_sequence_number:
+            self.sync()
 
     def sync(self) -> None:
         """Make all appended records durable with fsync.
@@ -278,13 +308,19 @@ class Journal:
                 `resume_after_failure` is called.
         """
         segments = self._segment_files
+        # An uncommitted record does not count, because another one may get its number during the sync.
+        sequence = self._committed_sequence_number
         appended_bytes = self._appended_bytes
         started_at = time.monotonic()
         segments.sync()
         if segments is not self._segment_files:  # `restart_empty_after_snapshot` ran during the sync
             return
-        self._synced_bytes = max(self._synced_bytes, appended_bytes)
+        with self._sync_lock:  # Several threads sync, and the number must never go back.
+            self._synced_sequence_number = max(self._synced_sequence_number, sequence)
+            self._synced_bytes = max(self._synced_bytes, appended_bytes)
         self._all_records_durable_at = started_at
+        if self._releases_after_sync:
+            self._announce_release()
 
     @property
     def unsynced_duration_s(self) -> float:
@@ -294,6 +330,10 @@ class Journal:
     def read(self, after: int = 0) -> JournalReader:
         """Return a reader of the committed records after sequence number `after`, usable from any thread."""
         return JournalReader(self.directory, after, get_committed_sequence=lambda: self._committed_sequence_number)
+
+    def read_released(self, after: int) -> JournalReader:
+        """Return a reader like `read`, which stops at the last released record."""
+        return JournalReader(self.directory, after, get_committed_sequence=lambda: self.released_sequence_number)
 
     def is_snapshot_due(self) -> bool:
         """Return whether the records since the last snapshot are large or old enough to require a new snapshot."""

@@ -121,9 +121,12 @@ def decode_receipts(line: bytes) -> list[IdempotencyReceipt]:
     """Decode the idempotency keys and outcomes of requests from one line of JSON that `encode_receipts` wrote.
 
     Raises:
-        ValueError, TypeError: The line does not hold receipts.
+        ValueError: The line does not hold receipts.
     """
-    return [_decode_last_field(IdempotencyReceipt(*fields)) for fields in json.loads(line)]
+    try:
+        return [_decode_last_field(IdempotencyReceipt(*fields)) for fields in json.loads(line)]
+    except TypeError as error:
+        raise ValueError(repr(error)) from error
 
 
 def write_receipt_checkpoint(directory: Path, sequence: int, receipts: Sequence[IdempotencyReceipt]) -> None:

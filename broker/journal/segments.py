@@ -14,7 +14,7 @@ from typing import NamedTuple
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.runtime.file_guard import describe_file_loss
-from triplewire.broker.runtime.files import fsync_folder, set_aside
+from triplewire.broker.runtime.files import fsync_file_and_name, fsync_folder, set_aside
 from triplewire.broker.telemetry import metrics
 
 from .quad_lines import WRITER_VERSION
@@ -92,6 +92,8 @@ class SegmentFiles:
     def open_for_appending(self) -> JournalEnd:
         """Open the last journal file for appending, cut off an incomplete last record, and return where it ends.
 
+        All records are durable afterward, even those whose sync a kill has prevented.
+
         Raises:
             JournalDamaged: The last segment is damaged.
             StoreError, OSError: The segment cannot be read or written.
@@ -133,6 +135,7 @@ class SegmentFiles:
             reader.first_sequence_number, self._stored_segments[-1].first_record_time_ms, reader.offset
         )
         assert reader.header is not None
+        fsync_file_and_name(reader.path)
         # A segment has lines of only one Oxigraph version. After an upgrade, the next record starts a new segment.
         if reader.header.writer_version == WRITER_VERSION:
             self._writer = SegmentWriter.reopen(reader.path, reader.offset)

@@ -185,14 +185,14 @@ async def _run_dataset(
 
 @contextlib.asynccontextmanager
 async def _show_commits_to_backups(supervisor: Supervisor, store: Store) -> AsyncIterator[None]:
-    """Keep backups from taking a record that may still be refused, while the block runs."""
+    """Keep backups from taking a record that may still be refused or lost, while the block runs."""
     storage = store.dataset.persistent_storage if isinstance(store, EmbeddedStore) else None
     if storage is None:
         yield
         return
 
     async def release() -> None:
-        lock.release_up_to(storage.journal.committed_sequence_number)
+        lock.release_up_to(storage.journal.released_sequence_number)
 
     with contextlib.closing(CommitLock(storage.directory)) as lock:
         await release()

@@ -218,7 +218,7 @@ def parse_snapshot_stream(chunks: Iterator[bytes], origin: str) -> tuple[Snapsho
     line_chunks = _decompress_lines(chunks)
     try:
         head = SnapshotStreamHeader.parse(next(line_chunks))
-    except (StopIteration, ValueError, KeyError, TypeError) as error:
+    except (StopIteration, ValueError) as error:
         raise JournalReadError(f"{origin}: the data is not a snapshot: {error!r:.200}") from error
 
     def iter_verified_chunks() -> Iterator[bytes]:

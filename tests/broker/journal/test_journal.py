@@ -44,6 +44,34 @@ def test_new_journal_has_no_records_and_no_segment_files(journal):
     journal.sync()
 
 
+@pytest.mark.parametrize(("fsync", "released_before_sync"), [("always", 0), ("interval", 1)])
+def test_record_is_released_when_it_is_as_durable_as_the_settings_promise(tmp_path, fsync, released_before_sync):
+    journal = Journal.open(tmp_path, JournalConfig(fsync=fsync))
+    releases = []
+    journal.release_listeners.append(lambda: releases.append(journal.released_sequence_number))
+    journal.append(replacement(1), "", 1.0)
+    journal.commit_last_record()
+    with journal.read_released(0) as reader:
+        assert len(list(reader)) == released_before_sync
+    journal.sync()
+    assert releases == [1]
+    journal.close()
+
+
+def test_sync_does_not_cover_a_record_that_has_replaced_an_undone_one_meanwhile(journal, monkeypatch):
+    def replace_record(_):
+        monkeypatch.undo()
+        journal.undo_last_record()
+        journal.append(replacement(1), "", 1.0)
+        journal.commit_last_record()
+
+    journal.append(replacement(1), "", 1.0)
+    monkeypatch.setattr(segments.SegmentFiles, "sync", replace_record)
+    journal.sync()
+    assert journal.released_sequence_number == 0
+    assert journal.is_sync_due()
+
+
 def test_records_are_numbered_from_one_and_keep_client_and_time(journal):
     assert journal.append(replacement(1), "alice", 12.5) == 1
     journal.commit_last_record()
