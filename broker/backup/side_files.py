@@ -46,7 +46,8 @@ SHARED_STATE_FILE_NAME = "shared-state.jsonl.gz"  # only in a backup of brokers 
 _JOURNAL_PATHS = ("journal/*.twj", "snapshots")
 _UNNEEDED_PATHS = (
     # These describe one opening of the journal, or the disk engine's copy of it. A restored broker must not trust them.
-    *("store", "store.json", "count.json", "epochs.json", "journal/inference.json", "journal/validation.json"),
+    *("store", "store.json", "count.json", "dead-terms.json", "epochs.json"),
+    *("journal/inference.json", "journal/validation.json"),
     COPY_FOLDER,  # The backup of brokers on Kafka reads the topics.
     DATASET_ID_FILE,  # A restored dataset may lack the later imports.
     *("lock", "*/lock", LOADING_FOLDER, "readers", "lost+found", MANIFEST_FILE_NAME, INCOMPLETE_BACKUP_FILE_NAME),

@@ -8,6 +8,7 @@
 - `DiskCopy` (disk_copy.py) does the same for a follower or a broker on Kafka, whose files are only a copy of a journal
   elsewhere (copy_files.py). `StoreDraft` (store_draft.py) is such a copy while it is being filled.
 - `MemoryStoreCompactor` (compaction.py) frees deleted quads when `DeletedQuadTracker` (churn.py) finds that worthwhile.
+- `DiskStoreRewriter` (rewrite.py) frees the text of deleted terms on disk, which dead_terms.py counts.
 - `LookupCache` (lookup_cache.py) answers the lookups that would have to skip many deleted quads.
 - `DatasetMaintenance` (maintenance.py) decides when the slow tasks run.
 

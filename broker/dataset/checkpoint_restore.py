@@ -3,6 +3,8 @@
 Undoing the write quad by quad would need more space than the write did. Instead, the store's files are replaced with
 hard links to those of the checkpoint (`broker/readers/store_copies.py`), which also frees what the write has used. The
 checkpoint stays marked as kept until that is complete, so a start can repeat it.
+
+A rewrite (rewrite.py) installs its new files in the same way.
 """
 
 from __future__ import annotations
@@ -14,7 +16,7 @@ from pathlib import Path
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.readers.store_copies import KEPT_MARKER, get_checkpoint_path
-from triplewire.broker.runtime.files import fsync_folder
+from triplewire.broker.runtime.files import fsync_folder, fsync_folder_recursively
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .own_files import list_store_files
@@ -28,6 +30,19 @@ def settle_checkpoint(store_path: Path) -> None:
     if (checkpoint / KEPT_MARKER).exists():
         restore_checkpoint(store_path)
     shutil.rmtree(checkpoint, ignore_errors=True)
+
+
+def keep_as_checkpoint(source: Path, store_path: Path) -> None:
+    """Durably make the closed and flushed store `source` the kept checkpoint of a store. Raises `OSError`."""
+    checkpoint = get_checkpoint_path(store_path)
+    for log in source.glob("*.log"):  # RocksDB reuses its logs, so one can be large although it has no write
+        log.unlink()
+    (source / "LOCK").unlink()  # The store keeps its own.
+    (source / KEPT_MARKER).touch()
+    fsync_folder_recursively(source)
+    source.rename(checkpoint)
+    fsync_folder(checkpoint.parent)
+    fsync_folder(store_path.parent)
 
 
 def restore_checkpoint(store_path: Path) -> None:
@@ -48,19 +63,25 @@ def restore_checkpoint(store_path: Path) -> None:
                 os.link(file, store_path / file.name)
             else:  # the store's folder is a mount point
                 shutil.copyfile(file, store_path / file.name)
-        fsync_folder(store_path)
+        fsync_folder_recursively(store_path)
         (checkpoint / KEPT_MARKER).unlink(missing_ok=True)
         fsync_folder(checkpoint)
     except OSError as error:
-        raise StoreError(f"{store_path} cannot be taken back to its state before a failed write: {error}") from error
+        raise StoreError(f"{store_path} cannot be replaced with its checkpoint: {error}") from error
 
 
 def _check_is_closed(store_path: Path) -> None:
     """Raise `StoreError` if a long read still has the store open, because RocksDB would go on deleting its files."""
-    gc.collect()  # the files close when the last reference goes
-    (store_path / "CURRENT").unlink(missing_ok=True)  # so that the attempt below recovers nothing
+    (store_path / "CURRENT").unlink(missing_ok=True)  # so that an attempt to open it recovers nothing
+    if _is_open(store_path):
+        gc.collect()  # the files close when the last reference goes
+        if _is_open(store_path):
+            raise StoreError("the store must be reopened, but is still being read; try again")
+
+
+def _is_open(store_path: Path) -> bool:
     try:
         OxigraphStore(str(store_path))
     except (OSError, RuntimeError) as error:
-        if _OPEN_IN_THIS_PROCESS_MESSAGE in str(error):
-            raise StoreError("a write has failed, and the store is still being read; try again") from error
+        return _OPEN_IN_THIS_PROCESS_MESSAGE in str(error)
+    return False

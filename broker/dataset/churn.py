@@ -67,7 +67,7 @@ class DeletedQuadTracker:
 
     Attributes:
         is_on_disk: Whether the store keeps its quads in files.
-        deleted_weight: The weight of the dead quads. On disk, it is their number, because a compaction frees no text.
+        deleted_weight: The weight of the dead quads. On disk, it is their number, because only a rewrite frees text.
         copied_weight: The weight of the live quads, as far as the last compaction in memory has copied them.
         deletions_by_subject, deletions_by_predicate, deletions_by_object: The deletions since the last compaction. The
             last two omit large deltas, and are not counted on disk.

@@ -37,35 +37,29 @@ import json
 import os
 import secrets
 import shutil
-import struct
 import threading
-import zlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import NamedTuple
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.copy_folder import COPY_FOLDER, check_may_hold_copy
 from triplewire.broker.journal.directory_format import check_format, record_format
 from triplewire.broker.journal.lock import DirectoryLock
-from triplewire.broker.journal.long_nquads import count_lines
-from triplewire.broker.journal.record import JournalRecord
-from triplewire.broker.journal.recovery import NetDatasetChange
 from triplewire.broker.readers.store_copies import READER_STORE_COPIES_FOLDER, mark_checkpoint_as_kept
 from triplewire.broker.runtime.disk_space import is_out_of_space
 from triplewire.broker.runtime.file_guard import describe_file_loss
 from triplewire.broker.runtime.files import fsync_descriptor, fsync_folder, write_atomically
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
-from .batch_writer import BatchWriter
 from .checkpoint_restore import settle_checkpoint
+from .copy_evidence import NO_SEQUENCE, CopyCheckpoint, CopyEvidence, CopyMark, UnprovenCopy, blame_content, blame_files
 from .own_files import check_no_foreign_files, remove_temporary_files
+from .saved_copy import SavedCopy
 from .store_aside import AsideStores
-from .store_draft import DRAFT_PREFIX, StoreDraft
+from .store_draft import DRAFT_PREFIX
 from .store_encoding import open_migrated_store
 from .store_files import (
-    has_change,
     open_store,
     read_journal_position,
     remove_journal_position_file,
@@ -73,196 +67,8 @@ from .store_files import (
     write_journal_position,
 )
 from .store_inventory import StoreInventory
-from .whole_state import WholeStateFinder
-from .write_costs import estimate_disk_bytes_of_record, require_disk_space
 
 _FORMAT_VERSION = 1
-# The fields of `CopyMark`. A CRC-32 follows. It fits into one sector, so a write is atomic.
-_MARK_STRUCT = struct.Struct("<16sq64sq64s")
-_SHORT_MARK_STRUCT = struct.Struct("<16sq64s")  # as version 1.2.0 wrote it
-_NO_SEQUENCE = -1
-
-
-class UnprovenCopy(Exception):
-    """Error raised when the files may not be an earlier state of the journal. The message says why."""
-
-
-class StoreBehindMark(StoreError):
-    """Error raised when a read-only store lacks the marked records after `sequence`, and has no part of them."""
-
-    def __init__(self, description: str, sequence: int) -> None:
-        super().__init__(description)
-        self.sequence = sequence
-
-
-class CopyMark(NamedTuple):
-    """The last record that the store may have, and the last confirmed one, each with its witness."""
-
-    revision: str
-    sequence: int = _NO_SEQUENCE
-    witness: str = ""
-    confirmed_sequence: int = _NO_SEQUENCE
-    confirmed_witness: str = ""
-
-    @property
-    def knows_confirmed_record(self) -> bool:
-        """Whether the mark says which of its records were confirmed."""
-        return self.confirmed_sequence != _NO_SEQUENCE
-
-    @property
-    def last_possibly_confirmed(self) -> tuple[str, int]:
-        """The witness and the number of the last record that may have been confirmed."""
-        if self.knows_confirmed_record:
-            return self.confirmed_witness, self.confirmed_sequence
-        return self.witness, self.sequence
-
-    def encode(self) -> bytes:
-        """Encode the mark with a checksum."""
-        revision, sequence, witness, confirmed_sequence, confirmed_witness = self
-        body = _MARK_STRUCT.pack(
-            revision.encode(), sequence, witness.encode(), confirmed_sequence, confirmed_witness.encode()
-        )
-        return body + zlib.crc32(body).to_bytes(4, "little")
-
-    @classmethod
-    def decode(cls, data: bytes) -> CopyMark:
-        """Decode a mark. Raise `ValueError` if it is damaged."""
-        body, checksum = data[:-4], int.from_bytes(data[-4:], "little")
-        if len(body) not in (_MARK_STRUCT.size, _SHORT_MARK_STRUCT.size) or zlib.crc32(body) != checksum:
-            raise ValueError("the mark has a wrong checksum")
-        if len(body) == _SHORT_MARK_STRUCT.size:  # It does not say whether its record was confirmed.
-            body = _MARK_STRUCT.pack(*_SHORT_MARK_STRUCT.unpack(body), _NO_SEQUENCE, b"")
-        revision, sequence, witness, confirmed_sequence, confirmed_witness = _MARK_STRUCT.unpack(body)
-        return cls(
-            revision.decode(),
-            sequence,
-            witness.rstrip(b"\0").decode(),
-            confirmed_sequence,
-            confirmed_witness.rstrip(b"\0").decode(),
-        )
-
-
-class CopyCheckpoint(NamedTuple):
-    """A state that the store has durably reached.
-
-    Attributes:
-        revision: The revision at the time at which `sequence` was read.
-        sequence: The store has all records up to this one.
-        counted_sequence: The record after which the quads were counted, which may be a later one.
-        quad_count: The number of quads after that record.
-        details: What replication needs to continue after `sequence`, in its own format.
-    """
-
-    revision: str
-    sequence: int
-    counted_sequence: int
-    quad_count: int
-    details: bytes
-
-
-class CopyEvidence(NamedTuple):
-    """The checkpoint and the mark of an earlier run. A field is None if its file is missing or damaged."""
-
-    checkpoint: CopyCheckpoint | None = None
-    mark: CopyMark | None = None
-
-
-class SavedCopy(StoreDraft):
-    """The store that an earlier run has left. It may serve once it has replayed the records up to the mark.
-
-    Attributes:
-        is_mark_reliable: False if the system went down, so that the store may also have records after the mark.
-        may_lack_datatypes: Whether version 1.2.0 wrote the store, and so changed derived datatypes such as `xsd:int`.
-        write_error: Why the store was opened read-only, or an empty string.
-    """
-
-    def __init__(
-        self,
-        store: OxigraphStore,
-        path: Path,
-        checkpoint: CopyCheckpoint,
-        mark: CopyMark,
-        *,
-        is_mark_reliable: bool,
-        may_lack_datatypes: bool,
-        write_error: str = "",
-    ) -> None:
-        super().__init__(store)
-        self.checkpoint = checkpoint
-        self.mark = mark
-        self.is_mark_reliable = is_mark_reliable
-        self.may_lack_datatypes = may_lack_datatypes
-        self.write_error = write_error
-        if write_error:
-            self.last_wanted_sequence = mark.sequence
-        self._path = path
-        self._quad_count = checkpoint.quad_count
-        self._marked_change = NetDatasetChange()
-        self._marked_disk_bytes = 0
-        self._state_finder = WholeStateFinder(checkpoint.sequence)
-
-    def check_room(self, records: Sequence[JournalRecord]) -> None:
-        """Raise `StoreError` if the disk lacks the space for the records that the store cannot have yet."""
-        new_records = [record for record in records if record.sequence_number > self.mark.sequence]
-        require_disk_space(self._path, sum(map(estimate_disk_bytes_of_record, new_records)))
-
-    def apply_records(self, records: Sequence[JournalRecord]) -> None:
-        """Apply the next records after the checkpoint. Those up to the mark may wait for `complete_marked_records`.
-
-        Raises:
-            UnprovenCopy: The store is damaged.
-            StoreError: The disk is full.
-        """
-        new_records = []
-        for record in records:
-            if record.sequence_number <= self.mark.sequence:
-                self._add_marked_record(record)
-            else:
-                new_records.append(record)
-            if record.sequence_number > self.checkpoint.counted_sequence:
-                self._quad_count += count_lines(record.inserted_nquads) - count_lines(record.deleted_nquads)
-        if new_records:
-            self.complete_marked_records()
-            with _blame_files():
-                super().apply_records(new_records)
-
-    def _add_marked_record(self, record: JournalRecord) -> None:
-        self._marked_change.apply_record(record)
-        self._marked_disk_bytes += estimate_disk_bytes_of_record(record)
-        if self.write_error:
-            with _blame_files():
-                self._state_finder.observe(self.store, record)
-
-    def complete_marked_records(self) -> None:
-        """Write what the store lacks of the records up to the mark.
-
-        Raises:
-            StoreBehindMark: The store is read-only, but may serve as an earlier state.
-            UnprovenCopy, StoreError: As for `apply_records`.
-        """
-        if not self._marked_disk_bytes and not self._marked_change.is_present_by_graph:
-            return
-        with _blame_files():
-            is_complete = has_change(self.store, self._marked_change)
-            earlier_sequence = None if is_complete else self._state_finder.find_earlier_state(self.store)
-        if earlier_sequence is not None:
-            raise StoreBehindMark(self.write_error, earlier_sequence)
-        if not is_complete:
-            if self.write_error:
-                raise StoreError(self.write_error)
-            require_disk_space(self._path, self._marked_disk_bytes)
-            with _blame_files():
-                BatchWriter(self.store).write_change(self._marked_change)
-        self._marked_change, self._marked_disk_bytes = NetDatasetChange(), 0
-
-    def accept_without_replay(self) -> None:
-        """Take the store as it is, because the journal has lost its records. Raise `UnprovenCopy` if it is damaged."""
-        with _blame_files():
-            self._quad_count = len(self.store)
-
-    def count_quads(self) -> int:
-        """Return the number of quads, without reading the store."""
-        return self._quad_count
 
 
 class CopyFiles:
@@ -283,6 +89,7 @@ class CopyFiles:
         self.aside_stores = AsideStores(self.path)
         self._mark = CopyMark(secrets.token_hex(8))
         self._mark_lock = threading.Lock()
+        self._checkpoint_lock = threading.Lock()
         self._inventory = StoreInventory()
         self._checkpoint_sequence = 0
         check_format(directory)
@@ -328,13 +135,13 @@ class CopyFiles:
         return self._mark.revision
 
     def read_evidence(self) -> CopyEvidence:
-        """Read the checkpoint and the mark of an earlier run, whatever the state of its store. This never raises."""
+        """Read the checkpoint and the mark of an earlier run, whatever the state of its store."""
         checkpoint = mark = None
         if self.store_path.exists():
-            with contextlib.suppress(UnprovenCopy), _blame_files():
+            with contextlib.suppress(UnprovenCopy):
                 checkpoint, _ = self._read_checkpoint()
-            with contextlib.suppress(UnprovenCopy), _blame_files():
-                mark = CopyMark.decode((self.path / "mark").read_bytes())
+            with contextlib.suppress(UnprovenCopy):
+                mark = self._read_mark()
         return CopyEvidence(checkpoint, mark)
 
     def open_saved_copy(self, write_error: str = "") -> SavedCopy | None:
@@ -348,16 +155,18 @@ class CopyFiles:
         """
         if not self.store_path.exists() and not (self.path / "checkpoint").exists():
             return None
-        with _blame_files():
+        with blame_files():
             position = read_journal_position(self.path)
-            mark = CopyMark.decode((self.path / "mark").read_bytes())
-            if position is None or mark.sequence == _NO_SEQUENCE:
+            mark = self._read_mark()
+            if position is None or mark.sequence == NO_SEQUENCE:
                 raise UnprovenCopy("the last run has given the files up, or has ended while it replaced their content")
             checkpoint, inventory = self._read_checkpoint()
             is_mark_reliable = position.is_consistent_with_journal
             if checkpoint.revision != mark.revision or (is_mark_reliable and mark.sequence < checkpoint.sequence):
                 raise UnprovenCopy("the files have been changed since their last checkpoint")
-            if damage := inventory.describe_damage(self.store_path):
+            with blame_content():
+                damage = inventory.describe_damage(self.store_path)
+            if damage:
                 raise UnprovenCopy(f"the files are damaged: {damage}")
             if not write_error:
                 self.note_writing()
@@ -389,6 +198,11 @@ class CopyFiles:
         tables = {name: table for name, table in self._inventory.tables.items() if (self.store_path / name).exists()}
         self._inventory = replace(self._inventory, tables=tables)
 
+    @blame_content()
+    def _read_mark(self) -> CopyMark:
+        return CopyMark.decode((self.path / "mark").read_bytes())
+
+    @blame_content()
     def _read_checkpoint(self) -> tuple[CopyCheckpoint, StoreInventory]:
         header, _, details = gzip.decompress((self.path / "checkpoint").read_bytes()).partition(b"\n")
         fields = json.loads(header)
@@ -445,24 +259,38 @@ class CopyFiles:
     def start_revision(self) -> None:
         """Make the next mark revoke all checkpoints so far. This does not touch the disk."""
         with self._mark_lock:
-            self._mark = self._mark._replace(revision=secrets.token_hex(8), sequence=_NO_SEQUENCE, witness="")
+            self._mark = self._mark._replace(revision=secrets.token_hex(8), sequence=NO_SEQUENCE, witness="")
 
     def invalidate(self) -> None:
         """State durably that the store may be no state of the journal. A start then replaces it."""
         self.start_revision()
-        self.write_mark(_NO_SEQUENCE, "", is_confirmed=False, sync=True)
+        self.write_mark(NO_SEQUENCE, "", is_confirmed=False, sync=True)
 
     def write_checkpoint(self, checkpoint: CopyCheckpoint) -> None:
         """Store a checkpoint. The store must have been flushed since it had the record `checkpoint.sequence`."""
-        with self._translate_errors():
+        with self._checkpoint_lock, self._translate_errors():
             self._inventory = self._inventory.update(self.store_path)
-            fields = {"format": _FORMAT_VERSION, **checkpoint._asdict(), "inventory": asdict(self._inventory)}
-            details = fields.pop("details")
             fsync_descriptor(self._mark_descriptor)
-            write_atomically(self.path / "checkpoint", gzip.compress(json.dumps(fields).encode() + b"\n" + details, 1))
+            self._store_checkpoint(checkpoint)
             write_journal_position(self.path, checkpoint.sequence)
-        self.checkpoint_revision = checkpoint.revision
-        self._checkpoint_sequence = checkpoint.sequence
+            self.checkpoint_revision = checkpoint.revision
+            self._checkpoint_sequence = checkpoint.sequence
+
+    def _store_checkpoint(self, checkpoint: CopyCheckpoint) -> None:
+        fields = {"format": _FORMAT_VERSION, **checkpoint._asdict(), "inventory": asdict(self._inventory)}
+        details = fields.pop("details")
+        write_atomically(self.path / "checkpoint", gzip.compress(json.dumps(fields).encode() + b"\n" + details, 1))
+
+    @contextlib.contextmanager
+    def suspend_inventory(self) -> Iterator[None]:
+        """Make a start accept any store's files until the next checkpoint, which is due after the block."""
+        with self._checkpoint_lock:
+            self.checkpoint_revision = ""
+            self._inventory = StoreInventory()
+            # Without a readable checkpoint, a start replaces the store anyway.
+            with self._translate_errors(), contextlib.suppress(UnprovenCopy):
+                self._store_checkpoint(self._read_checkpoint()[0])
+            yield
 
     def restore_if_lost(self) -> str:
         """Restore the lock and the mark if they are gone, make a lost checkpoint due, and describe the loss."""
@@ -499,14 +327,3 @@ class CopyFiles:
             yield
         except (OSError, ValueError) as error:
             raise StoreError(f"{self.path} can't be written: {error}") from error
-
-
-@contextlib.contextmanager
-def _blame_files() -> Iterator[None]:
-    """Raise `UnprovenCopy` for an error of the block, unless the disk is full, which a rebuild would not cure."""
-    try:
-        yield
-    except (StoreError, OSError, RuntimeError, EOFError, zlib.error, ValueError, KeyError, TypeError) as error:
-        if is_out_of_space(error):
-            raise StoreError(f"the copy of the dataset can't be opened: {error}") from error
-        raise UnprovenCopy(f"the files are damaged: {error}") from error

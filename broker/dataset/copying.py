@@ -1,4 +1,4 @@
-"""Copying Oxigraph stores into memory, and comparing stores.
+"""Copying and comparing Oxigraph stores.
 
 A copy has the quads that were live when the copying started, and blank nodes keep their labels. Oxigraph's
 dumper and loader release the GIL nearly all the time, so the broker keeps running.
@@ -11,6 +11,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from contextlib import contextmanager
+from functools import partial
 from typing import IO
 
 from pyoxigraph import BlankNode, NamedNode, Quad, RdfFormat
@@ -38,10 +39,19 @@ def copy_store(store: OxigraphStore, on_progress: Callable[[int], None]) -> Oxig
     Raises:
         StoreError: Oxigraph failed.
     """
-    with _open_nquads_loader(on_progress) as loader:
+    copy = OxigraphStore()
+    copy_quads(store, copy, on_progress, partial(load_nquads, copy))
+    return copy
+
+
+def copy_quads(
+    store: OxigraphStore, copy: OxigraphStore, on_progress: Callable[[int], None], load_chunk: Callable[[bytes], None]
+) -> None:
+    """Copy a store like `copy_store`, with a function that adds each chunk of N-Quads to `copy`."""
+    with _open_nquads_loader(copy, on_progress, load_chunk) as loader:
         graphs = list(store.named_graphs())
         store.dump(loader, format=RdfFormat.N_QUADS)  # type: ignore[arg-type]  # write() and flush() are enough
-        return loader.finish(graphs)
+        loader.finish(graphs)
 
 
 def load_nquads_dump(
@@ -52,15 +62,18 @@ def load_nquads_dump(
     Raises:
         StoreError: Oxigraph failed.
     """
-    with _open_nquads_loader(on_progress) as loader:
+    copy = OxigraphStore()
+    with _open_nquads_loader(copy, on_progress, partial(load_nquads, copy)) as loader:
         shutil.copyfileobj(file, loader, _LOAD_CHUNK_BYTES)
         return loader.finish(graphs)
 
 
 @contextmanager
-def _open_nquads_loader(on_progress: Callable[[int], None]) -> Iterator[_NQuadsLoader]:
+def _open_nquads_loader(
+    store: OxigraphStore, on_progress: Callable[[int], None], load_chunk: Callable[[bytes], None]
+) -> Iterator[_NQuadsLoader]:
     try:
-        yield _NQuadsLoader(on_progress)
+        yield _NQuadsLoader(store, on_progress, load_chunk)
     except (OSError, RuntimeError, SyntaxError, ValueError) as error:
         raise StoreError(f"the store could not be copied: {error!s:.300}") from error
 
@@ -90,8 +103,11 @@ def _collect_quads(quads: Iterable[Quad]) -> AbstractSet[Quad]:
 class _NQuadsLoader:
     """A writable binary file that loads the N-Quads written to it into a new store."""
 
-    def __init__(self, on_progress: Callable[[int], None]) -> None:
-        self._store = OxigraphStore()
+    def __init__(
+        self, store: OxigraphStore, on_progress: Callable[[int], None], load_chunk: Callable[[bytes], None]
+    ) -> None:
+        self._store = store
+        self._load_chunk = load_chunk
         self._on_progress = on_progress
         self._chunks: list[bytes] = []
         self._buffered_bytes = self._total_bytes = 0
@@ -125,4 +141,4 @@ class _NQuadsLoader:
         complete_lines, partial_line = text[:end], text[end:]
         self._chunks = [partial_line]
         self._buffered_bytes = len(partial_line)
-        load_nquads(self._store, complete_lines)
+        self._load_chunk(complete_lines)

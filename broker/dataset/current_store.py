@@ -7,10 +7,13 @@ Readers therefore fetch the store once per query. A replaced store lives as long
 from __future__ import annotations
 
 import contextlib
+import gc
 import os
 import pickle
 import tempfile
 import threading
+import time
+import weakref
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -28,7 +31,7 @@ from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from . import write_costs
 from .batch_writer import BatchWriter
-from .checkpoint_restore import restore_checkpoint
+from .checkpoint_restore import keep_as_checkpoint, restore_checkpoint
 from .churn import DeletedQuadTracker
 from .copying import copy_store, load_nquads_dump
 from .delta_writer import (
@@ -40,9 +43,10 @@ from .delta_writer import (
 )
 from .lookup_cache import LookupCache
 from .memory_floor import MemoryFloor
-from .store_files import open_read_only
+from .store_files import open_read_only, open_store
 
 _DUMP_BUFFER_BYTES = 1024 * 1024
+_CLOSING_POLL_INTERVAL_S = 0.005
 
 
 class StoreClosing(StoreError):
@@ -57,6 +61,7 @@ class OxigraphStoreHolder:
         memory_floor: The check that keeps small writes from using up the memory.
         store_lock: Held by the core thread for a whole request. Forks and store replacements wait for it.
         write_lock: Held while a delta is written. A thread that needs both locks takes `store_lock` first.
+        replacement_lock: Held within both other locks while the store is briefly closed. Readers wait for it.
         has_forked_reader_processes: Whether forks of this process read the store. A fork copies locks as they are, so
             no background thread may then enter the store: whatever reads the whole store does so in a fork.
         store_copier: The source of the reader processes' files, if the store is on disk and only they run queries.
@@ -69,8 +74,10 @@ class OxigraphStoreHolder:
         self.memory_floor = MemoryFloor(deleted_quad_tracker)
         self.store_lock = FairLock()
         self.write_lock = threading.Lock()
+        self.replacement_lock = threading.RLock()
         self.has_forked_reader_processes = False
         self.store_copier: StoreCopier | None = None
+        self._private_copier: StoreCopier | None = None  # keeps a checkpoint if there are no reader processes
         self.is_closing = False
         self.store_replaced_callbacks: list[Callable[[], None]] = []
         self.lookup_cache: LookupCache | None = None
@@ -96,6 +103,9 @@ class OxigraphStoreHolder:
             StoreError: The store is closed, or has failed and could not be reopened.
         """
         store = self._store  # read once, because another thread may close the store
+        if store is None:
+            with self.replacement_lock:
+                store = self._store
         if store is None:
             raise StoreError("the store is not open")
         return store
@@ -171,13 +181,57 @@ class OxigraphStoreHolder:
         Raises:
             StoreError: That is not possible yet.
         """
-        copier = self.store_copier
+        copier = self.store_copier or self._private_copier
         if copier is None or not copier.has_kept_checkpoint:
             return False
         restore_checkpoint(copier.store_path)
         self.replace_store(open_read_only(copier.store_path))
         copier.discard_checkpoint()
         return True
+
+    def try_to_close_store(self, timeout_s: float) -> bool:
+        """Close an on-disk store, and return True, unless another thread goes on using it for `timeout_s`.
+
+        The caller holds all three locks.
+        """
+        reference = weakref.ref(self.require_store())
+        self._store = None  # Oxigraph has no `close`: the files close with the last reference.
+        deadline = time.monotonic() + timeout_s
+        while reference() is not None and time.monotonic() < deadline:
+            time.sleep(_CLOSING_POLL_INTERVAL_S)
+        if reference() is not None:
+            gc.collect()
+        self._store = reference()
+        return self._store is None
+
+    def adopt_files(self, source: Path, store_path: Path) -> None:
+        """Replace the files of the closed store with those of the closed store `source`, which has the same quads.
+
+        The caller holds all three locks. The store is open afterward, but read-only after a failure.
+
+        Raises:
+            StoreError, OSError: The disk failed. The caller must call `restore_checkpoint` before it reopens the store.
+        """
+        if self.store_copier is None and self._private_copier is None:
+            self._private_copier = StoreCopier(store_path, self.write_lock, self.require_store)
+        copier = self.store_copier or self._private_copier
+        assert copier is not None
+        try:
+            keep_as_checkpoint(source, store_path)
+            restore_checkpoint(store_path)
+        except (StoreError, OSError):
+            is_kept = not source.exists()  # A start would restore it, so the old files must get no further write.
+            if is_kept:
+                copier.serve_kept_checkpoint()
+            self.replace_store(open_read_only(get_checkpoint_path(store_path) if is_kept else store_path))
+            raise
+        try:
+            self.replace_store(open_store(store_path))
+        except StoreError:
+            self.replace_store(open_read_only(store_path))
+            raise
+        finally:
+            copier.discard_checkpoint()
 
     def revert_delta(self, delta: QuadDelta) -> None:
         """Undo `apply_delta` for a delta that it `may_refuse_midway`. The caller still holds `write_lock`."""

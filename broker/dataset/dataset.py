@@ -44,6 +44,7 @@ from .disk_copy import DiskCopy
 from .disk_engine import DiskStoreManager
 from .maintenance import DatasetMaintenance
 from .persistence import DurableWriter, PersistentStorage
+from .rewrite import DiskStoreRewriter
 from .shared_journal_queue import SharedJournalQueue, UncommittedWrite
 from .write_costs import MAX_WEIGHT_WITHOUT_DISK_CHECK, estimate_disk_bytes, require_disk_space
 
@@ -106,12 +107,19 @@ class Dataset:
             deleted_quad_tracker,
             None if persistent_storage is None else persistent_storage.directory,
         )
+        self._background_read_lock = threading.Lock()
+        self._rewriter = None
+        if self.disk_store_manager is not None and self.directory is not None:
+            self._rewriter = DiskStoreRewriter(
+                self._store_holder, self.disk_store_manager, self.directory, self._background_read_lock
+            )
+            if self.disk_copy is None:
+                self._rewriter.dead_terms.resume(deleted_quad_tracker.current_quad_count)
         self._maintenance_scheduler = DatasetMaintenance(
-            deleted_quad_tracker, self._compactor, self._durable_writer, self.disk_copy
+            deleted_quad_tracker, self._compactor, self._durable_writer, self.disk_copy, self._rewriter
         )
         self._maintenance_lock = threading.Lock()
         self._file_check_lock = threading.Lock()
-        self._background_read_lock = threading.Lock()
         # These get each delta before it is written, even if the write then fails. Any thread may remove one.
         self.pre_write_listeners: set[Callable[[QuadDelta], None]] = set()
         self._write_listeners: list[Callable[[QuadDelta], None]] = [self._maintenance_scheduler.record_write]
@@ -127,7 +135,7 @@ class Dataset:
 
     @property
     def store(self) -> OxigraphStore:
-        """The current Oxigraph store. Use it for one query or request only, because a compaction replaces it.
+        """The current Oxigraph store. Use it for one query or request only, because maintenance replaces it.
 
         Raises:
             StoreError: The store is closed, or has failed and could not be reopened.
@@ -290,7 +298,7 @@ class Dataset:
                     write()
                 else:
                     self._write_isolated_from_readers(holder.store_copier, delta, write)
-                self._compactor.record_write(delta)
+                (self._rewriter or self._compactor).record_write(delta)
             for listener in self._write_listeners:
                 listener(delta)
 
@@ -347,13 +355,18 @@ class Dataset:
             self.shared_journal_queue.lose_writer_role()
             return self.shared_journal_queue.take_uncommitted_writes()[::-1]
 
-    def set_initial_store(self, store: OxigraphStore, quad_count: int, sequence: int) -> None:
-        """Replace the empty store with one that was filled from another broker's journal, before the first request."""
+    def set_initial_store(self, store: OxigraphStore, quad_count: int, sequence: int, deleted_bytes: int = 0) -> None:
+        """Replace the empty store with one that was filled from another broker's journal, before the first request.
+
+        `deleted_bytes` is the size of the N-Quads that were deleted from it on the way.
+        """
         self._store_holder.store = store
         tracker = self.deleted_quad_tracker
         tracker.record_compaction(tracker.deleted_quad_count, tracker.deleted_weight)
         tracker.current_quad_count = quad_count
         self.last_sequence_number = sequence
+        if self._rewriter is not None:
+            self._rewriter.dead_terms.resume(quad_count, deleted_bytes)
         self.warn_of_long_pause()
 
     def warn_of_long_pause(self) -> None:
@@ -385,6 +398,15 @@ class Dataset:
             self.shared_journal_queue.sync()
         if self.persistent_storage is not None and self.is_sync_due():
             self.persistent_storage.journal.sync()
+
+    def release_records(self) -> None:
+        """Make the writes so far durable, if the broker's own journal does that before each response.
+
+        Raises:
+            StoreError: The disk failed.
+        """
+        if (storage := self.persistent_storage) is not None:
+            storage.journal.release_committed_records()
 
     def is_sync_due(self) -> bool:
         """Return whether the journal has writes to sync. This does not block, and any thread may call it."""
@@ -494,8 +516,10 @@ class Dataset:
                 "failures": stats.failure_count,
             }
         }
-        if not self.is_on_disk:
+        if self._rewriter is None:
             report["dataset"]["free_memory_bytes"] = measure_available_bytes()
+        else:
+            report["dataset"]["dead_bytes"] = self._rewriter.dead_terms.dead_bytes
         if (advice := self._maintenance_scheduler.describe_long_pause()) is not None:
             report["dataset"]["advice"] = advice
         if storage is not None:
@@ -515,6 +539,8 @@ class Dataset:
         """
         self._store_holder.is_closing = True
         with self._background_read_lock, self._file_check_lock, self._maintenance_lock:
+            if self._rewriter is not None:
+                self._rewriter.dead_terms.save_if_changed()
             persistence = self._durable_writer
             self._durable_writer = None
             self.persistent_storage = None

@@ -194,6 +194,20 @@ class DiskCopy:
             self._store_holder.require_store().optimize()
 
     @contextlib.contextmanager
+    def allow_other_files(self) -> Iterator[None]:
+        """Implement `StoreOwner`. Flushes and checkpoints wait for the end of the block."""
+        with self._flush_lock, self.files.suspend_inventory():
+            yield
+
+    def record_rewrite(self, failure: str) -> None:
+        """Implement `StoreOwner`."""
+        if failure:
+            self._record_failure(failure)
+        else:
+            self._unflushed_deltas.clear()
+            self._flushed_quad_count = self._written_quad_count
+
+    @contextlib.contextmanager
     def _record_errors(self, summary: str) -> Iterator[None]:
         try:
             yield

@@ -280,6 +280,14 @@ class DiskStoreManager:
             self.needs_reopening = True
             raise store_files.make_store_error("compacting the store failed", error) from error
 
+    def allow_other_files(self) -> contextlib.AbstractContextManager[None]:
+        """Implement `StoreOwner`. The position file holds for any files, and only the rewrite's thread flushes."""
+        return contextlib.nullcontext()
+
+    def record_rewrite(self, failure: str) -> None:
+        """Implement `StoreOwner`."""
+        self.needs_reopening = bool(failure)
+
     def record_clean_shutdown(self) -> None:
         """Record that the next start can trust the store's files, unless they may hold part of a failed write."""
         if self._failed_write_delta is not None or self._last_flushed_sequence_number < 0 or self.describe_loss():

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 from triplewire.broker.errors import JournalDamaged, StoreError
@@ -15,6 +16,7 @@ from .compaction import MemoryStoreCompactor
 from .current_store import StoreClosing
 from .disk_copy import DiskCopy
 from .persistence import DurableWriter
+from .rewrite import DiskStoreRewriter
 
 log = logging.getLogger("triplewire.broker.dataset")
 
@@ -23,6 +25,7 @@ _TASK_PAUSE_TO_DURATION_RATIO = 4
 _FAILED_TASK_RETRY_DELAY_S = 1.5
 _WRITE_RECOVERY_RETRY_S = 1.0
 _PRUNING_INTERVAL_S = 5.0
+_REWRITE_CHECK_INTERVAL_S = 1.0
 _LARGE_DELTA_MIN_QUAD_COUNT = 50_000
 # This long after a large delta was written, its request has been answered and no other code refers to it.
 _DELAY_BEFORE_FREEING_DELTA_S = 2.0
@@ -55,7 +58,11 @@ class DatasetMaintenance:
         compactor: MemoryStoreCompactor,
         durable_writer: DurableWriter | None,
         disk_copy: DiskCopy | None = None,
+        rewriter: DiskStoreRewriter | None = None,
     ) -> None:
+        self._rewriter = rewriter
+        self._next_rewrite_at = 0.0
+        self._has_given_advice = False
         self._deleted_quad_tracker = deleted_quad_tracker
         self._compactor = compactor
         self._durable_writer = durable_writer
@@ -73,6 +80,8 @@ class DatasetMaintenance:
         if len(delta.inserted) + len(delta.deleted) > _LARGE_DELTA_MIN_QUAD_COUNT:
             self._defer_freeing_quads(delta)
         self._last_write_at = time.monotonic()
+        if len(delta.inserted) > len(delta.deleted):
+            self.warn_of_long_pause()
 
     def _defer_freeing_quads(self, delta: QuadDelta) -> None:
         """Keep references to the quads of a large delta, because freeing them with their set would hold the GIL."""
@@ -101,8 +110,9 @@ class DatasetMaintenance:
         )
 
     def warn_of_long_pause(self) -> None:
-        """Log the advice of `describe_long_pause`, if there is any."""
-        if (advice := self.describe_long_pause()) is not None:
+        """Log the advice of `describe_long_pause`, if there is any, and it has not been logged before."""
+        if not self._has_given_advice and (advice := self.describe_long_pause()) is not None:
+            self._has_given_advice = True
             log.warning("%s", advice)
 
     def is_due(self) -> bool:
@@ -114,6 +124,10 @@ class DatasetMaintenance:
             return True
         persistence = self._durable_writer
         now = time.monotonic()
+        if self._rewriter is not None:
+            dead_terms = self._rewriter.dead_terms
+            if dead_terms.is_save_due or (dead_terms.may_outweigh_live_data and now >= self._next_rewrite_at):
+                return True
         return persistence is not None and (
             (persistence.has_write_failure and now >= self._next_write_recovery_at)
             or (persistence.disk_store_manager is not None and now >= self._next_flush_at)
@@ -129,6 +143,8 @@ class DatasetMaintenance:
         now = time.monotonic()
         if self._durable_writer is not None:
             self._run_due_disk_tasks(self._durable_writer, now)
+        if self._rewriter is not None:
+            self._rewrite_if_due(self._rewriter)
         tracker = self._deleted_quad_tracker
         # The pause after a compaction saves processor time, but must not let the memory grow without limit.
         is_urgent = tracker.exceeds_tolerated_weight and not tracker.is_on_disk
@@ -139,6 +155,22 @@ class DatasetMaintenance:
             self._next_compaction_at = _compute_next_run_time(
                 started_at, 0.0 if succeeded else _FAILED_TASK_RETRY_DELAY_S
             )
+
+    def _rewrite_if_due(self, rewriter: DiskStoreRewriter) -> None:
+        if rewriter.dead_terms.is_save_due:
+            rewriter.dead_terms.save()
+        started_at = time.monotonic()
+        if started_at < self._next_rewrite_at:
+            return
+        if rewriter.is_due():
+            self._run_task("rewrites", "rewriting the store", lambda: self._rewrite(rewriter))
+        else:
+            self.failure_reason_by_task.pop("rewrites", None)
+        self._next_rewrite_at = _compute_next_run_time(started_at, _REWRITE_CHECK_INTERVAL_S)
+
+    def _rewrite(self, rewriter: DiskStoreRewriter) -> None:
+        with self._count_compaction("rewrote"):
+            self.stats.last_store_swap_duration_s = rewriter.rewrite()
 
     def _run_due_disk_tasks(self, persistence: DurableWriter, now: float) -> None:
         storage = persistence.storage
@@ -205,17 +237,23 @@ class DatasetMaintenance:
         Raises:
             StoreError: The compaction failed. The store's content is unchanged.
         """
+        with self._count_compaction("compacted"):
+            if self._disk_store is not None:
+                self._disk_store.compact()
+            else:
+                self.stats.last_store_swap_duration_s = self._compactor.compact()
+
+    @contextmanager
+    def _count_compaction(self, verb: str) -> Iterator[None]:
+        """Record that the block has freed the dead quads, unless it raises."""
         started_at = time.monotonic()
         dead_quads = self._deleted_quad_tracker.deleted_quad_count
         dead_weight = self._deleted_quad_tracker.deleted_weight
-        if self._disk_store is not None:
-            self._disk_store.compact()
-        else:
-            self.stats.last_store_swap_duration_s = self._compactor.compact()
+        yield
         self._deleted_quad_tracker.record_compaction(dead_quads, dead_weight)
         self.stats.compaction_count += 1
         self.stats.last_compaction_duration_s = time.monotonic() - started_at
-        log.info("compacted the store in %.1f s: %d dead quads", self.stats.last_compaction_duration_s, dead_quads)
+        log.info("%s the store in %.1f s: %d dead quads", verb, self.stats.last_compaction_duration_s, dead_quads)
 
 
 def _compute_next_run_time(started_at: float, min_pause_s: float) -> float:

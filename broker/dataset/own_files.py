@@ -24,6 +24,7 @@ _STATE_FILES: Final = (
     "ages.json",
     "clock.json",
     "count.json",
+    "dead-terms.json",
     ENGINE_FILE_NAME,
     "epochs.json",
     PROTECTION_FILE_NAME,
@@ -43,6 +44,7 @@ _TEMPORARY_GLOBS: Final = (
     "streams/*.items*.draft",
     *(f"{folder}/*.{suffix}.draft" for folder in ("inputs", "outputs") for suffix in ("db", "origin")),
     *(f"readers/{16 * '[0-9a-f]'}{suffix}" for suffix in ("", ".tmp")),
+    f"readers/draft-{8 * '[0-9a-z_]'}",
 )
 
 

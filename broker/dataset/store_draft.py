@@ -1,4 +1,4 @@
-"""A store that is filled from another broker's journal, before it serves or is compared with the store that does."""
+"""A store that is filled from a journal or another store, before it serves or is compared with the store that does."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import contextlib
 import gc
 import shutil
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import IO
 
@@ -22,11 +22,14 @@ from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.progress import log_progress
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
-from .copying import diff_stores
+from .copying import copy_quads, diff_stores
 from .store_files import make_store_error, open_store, replay_journal_records
 
 DRAFT_PREFIX = "draft-"
 _MAX_IN_MEMORY_SNAPSHOT_BYTES = 16 * 1024 * 1024
+# Beside a running broker, the bulk loader gets no more at once. That bounds its memory, and the wait at a stop.
+_MAX_BACKGROUND_PORTION_BYTES = 16 * 1024 * 1024
+_DISK_COPIES_OF_PORTION = 3  # at most, for short terms in six indexes
 
 
 class StoreDraft:
@@ -36,11 +39,13 @@ class StoreDraft:
 
     Attributes:
         last_wanted_sequence: The last record that the store can take.
+        deleted_bytes: The size of the N-Quads that the records so far have deleted.
     """
 
     def __init__(self, store: OxigraphStore | None = None) -> None:
         self._store: OxigraphStore | None = OxigraphStore() if store is None else store
         self.last_wanted_sequence = MAX_SEQUENCE_NUMBER
+        self.deleted_bytes = 0
 
     @property
     def store(self) -> OxigraphStore:
@@ -69,6 +74,7 @@ class StoreDraft:
     def apply_records(self, records: Sequence[JournalRecord]) -> None:
         """Apply the next records, of which the store may already have any part. Raise `StoreError` if that fails."""
         replay_journal_records(self.store, records)
+        self.deleted_bytes += sum(len(record.deleted_nquads) for record in records)
 
     def count_quads(self) -> int:
         """Return the number of quads in the store."""
@@ -133,19 +139,43 @@ class DiskStoreDraft(StoreDraft):
             for graph in store.named_graphs():
                 self.store.add_graph(graph)
 
+    def copy_in_portions(self, store: OxigraphStore, check_progress: Callable[[int], None]) -> None:
+        """Do the same as `copy_from`, but let other threads run, and bound the memory.
+
+        `check_progress` is called often, with the disk space that the next portion takes, and raises to abort.
+        """
+        portion_bytes = min(max(measure_bulk_portion_bytes(), MIN_BULK_PORTION_BYTES), _MAX_BACKGROUND_PORTION_BYTES)
+
+        def add_chunk(nquads: bytes) -> None:
+            self._waiting_chunks.append(nquads)
+            waiting_bytes = sum(map(len, self._waiting_chunks))
+            check_progress(waiting_bytes * _DISK_COPIES_OF_PORTION)
+            if waiting_bytes >= portion_bytes:
+                self._load_waiting_chunks()
+
+        with _translate_store_errors("the store cannot be copied"):
+            copy_quads(store, self.store, lambda _: None, add_chunk)
+            self._load_waiting_chunks()
+
+    def merge_files(self) -> None:
+        """Merge the store's files, and make them durable. Raise `StoreError` if the disk fails."""
+        with _translate_store_errors(f"the store in {self.path} cannot be written"):
+            self.store.flush()
+            self.store.optimize()
+
+    def close_store(self) -> None:
+        """Close the store, but keep its files."""
+        super().close()
+
     def finish(self) -> None:
         """Merge the store's files, make them durable and close them, so that `path` can be moved.
 
         Raises:
             StoreError: The disk failed.
         """
-        with (
-            log_progress("merging the store's files"),
-            _translate_store_errors(f"the store in {self.path} cannot be written"),
-        ):
-            self.store.flush()
-            self.store.optimize()
-        super().close()
+        with log_progress("merging the store's files"):
+            self.merge_files()
+        self.close_store()
         gc.collect()
 
     def close(self) -> None:

@@ -10,6 +10,7 @@ file also records the machine's boot ID and whether the broker shut down cleanly
 
 from __future__ import annotations
 
+import contextlib
 import json
 import shutil
 from collections.abc import Iterable
@@ -59,6 +60,15 @@ def check_free_space(path: Path) -> None:
     needed_bytes += _BYTES_TO_OPEN
     if shutil.disk_usage(path).free < needed_bytes:
         raise StoreError(f"No space left on device: opening the store in {path} takes {needed_bytes} bytes")
+
+
+def measure_tables(path: Path) -> int:
+    """Return the size of a store's tables in bytes. They lack the writes since the last flush."""
+    size = 0
+    for table in path.glob("*.sst"):
+        with contextlib.suppress(FileNotFoundError):  # a compaction has deleted it
+            size += table.stat().st_size
+    return size
 
 
 def open_read_only(path: Path) -> OxigraphStore | None:

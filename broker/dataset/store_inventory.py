@@ -27,7 +27,7 @@ class StoreInventory:
     """The files of a store at one moment. The field names are stored as the keys of JSON.
 
     Attributes:
-        identity: The random ID that RocksDB has given the store.
+        identity: The random ID that RocksDB has given the store. Empty while a rewrite replaces the files.
         manifest: The number and the size of the manifest, which only ever rise.
         tables: The tables by their names. RocksDB deletes a table, but never changes it.
     """
@@ -48,7 +48,7 @@ class StoreInventory:
         Raises:
             OSError, ValueError: The files cannot be read.
         """
-        identity, manifest = _read_identity(path), _read_manifest_version(path)
+        identity, manifest = read_store_identity(path), _read_manifest_version(path)
         known_tables = self.tables if identity == self.identity else {}
         tables = {}
         for file in path.glob("*.sst"):
@@ -65,7 +65,9 @@ class StoreInventory:
         Raises:
             OSError, ValueError: The files cannot be read.
         """
-        if _read_identity(path) != self.identity or _read_manifest_version(path) < self.manifest:
+        if not self.identity:
+            return ""
+        if read_store_identity(path) != self.identity or _read_manifest_version(path) < self.manifest:
             return f"{path} has another store, or an older state"
         for name, table in self.tables.items():
             file = path / name
@@ -75,7 +77,8 @@ class StoreInventory:
         return ""
 
 
-def _read_identity(path: Path) -> str:
+def read_store_identity(path: Path) -> str:
+    """Return the random ID that RocksDB has given a store. Raise `OSError` or `ValueError` if it cannot be read."""
     return (path / "IDENTITY").read_text(encoding="ascii").strip()
 
 

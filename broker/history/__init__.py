@@ -18,8 +18,8 @@ point of the series. When a key of such a history loses its last row, it gets a 
 **Recording.** After each write, the core thread passes the delta to a dataflow that belongs to the history alone
 (`tracker`). It is not a subscription, so there is no send queue or background evaluation that could merge changes. The
 changes wait in a bounded queue, and a thread commits them in batches (`writer`). A full queue delays the next write,
-or refuses it if the file cannot be written. On Kafka, a change enters the queue only when its record is committed
-(`recorder`).
+or refuses it if the file cannot be written. The file takes a change only when its record is durable: the thread waits
+for the journal's sync (`file`), and on Kafka, a change enters the queue only when its record is committed (`recorder`).
 
 **Writing little.** The journal already makes each point durable. So new points stay in memory for a few seconds, are
 then appended to a table, and are merged into the ordered table only in large batches (`point_store`).

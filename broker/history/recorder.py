@@ -83,7 +83,8 @@ class HistoryRecorder:
             self._directory_lock = DirectoryLock(self._directory)
             guard_file(self._directory_lock)
             fsync_folder(self._directory.parent)
-        return HistoryFile(self.locate_file(name), self._store.dataset.deletion_clock.read_latest_s)
+        dataset = self._store.dataset
+        return HistoryFile(self.locate_file(name), dataset.deletion_clock.read_latest_s, dataset.release_records)
 
     def postpone(self, names: Iterable[str]) -> None:
         """Make the journal keep the records that the histories `names` still need, until their files can be opened.

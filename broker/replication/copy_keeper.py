@@ -14,9 +14,10 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import NamedTuple, TypeVar
 
-from triplewire.broker.dataset.copy_files import CopyCheckpoint, CopyEvidence, SavedCopy, StoreBehindMark, UnprovenCopy
+from triplewire.broker.dataset.copy_evidence import CopyCheckpoint, CopyEvidence, UnprovenCopy
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.disk_copy import DiskCopy
+from triplewire.broker.dataset.saved_copy import SavedCopy, StoreBehindMark
 from triplewire.broker.dataset.store_draft import DiskStoreDraft, StoreDraft, create_draft
 from triplewire.broker.dataset.store_files import open_store
 from triplewire.broker.dataset.write_costs import estimate_disk_bytes, require_disk_space
@@ -162,12 +163,13 @@ class CopyKeeper:
     def _install_files(
         self, copy: DiskCopy, draft: StoreDraft, quad_count: int, sequence: int, *, supersedes_files: bool
     ) -> None:
+        deleted_bytes = draft.deleted_bytes
         if isinstance(draft, DiskStoreDraft):  # The old files have been kept until now, in case the journal is lost.
             draft.finish()
             copy.files.invalidate()
             copy.files.replace_store(draft.path, is_superseded=supersedes_files)
             draft = StoreDraft(open_store(copy.files.store_path))
-        self._dataset.set_initial_store(draft.store, quad_count, sequence)
+        self._dataset.set_initial_store(draft.store, quad_count, sequence, deleted_bytes)
 
     # --- marks ----------------------------------------------------------------------------------------------------
 

@@ -206,7 +206,7 @@ class TopicContent:
                             self.state.apply_message(message.value)
                 file.seek(0)
                 await asyncio.to_thread(self.draft.load_snapshot, file)
-        except (ValueError, TypeError, SyntaxError) as error:
+        except (ValueError, SyntaxError) as error:
             raise JournalTopicDamaged(f"the newest snapshot is incomplete: {error}") from error
 
     def _apply_messages(self, messages: list[Any], before_write: Callable[[TopicPosition], None]) -> None:

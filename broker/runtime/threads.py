@@ -6,7 +6,8 @@ import logging
 import mmap
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from queue import SimpleQueue
 from typing import Self
 
@@ -27,9 +28,13 @@ class FairLock:
     """A lock that goes to a waiting thread next, even if its holder immediately tries to acquire it again.
 
     A thread in a loop reacquires a `threading.Lock` long before a waiting thread has woken up.
+
+    Attributes:
+        paused_holder_count: The number of threads that are within `pause`. Read it while you hold the lock.
     """
 
     def __init__(self) -> None:
+        self.paused_holder_count = 0
         self._next_waiter_lock = threading.Lock()
         self._lock = threading.Lock()
 
@@ -52,6 +57,17 @@ class FairLock:
     def release(self) -> None:
         """Release the lock."""
         self._lock.release()
+
+    @contextmanager
+    def pause(self) -> Iterator[None]:
+        """Release the lock during the block, in the middle of the caller's work."""
+        self.paused_holder_count += 1
+        self.release()
+        try:
+            yield
+        finally:
+            self.acquire()
+            self.paused_holder_count -= 1
 
     def locked(self) -> bool:
         """Return whether a thread holds the lock."""

@@ -52,9 +52,8 @@ class EarlyPlanner:
         return write
 
     def _pause(self, plan: EarlyPlan) -> None:
-        lock = self._dataset.store_lock
-        lock.release()
-        lock.acquire()
+        with self._dataset.store_lock.pause():
+            pass
         if plan not in self._graphs_by_plan:
             raise _StalePlanError
 

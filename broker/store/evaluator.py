@@ -157,11 +157,8 @@ class TimeLimitedQueryEvaluator:
     @contextlib.contextmanager
     def release_store_lock(self) -> Iterator[None]:
         """Release the store lock for a slow block that does not use the store, so that other threads can fork."""
-        self._dataset.store_lock.release()
-        try:
+        with self._dataset.store_lock.pause():
             yield
-        finally:
-            self._dataset.store_lock.acquire()
 
     def release_store_lock_briefly(self) -> None:
         """Release the store lock briefly, so that a waiting thread can fork a reader process."""

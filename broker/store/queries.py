@@ -100,8 +100,9 @@ class QueryRunner:
                 take_rows(rows)
 
     def _evaluate_on_this_thread(self, validated: ValidatedQuery) -> Bindings:
+        store = self._dataset.store
         with translate_query_errors(validated):
-            result = run_translated_query(self._dataset.store, validated.text, validated.build_oxigraph_options())
+            result = run_translated_query(store, validated.text, validated.build_oxigraph_options())
             return collect_bindings(result, self._limits.result_rows)
 
     def try_check_query(self, query: Query) -> bool:
@@ -173,12 +174,13 @@ class QueryRunner:
                 write_dump(self._dataset.store, dump.graphs, sink)
             return
         validated = self._preparer.prepare(query).for_changing_store()
+        store = self._dataset.store  # By this reference, a rewrite of the store sees that the results are being read.
         with translate_query_errors(validated):
-            result = run_translated_query(self._dataset.store, validated.text, validated.build_oxigraph_options())
+            result = run_translated_query(store, validated.text, validated.build_oxigraph_options())
             if validated.expected_keys:
                 # Unlike the store of a reader process, this store can change between the check of the keys and the
                 # start of the query. An empty query with the same options repeats that check.
-                run_translated_query(self._dataset.store, "ASK { }", validated.build_oxigraph_options())
+                run_translated_query(store, "ASK { }", validated.build_oxigraph_options())
         form = detect_query_form(result)
         format_ = choose_format(form)
         sink.start(form, format_)

@@ -30,6 +30,7 @@ HEALTH_COMPONENTS = (
     "flushes",
     "snapshots",
     "renewals",
+    "rewrites",
     "clock",
     "deletions",
     "certificate",

@@ -126,7 +126,7 @@ groups:
           description: "If the disk is full or failing, published items are rejected until it recovers; /health shows the cause."
 
       - alert: TriplewireUpkeepFailing
-        expr: triplewire_problem{part=~"snapshots|flushes|renewals"} == 1
+        expr: triplewire_problem{part=~"snapshots|flushes|renewals|rewrites"} == 1
         for: 1m
         labels: {severity: ticket}
         annotations:

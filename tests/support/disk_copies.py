@@ -7,7 +7,7 @@ import re
 
 import httpx
 
-from triplewire.broker.dataset.copy_files import CopyMark
+from triplewire.broker.dataset.copy_evidence import CopyMark
 
 from .following import dataset, following
 from .running import RunningBroker

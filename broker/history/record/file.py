@@ -106,8 +106,14 @@ class HistoryFile:
         was_interrupted: Whether the last broker that had the file open did not close it.
     """
 
-    def __init__(self, path: Path, read_latest_s: Callable[[], float] = time.time) -> None:
+    def __init__(
+        self,
+        path: Path,
+        read_latest_s: Callable[[], float] = time.time,
+        sync_journal: Callable[[], None] = lambda: None,
+    ) -> None:
         self.path = path
+        self._sync_journal = sync_journal
         self._read_latest_s = read_latest_s
         self._has_time = True
         self._key_column_count = 1
@@ -185,6 +191,7 @@ class HistoryFile:
         disk. Readers see those points at once, but `self.position` does not advance, so the journal keeps their
         records.
         """
+        self._sync_journal()  # The file would keep the points of a record that a power loss takes back.
         effects = _Effects()
         is_new = self.position is None
         with self._transaction(may_defer=may_defer) as points:
@@ -208,6 +215,7 @@ class HistoryFile:
         `present_rows` are the rows after all of `changes`, or None if the changes do not reach back to the last point.
         """
         assert self.position is not None
+        self._sync_journal()
         last_point, count = self.last_point, 0
         with self._transaction() as points:
             recording = Recording(self._database, self._series, points, self._competing_values)

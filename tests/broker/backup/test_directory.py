@@ -196,6 +196,7 @@ NOT_NEEDED = (
     "owner.json",
     "epochs.json",
     "count.json",
+    "dead-terms.json",
     "journal/inference.json",
     "journal/validation.json",
 )

@@ -14,8 +14,11 @@ from pyoxigraph import Literal, NamedNode, Quad
 from support.disk_copies import pretend_reboot
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.dataset.copy_files import CopyCheckpoint, CopyFiles, StoreBehindMark, UnprovenCopy
+from triplewire.broker.dataset.batch_writer import BatchWriter
+from triplewire.broker.dataset.copy_evidence import CopyCheckpoint, UnprovenCopy
+from triplewire.broker.dataset.copy_files import CopyFiles
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.dataset.saved_copy import StoreBehindMark
 from triplewire.broker.dataset.store_draft import DiskStoreDraft
 from triplewire.broker.dataset.store_files import open_store
 from triplewire.broker.errors import DirectoryInUse, StoreError
@@ -90,6 +93,18 @@ def test_read_only_store_serves_only_as_the_state_after_a_whole_record(tmp_path,
         assert sequence == 4
     except StoreError as error:
         assert sequence == (error.sequence if isinstance(error, StoreBehindMark) else None)  # noqa: PT017 - any outcome
+
+
+@pytest.mark.parametrize("error_class", [KeyError, TypeError, ValueError, RecursionError])
+def test_programming_error_in_the_replay_does_not_count_as_damage(tmp_path, monkeypatch, error_class):
+    def fail(*_):
+        raise error_class
+
+    write_copy(tmp_path)
+    saved = open_saved_copy(tmp_path)
+    monkeypatch.setattr(BatchWriter, "write_record", fail)
+    with pytest.raises(error_class):
+        saved.apply_records([make_record(2, [100])])
 
 
 def test_checkpoint_of_an_earlier_revision_does_not_count(tmp_path):

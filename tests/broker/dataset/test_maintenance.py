@@ -12,6 +12,7 @@ from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.server.stores import open_store
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 
 @pytest.mark.parametrize(("error", "is_bug"), [(OSError(24, "Too many open files"), False), (KeyError(1), True)])
@@ -37,6 +38,16 @@ def test_large_replica_in_memory_gets_advice_but_has_no_problem(quad_count, has_
     assert ("store.engine" in dataset.health()["dataset"].get("advice", "")) is has_advice
     assert ("store.engine" in caplog.text) is has_advice
     assert not dataset.health_problems()
+
+
+def test_growing_dataset_logs_the_advice_once(caplog):
+    dataset = Dataset(OxigraphStore(), DeletedQuadTracker(999_998))
+    advice_counts = []
+    for number in range(5):
+        node = pyoxigraph.NamedNode(f"urn:{number}")
+        dataset.write_delta(QuadDelta(frozenset({pyoxigraph.Quad(node, node, node)}), frozenset()))
+        advice_counts.append(caplog.text.count("store.engine"))
+    assert (advice_counts[0], advice_counts[-1]) == (0, 1)
 
 
 @pytest.mark.parametrize(("engine", "has_advice"), [("memory", True), ("disk", False)])

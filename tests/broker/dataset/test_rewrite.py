@@ -1,0 +1,215 @@
+"""A rewrite frees the text of deleted terms, and changes no quad, whatever happens meanwhile."""
+
+from __future__ import annotations
+
+import errno
+import hashlib
+import json
+import os
+import shutil
+import threading
+from contextlib import closing
+from pathlib import Path
+from random import Random
+
+import pytest
+from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
+from support.waiting import wait_until
+
+from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.dataset import current_store, dead_terms, rewrite
+from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.dataset.store_draft import DiskStoreDraft
+from triplewire.broker.errors import StoreError
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.values.namespaces import XSD
+
+P, EMPTY_GRAPH = NamedNode("urn:p"), NamedNode("urn:empty")
+NOTHING = frozenset()
+
+
+@pytest.fixture(autouse=True)
+def _rewrite_small_stores(monkeypatch):
+    monkeypatch.setattr(dead_terms, "MIN_DEAD_BYTES_FOR_REWRITE", 50_000)
+
+
+def open_on_disk(directory):
+    return open_dataset(StoreConfig(data=str(directory), engine="disk"), JournalConfig())
+
+
+def make_text(name):
+    return hashlib.shake_128(name.encode()).hexdigest(500)
+
+
+def make_notes(version, count=100):
+    return frozenset(Quad(NamedNode(f"urn:note:{n}"), P, Literal(make_text(f"{version} {n}"))) for n in range(count))
+
+
+def make_awkward_quads(number):
+    subjects = BlankNode(f"b{number}"), NamedNode(f"urn:s{number}")
+    objects = Literal(str(number), datatype=NamedNode(f"{XSD}int")), Literal("a\nb", language="en"), BlankNode("shared")
+    graphs = DefaultGraph(), NamedNode(f"urn:g{number % 3}")
+    return frozenset(
+        Quad(subject, P, object_, graph) for subject in subjects for object_ in objects for graph in graphs
+    )
+
+
+def replace_notes(dataset, count):
+    """Write versions of the notes, and return the last one."""
+    notes = NOTHING
+    for version in range(count):
+        dataset.write_delta(QuadDelta(make_notes(version), notes))
+        notes = make_notes(version)
+    dataset.flush()
+    return notes
+
+
+def has_first_text(directory):
+    sample = make_text("0 5")[100:130].encode()
+    return any(sample in file.read_bytes() for file in (directory / "store").iterdir())
+
+
+def read_dead_bytes(dataset):
+    return dataset.health()["dataset"]["dead_bytes"]
+
+
+@pytest.mark.parametrize(("version_count", "is_freed"), [(2, False), (4, True)])
+def test_dead_text_is_freed_once_it_outweighs_the_live_data(tmp_path, version_count, is_freed):
+    with closing(open_on_disk(tmp_path)) as dataset:
+        quads = make_awkward_quads(0) | make_notes("other")
+        dataset.write_delta(QuadDelta(quads, NOTHING, frozenset({EMPTY_GRAPH})))
+        quads |= replace_notes(dataset, version_count)
+        dataset.run_maintenance()
+        assert has_first_text(tmp_path) != is_freed
+        assert (read_dead_bytes(dataset) == 0) == is_freed
+        assert set(dataset.store) == quads
+        assert dataset.store.contains_named_graph(EMPTY_GRAPH)
+        assert not dataset.health_problems()
+    assert not list(tmp_path.glob("readers/*"))
+
+
+def test_replaced_numbers_and_times_leave_no_dead_text(tmp_path):
+    def make_reading(number):
+        time = Literal(f"2026-01-01T00:00:0{number}.123456Z", datatype=NamedNode(f"{XSD}dateTime"))
+        return frozenset(Quad(NamedNode("urn:sensor"), P, value) for value in (Literal(number / 3), time))
+
+    with closing(open_on_disk(tmp_path)) as dataset:
+        dataset.write_delta(QuadDelta(make_reading(1), NOTHING))
+        count = read_dead_bytes(dataset)
+        dataset.write_delta(QuadDelta(make_reading(2), make_reading(1)))
+        assert read_dead_bytes(dataset) == count
+
+
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_count_outlasts_a_restart_but_not_a_rebuild(tmp_path, end):
+    with closing(open_on_disk(tmp_path / "stop")) as dataset:
+        dataset.write_delta(QuadDelta(make_notes("other"), NOTHING))
+        replace_notes(dataset, 2)
+        if end == "kill":
+            dataset.run_maintenance()
+            shutil.copytree(tmp_path / "stop", tmp_path / "kill")
+        count = read_dead_bytes(dataset)
+    with closing(open_on_disk(tmp_path / end)) as dataset:
+        assert read_dead_bytes(dataset) == count > 100_000
+    shutil.rmtree(tmp_path / end / "store")
+    with closing(open_on_disk(tmp_path / end)) as dataset:
+        assert read_dead_bytes(dataset) == 0
+
+
+def test_dead_text_of_a_version_without_the_count_is_freed(tmp_path):
+    with closing(open_on_disk(tmp_path)) as dataset:
+        replace_notes(dataset, 5)
+    (tmp_path / "dead-terms.json").unlink()
+    with closing(open_on_disk(tmp_path)) as dataset:
+        dataset.run_maintenance()
+    assert not has_first_text(tmp_path)
+    assert json.loads((tmp_path / "dead-terms.json").read_text())["bytes"] == 0
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_writes_at_each_step_of_a_rewrite_reach_the_new_store(tmp_path, monkeypatch, seed):
+    rng, graphs = Random(seed), set()
+    with closing(open_on_disk(tmp_path)) as dataset:
+        quads = set(replace_notes(dataset, 4))
+
+        def write_some():
+            for _ in range(20):
+                group = make_awkward_quads(rng.randrange(10))
+                graph = {NamedNode(f"urn:empty{rng.randrange(3)}")}
+                delta = QuadDelta(group - quads, group & quads, frozenset(graph - graphs), frozenset(graph & graphs))
+                with dataset.store_lock:
+                    dataset.write_delta(delta)
+                quads.symmetric_difference_update(group)
+                graphs.symmetric_difference_update(graph)
+
+        def write_before(owner, name):
+            step = getattr(owner, name)
+            monkeypatch.setattr(owner, name, lambda *arguments: (write_some(), step(*arguments))[1])
+
+        write_some()
+        write_before(DiskStoreDraft, "copy_in_portions")
+        write_before(DiskStoreDraft, "merge_files")
+        write_before(type(dataset.disk_store_manager), "allow_other_files")
+        dataset.run_maintenance()
+        assert not has_first_text(tmp_path)
+        assert set(dataset.store) == quads
+        assert {graph for graph in dataset.store.named_graphs() if "empty" in graph.value} == graphs
+        write_some()
+    with closing(open_on_disk(tmp_path)) as dataset:
+        assert set(dataset.store) == quads
+
+
+@pytest.mark.parametrize("is_request", [False, True])
+def test_files_stay_while_a_query_or_a_paused_request_reads_them(tmp_path, monkeypatch, is_request):
+    monkeypatch.setattr(rewrite, "_MAX_WAIT_FOR_READERS_S", 0.01)
+    monkeypatch.setattr(rewrite, "_PAUSE_AFTER_READERS_S", 0.01)
+    with closing(open_on_disk(tmp_path)) as dataset:
+        notes = replace_notes(dataset, 4)
+        maintenance = threading.Thread(target=dataset.run_maintenance)
+        attempts = []
+        acquire = type(dataset.store_lock).__enter__
+        monkeypatch.setattr(type(dataset.store_lock), "__enter__", lambda lock: (attempts.append(1), acquire(lock))[1])
+
+        def read_across_attempts(quads):
+            first = next(quads)
+            maintenance.start()
+            wait_until(lambda: len(attempts) > 3 or not maintenance.is_alive())
+            assert {first, *quads} == notes
+
+        if is_request:
+            with dataset.store_lock, dataset.store_lock.pause():
+                read_across_attempts(iter(dataset.store))
+        else:
+            store = dataset.store
+            read_across_attempts(iter(store))
+            del store
+        maintenance.join()
+        assert not dataset.health_problems()
+        assert not has_first_text(tmp_path)
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+@pytest.mark.parametrize(
+    ("owner", "step"), [(DiskStoreDraft, "merge_files"), (Path, "rename"), (os, "link"), (current_store, "open_store")]
+)
+def test_failed_step_is_reported_and_loses_nothing(tmp_path, monkeypatch, owner, step, is_restarted):
+    def fail(*_):
+        description = "No space left on device"
+        raise OSError(errno.ENOSPC, description) if owner in (Path, os) else StoreError(description)
+
+    dataset = open_on_disk(tmp_path)
+    notes = replace_notes(dataset, 4)
+    with monkeypatch.context() as patch:
+        patch.setattr(owner, step, fail)
+        dataset.run_maintenance()
+    assert "No space" in dataset.health_problems()["rewrites"]
+    assert set(dataset.store) == notes
+    if is_restarted:
+        dataset.close()
+        dataset = open_on_disk(tmp_path)
+    with closing(dataset):
+        dataset.ensure_writable()
+        dataset.write_delta(QuadDelta(make_awkward_quads(1), NOTHING))
+        wait_until(lambda: dataset.run_maintenance() or not (dataset.health_problems() or has_first_text(tmp_path)))
+    with closing(open_on_disk(tmp_path)) as dataset:
+        assert set(dataset.store) == notes | make_awkward_quads(1)
