@@ -73,10 +73,8 @@ def _describe_health(health: dict[str, Any]) -> Iterator[tuple[str, str]]:
     for name, problem in health.get("problems", {}).items():
         since = datetime.fromisoformat(problem["since"]).astimezone()
         yield "problem", f"{name}, since {since:%Y-%m-%d %H:%M %Z}: {problem['reason']}"
-    for key in "inputs", "alarms":
-        for name, section in health.get(key, {}).get("of", {}).items():
-            if warning := section.get("warning"):
-                yield "warning", warning if f"{key}.{name}" in warning else f"{key}.{name}: {warning}"
+    for warning in _list_warnings(health):
+        yield "warning", warning
     if "uptime_s" in health:
         yield "running", f"for {format_duration(health['uptime_s'])}"
     if "dataset" in health:
@@ -91,6 +89,15 @@ def _describe_health(health: dict[str, Any]) -> Iterator[tuple[str, str]]:
             counts = [f"{_format_counter(section, counters[0])} since the start"]
             counts += [_format_counter(section, counter) for counter in counters[1:] if section.get(counter)]
             yield label, f"{name}: {', '.join(counts)}{_describe_results(section)}"
+
+
+def _list_warnings(health: dict[str, Any]) -> Iterator[str]:
+    for key in "inputs", "alarms":
+        for name, section in health.get(key, {}).get("of", {}).items():
+            if warning := section.get("warning"):
+                yield warning if f"{key}.{name}" in warning else f"{key}.{name}: {warning}"
+    if advice := health.get("dataset", {}).get("advice"):
+        yield advice
 
 
 def _describe_results(section: dict[str, Any]) -> str:

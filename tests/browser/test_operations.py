@@ -210,6 +210,16 @@ def test_alerts_are_listed_with_their_severity(page):
     page.unroute_all()
 
 
+def test_advice_on_the_engine_is_listed_but_is_no_problem(page, broker):
+    health = httpx.get(f"{broker.http}/health", timeout=30).json()
+    health["dataset"]["advice"] = "use store.engine"
+    page.route("**/health", lambda route: route.fulfill(json=health))
+    open_panel(page, "Overview")
+    expect(page.locator(".alerts li").last).to_contain_text("use store.engine")
+    expect(page.locator("#alert-summary")).to_have_text("Healthy")
+    page.unroute_all()
+
+
 def test_stuck_or_unreachable_broker_is_not_shown_as_healthy(page, broker):
     health = httpx.get(f"{broker.http}/health", timeout=30).json() | {"status": "stuck", "busy_s": 130}
     page.route("**/health", lambda route: route.fulfill(status=503, json=health))

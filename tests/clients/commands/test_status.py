@@ -53,6 +53,13 @@ def test_counters_agree_with_their_numbers(fake, capsys):
     assert re.findall(r"\d \w+", capsys.readouterr().out) == ["1 run", "2 failures"]
 
 
+def test_advice_on_the_engine_is_printed_but_is_no_problem(fake, capsys):
+    health = {"status": "ok", "dataset": {"quads": 2_000_000, "advice": "use store.engine"}}
+    fake.replies.append((200, {}, json.dumps(health).encode()))
+    assert cli.run(["status", "--url", fake.http]) == 0
+    assert "use store.engine" in capsys.readouterr().out
+
+
 def test_outcomes_of_inputs_and_states_of_alarm_rules_are_printed(fake, capsys):
     inputs = {"a": {"taken": 3, "elements": {"changed": 0, "skipped": 4}}}
     alarms = {"new": {"runs": 5, "watched": 0, "pending": 6, "open": 7, "warning": "no keys"}, "old": {"runs": 8}}

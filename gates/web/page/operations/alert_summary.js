@@ -12,6 +12,7 @@ const BADGES = {
   failing: ["Failing", "error"],
   ticket: ["Warning", "warning"],
   pending: ["Pending", ""],
+  advice: ["Advice", ""],
 };
 // These rules repeat what /health reports sooner and with the reason.
 const REDUNDANT_RULES = ["TriplewireStuck", "TriplewirePartFailing"];
@@ -29,7 +30,7 @@ export function createAlertSummary() {
     element,
     show(report) {
       const alerts = collectAlerts(report);
-      const problemCount = alerts.filter(({ severity }) => severity !== "pending").length;
+      const problemCount = alerts.filter(({ severity }) => !["pending", "advice"].includes(severity)).length;
       element.classList.toggle("has-problems", problemCount > 0);
       setContent(symbol, icon(problemCount ? "TriangleAlert" : "CircleCheck"));
       setText(heading, problemCount ? pluralize(problemCount, "problem") : "Healthy");
@@ -64,6 +65,7 @@ function collectAlerts({ health, alerts, connections }) {
         severity: alert.state === "firing" ? alert.severity : "pending",
         since: alert.since * 1000,
       })),
+    health.dataset?.advice && { severity: "advice", summary: health.dataset.advice },
   ].filter(Boolean);
 }
 
