@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import hashlib
 import itertools
 import re
 from abc import ABC, abstractmethod
 from typing import NamedTuple
 
+import httpx
 from support.value_histories import HTTP
 from support.waiting import wait_until
 
@@ -19,8 +21,15 @@ COLUMNS = (
     "refuses_one",  # one message can never be accepted, and must not hold up the others
     "lost_position",  # the peer no longer has the session, the offset or the records from which to continue
     "no_effect",  # messages arrive, but none of them takes effect
+    "loses_power",  # the broker is killed just before a sync, the sender retries, and then the power fails
 )
 TIMEOUT_S = 2  # for the settings that decide when a peer counts as silent
+
+
+def update_once(broker, text):
+    """Apply an update under an idempotency key, so that it can be retried."""
+    headers = {"Idempotency-Key": hashlib.sha256(text.encode()).hexdigest()}
+    HTTP.post(f"{broker.http}/update", data={"update": text}, headers=headers).raise_for_status()
 
 
 def format_reading(number, note=""):
@@ -39,11 +48,13 @@ class Row(ABC):
 
     A subclass starts the peer in `__init__`, and sets `link` to the `Link` by which the broker reaches it. It has a
     method or a `CannotOccur` for each column. The first three columns need only the link, and are inherited.
+    So is the last one.
 
     Attributes:
         covers: The kinds that the row stands for, from `list_kinds` in `test_table.py`.
         part: The component under which `/health` reports the path's problems.
         outage_cause: A text that the problem must have while the peer is unreachable.
+        first_sync: A pattern for the file that the broker syncs for each number, before it confirms that.
         promised: The columns that CI runs for each change.
         broker: The program whose `/health` is watched.
         expected: The numbers that must arrive, each once.
@@ -52,6 +63,7 @@ class Row(ABC):
     covers = ()
     part = ""
     outage_cause = HOST
+    first_sync = "*.twj"
     promised = ()
 
     def __init__(self, site):
@@ -152,6 +164,38 @@ class Row(ABC):
 
     def is_silent(self):
         self._survive(self.link.silence)
+
+    def loses_power(self):
+        self.start_working()
+        self.send_across_kill()
+        self.expect_confirmation()
+        self.restart_after_power_loss()
+        self.expect_delivery()
+        self.expect_recovery()
+
+    def send_across_kill(self):
+        """Send a number whose sync a kill prevents. If its sender notices that, it retries after the restart."""
+        self.site.disk.kill_before_sync(self.first_sync)
+        unconfirmed = []
+        try:
+            self.send_more(1)
+        except httpx.TransportError:
+            unconfirmed = self.expected[-1:]
+        self.restart_after_kill()
+        if unconfirmed:
+            self.send(unconfirmed)
+
+    def restart_after_kill(self):
+        wait_until(lambda: not self.broker.alive)
+        self.start()
+
+    def expect_confirmation(self):
+        """Wait until the senders have been told that all numbers are safe."""
+        self.expect_delivery()
+
+    def restart_after_power_loss(self):
+        self.site.lose_power([self.broker], ["data"])
+        self.start()
 
     def _survive(self, begin_outage):
         self.start_working()

@@ -9,6 +9,7 @@ from support.applications import MOSQUITTO, Mosquitto
 from support.kafka import RunningKafka
 from support.requirements import missing
 from support.running import RunningBroker
+from support.simulated_disk import SimulatedDisk
 
 from .link import KafkaLink, Link
 
@@ -32,7 +33,12 @@ class SharedKafka:
 
 
 class Site(contextlib.ExitStack):
-    """The owner of all that a cell starts. `name` is unique, and can name a topic in Kafka."""
+    """The owner of all that a cell starts. `name` is unique, and can name a topic in Kafka.
+
+    Attributes:
+        disk: The `SimulatedDisk` of all brokers, in a cell that has one.
+        optional_data: The data directory for a broker that needs one only in such a cell.
+    """
 
     def __init__(self, folder, shared_kafka):
         super().__init__()
@@ -40,6 +46,20 @@ class Site(contextlib.ExitStack):
         self.name = folder.name
         self._shared_kafka = shared_kafka
         self._programs = []
+        self.disk = self.optional_data = None
+        self.env = {}
+
+    def simulate_disk(self):
+        self.disk = SimulatedDisk(self.folder)
+        self.optional_data = "data"
+        self.env = self.disk.env
+
+    def lose_power(self, programs, folders):
+        """Kill programs, and discard what they have not synced in some folders. Later programs get the real disk."""
+        for program in programs:
+            program.kill()
+        self.disk.lose_power(*folders)
+        self.env = {}
 
     @property
     def kafka(self):
@@ -50,7 +70,7 @@ class Site(contextlib.ExitStack):
         arguments = [f"--set={setting}" for setting in ("log.level=WARNING", *settings)]
         if data is not None:
             arguments += ["--data", str(self.folder / data)]
-        return self.adopt(RunningBroker.start(*arguments, memory=False, env=env))
+        return self.adopt(RunningBroker.start(*arguments, memory=False, env=self.env | (env or {})))
 
     def adopt(self, program):
         """Return a `RunningProgram`, which is killed when the cell ends."""

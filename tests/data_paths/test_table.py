@@ -64,6 +64,8 @@ CELLS = [
 def run_cell(row, column, site):
     with site:
         try:
+            if column == "loses_power":
+                site.simulate_disk()
             getattr(row(site), column)()
         except Exception as error:
             error.add_note(site.read_logs())

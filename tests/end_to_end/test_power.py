@@ -1,4 +1,7 @@
-"""A power loss discards unsynced data. With the default settings, nothing that was acknowledged is lost."""
+"""A power loss discards unsynced data. With the default settings, nothing that was acknowledged is lost.
+
+`tests/data_paths` checks this for each path that moves data, with a kill and a retry before the power loss.
+"""
 
 from __future__ import annotations
 
@@ -7,16 +10,22 @@ import shutil
 import subprocess
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import httpx
 import pyoxigraph
 import pytest
+from data_paths.rows.streams import create_event, read_replay_buffer
+from data_paths.rows.streams import publish as publish_events
+from data_paths.site import Site
 from paho.mqtt import publish
 from support.faults import SingleConnectionClient
+from support.following import rows
 from support.power import PowerFailureSimulator
 from support.requirements import not_permitted, program
 from support.running import RunningBroker
+from support.value_histories import HTTP, get_history, parse_rows, read_health, update
 from support.waiting import wait_until
 
 from triplewire.broker.journal.record import decode_record
@@ -186,3 +195,75 @@ def test_key_of_a_message_is_synced_before_its_update(tmp_path, mosquitto, setti
     calls_before_record, record, _ = trace.read_text().partition(".twj>, ")
     assert record
     assert bool(re.search(r"sync\(\d+<.*numbers\.db", calls_before_record)) == is_synced
+
+
+# --- a disk that stalls, or on which a kill prevents a sync -----------------------------------------------------------
+
+HISTORY = ("history.a.query=SELECT * { ?s <urn:n> ?n }", "history.a.key=s", "history.a.value=n")
+POSTS = ("inputs.p.receive=true", "inputs.p.update=INSERT { ?s <urn:n> ?n } WHERE { ?s a <urn:Known> }")
+
+
+@pytest.fixture
+def site(tmp_path):
+    with Site(tmp_path, None) as site:
+        site.simulate_disk()
+        yield site
+
+
+@pytest.fixture
+def pool():
+    with ThreadPoolExecutor(1) as pool:
+        yield pool
+
+
+def test_followers_and_histories_get_no_record_that_a_power_loss_takes_back(site, pool):
+    leader = site.start_broker(*HISTORY, "journal.heartbeat_s=0.05", "limits.query_s=2")
+    update(leader, "INSERT DATA { <urn:a> <urn:n> 1 }")
+    follower = site.adopt(RunningBroker.start(f"--set=follow.url={leader.http}"))
+    with site.disk.stall("*.twj"):
+        pool.submit(update, leader, "INSERT DATA { <urn:b> <urn:n> 2 }")
+        site.disk.wait_until_stalled()
+        assert rows(leader, "SELECT ?n { ?s <urn:n> ?n }") == ["1", "2"]
+        # This read asks the history to store its points now, and waits for that in vain, through many heartbeats.
+        assert HTTP.get(f"{leader.http}/history/a").is_server_error
+        assert rows(follower, "SELECT ?n { ?s <urn:n> ?n }") == ["1"]
+        site.lose_power([leader], ["data"])
+    leader = site.start_broker(*HISTORY)
+    assert [value for *_, value in parse_rows(get_history(leader, "a"))] == ["1"]
+
+
+def test_retry_of_a_post_that_was_set_aside_before_a_kill_is_synced(site):
+    def post():
+        return HTTP.post(f"{broker.http}/inputs/p", json={"n": "no number"}, headers={"Idempotency-Key": "1"})
+
+    settings = *POSTS, "inputs.p.bindings=n=n", "inputs.p.types=n=xsd:integer", "inputs.p.accept_refused=true"
+    broker = site.start_broker(*settings)
+    site.disk.kill_before_sync("*/p.db-wal")
+    with pytest.raises(httpx.TransportError):
+        post()
+    broker.kill()
+    broker = site.start_broker(*settings)
+    assert read_health(broker)["inputs"]["of"]["p"]["set_aside"] == 1  # so it may confirm a retry without a write
+    site.lose_power([broker], ["data"])
+    assert read_health(site.start_broker(*settings))["inputs"]["of"]["p"]["set_aside"] == 1
+
+
+def test_stream_shows_and_confirms_an_event_only_after_its_sync(site, pool):
+    broker = site.start_broker("streams.events.keep=true")
+    with site.disk.stall("*.items"):
+        response = pool.submit(publish_events, broker, [create_event(1)])
+        site.disk.wait_until_stalled()
+        assert not read_replay_buffer(broker, "events")
+        assert not response.done()
+    assert response.result().is_success
+    wait_until(lambda: [event.event_id for event in read_replay_buffer(broker, "events")] == ["e1"])
+
+
+def test_log_file_on_a_stalling_disk_holds_up_no_client(site):
+    broker = site.start_broker("log.level=INFO")
+    with site.disk.stall("stderr"):
+        update(broker, "INSERT DATA { <urn:a> <urn:n> 1 }")
+        site.disk.wait_until_stalled()
+        update(broker, "INSERT DATA { <urn:a> <urn:n> 2 }")
+        assert rows(broker, "SELECT ?n { ?s <urn:n> ?n }") == ["1", "2"]
+    wait_until(lambda: broker.log.count("update ok") == 2)

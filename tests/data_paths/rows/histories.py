@@ -10,7 +10,7 @@ import pytest
 from support.value_histories import get_history, parse_rows, update
 from support.waiting import wait_until
 
-from data_paths.row import Row, format_reading
+from data_paths.row import Row, format_reading, update_once
 
 from .replication import SMALL_JOURNAL, Follower, write_until_pruned
 
@@ -61,7 +61,7 @@ class History(Recording):
 
     def send(self, numbers):
         for number in numbers:
-            update(self.broker, self.build_update(number))
+            update_once(self.broker, self.build_update(number))
 
     def down_at_start(self):
         """The file is unreadable. The broker says so, and does not start until it has a copy of the file."""
@@ -129,6 +129,7 @@ class FollowerHistory(Recording, Follower):
 
     covers = (("history", "replicated"),)
     promised = ()
+    folders = (*Follower.folders, "history")
 
     @property
     def settings(self):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from abc import abstractmethod
 from datetime import UTC, datetime, timedelta
 
@@ -93,6 +94,20 @@ class Input(Row):
         assert report["set_aside"] == count
         assert cause in report["last_refusal"]
 
+    def loses_power(self):
+        """A message that matches nothing is set aside, and confirmed like the others."""
+        self.settings["update"] = _CONVERSION["update"].replace("WHERE {", "WHERE { FILTER(?n > 0)")
+        self.start_working()
+        self.send_across_kill()
+        self.expect_delivery()
+        self.deliver([build_reading(0)])
+        wait_until(lambda: self.read_report()["set_aside"] == 1, message=self.describe)
+        self.expect_confirmation()
+        self.restart_after_power_loss()
+        wait_until(lambda: self.read_report()["set_aside"] == 1, message=self.describe)
+        self.expect_delivery()
+        self.expect_recovery()
+
     def no_effect(self):
         """The readings lack their value, which `filters` permits. Then the device's clock is set back."""
         self.settings |= {"filters": True, "newest_by": "at", "max_silence_s": TIMEOUT_S}
@@ -116,7 +131,7 @@ class Input(Row):
 
 class MqttInput(Input):
     covers = (("input", "MQTT"),)
-    promised = ("dies_later", "lost_position")
+    promised = ("dies_later", "lost_position", "loses_power")
 
     def __init__(self, site):
         super().__init__(site)
@@ -132,6 +147,15 @@ class MqttInput(Input):
 
     def send_before_first_contact(self):
         """Send nothing, because the server keeps messages only for a client that has subscribed."""
+
+    def expect_confirmation(self):
+        def has_all_acknowledgments():
+            log = self.mosquitto.log.read_text()
+            sent = re.findall(r"Sending PUBLISH to .* m(\d+),", log)
+            return set(sent) <= set(re.findall(r"Received PUBACK from .*Mid: (\d+)", log))
+
+        self.expect_delivery()
+        wait_until(has_all_acknowledgments)
 
     def lost_position(self):
         """Mosquitto restarts without its sessions."""
@@ -151,6 +175,7 @@ class ShortFormInput(MqttInput):
     """An input in the short form, whose numbers are read from its history. A late reading also gets a point there."""
 
     promised = ("refuses_one",)
+    loses_power = Row.loses_power  # The short form has no update that could match nothing.
 
     def start(self):
         form = {"sensor": "$topic", "time": "at", "values": "n,other", "history": "readings"}
@@ -235,7 +260,7 @@ class PostedInput(Input):
 
     covers = (("input", "posted"),)
     outage_cause = "max_silence_s"
-    promised = ("no_effect",)
+    promised = ("no_effect", "loses_power")
 
     def __init__(self, site):
         super().__init__(site)

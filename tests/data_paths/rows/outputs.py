@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 from abc import abstractmethod
+from typing import ClassVar
 
 from paho.mqtt.client import CallbackAPIVersion, Client, MQTTv5
 from support.kafka_topics import consume, create_topic, recreate_topic
 from support.numbered_readings import format_overrides
-from support.value_histories import update
 from support.waiting import wait_until
 from support.webhooks import WebhookServer
 
 from data_paths.link import HOST
-from data_paths.row import TIMEOUT_S, CannotOccur, Row, format_reading
+from data_paths.row import TIMEOUT_S, CannotOccur, Row, format_reading, update_once
 from triplewire.broker.wire.subscribe import decode_broker_message
 
 MAX_MESSAGE_BYTES = 5000  # of each receiver
@@ -23,18 +23,19 @@ class Output(Row):
 
     part = "outputs"
     url = ""
+    settings: ClassVar = {}  # further ones
 
     @abstractmethod
     def list_bodies(self):
         """Return the messages that the receiver has accepted, without those that it can recognize as repeated."""
 
     def start(self):
-        settings = {"url": self.url, "query": "SELECT ?n ?note { ?s <urn:n> ?n ; <urn:note> ?note }"}
+        settings = {"url": self.url, "query": "SELECT ?n ?note { ?s <urn:n> ?n ; <urn:note> ?note }"} | self.settings
         self.broker = self.site.start_broker(*format_overrides("outputs", {"a": settings | {"timeout_s": TIMEOUT_S}}))
 
     def send(self, numbers, note=""):
         for number in numbers:
-            update(self.broker, format_reading(number, note))
+            update_once(self.broker, format_reading(number, note))
 
     def read(self):
         deltas = [decode_broker_message(body).delta for body in self.list_bodies()]
@@ -61,7 +62,7 @@ class Output(Row):
 
 class WebhookOutput(Output):
     covers = (("output", "webhook"),)
-    promised = ("down_at_start", "refuses_one")
+    promised = ("down_at_start", "refuses_one", "loses_power")
     lost_position = CannotOccur("The output's own queue has the position, and the receiver has none.")
 
     def __init__(self, site):
@@ -73,6 +74,12 @@ class WebhookOutput(Output):
 
     def list_bodies(self):
         return {request.id: request.body for request in list(self.receiver.came)}.values()
+
+    def loses_power(self):
+        """Only the last request may be repeated, because a receiver such as a pager ignores the IDs."""
+        super().loses_power()
+        ids = [request.id for request in self.receiver.came]
+        assert len(ids) - len(set(ids)) <= 2  # one for the kill, and one for the power loss
 
 
 class MqttOutput(Output):
@@ -114,6 +121,17 @@ class KafkaOutput(Output):
 
     def list_bodies(self):
         return consume(self.site.kafka, self.site.name)
+
+    def loses_power(self):
+        """The last update gives more messages than a batch has."""
+        self.settings = {"key": "n"}
+        super().loses_power()
+
+    def expect_confirmation(self):
+        numbers = self.take_numbers(1200)
+        self.expected += numbers
+        update_once(self.broker, " ; ".join(map(format_reading, numbers)))
+        self.expect_delivery()
 
     def lost_position(self):
         """Deleting a topic also deletes the offset by which the output recognizes its last transaction."""

@@ -24,6 +24,7 @@ PUBLISHER_SOURCE_ID = "publisher"
 class RelayLinks(Row):
     covers = (("relay link", "relay"),)
     part = "streams"
+    first_sync = "*/news.items"
     refuses_one = CannotOccur("The publisher's relay has accepted each event by the rules that all relays apply.")
 
     def __init__(self, site):
@@ -41,11 +42,15 @@ class RelayLinks(Row):
         if self.publisher is None:
             self.publisher = self.start_relay("relay.node=a", f"streams.news.source_id={PUBLISHER_SOURCE_ID}")
             self.start_relay("relay.node=b")
+        if self.site.optional_data:
+            settings += (f"store.data={self.site.folder / 'data'}", "streams.news.keep=true")
         self.start_watched("relay.node=z", f"relay.links_at=ws://{self.link.address}/links", *settings)
 
     def start_watched(self, *settings):
         arguments = [f"--set={setting}" for setting in (*self.common_settings, *settings)]
-        self.broker = self.site.adopt(RunningRelay.start(*arguments, f"--link-port={self.link.peer_port}"))
+        self.broker = self.site.adopt(
+            RunningRelay.start(*arguments, f"--link-port={self.link.peer_port}", env=self.site.env)
+        )
         self.streams_url = self.broker.streams
 
     def read_health(self):

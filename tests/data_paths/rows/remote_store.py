@@ -21,6 +21,7 @@ class RemoteStore(MqttInput):
     outage_cause = "endpoint"
     promised = ()
     lost_position = CannotOccur("The input has the position, and the store has none.")
+    loses_power = CannotOccur("A broker with a remote store has no data directory.")
 
     def __init__(self, site):
         super().__init__(site)

@@ -49,7 +49,9 @@ class Copy(Row):
         self.port = free_port()
 
     def start_copy(self, *settings):
-        self.broker = self.site.start_broker(f"http.port={self.port}", *settings, data=None)
+        if self.site.optional_data:
+            settings += ("store.engine=disk", "store.flush_s=0.2")
+        self.broker = self.site.start_broker(f"http.port={self.port}", *settings, data=self.site.optional_data)
 
     def build_update(self, number, note=""):
         return format_reading(number, note)
@@ -86,13 +88,27 @@ class Copy(Row):
 
 class Follower(Copy):
     covers = (("copy", "follower"),)
-    promised = ("refuses_one",)
+    promised = ("refuses_one", "loses_power")
+    folders = ("leader", "data")
     settings = ()  # further ones of the follower
 
     def __init__(self, site):
         super().__init__(site)
-        self.source = site.start_broker(*SMALL_JOURNAL, data="leader")
-        self.link = site.link_to(httpx.URL(self.source.http).port)
+        self.link = site.link_to(free_port())
+        self.start_leader()
+
+    def start_leader(self):
+        self.source = self.site.start_broker(*SMALL_JOURNAL, f"http.port={self.link.peer_port}", data="leader")
+
+    def restart_after_kill(self):
+        """The leader has been killed."""
+        wait_until(lambda: not self.source.alive)
+        self.start_leader()
+
+    def restart_after_power_loss(self):
+        self.site.lose_power([self.source, self.broker], self.folders)
+        self.start_leader()
+        self.start()
 
     def start(self, record_bytes=_MAX_RECORD_BYTES):
         self.start_copy(
@@ -121,6 +137,8 @@ class Follower(Copy):
 
 
 class KafkaBroker(Copy):
+    first_sync = "*/journal-copy/mark"
+
     def __init__(self, site):
         super().__init__(site)
         create_journal_topics(site.kafka, site.name, {"max.message.bytes": str(_MAX_RECORD_BYTES)})
@@ -191,6 +209,12 @@ class Writer(KafkaBroker):
 
     def send(self, numbers, note=""):
         self._requests.append(self._clients.submit(super().send, numbers, note))
+
+    def send_across_kill(self):
+        """Send the number without the pool of clients, so that its failure is seen."""
+        self.send = super().send
+        super().send_across_kill()
+        del self.send
 
     def send_before_first_contact(self):
         """Send nothing, because the broker's ports are closed."""

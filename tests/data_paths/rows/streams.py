@@ -42,7 +42,16 @@ def read_replay_buffer(broker, name):
     return EventReader().feed(response.content)
 
 
+def keep_on_simulated_disk(site, streams):
+    """Return the settings of streams. On a simulated disk, all but subscriptions are persistent."""
+    if site.disk is not None:
+        for stream in streams.values():
+            stream["keep"] = stream.get("kind") != "subscription"
+    return format_overrides("streams", streams)
+
+
 class Mirror(Row):
+    first_sync = "*/data/streams/copy.items"
     covers = (("stream", "relay"),)
     part = "streams"
     promised = ("dies_later",)
@@ -61,7 +70,7 @@ class Mirror(Row):
         return {"copy": {"kind": "relay", "url": f"http://{self.link.address}/events"}}
 
     def start(self):
-        self.broker = self.site.start_broker(*format_overrides("streams", self.describe_streams()))
+        self.broker = self.site.start_broker(*keep_on_simulated_disk(self.site, self.describe_streams()))
 
     def wait_until_connected(self):
         wait_until((self.site.folder / "data/streams/copy.seen").exists)
@@ -128,6 +137,8 @@ class StoredStream(Row):
     covers = (("stream", "publish"),)
     part = "streams"
     outage_cause = "SPARQL endpoint"
+    first_sync = "*/events.items"
+    promised = ("loses_power",)
     lost_position = CannotOccur(
         "The replay buffer retains each event until it is stored, and the store has no position."
     )
@@ -137,24 +148,36 @@ class StoredStream(Row):
         self.store = RunningOxigraph.start()
         site.callback(self.store.stop)
         self.link = site.link_to(urlsplit(self.store.url).port)
+        self.query_url = self.store.query
 
     def describe_streams(self):
         return {"events": {"store_graph": "urn:g"}}
 
     def start(self):
+        streams = keep_on_simulated_disk(self.site, self.describe_streams())
+        if self.site.disk is not None:  # A data directory excludes a remote store.
+            self.broker = self.site.start_broker(*streams)
+            self.query_url = f"{self.broker.http}/query"
+            return
         self.broker = self.site.start_broker(
             f"store.query_endpoint=http://{self.link.address}/query",
             f"store.update_endpoint=http://{self.link.address}/update",
             f"store.endpoint_timeout_s={TIMEOUT_S}",
-            *format_overrides("streams", self.describe_streams()),
+            *streams,
             data=None,
         )
+
+    def restart_after_power_loss(self):
+        """Each stream must still have the last event, and not only the store."""
+        super().restart_after_power_loss()
+        for name in self.describe_streams():
+            assert f"e{self.expected[-1]}" in [event.event_id for event in read_replay_buffer(self.broker, name)]
 
     def send(self, numbers):
         publish(self.broker, map(create_event, numbers)).raise_for_status()
 
     def read(self):
-        response = HTTP.get(self.store.query, params={"query": NUMBERS_QUERY}, headers={"Accept": "text/csv"})
+        response = HTTP.get(self.query_url, params={"query": NUMBERS_QUERY}, headers={"Accept": "text/csv"})
         return [int(line) for line in response.text.split()[1:]]
 
     def send_unreadable(self):
@@ -176,6 +199,7 @@ class StoredStream(Row):
 
 class JoinStream(StoredStream):
     covers = (("stream", "join"),)
+    promised = ()
 
     def describe_streams(self):
         """Return the streams' settings, with replay buffers that every request exceeds."""
