@@ -18,7 +18,7 @@ from browser.audit import find_violations, save_screenshots
 from browser.dashboards import build_storing_update, table_rows, titles
 from playwright.sync_api import expect
 from support.pages import open_page
-from support.secured import SecuredBroker
+from support.secured import PERMISSIONS, SecuredBroker
 
 pytestmark = pytest.mark.slow
 SECRET = "confidential"  # in a value, a label and an IRI of a graph that the client `some` may not read
@@ -33,7 +33,8 @@ READ_STORAGE = "JSON.stringify([{ ...localStorage }, { ...sessionStorage }])"
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
-    with SecuredBroker(tmp_path_factory.mktemp("secured")) as broker:
+    permissions = PERMISSIONS + '[groups.viewer]\nread = ["*"]\n'
+    with SecuredBroker(tmp_path_factory.mktemp("secured"), permissions=permissions) as broker:
         broker.update(DATA).raise_for_status()
         dashboard = {"title": "Pay", "tiles": [{"title": "Salaries", "sparql": SALARIES}]}
         broker.update(build_storing_update("pay", dashboard)).raise_for_status()

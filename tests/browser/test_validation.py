@@ -15,7 +15,7 @@ from playwright.sync_api import expect
 from support.building import SODA, find_soda_hall_files
 from support.pages import open_page
 from support.running import RunningBroker
-from support.secured import SecuredBroker
+from support.secured import PERMISSIONS, SecuredBroker
 from support.stores import EX
 from support.validation import PROLOGUE, SENSOR_SHAPE, write_shapes
 from support.waiting import wait_until
@@ -302,9 +302,10 @@ def test_refused_update_lists_its_violations_and_operations_counts_it(browser, t
 
 
 def test_client_sees_only_the_reports_that_it_may_read(browser, tmp_path):
-    settings = (f"validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}", "validation.graphs=*")
+    settings = (f"validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}", "validation.graphs=http://localhost/*")
+    permissions = PERMISSIONS.replace('read = ["http://localhost/g"]', 'read = ["default", "http://localhost/g"]')
     with (
-        SecuredBroker(tmp_path, *settings) as secured,
+        SecuredBroker(tmp_path, *settings, permissions=permissions) as secured,
         open_page(
             browser, secured.running.https, "validation", expected=("Failed to load",), ignore_https_errors=True
         ) as page,
