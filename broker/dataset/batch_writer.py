@@ -61,6 +61,11 @@ class BatchWriter:
             )
             self._insert(change.lines.iter_chunks(PRESENT, BYTES_PER_BLOCK))
 
+    def insert_nquads(self, nquads: bytes) -> None:
+        """Insert quads, and keep the labels of their blank nodes."""
+        with translate_write_errors():
+            self._insert(iter_blocks(nquads))
+
     def _delete(self, blocks: Iterable[bytes]) -> None:
         for block in blocks:
             # `Store.remove` would release the GIL for each quad, and then wait for it behind any busy thread.

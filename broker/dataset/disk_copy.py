@@ -193,6 +193,10 @@ class DiskCopy:
         with self._record_errors("compacting the store failed"):
             self._store_holder.require_store().optimize()
 
+    def needs_recovery(self) -> bool:
+        """Implement `StoreOwner`."""
+        return self.needs_reopening or self.has_lost_files()
+
     @contextlib.contextmanager
     def allow_other_files(self) -> Iterator[None]:
         """Implement `StoreOwner`. Flushes and checkpoints wait for the end of the block."""

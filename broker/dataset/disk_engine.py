@@ -280,6 +280,10 @@ class DiskStoreManager:
             self.needs_reopening = True
             raise store_files.make_store_error("compacting the store failed", error) from error
 
+    def needs_recovery(self) -> bool:
+        """Implement `StoreOwner`."""
+        return self.needs_reopening or bool(self._journal.write_error_message) or self.has_lost_files()
+
     def allow_other_files(self) -> contextlib.AbstractContextManager[None]:
         """Implement `StoreOwner`. The position file holds for any files, and only the rewrite's thread flushes."""
         return contextlib.nullcontext()

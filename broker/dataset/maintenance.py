@@ -143,7 +143,7 @@ class DatasetMaintenance:
         now = time.monotonic()
         if self._durable_writer is not None:
             self._run_due_disk_tasks(self._durable_writer, now)
-        if self._rewriter is not None:
+        if self._rewriter is not None and not (self._durable_writer and self._durable_writer.is_directory_in_doubt):
             self._rewrite_if_due(self._rewriter)
         tracker = self._deleted_quad_tracker
         # The pause after a compaction saves processor time, but must not let the memory grow without limit.
@@ -170,7 +170,7 @@ class DatasetMaintenance:
 
     def _rewrite(self, rewriter: DiskStoreRewriter) -> None:
         with self._count_compaction("rewrote"):
-            self.stats.last_store_swap_duration_s = rewriter.rewrite()
+            self.stats.last_store_swap_duration_s = rewriter.rewrite(self._flush_if_due)
 
     def _run_due_disk_tasks(self, persistence: DurableWriter, now: float) -> None:
         storage = persistence.storage
@@ -185,17 +185,24 @@ class DatasetMaintenance:
                 self._next_flush_at = self._next_snapshot_at = self._next_compaction_at = 0.0
         if persistence.is_directory_in_doubt:
             return
-        if storage.flush_interval_s is not None and now >= self._next_flush_at:
-            succeeded = self._run_task("flushes", "flushing the store", persistence.flush_store)
-            self._next_flush_at = (
-                now + storage.flush_interval_s if succeeded else _compute_next_run_time(now, _FAILED_TASK_RETRY_DELAY_S)
-            )
+        self._flush_if_due()
         if storage.journal.is_snapshot_due() and now >= self._next_snapshot_at:
             started_at = time.monotonic()
             succeeded = self._run_task("snapshots", "writing a snapshot", self.write_snapshot)
             self._next_snapshot_at = (
                 0.0 if succeeded else _compute_next_run_time(started_at, _FAILED_TASK_RETRY_DELAY_S)
             )
+
+    def _flush_if_due(self) -> None:
+        """Flush the broker's own on-disk store. A long rewrite calls this too, so that a restart stays quick."""
+        persistence = self._durable_writer
+        now = time.monotonic()
+        if persistence is None or persistence.storage.flush_interval_s is None or now < self._next_flush_at:
+            return
+        if self._run_task("flushes", "flushing the store", persistence.flush_store):
+            self._next_flush_at = now + persistence.storage.flush_interval_s
+        else:
+            self._next_flush_at = _compute_next_run_time(now, _FAILED_TASK_RETRY_DELAY_S)
 
     def _run_task(self, problem_name: str, description: str, task: Callable[[], object]) -> bool:
         """Run a task and return whether it succeeded. Log a failure unless it repeats the previous one."""

@@ -22,7 +22,7 @@ import threading
 import time
 import weakref
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Protocol
@@ -40,7 +40,7 @@ from .current_store import OxigraphStoreHolder
 from .dead_terms import DeadTermCounter
 from .delta_writer import translate_write_errors
 from .store_draft import DiskStoreDraft
-from .store_files import measure_tables
+from .store_files import measure_files, measure_tables
 
 _MAX_WEIGHT_DURING_SWAP = 1000
 _MAX_WAIT_FOR_SWAP_S = 120.0
@@ -48,18 +48,14 @@ _POLL_INTERVAL_S = 0.005
 # How long updates wait for the queries on threads that still read the old store, and then run until the next attempt.
 _MAX_WAIT_FOR_READERS_S = 0.5
 _PAUSE_AFTER_READERS_S = 2.0
-_FREE_BYTES_FOR_UPDATES = 4 * 1024 * 1024
+_SPARE_DISK_BYTES = 8 * 1024 * 1024  # for the next chunk of the copy, and for updates
 
 
 class StoreOwner(Protocol):
     """The manager of an on-disk store's files, as a rewrite needs it."""
 
-    @property
-    def needs_reopening(self) -> bool:
-        """Whether the store has failed."""
-
-    def has_lost_files(self) -> bool:
-        """Return whether the store's folder was deleted or replaced."""
+    def needs_recovery(self) -> bool:
+        """Return whether the store or its journal has failed, or the store's files are lost."""
 
     def allow_other_files(self) -> AbstractContextManager[None]:
         """Make a start accept other files with the same quads, and leave the store alone during the block."""
@@ -100,10 +96,12 @@ class DiskStoreRewriter:
 
     def is_due(self) -> bool:
         """Return whether a rewrite is worthwhile, and the store is sound. This reads the sizes of its files."""
-        return not self._owner.needs_reopening and self.dead_terms.outweighs_live_data()
+        return not self._owner.needs_recovery() and self.dead_terms.outweighs_live_data()
 
-    def rewrite(self) -> float:
+    def rewrite(self, on_progress: Callable[[], None]) -> float:
         """Replace the store's files with new ones, and return for how many seconds that held up updates.
+
+        `on_progress` is called often while the quads are copied.
 
         Raises:
             StoreError: The rewrite failed. The store has the same quads, but may need reopening.
@@ -115,7 +113,7 @@ class DiskStoreRewriter:
         try:
             self._require_room(max(0, measure_tables(self._store_path) - freed_bytes))
             with contextlib.closing(self._create_draft()) as draft:
-                draft.copy_in_portions(holder.require_store(), lambda size: self._check_progress(draft, size))
+                draft.copy_in_portions(holder.require_store(), lambda: self._check_progress(draft, on_progress))
                 draft.merge_files()
                 pause_s = self._catch_up_and_swap(draft)
         finally:
@@ -136,14 +134,14 @@ class DiskStoreRewriter:
             folder.mkdir(exist_ok=True)
         return DiskStoreDraft(folder)
 
-    def _check_progress(self, draft: DiskStoreDraft, next_bytes: int) -> None:
-        """Raise `StoreError` unless the draft may take `next_bytes` more."""
+    def _check_progress(self, draft: DiskStoreDraft, on_progress: Callable[[], None]) -> None:
+        on_progress()
         self._collect_missed_deltas()
-        self._require_room(measure_tables(draft.path) + next_bytes)  # Merging the draft's files copies them once more.
+        self._require_room(measure_files(draft.path.iterdir()))  # Flushing and merging copy them once more.
 
     def _require_room(self, size: int) -> None:
         """Give up before the disk is full, because updates need it too."""
-        needed_bytes = size + _FREE_BYTES_FOR_UPDATES
+        needed_bytes = size + _SPARE_DISK_BYTES
         if shutil.disk_usage(self._store_path.parent).free < needed_bytes:
             raise StoreError(
                 f"No space left on device: freeing the text of deleted terms takes at least "
@@ -155,7 +153,7 @@ class DiskStoreRewriter:
         holder = self._store_holder
         holder.raise_if_closing()
         assert self._source is not None
-        if holder.store is not self._source() or self._owner.needs_reopening or self._owner.has_lost_files():
+        if holder.store is not self._source() or self._owner.needs_recovery():
             raise StoreError("the store has failed while it was being rewritten")
         for _ in range(len(self._missed_deltas)):
             delta = self._missed_deltas.popleft()

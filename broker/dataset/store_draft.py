@@ -22,14 +22,12 @@ from triplewire.broker.model import QuadDelta
 from triplewire.broker.runtime.progress import log_progress
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
+from .batch_writer import BatchWriter
 from .copying import copy_quads, diff_stores
 from .store_files import make_store_error, open_store, replay_journal_records
 
 DRAFT_PREFIX = "draft-"
 _MAX_IN_MEMORY_SNAPSHOT_BYTES = 16 * 1024 * 1024
-# Beside a running broker, the bulk loader gets no more at once. That bounds its memory, and the wait at a stop.
-_MAX_BACKGROUND_PORTION_BYTES = 16 * 1024 * 1024
-_DISK_COPIES_OF_PORTION = 3  # at most, for short terms in six indexes
 
 
 class StoreDraft:
@@ -139,23 +137,12 @@ class DiskStoreDraft(StoreDraft):
             for graph in store.named_graphs():
                 self.store.add_graph(graph)
 
-    def copy_in_portions(self, store: OxigraphStore, check_progress: Callable[[int], None]) -> None:
-        """Do the same as `copy_from`, but let other threads run, and bound the memory.
+    def copy_in_portions(self, store: OxigraphStore, check_progress: Callable[[], None]) -> None:
+        """Do the same as `copy_from`, but let other threads run. `check_progress` raises to abort.
 
-        `check_progress` is called often, with the disk space that the next portion takes, and raises to abort.
+        The bulk loader would be a little faster, but can hold the GIL for seconds.
         """
-        portion_bytes = min(max(measure_bulk_portion_bytes(), MIN_BULK_PORTION_BYTES), _MAX_BACKGROUND_PORTION_BYTES)
-
-        def add_chunk(nquads: bytes) -> None:
-            self._waiting_chunks.append(nquads)
-            waiting_bytes = sum(map(len, self._waiting_chunks))
-            check_progress(waiting_bytes * _DISK_COPIES_OF_PORTION)
-            if waiting_bytes >= portion_bytes:
-                self._load_waiting_chunks()
-
-        with _translate_store_errors("the store cannot be copied"):
-            copy_quads(store, self.store, lambda _: None, add_chunk)
-            self._load_waiting_chunks()
+        copy_quads(store, self.store, lambda _: check_progress(), BatchWriter(self.store).insert_nquads)
 
     def merge_files(self) -> None:
         """Merge the store's files, and make them durable. Raise `StoreError` if the disk fails."""

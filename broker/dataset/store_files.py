@@ -64,10 +64,15 @@ def check_free_space(path: Path) -> None:
 
 def measure_tables(path: Path) -> int:
     """Return the size of a store's tables in bytes. They lack the writes since the last flush."""
+    return measure_files(path.glob("*.sst"))
+
+
+def measure_files(files: Iterable[Path]) -> int:
+    """Return the size of some files of an open store in bytes."""
     size = 0
-    for table in path.glob("*.sst"):
+    for file in files:
         with contextlib.suppress(FileNotFoundError):  # a compaction has deleted it
-            size += table.stat().st_size
+            size += file.stat().st_size
     return size
 
 

@@ -7,13 +7,15 @@ import hashlib
 
 import httpx
 import pytest
-from support.disk_copies import assert_continued, list_disk_options
+from support.disk_copies import assert_continued, list_disk_options, read_store
 from support.faults import fill_disk, logged_tracebacks, small_disk
 from support.following import rows
 from support.running import RunningBroker
 from support.simulated_disk import SimulatedDisk
 from support.value_histories import HTTP, read_health, update
 from support.waiting import wait_until
+
+from triplewire.broker.dataset.store_files import measure_tables
 
 pytestmark = pytest.mark.slow
 
@@ -53,13 +55,6 @@ def has_observations(broker, number):
     return sorted(row.strip("<>") for row in rows(broker, OBSERVATIONS)) == sorted(list_iris(number))
 
 
-def read_store(store):
-    """Return the bytes of a store's files, even while they are being exchanged."""
-    while True:
-        with contextlib.suppress(FileNotFoundError):
-            return b"".join(file.read_bytes() for file in store.iterdir())
-
-
 def has_first_terms(store):
     content = read_store(store)
     return any(text[10:40].encode() in content for n in range(20) for text in (make_text(0, n), list_iris(0)[n][10:]))
@@ -95,7 +90,7 @@ def test_leader_and_follower_level_off_while_they_serve(tmp_path, start, isolati
             wait_until(lambda number=number: has_observations(follower, number))
             for broker, store in zip((leader, follower), stores, strict=True):
                 wait_for_rewrite(broker)
-                assert sum(file.stat().st_size for file in store.glob("*.sst")) < 8 * ROUND_BYTES
+                assert measure_tables(store) < 8 * ROUND_BYTES
     assert not any(map(has_first_terms, stores))
     assert len(rows(leader, "SELECT ?s { ?s <urn:seen> true }")) == 24
     for broker in leader, follower:

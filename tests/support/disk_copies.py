@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import re
 
@@ -19,6 +20,13 @@ def list_disk_options(directory):
 
 def read_marked_sequence(directory):
     return CopyMark.decode((directory / "journal-copy/mark").read_bytes()).sequence
+
+
+def read_store(store):
+    """Return the bytes of a store's files, even while they are being merged or exchanged."""
+    while True:
+        with contextlib.suppress(FileNotFoundError):
+            return b"".join(file.read_bytes() for file in store.iterdir())
 
 
 def pretend_reboot(directory, position_file="journal-copy/store.json"):

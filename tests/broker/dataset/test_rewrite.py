@@ -14,6 +14,7 @@ from random import Random
 
 import pytest
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
+from support.disk_copies import read_store
 from support.waiting import wait_until
 
 from triplewire.broker.config import JournalConfig, StoreConfig
@@ -66,7 +67,7 @@ def replace_notes(dataset, count):
 
 def has_first_text(directory):
     sample = make_text("0 5")[100:130].encode()
-    return any(sample in file.read_bytes() for file in (directory / "store").iterdir())
+    return sample in read_store(directory / "store")
 
 
 def read_dead_bytes(dataset):
@@ -102,17 +103,19 @@ def test_replaced_numbers_and_times_leave_no_dead_text(tmp_path):
 
 @pytest.mark.parametrize("end", ["stop", "kill"])
 def test_count_outlasts_a_restart_but_not_a_rebuild(tmp_path, end):
-    with closing(open_on_disk(tmp_path / "stop")) as dataset:
+    with closing(open_on_disk(tmp_path)) as dataset:
         dataset.write_delta(QuadDelta(make_notes("other"), NOTHING))
         replace_notes(dataset, 2)
         if end == "kill":
             dataset.run_maintenance()
-            shutil.copytree(tmp_path / "stop", tmp_path / "kill")
+            left_by_kill = (tmp_path / "dead-terms.json").read_bytes()
         count = read_dead_bytes(dataset)
-    with closing(open_on_disk(tmp_path / end)) as dataset:
+    if end == "kill":
+        (tmp_path / "dead-terms.json").write_bytes(left_by_kill)
+    with closing(open_on_disk(tmp_path)) as dataset:
         assert read_dead_bytes(dataset) == count > 100_000
-    shutil.rmtree(tmp_path / end / "store")
-    with closing(open_on_disk(tmp_path / end)) as dataset:
+    shutil.rmtree(tmp_path / "store")
+    with closing(open_on_disk(tmp_path)) as dataset:
         assert read_dead_bytes(dataset) == 0
 
 
@@ -188,7 +191,18 @@ def test_files_stay_while_a_query_or_a_paused_request_reads_them(tmp_path, monke
         assert not has_first_text(tmp_path)
 
 
-@pytest.mark.parametrize("is_restarted", [False, True])
+def test_rewrite_yields_to_the_recovery_of_a_failed_journal(tmp_path, monkeypatch):
+    with closing(open_on_disk(tmp_path)) as dataset:
+        replace_notes(dataset, 4)
+        journal = dataset.persistent_storage.journal
+        monkeypatch.setattr(DiskStoreDraft, "merge_files", lambda _: journal.block_appending("Input/output error"))
+        dataset.run_maintenance()
+        assert has_first_text(tmp_path)
+        dataset.run_maintenance()
+        dataset.write_delta(QuadDelta(make_awkward_quads(1), NOTHING))
+
+
+@pytest.mark.parametrize("is_restarted", [pytest.param(False, marks=[pytest.mark.slow, pytest.mark.promise]), True])
 @pytest.mark.parametrize(
     ("owner", "step"), [(DiskStoreDraft, "merge_files"), (Path, "rename"), (os, "link"), (current_store, "open_store")]
 )
