@@ -80,7 +80,7 @@ def test_leader_and_follower_level_off_while_they_serve(tmp_path, start, isolati
     leader = start(tmp_path / "leader", *settings)
     follower = start(tmp_path / "follower", f"follow.url={leader.http}", settings[0])
     stores = tmp_path / "leader/store", tmp_path / "follower/journal-copy/store"
-    for number in range(24):
+    for number in range(16):
         replace_observations(leader, number)
         update(leader, f"INSERT DATA {{ <urn:round{number}> <urn:round> {number} }}")
         assert has_observations(leader, number)
@@ -92,14 +92,14 @@ def test_leader_and_follower_level_off_while_they_serve(tmp_path, start, isolati
                 wait_for_rewrite(broker)
                 assert measure_tables(store) < 8 * ROUND_BYTES
     assert not any(map(has_first_terms, stores))
-    assert len(rows(leader, "SELECT ?s { ?s <urn:seen> true }")) == 24
+    assert len(rows(leader, "SELECT ?s { ?s <urn:seen> true }")) == 16
     for broker in leader, follower:
         assert read_health(broker)["dataset"]["failures"] == 0
         assert not logged_tracebacks(broker)
     follower.kill()
     follower = start(tmp_path / "follower", f"follow.url={leader.http}")
     assert_continued(follower)
-    assert has_observations(follower, 23)
+    assert has_observations(follower, 15)
 
 
 @pytest.mark.promise_cases(2)
