@@ -26,6 +26,7 @@ class ClockTickTimer:
         get_next_deadline_ns: Callable[[], int | None],
         enqueue_tick: Callable[[ClockTick], asyncio.Future[UpdateResult | None]],
         clock: Callable[[], int] = time.time_ns,
+        are_updates_held: Callable[[], bool] = lambda: False,
     ) -> None:
         """Create the timer.
 
@@ -35,6 +36,7 @@ class ClockTickTimer:
         self._get_next_deadline_ns = get_next_deadline_ns
         self._enqueue_tick = enqueue_tick
         self._clock = clock
+        self._are_updates_held = are_updates_held
         self._scheduled_for_ns: int | None = None
         self._timer: asyncio.TimerHandle | None = None
         self._is_paused = self._is_stopped = False
@@ -77,7 +79,9 @@ class ClockTickTimer:
     def _pause_after_tick(self, tick_duration_s: float) -> None:
         """Wait as long as the last tick took, so that at least half of the core's time is left for requests."""
         if not self._is_stopped:
-            self._timer = self._loop.call_later(min(tick_duration_s, _MAX_SLEEP_S), self._resume_after_pause)
+            # Held updates wait for the ticks themselves, so a pause would only delay them.
+            pause_s = 0.0 if self._are_updates_held() else min(tick_duration_s, _MAX_SLEEP_S)
+            self._timer = self._loop.call_later(pause_s, self._resume_after_pause)
 
     def _resume_after_pause(self) -> None:
         self._is_paused = False

@@ -85,7 +85,11 @@ class WriteQueue:
         self._loop = asyncio.get_running_loop()
         self.core_thread = CoreThread(core, store, config, self._deliver_finished_job_outcomes)
         self._clock_tick_timer = ClockTickTimer(
-            self._loop, lambda: self.core_thread.executor.next_clock_tick_at_ns, self.enqueue, core.clock
+            self._loop,
+            lambda: self.core_thread.executor.next_clock_tick_at_ns,
+            self.enqueue,
+            core.clock,
+            lambda: self.core_thread.has_held_updates,
         )
         self._background_query_threads = WorkerThreads(config.evaluators, "evaluator")
         self._short_task_thread = WorkerThreads(1, "trial")

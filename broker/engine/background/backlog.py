@@ -36,6 +36,8 @@ class EvaluationBacklog:
     def add_group(self, group: BackgroundQueryGroup) -> None:
         """Queue the evaluation of a group."""
         self._entries[group] = []
+        if group.is_awaited:
+            self._entries.move_to_end(group, last=False)
 
     def add_request(self, request: SubscribeRequest, *, needs_trial: bool = False) -> None:
         """Queue a subscribe request, together with any earlier ones for its query."""

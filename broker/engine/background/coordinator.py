@@ -69,7 +69,7 @@ class BackgroundQueryCoordinator:
         self._store = store
         self._subscriptions = subscriptions
         self._backlog = EvaluationBacklog()
-        self._stale_awaited_groups: list[BackgroundQueryGroup] = []  # these do not wait for a free thread
+        self._stale_awaited_groups: list[BackgroundQueryGroup] = []  # the core evaluates these itself
         self._slots = TaskSlots(max_concurrent_tasks)
         self._replies = Replies()
         self._loader = InitialResultsLoader(store, self._slots, timeout_s)
@@ -187,7 +187,7 @@ class BackgroundQueryCoordinator:
         except BrokerError as error:
             self._replies.refuse(request, error)
             return
-        results = None
+        results = background_group = None
         if task is not None:
             subscription = self._subscriptions.add(group, instance, request)
             self._loader.add(subscription, task)
@@ -202,8 +202,9 @@ class BackgroundQueryCoordinator:
                 reason = group.explain_background_evaluation("its initial results may take long")
                 background_group = self._create_background_group(query, self._create_spu(query), reason)
             subscription = self._subscriptions.add(background_group, UNPARAMETERIZED_QUERY_INSTANCE, request)
-            background_group.request_evaluation()
         self._replies.pending_requests[subscription.spuid] = request
+        if background_group is not None:
+            background_group.request_evaluation()
         if results is not None:
             self._replies.send_initial_results(subscription, BindingsDelta.first(results))
         # The replaced subscription ends last, because it may be the only other user of the instance being loaded.
@@ -384,10 +385,15 @@ class BackgroundQueryCoordinator:
         return NaiveSpu(self._subscriptions.prepare_full_evaluation(query), delivered)
 
     def _create_background_group(self, query: Query, spu: NaiveSpu, reason: str) -> BackgroundQueryGroup:
-        schedule = self._stale_awaited_groups.append if query.is_awaited else self._backlog.add_group
-        group = BackgroundQueryGroup(query, spu, schedule, reason)
+        group = BackgroundQueryGroup(query, spu, self._schedule_evaluation, reason)
         self._subscriptions.register_background_query_group(group)
         return group
+
+    def _schedule_evaluation(self, group: BackgroundQueryGroup) -> None:
+        if group.is_awaited and any(map(self._is_established, group.subscriptions)):
+            self._stale_awaited_groups.append(group)
+        else:
+            self._backlog.add_group(group)
 
     # --- back to the core ---------------------------------------------------------------------------------------
 
