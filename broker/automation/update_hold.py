@@ -43,6 +43,8 @@ class UpdateHold:
 
     def refresh(self, busy_triggers: Collection[Trigger], now_ns: int) -> None:
         """Decide from the triggers that have work whether the next update must wait."""
+        if not (busy_triggers or self._holding_since_ns or self._largest_backlog):
+            return
         holding = [trigger for trigger in busy_triggers if trigger.is_starting]
         if holding:
             self._largest_backlog = 0

@@ -54,10 +54,11 @@ class AwaitedQueries:
         """Call `compute` with the time budget of an awaited group."""
         budget = self._budget
         charged_s = budget.charged_s
+        previous = budget.begin_own_pool(_BUDGET_FACTOR * budget.limit_s)
         try:
-            with budget.raise_limit(_BUDGET_FACTOR * budget.limit_s):
-                return compute()
+            return compute()
         finally:
+            budget.end_own_pool(previous)
             if budget.charged_s > charged_s:
                 self._record_delay(_list_subscribers(group.subscriptions), budget.charged_s - charged_s)
 

@@ -59,14 +59,23 @@ class WriteBudget:
     @contextmanager
     def raise_limit(self, limit_s: float) -> Iterator[None]:
         """Give the enclosed turns at least this limit, and a pool of their own."""
+        previous = self.begin_own_pool(limit_s)
+        try:
+            yield
+        finally:
+            self.end_own_pool(previous)
+
+    def begin_own_pool(self, limit_s: float) -> tuple[float, float]:
+        """Begin what `raise_limit` does, without the cost of a context. Pass the result to `end_own_pool`."""
         previous = self.limit_s, self._pool_s
         self.limit_s = max(self.limit_s, limit_s)
         self.begin_write()
         self.start_turn()
-        try:
-            yield
-        finally:
-            self.limit_s, self._pool_s = previous
+        return previous
+
+    def end_own_pool(self, previous: tuple[float, float]) -> None:
+        """Return to the limit and the pool from before `begin_own_pool`."""
+        self.limit_s, self._pool_s = previous
 
     def start_turn(self, extra_s: float = 0.0) -> None:
         """Start a turn. `extra_s` adds to its free time, for work that any query would have, as in a large write."""
