@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import re
 import shutil
+import sqlite3
 import subprocess
+import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 
 import httpx
 import pyoxigraph
@@ -25,7 +27,7 @@ from support.following import rows
 from support.power import PowerFailureSimulator
 from support.requirements import not_permitted, program
 from support.running import RunningBroker
-from support.value_histories import HTTP, get_history, parse_rows, read_health, update
+from support.value_histories import HTTP, get_history, parse_rows, update
 from support.waiting import wait_until
 
 from triplewire.broker.journal.record import decode_record
@@ -200,7 +202,16 @@ def test_key_of_a_message_is_synced_before_its_update(tmp_path, mosquitto, setti
 # --- a disk that stalls, or on which a kill prevents a sync -----------------------------------------------------------
 
 HISTORY = ("history.a.query=SELECT * { ?s <urn:n> ?n }", "history.a.key=s", "history.a.value=n")
-POSTS = ("inputs.p.receive=true", "inputs.p.update=INSERT { ?s <urn:n> ?n } WHERE { ?s a <urn:Known> }")
+KILLED_AFTER_STATEMENT = """
+import os, pathlib, sys
+from triplewire.broker.runtime.guarded_database import GuardedDatabase
+from triplewire.broker.runtime.sqlite import connect_exclusively
+
+database = GuardedDatabase(pathlib.Path(sys.argv[1]), lambda: connect_exclusively(sys.argv[1], sys, 0))
+database.execute("PRAGMA synchronous = NORMAL")
+database.execute(sys.argv[2])
+os._exit(0)
+"""
 
 
 @pytest.fixture
@@ -232,20 +243,15 @@ def test_followers_and_histories_get_no_record_that_a_power_loss_takes_back(site
     assert [value for *_, value in parse_rows(get_history(leader, "a"))] == ["1"]
 
 
-def test_retry_of_a_post_that_was_set_aside_before_a_kill_is_synced(site):
-    def post():
-        return HTTP.post(f"{broker.http}/inputs/p", json={"n": "no number"}, headers={"Idempotency-Key": "1"})
-
-    settings = *POSTS, "inputs.p.bindings=n=n", "inputs.p.types=n=xsd:integer", "inputs.p.accept_refused=true"
-    broker = site.start_broker(*settings)
-    site.disk.kill_before_sync("*/p.db-wal")
-    with pytest.raises(httpx.TransportError):
-        post()
-    broker.kill()
-    broker = site.start_broker(*settings)
-    assert read_health(broker)["inputs"]["of"]["p"]["set_aside"] == 1  # so it may confirm a retry without a write
-    site.lose_power([broker], ["data"])
-    assert read_health(site.start_broker(*settings))["inputs"]["of"]["p"]["set_aside"] == 1
+def test_transaction_whose_sync_a_kill_has_prevented_is_synced_when_its_file_is_opened(site):
+    """The broker may confirm a retry because of what it reads there."""
+    path = site.folder / "data" / "state.db"
+    path.parent.mkdir()
+    for statement in ("CREATE TABLE confirmed (n)", "SELECT * FROM confirmed"):
+        subprocess.run([sys.executable, "-c", KILLED_AFTER_STATEMENT, path, statement], env=site.env, check=True)
+    site.lose_power([], ["data"])
+    with closing(sqlite3.connect(path)) as connection:
+        connection.execute("SELECT * FROM confirmed")
 
 
 def test_stream_shows_and_confirms_an_event_only_after_its_sync(site, pool):

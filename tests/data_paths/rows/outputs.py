@@ -81,6 +81,13 @@ class WebhookOutput(Output):
         ids = [request.id for request in self.receiver.came]
         assert len(ids) - len(set(ids)) <= 2  # one for the kill, and one for the power loss
 
+    def expect_confirmation(self):
+        """Let a backlog be delivered, after which no further change syncs the output's file."""
+        self.link.cut()
+        self.send_more(6)
+        self.link.restore()
+        self.expect_delivery()
+
 
 class MqttOutput(Output):
     covers = (("output", "MQTT"),)
