@@ -16,7 +16,8 @@ class InferenceConfig:
 
     rules: Annotated[tuple[str, ...], NamesFiles(keywords=("rdfs-plus",))] = ()
     graphs: tuple[str, ...] = ()
-    max_triples: PositiveInt = 250_000
+    reveals: tuple[str, ...] = ()
+    max_triples: PositiveInt = 1_000_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -75,6 +75,7 @@ def check_graph_prefixes(config: Config, problems: ProblemCollector) -> None:
     """Record an error for each graph name whose prefix lacks a declaration. Retention checks its own names."""
     names = [
         *_pair_with_setting("inference.graphs", config.inference.graphs),
+        *_pair_with_setting("inference.reveals", config.inference.reveals),
         *_pair_with_setting("validation.graphs", config.validation.graphs),
         *list_names_with_one_meaning(config),
     ]

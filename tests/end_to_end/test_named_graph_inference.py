@@ -35,6 +35,7 @@ broker = create_app(
     authorize=lambda _: Grant("some", read={LISTED}, write="*"),
     inference__rules=["rdfs-plus"],
     inference__graphs=["urn:g:*"],
+    inference__reveals=["default"],
 )
 app = FastAPI(lifespan=broker.lifespan)
 app.mount("/tw", broker)
@@ -47,7 +48,7 @@ def read_graphs(response):
 
 @pytest.mark.promise
 def test_token_reads_a_graph_of_inferred_triples_exactly_if_it_reads_the_source(tmp_path):
-    settings = ("inference.rules=rdfs-plus", "inference.graphs=urn:g:*")
+    settings = ("inference.rules=rdfs-plus", "inference.graphs=urn:g:*", "inference.reveals=default")
     with SecuredBroker(tmp_path, *settings, permissions=PERMISSIONS) as broker:
         broker.update(DATA).raise_for_status()
         http, headers = broker.http, broker.headers("some")

@@ -1,7 +1,7 @@
-"""The check of alarm rules, triggers and summaries that copy data to clients who may not read its source.
+"""The check of alarm rules, triggers, summaries and inference that copy data to clients who may not read its source.
 
-Such a copy is refused, unless the settings say that it is intended. A trigger or a summary says so by listing the
-source in `reveals`. An alarm rule says so with `graph`, which only serves to choose the readers, and gets a warning.
+Such a copy is refused, unless the settings say that it is intended. A section says so by listing the source in
+`reveals`. An alarm rule says so with `graph`, which only serves to choose the readers, and gets a warning.
 """
 
 from __future__ import annotations
@@ -16,18 +16,21 @@ from pyoxigraph import DefaultGraph, NamedNode
 from triplewire.broker.automation.summaries import GRAPH_PREFIX
 from triplewire.broker.automation.trigger_update import TriggerUpdate
 from triplewire.broker.config import Config
+from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.config.problems import ProblemCollector
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import Query
-from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, DerivedKind
 from triplewire.broker.rights import (
+    CALLER_NAMESPACE,
     DEFAULT_GRAPH,
     NO_GRAPHS,
     OWN_GRAPH,
     GraphSet,
     Rights,
     graph_name_for_rights,
+    graph_name_to_term,
     unite_names,
 )
 from triplewire.broker.security.permissions import Permissions
@@ -92,11 +95,13 @@ def check_spreading_data(
             problems.warnings.append(f"{flow.section} {description}")
         else:
             problems.add(InvalidSetting(flow.section, description))
+    if names := [f"[{name}]" for name, rights in readers.items() if _infers_from_unreadable_graph(config, rights)]:
+        problems.add(_describe_revealing_inference(", ".join(names)))
 
 
 def check_running_copies(config: Config, sections: Mapping[type[Part[Any]], Any]) -> None:
     """Raise `ConfigError` if the permissions file, as it is now, refuses a copy that the settings in force make."""
-    has_copies = config.alarms or config.triggers or config.summaries
+    has_copies = config.alarms or config.triggers or config.summaries or config.inference.graphs
     if has_copies and sections and (permissions := check_permissions(config, ProblemCollector())):
         problems = ProblemCollector()
         check_spreading_data(config, sections, permissions, problems)
@@ -113,7 +118,34 @@ def check_copies_for_grants(config: Config, sections: Mapping[type[Part[Any]], A
         reader = Rights(frozenset({OWN_GRAPH if flow.target is None else flow.target}))
         if not flow.is_intended and flow.reveals_data_to(reader):
             problems.add(InvalidSetting(flow.section, flow.describe("a user whom `authorize` admits")))
+    if _keeps_default_graph_private(config):
+        problems.add(_describe_revealing_inference("a user whom `authorize` admits"))
     problems.raise_if_any()
+
+
+def _keeps_default_graph_private(config: Config) -> bool:
+    """Return whether rules apply to named graphs, and the settings do not say that those may show the default graph."""
+    inference = config.inference
+    private = _omit_revealed(frozenset({DEFAULT_GRAPH}), inference.reveals, config)
+    return bool(inference.rules and inference.graphs and private)
+
+
+def _infers_from_unreadable_graph(config: Config, rights: Rights) -> bool:
+    """Return whether a client may read a graph in which rules use the default graph, but not that graph itself."""
+    if rights.readable_graphs is None or rights.may_read(DEFAULT_GRAPH) or not _keeps_default_graph_private(config):
+        return False
+    selection = select_source_graphs(config)[DerivedKind.INFERRED]
+    names = [CALLER_NAMESPACE if name == OWN_GRAPH else name for name in rights.readable_graphs]
+    return any(graph_name_to_term(name) in selection for name in names)
+
+
+def _describe_revealing_inference(readers: str) -> InvalidSetting:
+    return InvalidSetting(
+        "inference.graphs",
+        f"rules can copy data from the default graph into a listed graph, where {readers:.500} can read it without "
+        'the right to read the default graph; if that graph has nothing private, add "default" to `read` or to '
+        "inference.reveals, and otherwise move the private data into a named graph",
+    )
 
 
 def _format_graph(graph: str | None) -> str:

@@ -117,3 +117,14 @@ def test_trigger_that_writes_the_graph_that_it_reads_cannot_bring_other_data_alo
     with pytest.raises(ConfigError, match=r"triggers\.a.*clients\.ann"):
         list_warnings(tmp_path, trigger, tenant)
     assert not list_warnings(tmp_path, trigger + f'reveals = ["{source}"]', tenant)
+
+
+@pytest.mark.parametrize("graph", ["urn:tenant:1", "self"])
+def test_inference_is_refused_if_it_can_show_the_default_graph_to_a_client_that_may_not_read_it(tmp_path, graph):
+    settings = '[inference]\nrules = ["rdfs-plus"]\ngraphs = ["urn:tenant:*", "self"]\n'
+    reader = '[clients.ann]\nscopes = ["query"]\nread = [%s]\n'
+    with pytest.raises(ConfigError, match=r"inference\.graphs.*\[clients\.ann\]"):
+        list_warnings(tmp_path, settings, reader % f'"{graph}"')
+    assert not list_warnings(tmp_path, settings + 'reveals = ["default"]', reader % f'"{graph}"')
+    assert not list_warnings(tmp_path, settings, reader % f'"{graph}", "default"')
+    assert not list_warnings(tmp_path, settings, reader % '"urn:other"')
