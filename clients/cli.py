@@ -68,6 +68,7 @@ COMMANDS_BY_HELP_SECTION = {
         "export": LazyCommand(".export", "Write the dataset or one graph as RDF"),
         "subscribe": LazyCommand(".subscribe", "Print changes in the results of a query"),
         "explain": LazyCommand(".query", "Show what a subscription to a query costs"),
+        "why": LazyCommand(".why", "Show how the rules lead to an inferred triple"),
         "points": LazyCommand(".points", "Read and correct the points of a history"),
         "validate": LazyCommand(".validate", "Print the violations of SHACL shapes"),
         "dashboards": LazyCommand(".dashboards", "Check, print and deploy dashboards"),

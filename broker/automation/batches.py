@@ -218,6 +218,8 @@ class _BatchChooser:
             for quad in deleted | inserted
             if any(pattern.match_quad(quad) is not None for pattern in patterns) and not self._is_new(quad.subject)
         ]
+        if reasoner.has_negation:  # some of the runs can then have consequences that neither all nor none of them have
+            matching = [*deleted, *inserted]
         probe = _build_delta(self._store, deleted.intersection(matching), inserted.intersection(matching))
         if reasoner.add_consequences(probe) is not probe:  # the rules use or produce such quads
             return set(range(len(self._runs)))

@@ -8,7 +8,7 @@ with the records when a backup replaces them.
 
 The stamp of inference also has the number of inferred triples after its record, and a stop renews both. So only a start
 after a kill has to count them. Generalized triples exist only in memory, and only a recomputation finds them. A dataset
-with any has no such stamp.
+with any has no such stamp, and neither has one whose rules need the ranks of their triples.
 """
 
 from __future__ import annotations

@@ -1,6 +1,23 @@
 """Inference: keeping the consequences of rules in the default graph and in listed named graphs, as part of each update.
 
-Start reading at reasoner.py, which the store calls. correction.py combines the graphs, closure.py has the algorithm for
-one graph, joins.py applies single rules, graphs.py finds triples, and rules.py reads rule files. A broker without rules
-does not import this package.
+Start reading at reasoner.py, which the store calls. A broker without rules does not import this package.
+
+| module | job |
+|---|---|
+| `rules` | Reads and checks rule files. |
+| `clauses` | The form in which rules are evaluated. |
+| `translation` | Turns a rule's syntax tree into clauses. |
+| `paths` | Turns property paths into the items of clauses. |
+| `expressions` | Evaluates the expressions of FILTER and BIND. |
+| `strata` | Orders the negations, and finds cycles through them. |
+| `facts` | Triples as tuples of texts, and sets of them. |
+| `graphs` | Finds triples in the store. |
+| `pending_graph` | Finds them in a graph whose changes are not written yet. |
+| `joins` | Finds the solutions of a clause, in an order that the data decides. |
+| `index` | Selects the joins that a changed triple concerns. |
+| `budget` | Counts the work and the results of an update against the limits. |
+| `closure` | The algorithm for one graph. |
+| `correction` | Combines the graphs, and corrects an update's delta. |
+| `graph_corrections` | Turns the result for each graph into quads. |
+| `proofs` | Explains why a triple is inferred. |
 """

@@ -1,194 +1,405 @@
-"""Computing how the inferred triples of one graph change when its asserted triples change.
+"""Computing how the inferred facts of one graph change when its asserted facts change.
 
-Theory of operation. The method is delete and rederive:
+Theory of operation. Each fact has a *rank*. An asserted fact has rank 0, and an inferred fact has a derivation whose
+premises all have lower ranks. Following those derivations always ends at asserted facts, so a cycle cannot keep itself
+alive. The ranks of a clause with a negation begin above those of everything that the negation can match (`strata.py`).
 
-1. Remove the retracted triples, and every inferred triple that has a derivation from a removed one. This removes too
-   much, but it also removes triples that only support each other in a cycle.
-2. Add the newly asserted triples. Put back each removed triple that one rule derives from what is left.
-3. Add the consequences of all triples of step 2, until nothing new follows.
+The work waits in an agenda, and is done in the order of rank. When a rank's turn comes, all lower ones are final:
 
-Rules create no terms, so step 3 ends. The computation only reads the store, and needs no counters. Its only state
-besides the dataset are the generalized triples (graphs.py), which a recomputation finds again. There is therefore
-nothing else to repair after a failed write, a crash, or a change of the writer.
+- A *suspect* is a fact that may have lost its derivation. It stays if it has another from lower ranks, and nothing
+  behind it is visited. Otherwise it is removed, and its consequences of higher ranks become suspects.
+- A *candidate* is a missing fact with a derivation from higher ranks, whose premises may still be removed. It is added
+  when the turn of that derivation comes, if it has one then.
+- A new fact is joined with the graph, and its consequences are added.
+- A new or removed fact that matches a negated pattern yields *keys* (`NegationWatch`). The solutions for those keys may
+  have ended, so their results become suspects. Others may have begun, so their results are added.
+
+So a change costs as much as the facts that it adds, and those that depended on what it removes. The order only saves
+work: if a schema lets a result reach a negation that has had its turn, the agenda goes back. It ends when each fact has
+a derivation and each derivation has its fact. Without a cycle through a negation, only one set of facts is like that.
+
+The ranks are a cache. A start may leave them unknown (`UNKNOWN_RANK`). Such facts cannot support each other, so all
+that follow from a removed fact are removed too, and are then derived again. The computation only reads the store and
+the ranks. There is therefore nothing to repair after a failed write, a crash, or a change of the writer.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable
 from collections.abc import Set as AbstractSet
+from functools import partial
+from heapq import heappop, heappush
+from itertools import chain, filterfalse
 from typing import NamedTuple
 
-from triplewire.broker.errors import RequestTooLarge
-from triplewire.broker.model import Term
-from triplewire.broker.store.computation import STEPS_PER_CHECKPOINT
+from triplewire.broker.errors import Conflict
+from triplewire.broker.journal.line_sets import split_into_batches
 
-from .graphs import Fact, FactSource, PendingGraph, is_generalized
-from .joins import PredicateJoins, RuleIndex, RuleJoin
+from .budget import Budget
+from .clauses import Atom, Clause, can_unify, is_variable
+from .facts import Fact, Lookup, group_by_predicate, is_auxiliary, is_legal
+from .graphs import UNKNOWN_RANK, FactSource
+from .index import RANKS_PER_STRATUM, ClauseJoin, PendingIndex
+from .joins import Result, Row, Search
+from .pending_graph import PendingGraph
+from .strata import NegativeCycleError
+
+_MIN_FACTS_FOR_FULL_JOINS = 500
 
 
 class FactChange(NamedTuple):
-    """The triples that a set of triples gains and loses."""
+    """The facts that a set of facts gains and loses."""
 
     inserted: set[Fact]
     deleted: set[Fact]
 
 
-class Budget:
-    """The limits that the computations for one update share.
+class InferredChange(NamedTuple):
+    """The change of a graph's inferred facts. `ranks` has each new rank, which is 0 for a fact that has none now."""
 
-    Args:
-        max_triples: The number of newly inferred triples above which `RequestTooLarge` is raised.
-        checkpoint: Called at intervals with the current location. It may raise to end the computation.
-
-    Attributes:
-        rule_location: The file and line of the rule that is being applied.
-        graph_location: Text that follows `rule_location` in errors, to name the graph.
-        counts_generalized: Whether generalized triples count toward `max_triples`.
-    """
-
-    def __init__(self, max_triples: int, checkpoint: Callable[[str], None]) -> None:
-        self.rule_location = self.graph_location = ""
-        self.counts_generalized = True
-        self.step_count = 0
-        self._max_triples = max_triples
-        self._checkpoint = checkpoint
-        self._triple_count = 0
-
-    def count_step(self) -> None:
-        """Count one unit of work."""
-        self.step_count += 1
-        if not self.step_count % STEPS_PER_CHECKPOINT:
-            self._checkpoint(self.rule_location and self.rule_location + self.graph_location)
-
-    def count_triple(self, fact: Fact) -> None:
-        """Count a newly inferred triple."""
-        self._triple_count += self.counts_generalized or not is_generalized(fact)
-        if self._triple_count > self._max_triples:
-            raise RequestTooLarge(
-                f"more than {self._max_triples} triples would be inferred (inference.max_triples), "
-                f"the last by the rule at {self.rule_location}{self.graph_location}: nothing has changed"
-            )
+    inserted: list[Fact]
+    deleted: list[Fact]
+    ranks: dict[Fact, int]
 
 
-class PendingIndex:
-    """A `RuleIndex` that also knows the schema which the computations for one update have added so far."""
+class _Tasks:
+    """The work for one rank."""
 
-    def __init__(self, index: RuleIndex) -> None:
-        self.stored = index
-        self._newly_described: dict[Term, PredicateJoins | None] = {}
+    __slots__ = ("candidates", "keys", "new_facts", "starts", "suspects")
 
-    def add(self, fact: Fact) -> None:
-        """Note a new triple, which may be part of the schema."""
-        if fact[1] in self.stored.named_predicates:
-            self._newly_described.setdefault(fact[0])
-            self._newly_described.setdefault(fact[2])
-
-    def find_joins(self, predicate: Term) -> PredicateJoins:
-        """Return the joins that can start from a predicate."""
-        if predicate not in self._newly_described:
-            return self.stored.find_joins(predicate)
-        joins = self._newly_described[predicate]
-        if joins is None:
-            joins = self._newly_described[predicate] = self.stored.select_joins(predicate)
-        return joins
+    def __init__(self) -> None:
+        self.keys: dict[ClauseJoin, set[tuple[str, ...]]] = {}
+        self.suspects: set[Fact] = set()
+        self.new_facts: dict[str, list[Fact]] = {}  # by predicate
+        self.starts: dict[ClauseJoin, list[tuple[str, ...]]] = {}
+        self.candidates: list[tuple[Fact, list[Fact]]] = []  # with the premises without which no check is needed
 
 
 class ClosureComputation:
-    """One computation on the triples in `base`. Call one of its methods, once, for the change of the inferred triples.
+    """One computation on the facts in `base`. Call one of its methods, once.
+
+    Args:
+        base: The asserted and the inferred facts before the computation.
+        get_stored_rank: Returns the rank of a fact in `base`.
+        index: The rules.
+        budget: The limits.
 
     Attributes:
-        graph: The asserted and inferred triples after the computation.
+        graph: The asserted and the inferred facts after the computation.
+
+    Raises:
+        Conflict: The graph's schema closes a cycle through a negation.
+        BrokerError, CannotRunInline: The budget has ended the computation.
     """
 
-    def __init__(self, base: FactSource, index: PendingIndex, budget: Budget) -> None:
-        self.graph = PendingGraph(base, budget.count_step)
+    def __init__(
+        self, base: FactSource, get_stored_rank: Callable[[Fact], int], index: PendingIndex, budget: Budget
+    ) -> None:
+        self.graph = PendingGraph(base, budget.count_steps)
+        self._get_stored_rank = get_stored_rank
         self._index = index
+        self._dependencies = index.stored.rules.dependencies
         self._budget = budget
-        self._inferred_before: AbstractSet[Fact] = frozenset()
-        self._newly_inferred: set[Fact] = set()
-        self._unprocessed: list[Fact] = []
+        self._search = Search(self.graph, budget.count_steps)
+        self._ranks: dict[Fact, int] = {}  # those that have changed
+        self._inferred_before: set[Fact] = set()  # as far as they are in `_ranks`, or are to be replaced
+        self._missing: set[Fact] = set()  # the facts that were removed, and have not returned
+        self._agenda: dict[int, _Tasks] = {}
+        self._agenda_heap: list[int] = []
+        self._doubtful_ranks: set[int] = set()  # those whose tasks can remove a fact
+        self._waiting_clauses: set[Clause] = set()  # those whose full join is still to come
+        self._has_new_schema = False
 
-    def apply_change(self, change: FactChange, is_inferred: Callable[[Fact], bool]) -> FactChange:
-        """Compute the consequences of a change of the asserted triples. `base` has all earlier consequences."""
-        graph, count_step = self.graph, self._budget.count_step
-        asserted, retracted = change
-        doubtful = self._inferred_before = self._find_dependents(change, is_inferred)
-        graph.removed = set(doubtful)
-        no_longer_inferred = set()
-        for fact in asserted:
-            count_step()
-            if is_inferred(fact):
-                no_longer_inferred.add(fact)
-            else:
-                self._add(fact)
-        for fact in doubtful:
-            count_step()
-            if any(any(join.derive(fact, graph)) for join in self._index.find_joins(fact[1]).backward):
-                self._add(fact)
-        self._add_consequences()
-        self._newly_inferred |= retracted - graph.removed
-        return FactChange(self._newly_inferred, no_longer_inferred | (graph.removed - retracted))
-
-    def recompute(self, inferred: set[Fact]) -> FactChange:
-        """Compute all consequences of `base` without its triples in `inferred`, whichever rules have produced those."""
-        self._inferred_before = inferred
-        self.graph.removed = set(inferred)
-        for join in self._index.stored.full_joins:
-            self._apply_join(join, None)
-        self._add_consequences()
-        return FactChange(self._newly_inferred, self.graph.removed)
-
-    def extend(self, asserted: AbstractSet[Fact], inferred: Iterable[Fact]) -> FactChange:
-        """Compute what follows from `asserted` in addition to `base`, to replace the triples in `inferred`.
-
-        `base` has all its own consequences, so each new derivation starts from one of the other triples.
-        """
-        stale = self._inferred_before = set(inferred)
-        for fact in asserted:
-            self._budget.count_step()
-            if fact not in self.graph:
-                self._add(fact)
-        self._add_consequences()
-        return FactChange(self._newly_inferred, (stale - self.graph.added.facts) | (stale & asserted))
-
-    def _find_dependents(self, change: FactChange, is_inferred: Callable[[Fact], bool]) -> set[Fact]:
-        """Return the retracted triples, and the inferred triples that have a derivation from them."""
-        asserted, retracted = change
-        doubtful = set(retracted)
-        unprocessed = list(retracted)
-        while unprocessed:
-            self._budget.count_step()
-            fact = unprocessed.pop()
-            for join in self._index.stored.find_joins(fact[1]).forward:
-                self._budget.rule_location = join.rule.location
-                for derived in join.derive(fact, self.graph):
-                    if derived not in doubtful and derived not in asserted and is_inferred(derived):
-                        doubtful.add(derived)
-                        unprocessed.append(derived)
-        return doubtful
-
-    def _add(self, fact: Fact) -> None:
-        self.graph.add(fact)
-        self._index.add(fact)
-        self._unprocessed.append(fact)
-
-    def _add_consequences(self) -> None:
-        while self._unprocessed:
-            self._budget.count_step()
-            fact = self._unprocessed.pop()
-            for join in self._index.find_joins(fact[1]).forward:
-                self._apply_join(join, fact)
-
-    def _apply_join(self, join: RuleJoin, fact: Fact | None) -> None:
-        self._budget.rule_location = join.rule.location
-        graph = self.graph
-        missing = set()
-        for derived in join.derive(fact, graph):
-            if derived in graph or derived in missing:
+    def apply_change(self, change: FactChange) -> InferredChange:
+        """Compute the consequences of a change of the asserted facts. `base` has all earlier consequences."""
+        new_facts = []
+        for predicate, facts in group_by_predicate(change.inserted).items():
+            if not self._index.stored.find_joins(predicate).backward:  # no rule has inferred any of them
+                new_facts += facts
                 continue
-            missing.add(derived)
-            if derived not in self._inferred_before:
-                self._newly_inferred.add(derived)
-                self._budget.count_triple(derived)
-        for derived in missing:
-            self._add(derived)
+            for fact in facts:
+                self._budget.count_steps(1)
+                if self._get_stored_rank(fact):
+                    self._set_rank(fact, 0)
+                else:
+                    new_facts.append(fact)
+        # The insertions come first, so that a replaced value keeps whatever follows from both the old and the new one.
+        self._add_asserted(new_facts)
+        self._remove(change.deleted, 0)
+        for fact in change.deleted:
+            self._budget.count_steps(1)
+            if self._index.find_joins(fact[1]).backward:  # it may follow from what is left
+                self._get_tasks(1).candidates.append((fact, []))
+        return self._finish()
+
+    def recompute(self, inferred: set[Fact], hidden: AbstractSet[Fact]) -> InferredChange:
+        """Compute all consequences of `base` without its facts in `hidden`, to replace those in `inferred`."""
+        self._inferred_before = inferred
+        self.graph.removed.update(hidden)
+        self._has_new_schema = True
+        for join in self._index.stored.full_joins:
+            self._schedule_full_join(join)
+        return self._finish()
+
+    def extend(self, asserted: Iterable[Fact], inferred: set[Fact]) -> InferredChange:
+        """Compute what follows from `asserted` in addition to `base`, to replace the facts in `inferred`.
+
+        `base` has all its own consequences, so each new derivation depends on one of the other facts.
+        """
+        self._inferred_before = inferred
+        new_facts = []
+        for fact in asserted:
+            self._budget.count_steps(1)
+            if fact not in self.graph:
+                new_facts.append(fact)
+        self._add_asserted(new_facts)
+        return self._finish()
+
+    # --- the agenda -------------------------------------------------------------------------------------------------
+
+    def _get_tasks(self, rank: int) -> _Tasks:
+        tasks = self._agenda.get(rank)
+        if tasks is None:
+            tasks = self._agenda[rank] = _Tasks()
+            heappush(self._agenda_heap, rank)
+        return tasks
+
+    def _schedule_full_join(self, join: ClauseJoin) -> None:
+        self._waiting_clauses.add(join.clause)
+        self._get_tasks(join.min_rank).starts[join] = [()]
+
+    def _finish(self) -> InferredChange:
+        while self._agenda_heap:
+            rank = heappop(self._agenda_heap)
+            if rank > RANKS_PER_STRATUM:  # with a cycle through a negation, the work from here on might never end
+                self._check_schema()
+            self._doubtful_ranks.discard(rank)
+            self._do_tasks(self._agenda.pop(rank), rank)
+        self._check_schema()
+        ranks, inferred_before = self._ranks, self._inferred_before
+        inserted = [fact for fact, rank in ranks.items() if rank and fact not in inferred_before]
+        deleted = list(filterfalse(ranks.get, inferred_before))
+        ranks.update(dict.fromkeys(deleted, 0))
+        return InferredChange(inserted, deleted, ranks)
+
+    def _do_tasks(self, tasks: _Tasks, rank: int) -> None:
+        for join, keys in tasks.keys.items():
+            self._suspect_results(join, keys, join.min_rank)
+        if tasks.suspects:
+            self._check_suspects(tasks.suspects, rank)
+        for join, keys in tasks.keys.items():
+            self._add_results(join, keys, rank)
+        if tasks.new_facts:
+            self._follow_new_facts(tasks.new_facts, rank)
+        for join, starts in tasks.starts.items():
+            self._waiting_clauses.discard(join.clause)
+            self._add_results(join, [start for start in starts if start not in self._missing], rank)
+        if tasks.candidates:
+            self._check_candidates(tasks.candidates, rank)
+
+    def _check_schema(self) -> None:
+        if not (self._has_new_schema and self._dependencies.schema_patterns):
+            return
+        self._has_new_schema = False
+        try:
+            self._dependencies.assign_strata(self._find_all)
+        except NegativeCycleError as error:
+            raise Conflict(
+                f"with this schema{self._budget.graph_location}, the rules would have no meaning: {error}; "
+                "leave out the triple of the schema that links them: nothing has changed"
+            ) from None
+
+    def _find_all(self, lookup: Lookup) -> list[Fact]:
+        facts = list(chain.from_iterable(self.graph.iter_pages(lookup)))
+        self._budget.count_steps(len(facts) + 1)
+        return facts
+
+    # --- ranks and derivations --------------------------------------------------------------------------------------
+
+    def _get_rank(self, fact: Fact) -> int:
+        rank = self._ranks.get(fact)
+        return self._get_stored_rank(fact) if rank is None else rank
+
+    def _set_rank(self, fact: Fact, rank: int) -> None:
+        """Change the rank of a fact that is inferred now."""
+        if fact not in self._ranks:
+            self._inferred_before.add(fact)
+        self._ranks[fact] = rank
+
+    def _rank_premises(self, premises: list[Fact], min_rank: int) -> int:
+        """Return the rank that a derivation gives its result."""
+        rank = min_rank
+        for premise in premises:
+            if (premise_rank := self._get_rank(premise)) >= rank:
+                rank = premise_rank + 1
+        return rank
+
+    def _derive(self, facts: Iterable[Fact], max_rank: int) -> dict[Fact, int]:
+        """Return those facts that have a derivation of at most `max_rank`, with its rank.
+
+        The others become candidates, for each of their derivations.
+        """
+        ranks: dict[Fact, int] = {}
+        later: list[tuple[int, Fact, list[Fact]]] = []
+
+        def accept(min_rank: int, fact: Fact, result: Result, row: Row) -> bool:
+            premises = result.list_premises(row)
+            rank = self._rank_premises(premises, min_rank)
+            if rank <= max_rank:
+                ranks[fact] = rank
+            else:
+                later.append((rank, fact, premises))
+            return rank <= max_rank
+
+        for predicate, group in group_by_predicate(facts).items():
+            remaining = group
+            for join in self._index.find_joins(predicate).backward:
+                self._budget.clause = join.clause
+                remaining = join.exact.select_unsolved(remaining, self._search, partial(accept, join.min_rank))
+                if not remaining:
+                    break
+        for rank, fact, premises in later:
+            if fact not in ranks:
+                self._get_tasks(rank).candidates.append((fact, premises))
+        return ranks
+
+    # --- additions --------------------------------------------------------------------------------------------------
+
+    def _add_asserted(self, facts: list[Fact]) -> None:
+        if len(facts) >= _MIN_FACTS_FOR_FULL_JOINS:
+            # If a pattern has had no match, all solutions of its clause are new. One join then finds each only once.
+            for join in self._index.stored.full_joins:
+                if any(self._has_no_match(atom.to_lookup()) for atom in join.clause.atoms):
+                    self._schedule_full_join(join)
+        groups = group_by_predicate(facts)
+        for predicate, group in groups.items():
+            for batch in split_into_batches(group):
+                self._budget.count_steps(len(batch))
+                self._add(predicate, batch, 0)
+        self._watch_negations(groups)
+
+    def _has_no_match(self, lookup: Lookup) -> bool:
+        facts = self.graph.find(lookup, 1)
+        return facts is not None and not facts
+
+    def _add_inferred(self, ranks: dict[Fact, int]) -> None:
+        facts_by_rank = defaultdict(list)
+        for fact, rank in ranks.items():
+            facts_by_rank[fact[1], rank].append(fact)
+        for (predicate, rank), facts in facts_by_rank.items():
+            self._add(predicate, facts, rank)
+        self._ranks.update(ranks)
+        if self._missing:
+            self._missing.difference_update(ranks)
+        if self._dependencies.negating_clauses:
+            self._watch_negations(group_by_predicate(ranks))
+
+    def _add(self, predicate: str, facts: list[Fact], rank: int) -> None:
+        self.graph.add(predicate, facts)
+        self._index.add(predicate, facts)
+        self._get_tasks(rank + 1).new_facts.setdefault(predicate, []).extend(facts)
+        for pattern in self._dependencies.schema_patterns:
+            if pattern[1] == predicate and any(can_unify(pattern, fact) for fact in facts):
+                self._has_new_schema = True
+
+    def _watch_negations(self, groups: dict[str, list[Fact]]) -> None:
+        """Schedule the keys for facts that have just been added or are about to be removed."""
+        for predicate, facts in groups.items():
+            for watch in self._index.find_joins(predicate).watches:
+                join = watch.join
+                if join.clause not in self._waiting_clauses and (keys := set(watch.find_keys(facts, self._search))):
+                    self._get_tasks(join.min_rank).keys.setdefault(join, set()).update(keys)
+                    self._doubtful_ranks.add(join.min_rank)
+
+    def _follow_new_facts(self, groups: dict[str, list[Fact]], rank: int) -> None:
+        for predicate, facts in groups.items():
+            group = [fact for fact in facts if fact not in self._missing] if self._missing else facts
+            for join in self._index.find_joins(predicate).forward:
+                if join.clause in self._waiting_clauses:
+                    continue
+                if join.min_rank > rank:
+                    self._get_tasks(join.min_rank).starts.setdefault(join, []).extend(group)
+                else:
+                    self._add_results(join, group, rank)
+
+    def _add_results(self, join: ClauseJoin, starts: Iterable[tuple[str, ...]], current_rank: int) -> None:
+        """Add the missing results of a join, or make them candidates if their premises may still be removed."""
+        self._budget.clause = join.clause
+        ranks: dict[Fact, int] = {}
+        for result, rows in join.exact.solve(starts, self._search):
+            for atom, get_fact in zip(join.clause.head, result.output_getters, strict=True):
+                new_facts = []
+                rows_by_fact = dict(zip(map(get_fact, rows), rows, strict=True))
+                for fact in self._select_missing(atom, filterfalse(ranks.__contains__, rows_by_fact)):
+                    rank = self._rank_premises(result.list_premises(rows_by_fact[fact]), join.min_rank)
+                    if rank > current_rank and self._doubtful_ranks:
+                        # It is checked even if these premises go, because it may have other rows in this batch.
+                        self._get_tasks(rank).candidates.append((fact, []))
+                    else:
+                        ranks[fact] = rank
+                        new_facts.append(fact)
+                if new_facts:
+                    self._count_new_facts(new_facts, atom.predicate)
+        if ranks:
+            self._add_inferred(ranks)
+
+    def _select_missing(self, atom: Atom, results: Iterable[Fact]) -> list[Fact]:
+        """Return the legal facts that the graph lacks, among results for a pattern of a clause's head."""
+        facts = list(filter(is_legal, filterfalse(self._ranks.get, results)))
+        if is_variable(atom.predicate) or not facts:
+            return [fact for fact in facts if fact not in self.graph]
+        return self.graph.select_missing(atom.predicate, facts)
+
+    def _check_candidates(self, candidates: Iterable[tuple[Fact, list[Fact]]], rank: int) -> None:
+        # If a premise is missing and returns, its own join finds the fact.
+        facts = {fact for fact, premises in candidates if self._missing.isdisjoint(premises)}
+        self._budget.count_steps(len(facts))
+        if ranks := self._derive([fact for fact in facts if fact not in self.graph], rank):
+            for predicate, group in group_by_predicate(ranks).items():
+                self._count_new_facts(group, predicate)
+            self._add_inferred(ranks)
+
+    def _count_new_facts(self, facts: list[Fact], predicate: str) -> None:
+        if is_auxiliary(predicate):
+            self._budget.count_pairs(len(facts))
+        else:
+            self._budget.count_triples([fact for fact in facts if fact not in self._inferred_before])
+
+    # --- removals ---------------------------------------------------------------------------------------------------
+
+    def _suspect_results(self, join: ClauseJoin, starts: Iterable[tuple[str, ...]], min_rank: int) -> None:
+        """Make suspects of a join's results from `min_rank` on. Those below it rest on other derivations."""
+        self._budget.clause = join.clause
+        for result, rows in join.relaxed.solve(starts, self._search):
+            for get_fact in result.output_getters:
+                for fact in filter(is_legal, set(map(get_fact, rows))):
+                    if (rank := self._get_rank(fact)) >= min_rank:
+                        self._get_tasks(rank).suspects.add(fact)
+                        self._doubtful_ranks.add(rank)
+
+    def _check_suspects(self, suspects: Collection[Fact], rank: int) -> None:
+        self._budget.count_steps(len(suspects))
+        facts = [fact for fact in suspects if self._get_rank(fact) == rank]  # the others have been removed before
+        new_ranks = self._derive(facts, rank)
+        if rank == UNKNOWN_RANK:
+            for fact, new_rank in new_ranks.items():
+                self._set_rank(fact, new_rank)
+        if len(new_ranks) < len(facts):
+            self._remove([fact for fact in facts if fact not in new_ranks], rank)
+
+    def _remove(self, facts: Collection[Fact], rank: int) -> None:
+        """Remove facts of one rank, and make suspects of what may have depended on them."""
+        groups = group_by_predicate(facts)
+        for predicate, group in groups.items():
+            for join in self._index.find_joins(predicate).forward:
+                self._suspect_results(join, group, rank if rank == UNKNOWN_RANK else rank + 1)
+            if is_auxiliary(predicate):
+                self._budget.pair_count -= len(group)
+        self._watch_negations(groups)
+        # Only now, because a derivation can have several of these facts as its premises.
+        for predicate, group in groups.items():
+            self.graph.remove(predicate, group)
+        for fact in facts if rank else ():
+            self._set_rank(fact, 0)
+        self._missing.update(facts)

@@ -1,155 +1,161 @@
-"""Graphs as rules see them: as they are stored, and as they will be after an update.
+"""The stored graphs as rules see them.
 
-Triples are plain tuples here, because pyoxigraph's classes copy their terms on each access.
-
-Rules can derive *generalized* triples, whose predicate is a blank node such as `[ owl:inverseOf :partOf ]` (RDF 1.1
-Semantics, appendix A). RDF does not allow them, so they stay in memory, where only other rules see them.
+A lookup can have millions of matches, of which a join may need only one. So `find` returns only short results, which
+tells the join that a pattern is a bad choice. `iter_pages` reads any result, as far as the caller goes on.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from itertools import chain, islice
-from typing import Any, Protocol, TypeAlias
+from typing import Any, Protocol
 
-from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
+from pyoxigraph import DefaultGraph, NamedNode, Quad
 
-from triplewire.broker.model import Term
+from triplewire.broker.journal.line_sets import split_into_batches
 from triplewire.broker.model.derived_graphs import DerivedKind, GraphSelection, SourceGraph
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
-# A subject, a predicate and an object. In a lookup, None matches any term.
-Fact: TypeAlias = tuple[Any, Any, Any]
+from .facts import (
+    Fact,
+    FactSet,
+    Lookup,
+    Relation,
+    format_term,
+    group_by_predicate,
+    is_auxiliary,
+    is_resource,
+    is_storable,
+    parse_term,
+    to_fact,
+)
 
 DEFAULT_GRAPH = DefaultGraph()
-_NODE_TYPES = frozenset({NamedNode, BlankNode, type(None)})
-_PLACEHOLDER_PREDICATE = NamedNode("urn:triplewire:generalized")  # stands for the default graph
-_FIRST_PAGE_FACTS = 64
-_PAGE_GROWTH_FACTOR = 8
+FIRST_PAGE_FACTS = 32
+PAGE_GROWTH_FACTOR = 8
+# The rank of an inferred triple that a start has found in the store. It is above all ranks that are known.
+UNKNOWN_RANK = 1 << 62
 _MAX_CACHED_FACTS = 30_000
 _MAX_CACHED_GRAPHS = 10_000
 
 
-def to_fact(quad: Quad) -> Fact:
-    """Return the subject, predicate and object of a quad."""
-    return quad.subject, quad.predicate, quad.object
-
-
-def is_legal(fact: Fact) -> bool:
-    """Return whether the subject and the predicate of a triple or a lookup are IRIs or blank nodes."""
-    return type(fact[0]) in _NODE_TYPES and type(fact[1]) in _NODE_TYPES
-
-
-def is_generalized(fact: Fact) -> bool:
-    """Return whether the predicate of a triple or a lookup is a blank node."""
-    return type(fact[1]) is BlankNode
-
-
-def encode_generalized(fact: Fact, graph: SourceGraph) -> Quad:
-    """Return a quad that stands for a generalized triple, and can be serialized. Predicate and graph change places."""
-    return Quad(fact[0], graph if isinstance(graph, NamedNode) else _PLACEHOLDER_PREDICATE, fact[2], fact[1])
-
-
-def decode_generalized(quad: Quad) -> tuple[Fact, SourceGraph]:
-    """Return the generalized triple and the graph that `encode_generalized` has encoded."""
-    graph = DEFAULT_GRAPH if quad.predicate == _PLACEHOLDER_PREDICATE else quad.predicate
-    return (quad.subject, quad.graph_name, quad.object), graph
-
-
 class FactSource(Protocol):
-    """A set of triples that rules can be applied to."""
+    """A set of facts that rules can be applied to."""
 
     def __contains__(self, fact: Fact) -> bool: ...
 
-    def find(self, lookup: Fact) -> Iterable[Fact]:
-        """Return the triples that match a lookup."""
+    def find(self, lookup: Lookup, limit: int) -> Collection[Fact] | None:
+        """Return the facts that match a lookup, or None if it takes more than `limit` to find them."""
+
+    def iter_pages(self, lookup: Lookup) -> Iterator[Collection[Fact]]:
+        """Yield all facts that match a lookup, a few hundred at a time."""
+
+    def read_predicate(self, predicate: str, limit: int, count_steps: Callable[[int], None]) -> list[Fact] | None:
+        """Return all facts of a predicate, or None if it takes more than about `limit` to find them."""
 
 
-class FactSet:
-    """A set of triples in memory, with an index for each combination of open positions that a lookup has had."""
+class MemoryGraph:
+    """A `FactSource` for the facts of a `FactSet`."""
 
-    def __init__(self) -> None:
-        self.facts: set[Fact] = set()  # use `add` and `discard` to change it
-        self._indexes: dict[tuple[bool, bool, bool], dict[Fact, set[Fact]]] = {}
+    def __init__(self, facts: FactSet) -> None:
+        self._facts = facts
 
     def __contains__(self, fact: Fact) -> bool:
-        return fact in self.facts
+        return fact in self._facts
 
-    def add(self, fact: Fact) -> None:
-        """Add a triple. No lookup may be in progress."""
-        self.facts.add(fact)
-        for is_open, index in self._indexes.items():
-            index.setdefault(_to_lookup(fact, is_open), set()).add(fact)
+    def find(self, lookup: Lookup, limit: int) -> Collection[Fact] | None:
+        """Implement `FactSource`."""
+        facts = self._facts.find(lookup)
+        return facts if len(facts) <= limit else None
 
-    def discard(self, fact: Fact) -> None:
-        """Remove a triple, if the set has it. No lookup may be in progress."""
-        if fact not in self.facts:
-            return
-        self.facts.remove(fact)
-        for is_open, index in self._indexes.items():
-            lookup = _to_lookup(fact, is_open)
-            index[lookup].remove(fact)
-            if not index[lookup]:
-                del index[lookup]
+    def iter_pages(self, lookup: Lookup) -> Iterator[Collection[Fact]]:
+        """Implement `FactSource`."""
+        return split_into_batches(self._facts.find(lookup))
 
-    def find(self, lookup: Fact, count_step: Callable[[], None] = lambda: None) -> Iterable[Fact]:
-        """Return the triples that match a lookup. `count_step` is called for each triple that enters a new index."""
-        is_open = (lookup[0] is None, lookup[1] is None, lookup[2] is None)
-        if not any(is_open):
-            return (lookup,) if lookup in self.facts else ()
-        index = self._indexes.get(is_open)
-        if index is None:
-            index = {}
-            for fact in self.facts:
-                count_step()
-                index.setdefault(_to_lookup(fact, is_open), set()).add(fact)
-            self._indexes[is_open] = index  # only now, because `count_step` may raise
-        return index.get(lookup, ())
+    def read_predicate(self, predicate: str, limit: int, _: Callable[[int], None]) -> list[Fact] | None:
+        """Implement `FactSource`."""
+        facts = self.find((None, predicate, None), limit)
+        return None if facts is None else list(facts)
 
 
-class _LookupCache:
-    """The results of short lookups, up to a total size. A key is a lookup, followed by its graph if that is named."""
+class InferredState:
+    """What the reasoner knows about a graph beyond the store. A recomputation finds all of it again.
 
-    def __init__(self) -> None:
-        self.facts_by_key: dict[tuple[Any, ...], list[Fact]] = {}
-        self._size = 0
+    Attributes:
+        ranks: The rank of each inferred fact (`closure.py`), unless that is `UNKNOWN_RANK`.
+        unstored: The generalized and auxiliary facts. Those without a rank are the cells of VALUES.
+    """
 
-    def add(self, key: tuple[Any, ...], facts: list[Fact]) -> None:
-        if self._size > _MAX_CACHED_FACTS:
-            self.clear()
-        self.facts_by_key[key] = facts
-        self._size += len(facts) + 1
+    __slots__ = ("ranks", "unstored")
 
-    def clear(self) -> None:
-        self.facts_by_key.clear()
-        self._size = 0
+    def __init__(self, cells: Iterable[Fact] = ()) -> None:
+        self.ranks: dict[Fact, int] = {}
+        self.unstored = FactSet(cells)
+
+    def set_ranks(self, facts: Iterable[Fact], ranks: Iterable[int]) -> None:
+        """Give distinct facts their ranks. With the rank 0, a fact is no longer inferred."""
+        added: list[Fact] = []
+        removed: list[Fact] = []
+        for fact, rank in zip(facts, ranks, strict=True):
+            if not is_storable(fact[1]) and bool(rank) != (fact in self.ranks):
+                (added if rank else removed).append(fact)
+            if rank:
+                self.ranks[fact] = rank
+            else:
+                self.ranks.pop(fact, None)
+        for predicate, group in group_by_predicate(removed).items():
+            self.unstored.discard(predicate, group)
+        for predicate, group in group_by_predicate(added).items():
+            self.unstored.add(predicate, group)
+            for position in (0, 2):  # otherwise the first update after a start would have to build the indexes
+                self.unstored.relations[predicate].get_index(position)
+
+    def list_unstored_inferences(self) -> dict[str, Relation]:
+        """Return the relations of `unstored`, without the cells of VALUES."""
+        return {name: each for name, each in self.unstored.relations.items() if next(iter(each.facts)) in self.ranks}
+
+    def count_pairs(self) -> int:
+        """Return the number of auxiliary facts that paths have."""
+        inferences = self.list_unstored_inferences()
+        return sum(len(each.facts) for name, each in inferences.items() if is_auxiliary(name))
+
+
+_EMPTY_STATE = InferredState()
 
 
 class StoredGraphs:
     """The stored graphs to which rules apply: the default graph, and the named graphs in `selection`.
 
-    Short lookups of `cached_predicates` are cached, because rules look up the same few schema triples again and again.
-    Without that, Oxigraph would scan all instances of a class to find the properties that have the class as their
-    domain. All named graphs share one cache.
+    The results of lookups are cached during a computation. Some of those with `watched_predicates` stay longer, because
+    rules look up the same few schema triples again and again. Without that, Oxigraph would scan all instances of a
+    class to find the properties that have the class as their domain.
 
     Attributes:
-        generalized: The generalized triples of each graph that has any.
+        states: The state of each graph in which something is inferred.
+        has_all_ranks: Whether `states` has every inferred triple of the store.
+        pair_count: The number of auxiliary facts that paths have in all graphs.
+        cache: For a lookup, followed by its graph if that is named: the matches, or a number that they exceed.
     """
 
     def __init__(
         self,
         get_store: Callable[[], OxigraphStore],
         selection: GraphSelection,
-        cached_predicates: AbstractSet[Term],
+        watched_predicates: AbstractSet[str],
+        cells: FactSet,
     ) -> None:
         self.get_store = get_store
-        self.cached_predicates = cached_predicates
-        self.generalized: dict[SourceGraph, FactSet] = {}
+        self.cells = cells
+        self.states: dict[SourceGraph, InferredState] = {DEFAULT_GRAPH: InferredState(cells)}
+        self.has_all_ranks = False
+        self.pair_count = 0
+        self.cache: dict[tuple[Any, ...], list[Fact] | int] = {}
         self._selection = selection
-        self._default_cache = _LookupCache()
-        self._named_cache = _LookupCache()
-        self.default = StoredGraph(DEFAULT_GRAPH, self, self._default_cache)
+        self._watched_predicates = watched_predicates
+        self._unwatched_keys: list[tuple[Any, ...]] = []
+        self._cached_fact_count = 0
+        self.default = StoredGraph(DEFAULT_GRAPH, self)
         self._named_graphs: dict[NamedNode, StoredGraph] = {}
 
     def get(self, name: object) -> StoredGraph | None:
@@ -158,124 +164,196 @@ class StoredGraphs:
             return self.default if type(name) is DefaultGraph else None
         graph = self._named_graphs.get(name)
         if graph is None and name in self._selection:
-            graph = self._named_graphs[name] = StoredGraph(name, self, self._named_cache)
+            graph = self._named_graphs[name] = StoredGraph(name, self)
             if len(self._named_graphs) > _MAX_CACHED_GRAPHS:
                 self._named_graphs.clear()
         return graph
 
-    def has_match(self, lookup: Fact) -> bool:
-        """Return whether any of the graphs has a triple that matches a lookup, whose predicate is an IRI."""
-        if not is_legal(lookup):
+    def copy_without_cache(self) -> StoredGraphs:
+        """Return the same graphs with a cache of their own, for one search that changes nothing."""
+        graphs = StoredGraphs(self.get_store, self._selection, frozenset(), FactSet())
+        graphs.states = self.states
+        graphs.has_all_ranks = self.has_all_ranks
+        return graphs
+
+    def has_match(self, lookup: Lookup) -> bool:
+        """Return whether any of the graphs has a fact that matches a lookup of an IRI or of a column of VALUES."""
+        if not is_storable(lookup[1]):
+            return bool(self.cells.find(lookup))
+        if (terms := _parse_lookup(lookup)) is None:
             return False
-        for quad in self.get_store().quads_for_pattern(*lookup, None):  # noqa: SIM110 - no generator may hold the iterator
+        for quad in self.get_store().quads_for_pattern(*terms, None):  # noqa: SIM110 - no generator may hold the iterator
             if quad.graph_name in self._selection:
                 return True
         return False
 
-    def change_generalized(self, deleted: Iterable[Quad], inserted: Iterable[Quad]) -> None:
-        """Delete and insert generalized triples, as `encode_generalized` returns them."""
-        for fact, name in map(decode_generalized, deleted):
-            self.generalized[name].discard(fact)
-            if not self.generalized[name].facts:
-                del self.generalized[name]
-        for fact, name in map(decode_generalized, inserted):
-            self.generalized.setdefault(name, FactSet()).add(fact)
+    def reset_state(self, name: SourceGraph) -> None:
+        """Forget what is inferred in a graph."""
+        self.pair_count -= self.states.pop(name, _EMPTY_STATE).count_pairs()
+        if name == DEFAULT_GRAPH:
+            self.states[name] = InferredState(self.cells)
 
-    def clear_caches(self) -> None:
+    def set_ranks(self, name: SourceGraph, facts: Iterable[Fact], ranks: Iterable[int]) -> None:
+        """Give facts of a graph their ranks. With the rank 0, a fact is no longer inferred."""
+        state = self.states.get(name) or self.states.setdefault(name, InferredState())
+        self.pair_count -= state.count_pairs()
+        state.set_ranks(facts, ranks)
+        self.pair_count += state.count_pairs()
+        if not state.ranks and name != DEFAULT_GRAPH:
+            del self.states[name]
+
+    @property
+    def has_unstored_inferences(self) -> bool:
+        """Whether any graph has an inferred fact that is not in the store."""
+        return any(state.list_unstored_inferences() for state in self.states.values())
+
+    def remember(self, key: tuple[Any, ...], entry: list[Fact] | int) -> None:
+        """Add the result of a lookup to `cache`."""
+        self.cache[key] = entry
+        self._cached_fact_count += 1 if isinstance(entry, int) else len(entry) + 1
+        if key[1] not in self._watched_predicates:
+            self._unwatched_keys.append(key)
+
+    def trim_cache(self) -> None:
+        """Drop the cached lookups that must not outlast a computation, because no write would drop them."""
+        if self._cached_fact_count > _MAX_CACHED_FACTS:
+            self.clear_cache()
+        while self._unwatched_keys:
+            self.cache.pop(self._unwatched_keys.pop(), None)
+
+    def clear_cache(self) -> None:
         """Drop all cached lookups."""
-        self._default_cache.clear()
-        self._named_cache.clear()
+        self.cache.clear()
+        self._unwatched_keys.clear()
+        self._cached_fact_count = 0
 
 
 class StoredGraph:
-    """One stored graph, with its generalized triples.
+    """One stored graph, with its unstored facts.
 
     Attributes:
         marker_graph: The derived graph that repeats the triples which are only inferred.
     """
 
-    def __init__(self, name: SourceGraph, graphs: StoredGraphs, cache: _LookupCache) -> None:
+    def __init__(self, name: SourceGraph, graphs: StoredGraphs) -> None:
         self.name = name
         self.marker_graph = DerivedKind.INFERRED.name_graph(name)
-        self._get_store = graphs.get_store
-        self._cached_predicates = graphs.cached_predicates
-        self._generalized_by_graph = graphs.generalized
-        self._cache = cache
+        self._graphs = graphs
+        self._cache = graphs.cache
         # Passing the default graph explicitly doubles the time that it takes to build a quad.
         self._name_if_any = (name,) if isinstance(name, NamedNode) else ()
 
-    def __contains__(self, fact: Fact) -> bool:
-        return fact in self.generalized if is_generalized(fact) else self.build_quad(fact) in self._get_store()
-
     @property
-    def generalized(self) -> FactSet:
-        """The generalized triples that follow in this graph. Do not change them."""
-        return self._generalized_by_graph.get(self.name) or FactSet()
+    def state(self) -> InferredState:
+        """What is inferred in this graph. Do not change it."""
+        return self._graphs.states.get(self.name, _EMPTY_STATE)
 
-    def build_quad(self, fact: Fact) -> Quad:
-        """Return a triple as a quad of this graph."""
-        return Quad(*fact, *self._name_if_any)
+    def __contains__(self, fact: Fact) -> bool:
+        if not is_storable(fact[1]):
+            return fact in self.state.unstored
+        return Quad(*map(parse_term, fact), *self._name_if_any) in self._graphs.get_store()  # type: ignore[arg-type]
 
-    def is_inferred(self, fact: Fact) -> bool:
-        """Return whether a triple is stored only because rules imply it."""
-        if is_generalized(fact):
-            return fact in self.generalized
-        return Quad(*fact, self.marker_graph) in self._get_store()
+    def has_marker(self, quad: Quad) -> bool:
+        """Return whether the store marks a quad of this graph as inferred."""
+        return Quad(quad.subject, quad.predicate, quad.object, self.marker_graph) in self._graphs.get_store()
 
-    def read_facts(self, count_step: Callable[[], None]) -> set[Fact]:
-        """Return the asserted and the inferred triples, without generalized ones."""
-        return _read_graph(self._get_store(), self.name, count_step)
+    def get_rank(self, fact: Fact) -> int:
+        """Return the rank of a fact, which is 0 unless the graph has the fact only because rules imply it."""
+        rank = self.state.ranks.get(fact, 0)
+        if rank or self._graphs.has_all_ranks or not is_storable(fact[1]):
+            return rank
+        marker = Quad(*map(parse_term, fact), self.marker_graph)  # type: ignore[arg-type,call-arg]
+        return UNKNOWN_RANK if marker in self._graphs.get_store() else 0
 
-    def read_markers(self, count_step: Callable[[], None]) -> set[Fact]:
+    def read_facts(self, count_steps: Callable[[int], None]) -> set[Fact]:
+        """Return the asserted and the inferred triples, without unstored facts."""
+        return _read_graph(self._graphs.get_store(), self.name, count_steps)
+
+    def read_markers(self, count_steps: Callable[[int], None]) -> set[Fact]:
         """Return the triples of `marker_graph`."""
-        return _read_graph(self._get_store(), self.marker_graph, count_step)
+        return _read_graph(self._graphs.get_store(), self.marker_graph, count_steps)
 
     def is_smaller_than(self, size: int) -> bool:
         """Return whether the graph has fewer than `size` triples, without counting any further."""
-        return len(list(islice(self._get_store().quads_for_pattern(None, None, None, self.name), size))) < size
+        return len(list(islice(self._graphs.get_store().quads_for_pattern(None, None, None, self.name), size))) < size
 
-    def find(self, lookup: Fact) -> Iterable[Fact]:
-        """Return the triples that match a lookup."""
+    def find(self, lookup: Lookup, limit: int) -> Collection[Fact] | None:
+        """Implement `FactSource`."""
         key = lookup + self._name_if_any
-        facts: Iterable[Fact] | None = self._cache.facts_by_key.get(key)
-        if facts is not None:
-            return facts
-        if not is_legal(lookup):
-            return ()
-        if is_generalized(lookup):
-            return self.generalized.find(lookup)
-        facts = page = self._read_page(lookup, 0, _FIRST_PAGE_FACTS)
-        if len(page) == _FIRST_PAGE_FACTS:
-            facts = self._iter_pages(lookup, page)
-        elif lookup[1] in self._cached_predicates:
-            self._cache.add(key, page)
-        # Building an index is not counted, because a computation that moves to a fork would never finish it here.
-        return facts if lookup[1] is not None else chain(facts, self.generalized.find(lookup))
+        entry: Collection[Fact] | int | None = self._cache.get(key)
+        if entry is None or (type(entry) is int and entry < limit):
+            if lookup[1] is not None and not is_storable(lookup[1]):
+                entry = self.state.unstored.find(lookup)
+            else:
+                facts = self._read_page(lookup, 0, limit + 1)
+                if lookup[1] is None:
+                    facts += self.state.unstored.find(lookup)
+                entry = facts if len(facts) <= limit else limit
+                self._graphs.remember(key, entry)
+        return None if isinstance(entry, int) or len(entry) > limit else entry
+
+    def iter_pages(self, lookup: Lookup) -> Iterator[Collection[Fact]]:
+        """Implement `FactSource`. A suspended generator must not hold one of pyoxigraph's iterators."""
+        start, end = 0, FIRST_PAGE_FACTS * PAGE_GROWTH_FACTOR
+        while lookup[1] is None or is_storable(lookup[1]):
+            facts = self._read_page(lookup, start, end)
+            yield from split_into_batches(facts)
+            if start + len(facts) < end:
+                break
+            start, end = end, end * PAGE_GROWTH_FACTOR
+        yield from split_into_batches(self.state.unstored.find(lookup))
+
+    def read_predicate(self, predicate: str, limit: int, count_steps: Callable[[int], None]) -> list[Fact] | None:
+        """Implement `FactSource`."""
+        if not is_storable(predicate):
+            return MemoryGraph(self.state.unstored).read_predicate(predicate, limit, count_steps)
+        store, pattern = self._graphs.get_store(), (None, parse_term(predicate), None, self.name)
+        if list(islice(store.quads_for_pattern(*pattern), limit, limit + 1)):
+            return None
+        facts = []
+        for quad in store.quads_for_pattern(*pattern):
+            count_steps(1)
+            facts.append((str(quad.subject), predicate, format_term(quad.object)))
+        return facts
 
     def invalidate(self, fact: Fact) -> None:
         """Drop the cached lookups that match a triple which was inserted or deleted."""
         subject, predicate, object_ = fact
         for lookup in (fact, (subject, predicate, None), (None, predicate, object_), (None, predicate, None)):
-            self._cache.facts_by_key.pop(lookup + self._name_if_any, None)
+            self._cache.pop(lookup + self._name_if_any, None)
 
-    def _read_page(self, lookup: Fact, start: int, end: int) -> list[Fact]:
+    def _read_page(self, lookup: Lookup, start: int, end: int) -> list[Fact]:
+        if (terms := _parse_lookup(lookup)) is None:
+            return []
+        store = self._graphs.get_store()
         if None not in lookup:
-            return [lookup] if lookup in self else []
-        return [to_fact(quad) for quad in islice(self._get_store().quads_for_pattern(*lookup, self.name), start, end)]
+            return [lookup] if Quad(*terms, *self._name_if_any) in store else []
+        quads = None
+        if self.name is DEFAULT_GRAPH and end <= FIRST_PAGE_FACTS + 1:
+            # Naming the default graph takes longer than reading a few quads of all graphs does.
+            quads = list(islice(store.quads_for_pattern(*terms), end))
+            quads = [quad for quad in quads if quad.graph_name == DEFAULT_GRAPH] if len(quads) < end else None
+        if quads is None:
+            quads = list(islice(store.quads_for_pattern(*terms, self.name), start, end))
+        subject, predicate, object_ = lookup
+        return [
+            (subject or str(quad.subject), predicate or str(quad.predicate), object_ or format_term(quad.object))
+            for quad in quads
+        ]
 
-    def _iter_pages(self, lookup: Fact, page: list[Fact]) -> Iterator[Fact]:
-        """Yield all matches in growing pages. A suspended generator must not hold one of pyoxigraph's iterators."""
-        count = 0
-        while page:
-            yield from page
-            count += len(page)
-            page = self._read_page(lookup, count, count * _PAGE_GROWTH_FACTOR)
+
+def _parse_lookup(lookup: Lookup) -> tuple[Any, Any, Any] | None:
+    """Return a lookup with pyoxigraph's terms, or None if no triple can match it."""
+    subject, predicate, object_ = lookup
+    if (subject and not is_resource(subject)) or (predicate and not is_resource(predicate)):
+        return None
+    return subject and parse_term(subject), predicate and parse_term(predicate), object_ and parse_term(object_)
 
 
-def _read_graph(store: OxigraphStore, name: SourceGraph, count_step: Callable[[], None]) -> set[Fact]:
+def _read_graph(store: OxigraphStore, name: SourceGraph, count_steps: Callable[[int], None]) -> set[Fact]:
     facts = set()
     for quad in store.quads_for_pattern(None, None, None, name):
-        count_step()
+        count_steps(1)
         facts.add(to_fact(quad))
     return facts
 
@@ -290,46 +368,20 @@ class UnionGraph:
     def __contains__(self, fact: Fact) -> bool:
         return fact in self._named or fact in self._default
 
-    def find(self, lookup: Fact) -> Iterable[Fact]:
-        """Return the triples that match a lookup."""
-        return chain(self._named.find(lookup), self._default.find(lookup))
+    def find(self, lookup: Lookup, limit: int) -> Collection[Fact] | None:
+        """Implement `FactSource`."""
+        own_facts = self._named.find(lookup, limit)
+        shared_facts = None if own_facts is None else self._default.find(lookup, limit)
+        if own_facts is None or shared_facts is None:
+            return None
+        return [*own_facts, *shared_facts] if own_facts else shared_facts
 
+    def iter_pages(self, lookup: Lookup) -> Iterator[Collection[Fact]]:
+        """Implement `FactSource`."""
+        return chain(self._named.iter_pages(lookup), self._default.iter_pages(lookup))
 
-class PendingGraph:
-    """A graph with changes that are not written yet. It calls `count_step` for each triple that a lookup reads.
-
-    Attributes:
-        added: Triples that `base` does not have.
-        removed: Triples of `base` that are hidden.
-    """
-
-    def __init__(self, base: FactSource, count_step: Callable[[], None]) -> None:
-        self.added = FactSet()
-        self.removed: set[Fact] = set()
-        self._base = base
-        self._count_step = count_step
-
-    def __contains__(self, fact: Fact) -> bool:
-        return fact in self.added.facts or (fact not in self.removed and fact in self._base)
-
-    def add(self, fact: Fact) -> None:
-        """Add a triple that the graph does not contain. No lookup may be in progress."""
-        if fact in self.removed:
-            self.removed.remove(fact)
-        else:
-            self.added.add(fact)
-
-    def find(self, lookup: Fact) -> Iterator[Fact]:
-        """Yield the triples that match a lookup."""
-        removed, count_step = self.removed, self._count_step
-        for fact in self._base.find(lookup):
-            count_step()
-            if not removed or fact not in removed:
-                yield fact
-        for fact in self.added.find(lookup, count_step):
-            count_step()
-            yield fact
-
-
-def _to_lookup(fact: Fact, is_open: tuple[bool, bool, bool]) -> Fact:
-    return None if is_open[0] else fact[0], None if is_open[1] else fact[1], None if is_open[2] else fact[2]
+    def read_predicate(self, predicate: str, limit: int, count_steps: Callable[[int], None]) -> list[Fact] | None:
+        """Implement `FactSource`."""
+        shared_facts = self._default.read_predicate(predicate, limit, count_steps)
+        own_facts = None if shared_facts is None else self._named.read_predicate(predicate, limit, count_steps)
+        return None if own_facts is None or shared_facts is None else own_facts + shared_facts

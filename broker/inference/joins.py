@@ -1,178 +1,373 @@
-"""Applying rules to one triple: forward to find its consequences, and backward to find out whether it is implied.
+"""Finding the solutions of a clause's items, in an order that the data decides.
 
-Each pattern of a rule is compiled to a join that starts from a triple which matches that pattern. A pattern such as
-`?x ?p ?y` matches every triple, but its rule usually has a *guard* such as `?p rdfs:domain ?c`. The index leaves
-out the joins whose guards have no match for a predicate. So a reading whose predicate the schema does not mention
-costs one dictionary lookup. All graphs share the index, so a guard counts as matched if any of them has a match.
+Theory of operation. A join passes batches of *rows* through a tree of steps. A row is a tuple. It begins with None, the
+join's constants and the values that the caller has given, and each step appends to it: a pattern appends the whole
+matched fact, and an expression its value. The position of each variable is fixed when the step is built.
+
+Tests and fully known patterns come as early as they can. Wherever several patterns could come next, the join looks them
+up for each row, and continues with the one that has the fewest matches. So neither the spelling of a rule nor any
+statistics decide the order. The steps behind such a choice are built when a row first takes them.
+
+A *relaxed* join takes each `Exists` as both true and false. It finds every solution that the items can have had before
+a negated pattern changed.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from itertools import chain
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
 from operator import itemgetter
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
-from triplewire.broker.model import QuadDelta, Term
-from triplewire.broker.model.derived_graphs import GraphSelection
-from triplewire.broker.sparql.oxigraph.store import OxigraphStore
+from triplewire.broker.journal.line_sets import split_into_batches
 
-from .graphs import Fact, PendingGraph, StoredGraphs, is_legal, to_fact
-from .rules import Pattern, Rule
+from .clauses import Atom, Compute, Exists, Item, Same, is_variable
+from .expressions import FALSE, TRUE
+from .facts import UNBOUND, Fact
+from .graphs import FIRST_PAGE_FACTS, PAGE_GROWTH_FACTOR
+from .pending_graph import PendingGraph
 
-_MAX_CACHED_PREDICATES = 10_000
-_MAX_QUADS_INVALIDATED_ONE_BY_ONE = 5000
+Row: TypeAlias = tuple[Any, ...]
+_StartT = TypeVar("_StartT", bound=tuple[str, ...])
 
-
-class _Step(NamedTuple):
-    """One pattern of a join. Its terms are *slots*: indexes into a list of the rule's constants and variables."""
-
-    build_lookup: Callable[[list[Any]], Fact]
-    assignments: tuple[tuple[int, int], ...]  # the position and slot of each variable that gets its value here
-    comparisons: tuple[tuple[int, int], ...]  # the same for terms that no lookup has checked
-
-    def bind(self, fact: Fact, values: list[Any]) -> bool:
-        """Copy a triple's terms into `values`, and return whether the triple matches the pattern."""
-        for position, slot in self.assignments:
-            values[slot] = fact[position]
-        return not self.comparisons or all(values[slot] == fact[position] for position, slot in self.comparisons)
+_ROWS_PER_BATCH = 256
+# If all patterns have more matches than this, counting them would cost more than a bad choice does.
+_MAX_COMPARED_FACTS = FIRST_PAGE_FACTS * PAGE_GROWTH_FACTOR**2
+_MAX_NEEDLESS_SOLUTIONS = 1000
+_STEPS_PER_EXPRESSION = 3
 
 
-class RuleJoin:
-    """The evaluation of `patterns` of a rule, given a triple that matches the pattern `start`, if there is one."""
+class Search(NamedTuple):
+    """The graph that a join reads, and the function that it tells how much work it has done, which may raise."""
 
-    def __init__(self, rule: Rule, start: Pattern | None, patterns: Sequence[Pattern]) -> None:
-        self.rule = rule
-        self._predicate = None if start is None else start[1]
-        self._guards = [
-            pattern for pattern in patterns if self._predicate in pattern and not isinstance(pattern[1], str)
-        ]
-        # Slot 0 is always None, for the open positions of lookups.
-        terms = [None, *dict.fromkeys(chain(*rule.body, *rule.head))]
-        self._slots = {term: slot for slot, term in enumerate(terms)}
-        self._initial_values = [None if isinstance(term, str) else term for term in terms]
-        self._head_builders = [itemgetter(*map(self._slots.__getitem__, pattern)) for pattern in rule.head]
-        known = {term for term in terms if not isinstance(term, str)}
-        self._start = None if start is None else self._compile_step(start, known, is_looked_up=False)
-        self._steps: list[_Step] = []
-        remaining = list(patterns)
-        while remaining:
-            best = max(remaining, key=lambda pattern: _rank_pattern(pattern, known))
-            remaining.remove(best)
-            self._steps.append(self._compile_step(best, known, is_looked_up=True))
-
-    def _compile_step(self, pattern: Pattern, known: set[Any], *, is_looked_up: bool) -> _Step:
-        """Compile a pattern, and add its variables to `known`."""
-        lookup_slots = [self._slots[term] if term in known else 0 for term in pattern]
-        assignments, comparisons = [], []
-        for position, term in enumerate(pattern):
-            if term not in known:
-                known.add(term)
-                assignments.append((position, self._slots[term]))
-            elif not (is_looked_up and lookup_slots[position]):
-                comparisons.append((position, self._slots[term]))
-        return _Step(itemgetter(*lookup_slots), tuple(assignments), tuple(comparisons))
-
-    def can_start_from(self, predicate: Term, graphs: StoredGraphs | None) -> bool:
-        """Return whether a triple with this predicate can have solutions: in `graphs`, or else with any schema."""
-        if not isinstance(self._predicate, str):
-            return self._predicate == predicate
-
-        def resolve(term: Term | str) -> Term | None:
-            return predicate if term == self._predicate else None if isinstance(term, str) else term
-
-        return graphs is None or all(
-            graphs.has_match((resolve(guard[0]), guard[1], resolve(guard[2]))) for guard in self._guards
-        )
-
-    def derive(self, fact: Fact | None, graph: PendingGraph) -> Iterator[Fact]:
-        """Yield the triples of the rule's head for each solution that starts from `fact`, or for all solutions."""
-        values = self._initial_values.copy()
-        if fact is not None and self._start is not None and not self._start.bind(fact, values):
-            return
-        for _ in self._solve(0, values, graph) if self._steps else (None,):
-            for build_fact in self._head_builders:
-                if is_legal(derived := build_fact(values)):
-                    yield derived
-
-    def _solve(self, depth: int, values: list[Any], graph: PendingGraph) -> Iterator[None]:
-        """Yield once for each solution of the steps from `depth` on, while `values` holds that solution."""
-        step = self._steps[depth]
-        is_last = depth + 1 == len(self._steps)
-        for fact in graph.find(step.build_lookup(values)):
-            if not step.bind(fact, values):
-                continue
-            if is_last:
-                yield
-            else:
-                yield from self._solve(depth + 1, values, graph)
+    graph: PendingGraph
+    count_steps: Callable[[int], None]
 
 
-def _rank_pattern(pattern: Pattern, known: set[Any]) -> tuple[bool, int, bool, bool]:
-    """Rank a pattern by how few matches it is likely to have. A known subject has fewer than a known object."""
-    is_known = [term in known for term in pattern]
-    is_connected = any(isinstance(term, str) and term in known for term in pattern)
-    return is_connected or all(is_known), sum(is_known), is_known[0], is_known[2]
-
-
-class PredicateJoins(NamedTuple):
-    """The joins that start from the triples of one predicate: at a pattern of a rule's body, and of its head."""
-
-    forward: list[RuleJoin]
-    backward: list[RuleJoin]
-
-
-class RuleIndex:
-    """The joins of all rules, by predicate. Call `invalidate` after every write of the store.
+class _Layout(NamedTuple):
+    """The rows at one place of a join.
 
     Attributes:
-        stored_graphs: The graphs in `selection`.
-        named_predicates: The predicates that the bodies of rules name.
-        full_joins: For each rule, the join that finds all its solutions.
+        positions: The position of each known term.
+        remaining: The items that are still to be evaluated.
+    """
+
+    positions: Mapping[str, int]
+    width: int
+    remaining: tuple[Item, ...]
+
+    def create_getter(self, terms: Sequence[str]) -> Callable[[Row], Any]:
+        """Return a function that takes a tuple of terms from a row. It has None for a term that is not known."""
+        positions = [self.positions.get(term, 0) for term in terms]
+        if len(positions) > 1:
+            return itemgetter(*positions)
+        return itemgetter(slice(positions[0], positions[0] + 1) if positions else slice(0))
+
+    def finish(self, item: Item) -> _Layout:
+        """Return the layout without one of its remaining items."""
+        index = self.remaining.index(item)
+        return self._replace(remaining=self.remaining[:index] + self.remaining[index + 1 :])
+
+    def append(self, terms: Sequence[str], unchecked: Iterable[str] = ()) -> _Layout:
+        """Return the layout with values for `terms` at the end. A term that has two values then needs a test.
+
+        A term that was known before needs that test only if it is in `unchecked`.
+        """
+        positions = dict(self.positions)
+        tests = []
+        for position, term in enumerate(terms, self.width):
+            if term not in positions:
+                positions[term] = position
+            elif term not in self.positions or term in unchecked:
+                positions[f"?@{position}"] = position
+                tests.append(Same((term, f"?@{position}")))
+        return _Layout(positions, self.width + len(terms), (*tests, *self.remaining))
+
+
+class Result:
+    """The last step of a join, which knows where its rows have their values.
+
+    Attributes:
+        output_getters: For each of the join's outputs, the function that takes it from a row.
+    """
+
+    def __init__(self, layout: _Layout, join: Join) -> None:
+        self.create_getter = layout.create_getter
+        self.output_getters = [layout.create_getter(terms) for terms in join.outputs]
+        self._premise_getters = [layout.create_getter(atom) for atom in join.premises]
+
+    def run(self, rows: list[Row], _: Search) -> Iterator[Batch]:
+        """Implement `_Step`."""
+        yield self, rows
+
+    def list_premises(self, row: Row) -> list[Fact]:
+        """Return the facts that a solution has for the join's premises."""
+        return [get_premise(row) for get_premise in self._premise_getters]
+
+
+Batch: TypeAlias = tuple[Result, list[Row]]
+
+
+class _Step(Protocol):
+    def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
+        """Yield the solutions that extend some rows, in batches that are not empty."""
+
+
+class Join:
+    """The evaluation of `items`, given values for the terms in `start`.
+
+    Args:
+        start: Variables, and constants that the given values must equal.
+        items: What must hold.
+        outputs: The tuples of terms that the caller will take from each solution.
+        premises: The patterns whose facts the caller may ask for.
+        is_relaxed: Whether each `Exists` counts as both true and false.
     """
 
     def __init__(
-        self, rules: Sequence[Rule], get_store: Callable[[], OxigraphStore], selection: GraphSelection
+        self,
+        start: Sequence[str],
+        items: Sequence[Item],
+        outputs: Sequence[Sequence[str]] = (),
+        premises: Sequence[Atom] = (),
+        *,
+        is_relaxed: bool = False,
     ) -> None:
-        self.named_predicates = frozenset(
-            predicate for rule in rules for _, predicate, _ in rule.body if not isinstance(predicate, str)
-        )
-        self.stored_graphs = StoredGraphs(get_store, selection, self.named_predicates)
-        self.full_joins = [RuleJoin(rule, None, rule.body) for rule in rules]
-        self._all_joins = PredicateJoins(
-            [
-                RuleJoin(rule, pattern, rule.body[:number] + rule.body[number + 1 :])
-                for rule in rules
-                for number, pattern in enumerate(rule.body)
-            ],
-            [RuleJoin(rule, pattern, rule.body) for rule in rules for pattern in rule.head],
-        )
-        self._joins_by_predicate: dict[Term, PredicateJoins] = {}
+        self.outputs = outputs
+        self.premises = premises
+        self.is_relaxed = is_relaxed
+        self._start = start
+        self._items = tuple(items)
 
-    def find_joins(self, predicate: Term) -> PredicateJoins:
-        """Return the joins that can start from a predicate, given the stored schema."""
-        joins = self._joins_by_predicate.get(predicate)
-        if joins is None:
-            if len(self._joins_by_predicate) >= _MAX_CACHED_PREDICATES:
-                self._joins_by_predicate.clear()
-            joins = self._joins_by_predicate[predicate] = self.select_joins(predicate, self.stored_graphs)
-        return joins
+    @cached_property
+    def _constants(self) -> tuple[str, ...]:
+        groups = [self._start, *self.outputs, *self.premises, *(item.terms for item in self._items)]
+        return tuple({term: None for terms in groups for term in terms if not is_variable(term)})
 
-    def select_joins(self, predicate: Term, graphs: StoredGraphs | None = None) -> PredicateJoins:
-        """Return the joins that can start from a predicate: in `graphs`, or else with any schema."""
-        return PredicateJoins(
-            *([join for join in joins if join.can_start_from(predicate, graphs)] for joins in self._all_joins)
-        )
+    @cached_property
+    def _first_step(self) -> _Step:
+        layout = _Layout({}, 1, self._items).append(self._constants)
+        return self.build_step(layout.append(self._start, unchecked=self._constants))
 
-    def invalidate(self, delta: QuadDelta) -> None:
-        """Drop whatever is cached about the triples that a write has changed."""
-        if len(delta.inserted) + len(delta.deleted) > _MAX_QUADS_INVALIDATED_ONE_BY_ONE:
-            self.stored_graphs.clear_caches()
-            self._joins_by_predicate.clear()
-            return
-        for quad in chain(delta.inserted, delta.deleted):
-            if quad.predicate in self.named_predicates and (graph := self.stored_graphs.get(quad.graph_name)):
-                fact = to_fact(quad)
-                graph.invalidate(fact)
-                self._joins_by_predicate.pop(fact[0], None)
-                self._joins_by_predicate.pop(fact[2], None)
+    def solve(self, starts: Iterable[tuple[str, ...]], search: Search) -> Iterator[Batch]:
+        """Yield the solutions for each tuple of given values. The graph must not change meanwhile."""
+        prefix = (None, *self._constants)
+        for batch in split_into_batches(starts):
+            yield from self._first_step.run([prefix + start for start in batch], search)
+
+    def select_unsolved(
+        self, starts: Iterable[_StartT], search: Search, accept: Callable[[_StartT, Result, Row], bool] | None = None
+    ) -> list[_StartT]:
+        """Return those tuples of given values that have no solution, or none for which `accept` returns True.
+
+        `accept` sees every solution of the returned tuples, and may see one twice.
+        """
+        unsolved: list[_StartT] = []
+        for batch in split_into_batches(starts):
+            remaining = set(batch)
+            while remaining and not self._remove_solved(remaining, search, accept):
+                pass
+            unsolved += remaining
+        return unsolved
+
+    def _remove_solved(
+        self, starts: set[_StartT], search: Search, accept: Callable[[_StartT, Result, Row], bool] | None
+    ) -> bool:
+        """Remove the solved tuples. Return False to begin again without them, if they have many further solutions."""
+        first = 1 + len(self._constants)
+        get_start = itemgetter(slice(first, first + len(self._start)))
+        needless_count = 0
+        for result, rows in self.solve(list(starts), search):
+            for row in rows:
+                start = get_start(row)
+                if start not in starts:
+                    needless_count += 1
+                elif accept is None or accept(start, result, row):
+                    starts.remove(start)
+            if not starts or needless_count > _MAX_NEEDLESS_SOLUTIONS:
+                return False
+        return True
+
+    def build_step(self, layout: _Layout) -> _Step:
+        """Return the step that comes next for the rows of a layout."""
+        known = layout.positions
+        for item in layout.remaining:
+            if isinstance(item, Same) and (item.terms[0] in known or item.terms[1] in known):
+                return self._build_equality(item, layout.finish(item))
+        atoms = [item for item in layout.remaining if isinstance(item, Atom)]
+        for atom in atoms:
+            if all(term in known for term in atom):
+                return _Match(atom, layout, self)
+        for item in layout.remaining:
+            if isinstance(item, Compute | Exists) and all(term in known for term in item.arguments):
+                return self._build_test(item, layout.finish(item))
+        if not atoms:
+            assert not layout.remaining, "the translation gives each variable a value"
+            return Result(layout, self)
+        connected = [atom for atom in atoms if any(is_variable(term) and term in known for term in atom)]
+        options = [_Match(atom, layout, self) for atom in connected or atoms]
+        return options[0] if len(options) == 1 else _Choice(options)
+
+    def _build_equality(self, item: Same, layout: _Layout) -> _Step:
+        positions = [layout.positions[term] for term in item.terms if term in layout.positions]
+        if len(positions) == len(item.terms):
+            return _Equality(*positions, next_step=self.build_step(layout))
+        aliases = dict.fromkeys(item.terms, positions[0])
+        return self.build_step(layout._replace(positions={**layout.positions, **aliases}))
+
+    def _build_test(self, item: Compute | Exists, layout: _Layout) -> _Step:
+        next_step = self.build_step(layout.append([item.target], unchecked=[item.target]))
+        if isinstance(item, Compute):
+            return _Computation(item, layout.create_getter(item.arguments), next_step)
+        if self.is_relaxed:
+            return _BothTruths(next_step)
+        return _Existence(item, layout.create_getter(item.arguments), next_step)
+
+
+# For each of some rows, the facts that match a pattern, or None if they are many and have not been read.
+_Matches: TypeAlias = Sequence[Collection[Fact] | None]
+
+
+class _Match:
+    """A step that looks up one pattern."""
+
+    def __init__(self, atom: Atom, layout: _Layout, join: Join) -> None:
+        self._get_lookup = layout.create_getter(atom)
+        self._predicate = None if is_variable(atom.predicate) else atom.predicate
+        self._atom = atom
+        self._layout = layout
+        self._join = join
+
+    @cached_property
+    def _next_step(self) -> _Step:
+        return self._join.build_step(self._layout.finish(self._atom).append(self._atom))
+
+    def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
+        return self.extend(rows, self.look_up(rows, search, FIRST_PAGE_FACTS), search)
+
+    def look_up(self, rows: list[Row], search: Search, limit: int) -> _Matches:
+        search.count_steps(len(rows))
+        return search.graph.find_each(self._predicate, list(map(self._get_lookup, rows)), limit)
+
+    def extend(self, rows: list[Row], matches: _Matches, search: Search) -> Iterator[Batch]:
+        extended: list[Row] = []
+        for row, facts in zip(rows, matches, strict=True):
+            if facts is None or len(facts) > _ROWS_PER_BATCH:
+                yield from self._run_pages(row, search)
+                continue
+            for fact in facts:
+                extended.append(row + fact)  # noqa: PERF401 - a comprehension is slower for one or two facts
+            if len(extended) >= _ROWS_PER_BATCH:
+                search.count_steps(len(extended))
+                yield from self._next_step.run(extended, search)
+                extended = []
+        if extended:
+            yield from self._next_step.run(extended, search)
+
+    def _run_pages(self, row: Row, search: Search) -> Iterator[Batch]:
+        for facts in search.graph.iter_pages(self._get_lookup(row)):
+            search.count_steps(len(facts) or _ROWS_PER_BATCH)  # an empty page had only hidden facts
+            if facts:
+                yield from self._next_step.run([row + fact for fact in facts], search)
+
+
+class _Choice:
+    """A step that passes each row to the pattern with the fewest matches."""
+
+    def __init__(self, options: list[_Match]) -> None:
+        self._options = options
+
+    def run(self, rows: list[Row], search: Search, limit: int = FIRST_PAGE_FACTS) -> Iterator[Batch]:
+        large_rows = []
+        groups: dict[_Match, tuple[list[Row], list[Collection[Fact] | None]]] = {}
+        for row, (option, facts) in zip(rows, self._choose(rows, search, limit), strict=True):
+            if facts is None and limit < _MAX_COMPARED_FACTS:
+                large_rows.append(row)
+            elif facts is None or facts:
+                own_rows, own_matches = groups.get(option) or groups.setdefault(option, ([], []))
+                own_rows.append(row)
+                own_matches.append(facts)
+        for option, (own_rows, own_matches) in groups.items():
+            yield from option.extend(own_rows, own_matches, search)
+        for row in large_rows:
+            yield from self.run([row], search, limit * PAGE_GROWTH_FACTOR)
+
+    def _choose(self, rows: list[Row], search: Search, limit: int) -> list[tuple[_Match, Collection[Fact] | None]]:
+        """Return the best pattern for each row with its matches, or with None if all patterns exceed `limit`."""
+        options = self._options
+        choices: list[tuple[_Match, Collection[Fact] | None]] = [(options[0], None)] * len(rows)
+        undecided: Sequence[int] = range(len(rows))
+        for option in options:
+            matches = option.look_up([rows[number] for number in undecided], search, limit)
+            for number, facts in zip(undecided, matches, strict=True):
+                best = choices[number][1]
+                if facts is not None and len(facts) <= limit and (best is None or len(facts) < len(best)):
+                    choices[number] = option, facts
+            # No other pattern is much better than one with a single match.
+            undecided = [number for number in undecided if (best := choices[number][1]) is None or len(best) > 1]
+            if not undecided:
+                break
+        if (last_choice := choices[-1][0]) is not options[0]:  # later rows are likely to choose alike
+            self._options = [last_choice, *(option for option in options if option is not last_choice)]
+        return choices
+
+
+class _Equality:
+    """A step that keeps the rows with equal terms at two positions."""
+
+    def __init__(self, *positions: int, next_step: _Step) -> None:
+        self._first, self._second = positions
+        self._next_step = next_step
+
+    def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
+        first, second = self._first, self._second
+        return _continue(self._next_step, [row for row in rows if row[first] == row[second]], search)
+
+
+class _Computation:
+    """A step that appends the value of an expression."""
+
+    def __init__(self, item: Compute, get_arguments: Callable[[Row], Any], next_step: _Step) -> None:
+        self._item = item
+        self._get_arguments = get_arguments
+        self._next_step = next_step
+
+    def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
+        search.count_steps(_STEPS_PER_EXPRESSION * len(rows))
+        arguments = list(map(self._get_arguments, rows))
+        values = self._item.expression.evaluate(set(arguments))
+        rows = [(*row, values[each]) for row, each in zip(rows, arguments, strict=True)]
+        if not self._item.may_fail:
+            rows = [row for row in rows if row[-1] != UNBOUND]
+        return _continue(self._next_step, rows, search)
+
+
+class _Existence:
+    """A step that appends whether a pattern has a solution."""
+
+    def __init__(self, item: Exists, get_arguments: Callable[[Row], Any], next_step: _Step) -> None:
+        self._joins = [Join(item.arguments, branch) for branch in item.branches]
+        self._get_arguments = get_arguments
+        self._next_step = next_step
+
+    def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
+        arguments = list(map(self._get_arguments, rows))
+        unsolved = set(arguments)
+        for join in self._joins:
+            unsolved = set(join.select_unsolved(unsolved, search))
+        rows = [(*row, FALSE if each in unsolved else TRUE) for row, each in zip(rows, arguments, strict=True)]
+        return self._next_step.run(rows, search)
+
+
+class _BothTruths:
+    """The step for an `Exists` in a relaxed join."""
+
+    def __init__(self, next_step: _Step) -> None:
+        self._next_step = next_step
+
+    def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
+        return self._next_step.run([(*row, truth) for row in rows for truth in (TRUE, FALSE)], search)
+
+
+def _continue(step: _Step, rows: list[Row], search: Search) -> Iterator[Batch]:
+    return step.run(rows, search) if rows else iter(())

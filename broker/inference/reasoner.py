@@ -10,25 +10,29 @@ turns that into the change of the store.
 
 from __future__ import annotations
 
+import json
 import math
 import time
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import chain, filterfalse
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
-from pyoxigraph import NamedNode, Quad
+from pyoxigraph import Quad
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.stamp import DerivationStamp
-from triplewire.broker.errors import DeadlineExceeded, RequestTooLarge
-from triplewire.broker.journal.line_sets import amend_quad_set
+from triplewire.broker.errors import Conflict, DeadlineExceeded, RequestTooLarge
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.model.derived_graphs import DerivedKind, is_derived_graph
+from triplewire.broker.model.derived_graphs import DerivedKind, SourceGraph, parse_derived_graph
+from triplewire.broker.model.proofs import Proof
+from triplewire.broker.readers.forking import acquire_lock_cancelably
+from triplewire.broker.readers.query import CancelCheck
 from triplewire.broker.rights import ALL_RIGHTS, NO_RIGHTS, Rights
 from triplewire.broker.runtime.progress import Progress, log_progress
 from triplewire.broker.sparql.oxigraph.results import Solutions
@@ -37,13 +41,36 @@ from triplewire.broker.store.computation import STEPS_PER_CHECKPOINT, Computatio
 from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 
-from .closure import Budget
-from .correction import CorrectionBuilder, DeltaCorrection
-from .graphs import DEFAULT_GRAPH, StoredGraph, encode_generalized, to_fact
-from .joins import RuleIndex
-from .rules import Rule
+from .budget import Budget
+from .clauses import Atom, is_variable
+from .correction import CorrectionBuilder
+from .facts import is_auxiliary, is_storable, parse_term
+from .graph_corrections import CORRECTIONS_CODEC, GraphCorrection, correct_delta
+from .graphs import DEFAULT_GRAPH, StoredGraph
+from .index import RuleIndex
+from .proofs import ProofOutdatedError, Prover
+from .rules import RuleSet
 
 _QUADS_PER_PAUSE = 1024
+# About a tenth of a second. A fork of a large broker takes nearly as long, and must start the work again.
+_MAX_CORE_THREAD_STEPS = 50_000
+_PROOF_STEPS_PER_PAUSE = 10_000
+_PROOF_RETRY_DELAY_S = 0.01
+
+
+class _UnwrittenChange(NamedTuple):
+    """What the last computed delta changes in the reasoner's own state, once it is written.
+
+    Attributes:
+        growth: By how much the number of inferred triples grows.
+        reset_graphs: The graphs whose state is dropped before the corrections apply.
+        is_complete: Whether the corrections have the ranks of all inferred triples.
+    """
+
+    corrections: Sequence[GraphCorrection] = ()
+    growth: int = 0
+    reset_graphs: Sequence[SourceGraph] = ()
+    is_complete: bool = False
 
 
 class AssertedQuads:
@@ -58,17 +85,17 @@ class AssertedQuads:
         if quad not in self._store:
             return False
         graph = self._index.stored_graphs.get(quad.graph_name)
-        return not (graph and self._index.find_joins(quad.predicate).backward and graph.is_inferred(to_fact(quad)))
+        return not (graph and self._index.find_joins(str(quad.predicate)).backward and graph.has_marker(quad))
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._store, name)
 
 
 class RuleReasoner:
-    """The `Reasoner` for a list of rules. Only the core uses it, with the store lock held."""
+    """The `Reasoner` for some rules. Except for `prove`, only the core uses it, with the store lock held."""
 
     def __init__(
-        self, rules: Sequence[Rule], dataset: Dataset, config: Config, evaluator: WhereClauseEvaluator | None
+        self, rules: RuleSet, dataset: Dataset, config: Config, evaluator: WhereClauseEvaluator | None
     ) -> None:
         self._dataset = dataset
         self._rules = rules
@@ -78,23 +105,35 @@ class RuleReasoner:
         self._index = RuleIndex(rules, lambda: dataset.store, selection)
         self._graphs = self._index.stored_graphs
         self._named_graphs: set[object] = set()  # those of the selection that exist
-        self._runner = ComputationRunner(dataset, evaluator, "the inference", "the rule at")
+        self._runner = ComputationRunner(
+            dataset, evaluator, CORRECTIONS_CODEC, "the inference", "the rule at", max_core_steps=_MAX_CORE_THREAD_STEPS
+        )
         self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
-        self._triple_count = self._refused_count = 0
+        self._triple_count = self._refused_count = self._commit_count = 0
         self._busy_s = 0.0
-        # By how much the last computed delta changes the count, once it is written.
-        self._unwritten_growth = 0
-        # The generalized triples that the same delta deletes and inserts, if any.
-        self._unwritten_generalized: tuple[set[Quad], set[Quad]] | None = None
+        self._unwritten: _UnwrittenChange | None = None
         storage = dataset.persistent_storage
         graphs = expand_selection(config.inference.graphs, config.sparql.prefixes)
-        settings = [*sorted(repr((rule.head, rule.body)) for rule in rules), *sorted(set(graphs))]
-        self._stamp = DerivationStamp(storage, "inference", settings) if storage is not None and rules else None
+        settings = [json.dumps(rules.signatures), *sorted(set(graphs))]
+        self._stamp = None
+        if storage is not None and rules.clauses and not rules.needs_memory_state:
+            self._stamp = DerivationStamp(storage, "inference", settings)
         dataset.add_change_listener(self._record_write)
 
     def list_rule_predicates(self) -> list[tuple[set[object], set[object]]]:
         """Return the predicates in each rule's head, and those in its body. A string is the name of a variable."""
-        return [({each[1] for each in rule.head}, {each[1] for each in rule.body}) for rule in self._rules]
+        return [
+            (
+                _list_predicates(atom for clause in rule.clauses for atom in clause.head),
+                _list_predicates(atom for clause in rule.clauses for atom in (*clause.atoms, *clause.negated_atoms)),
+            )
+            for rule in self._rules.rules
+        ]
+
+    @property
+    def has_negation(self) -> bool:
+        """Whether an insertion can remove an inferred triple, and a deletion can add one."""
+        return bool(self._rules.strata)
 
     def resume_from_stamp(self) -> bool:
         """Return whether the inferred triples of a newly opened dataset are known to agree with the rules."""
@@ -106,7 +145,7 @@ class RuleReasoner:
 
     def write_stamp(self) -> None:
         """Let the next start skip the recomputation, because the inferred triples now agree with the rules."""
-        if self._stamp is not None and not self._graphs.generalized:
+        if self._stamp is not None and not self._graphs.has_unstored_inferences:
             self._stamp.write(self._triple_count)
 
     def remove_stamp(self) -> None:
@@ -133,20 +172,23 @@ class RuleReasoner:
         Raises:
             BrokerError, CannotRunInline: As `ComputationRunner.run` does.
         """
-        self._unwritten_growth = 0
-        self._unwritten_generalized = None
-        result = delta
+        self._unwritten = None
+        clears_default = DEFAULT_GRAPH in delta.emptied_graphs
+        if clears_default and self._rules.infers_from_nothing:
+            delta = replace(delta, emptied_graphs=delta.emptied_graphs - {DEFAULT_GRAPH})
         if concerned_names := self._find_concerned_graphs(delta):
             if DEFAULT_GRAPH in concerned_names:  # its triples take part in every graph
                 concerned_names |= self._named_graphs.union(filter(self._graphs.get, delta.implicitly_created_graphs))
             names = concerned_names - {DEFAULT_GRAPH} - delta.emptied_graphs
             if names or DEFAULT_GRAPH not in delta.emptied_graphs:
-                correction = self._run(
-                    lambda check: self._create_builder(check, rights).apply_change(delta, names), self._timeout_s
-                )
-                result = self._apply_correction(delta, correction)
+
+                def compute(checkpoint: Callable[[str], None]) -> list[GraphCorrection]:
+                    builder = self._create_builder(checkpoint, rights)
+                    return builder.apply_change(delta, names, clears_default=clears_default)
+
+                delta = self._apply_corrections(delta, self._run(compute, self._timeout_s))
         # Nothing follows in an empty graph, and the delta lists its inferred triples as deleted.
-        return self._drop_markers(result, self._get_graphs(delta.emptied_graphs)) if delta.emptied_graphs else result
+        return self._drop_markers(delta, self._get_graphs(delta.emptied_graphs)) if delta.emptied_graphs else delta
 
     def recompute(self) -> QuadDelta:
         """Return the delta that makes the inferred triples agree with the settings, whichever have produced them.
@@ -156,32 +198,64 @@ class RuleReasoner:
         """
         store = self._dataset.store
         self._list_named_graphs()
-        self._unwritten_growth = 0
-        self._unwritten_generalized = None
-        if not self._rules:
+        self._unwritten = None
+        if not self._rules.clauses:
             self._triple_count = 0
             return compute_removal_delta(store, DerivedKind.INFERRED, self._pause)
-        for name in self._graphs.generalized.keys() - self._named_graphs - {DEFAULT_GRAPH}:
-            del self._graphs.generalized[name]
+        for name in self._graphs.states.keys() - self._named_graphs - {DEFAULT_GRAPH}:
+            self._graphs.reset_state(name)
         with log_progress("inferring triples from the dataset", "steps") as progress:
-            correction = self._run(partial(self._recompute_closure, progress), math.inf)
+            corrections = self._run(partial(self._recompute_closure, progress), math.inf)
         removal = compute_removal_delta(store, DerivedKind.INFERRED, self._pause, {DEFAULT_GRAPH, *self._named_graphs})
         self._triple_count = self._count_inferred_triples()
-        delta = self._apply_correction(removal, correction)
-        self._update_generalized_triples()  # they can change although the delta is empty, and so is never written
+        delta = self._apply_corrections(removal, corrections)
+        assert self._unwritten is not None
+        self._unwritten = self._unwritten._replace(reset_graphs=list(self._graphs.states), is_complete=True)
+        if not delta:  # it will not be written
+            self._commit_state()
         return delta
 
-    def _recompute_closure(self, progress: Progress, checkpoint: Callable[[str], None]) -> DeltaCorrection:
+    def _recompute_closure(self, progress: Progress, checkpoint: Callable[[str], None]) -> list[GraphCorrection]:
         def count_steps(location: str) -> None:
             progress.count += STEPS_PER_CHECKPOINT
             checkpoint(location)
 
         return self._create_builder(count_steps, ALL_RIGHTS).recompute(self._named_graphs)
 
+    def prove(self, quad: Quad, check_canceled: CancelCheck) -> Proof:
+        """Return why a graph has a triple. Any thread but the core's may call this, without the store lock.
+
+        The search holds that lock, but lets the core have it at intervals. It begins again if an update has concerned
+        the rules meanwhile. `check_canceled` is called at those intervals, and raises to give up.
+        """
+        while True:
+            with acquire_lock_cancelably(self._dataset.store_lock, check_canceled), suppress(ProofOutdatedError):
+                return self._try_prove(quad, check_canceled)
+            check_canceled()
+            time.sleep(_PROOF_RETRY_DELAY_S)
+
+    def _try_prove(self, quad: Quad, check_canceled: CancelCheck) -> Proof:
+        commit_count, step_count = self._commit_count, 0
+
+        def count_steps(count: int) -> None:
+            nonlocal step_count
+            step_count += count
+            if step_count >= _PROOF_STEPS_PER_PAUSE:
+                step_count = 0
+                check_canceled()
+                self._dataset.store_lock.release()
+                self._dataset.store_lock.acquire()
+                if self._commit_count != commit_count:
+                    raise ProofOutdatedError
+
+        # The core may be in the middle of a computation, so its cache is not for this thread.
+        graphs = self._graphs.copy_without_cache()
+        return Prover(self._index, graphs, cast("SourceGraph", quad.graph_name), count_steps).prove(quad)
+
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""
         return {
-            "rules": len(self._rules),
+            "rules": len(self._rules.rules),
             "graphs": len(self._named_graphs),
             "triples": self._triple_count,
             "busy_s": round(self._busy_s, 3),
@@ -208,10 +282,10 @@ class RuleReasoner:
     def _find_concerned_graphs(self, delta: QuadDelta) -> set[object]:
         """Return graphs in which a rule can use or produce a changed quad: all of them, or at least the default one."""
         names: set[object] = set()
-        part = delta.narrow(lambda predicate: any(self._index.find_joins(predicate)))
+        part = delta.narrow(lambda predicate: any(self._index.find_joins(str(predicate))))
         for number, quad in enumerate(chain(part.inserted, part.deleted), 1):
             name = quad.graph_name
-            if name not in names and self._graphs.get(name) and any(self._index.find_joins(quad.predicate)):
+            if name not in names and self._graphs.get(name) and any(self._index.find_joins(str(quad.predicate))):
                 names.add(name)
                 if name == DEFAULT_GRAPH:
                     break
@@ -222,39 +296,39 @@ class RuleReasoner:
     def _create_builder(self, checkpoint: Callable[[str], None], rights: Rights) -> CorrectionBuilder:
         return CorrectionBuilder(self._index, Budget(self._max_triples, checkpoint), rights)
 
-    def _run(self, compute: Computation, timeout_s: float) -> DeltaCorrection:
+    def _run(self, compute: Computation[list[GraphCorrection]], timeout_s: float) -> list[GraphCorrection]:
         started_at = time.perf_counter()
         try:
-            return DeltaCorrection(*self._runner.run(compute, timeout_s))
-        except (RequestTooLarge, DeadlineExceeded):
+            return self._runner.run(compute, timeout_s)
+        except (Conflict, DeadlineExceeded, RequestTooLarge):
             self._refused_count += 1
             raise
         finally:
+            self._graphs.trim_cache()
             self._busy_s += time.perf_counter() - started_at
 
     def _drop_markers(self, delta: QuadDelta, graphs: list[StoredGraph]) -> QuadDelta:
-        """Complete a delta that empties some graphs by dropping their markers and their generalized triples."""
+        """Complete a delta that empties some graphs by dropping their markers and their state."""
         result = add_graph_drops(self._dataset.store, delta, [graph.marker_graph for graph in graphs], self._pause)
-        self._unwritten_growth -= len(result.deleted) - len(delta.deleted)
-        deleted, inserted = self._unwritten_generalized or (set(), set())
-        deleted.update(encode_generalized(fact, graph.name) for graph in graphs for fact in graph.generalized.facts)
-        self._unwritten_generalized = deleted, inserted
+        change = self._unwritten or _UnwrittenChange()
+        growth = change.growth - len(result.deleted) + len(delta.deleted)
+        self._unwritten = change._replace(growth=growth, reset_graphs=[graph.name for graph in graphs])
         return result
 
-    def _apply_correction(self, delta: QuadDelta, correction: DeltaCorrection) -> QuadDelta:
-        if correction.generalized_inserted and self._stamp is not None:
-            self._stamp.remove()
-        if correction.generalized_inserted or correction.generalized_deleted:
-            self._unwritten_generalized = correction.generalized_deleted, correction.generalized_inserted
-        added_counts, removed_counts = map(_count_markers, (correction.also_inserted, correction.also_deleted))
-        self._unwritten_growth = sum(added_counts.values()) - sum(removed_counts.values())
-        new_graphs = filterfalse(self._dataset.store.contains_named_graph, added_counts)
-        return replace(
-            delta,
-            inserted=amend_quad_set(delta.inserted, correction.not_inserted, correction.also_inserted),
-            deleted=amend_quad_set(delta.deleted, correction.not_deleted, correction.also_deleted),
-            implicitly_created_graphs=delta.implicitly_created_graphs.union(new_graphs),
+    def _apply_corrections(self, delta: QuadDelta, corrections: list[GraphCorrection]) -> QuadDelta:
+        self._unwritten = _UnwrittenChange(
+            corrections, sum(len(each.marked) - len(each.unmarked) for each in corrections)
         )
+        if not corrections:
+            return replace(delta)
+        facts = chain.from_iterable(correction.reranked for correction in corrections)
+        if self._stamp is not None and not all(is_storable(fact[1]) for fact in facts):
+            self._stamp.remove()
+        delta = correct_delta(delta, corrections)
+        marker_graphs = [DerivedKind.INFERRED.name_graph(each.graph) for each in corrections if each.marked]
+        if new_graphs := list(filterfalse(self._dataset.store.contains_named_graph, marker_graphs)):
+            delta = replace(delta, implicitly_created_graphs=delta.implicitly_created_graphs.union(new_graphs))
+        return delta
 
     def _record_write(self, delta: QuadDelta) -> None:
         if not delta:  # such as an edit of a history; what is still unwritten belongs to a refused update
@@ -263,19 +337,30 @@ class RuleReasoner:
         if delta.created_graphs or delta.implicitly_created_graphs or delta.dropped_graphs:
             self._named_graphs -= delta.dropped_graphs
             self._named_graphs.update(filter(self._graphs.get, delta.created_graphs | delta.implicitly_created_graphs))
-        self._triple_count += self._unwritten_growth
-        self._unwritten_growth = 0
-        self._update_generalized_triples()
+        # Validation writes the results of its queries without asking the reasoner, so those are not the last delta.
+        if self._unwritten is not None and (self._unwritten.is_complete or not _changes_only_reports(delta)):
+            self._commit_state()
 
-    def _update_generalized_triples(self) -> None:
-        if self._unwritten_generalized is not None:
-            self._graphs.change_generalized(*self._unwritten_generalized)
-            self._unwritten_generalized = None
+    def _commit_state(self) -> None:
+        assert self._unwritten is not None
+        corrections, growth, reset_graphs, is_complete = self._unwritten
+        self._unwritten = None
+        self._commit_count += 1
+        self._triple_count += growth
+        for name in reset_graphs:
+            self._graphs.reset_state(name)
+        for correction in corrections:
+            self._graphs.set_ranks(correction.graph, correction.reranked, correction.ranks)
+        self._graphs.has_all_ranks |= is_complete
 
 
-def _count_markers(quads: Iterable[Quad]) -> dict[NamedNode, int]:
-    counts: dict[Any, int] = {}
-    for quad in quads:
-        graph = quad.graph_name
-        counts[graph] = counts.get(graph, 0) + 1
-    return {graph: count for graph, count in counts.items() if is_derived_graph(graph)}
+def _changes_only_reports(delta: QuadDelta) -> bool:
+    for graph in chain(delta.list_changed_graphs(), delta.dropped_graphs):
+        if (derived := parse_derived_graph(graph)) is None or derived.kind is not DerivedKind.REPORT:
+            return False
+    return True
+
+
+def _list_predicates(atoms: Iterable[Atom]) -> set[object]:
+    predicates = filterfalse(is_auxiliary, (atom.predicate for atom in atoms))
+    return {predicate if is_variable(predicate) else parse_term(predicate) for predicate in predicates}

@@ -2,63 +2,97 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from importlib.resources import files
+from itertools import count
 from pathlib import Path
-from typing import NamedTuple, TypeAlias
-
-from pyoxigraph import Literal, NamedNode, Quad, Triple
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import ConfigError, InvalidSetting, RequestError, SparqlSyntaxError
-from triplewire.broker.model import Term
 from triplewire.broker.runtime.text_files import decode_text
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.lexer import tokens
-from triplewire.broker.sparql.parser import ParsedSparql, parse_query
+from triplewire.broker.sparql.mistakes import Findings
+from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, parse_query
 from triplewire.broker.sparql.prologue import Prologue, end_of_declarations
+from triplewire.broker.sparql.unbound_variables import describe_unbound_variables
 from triplewire.broker.sparql.validation import check_syntax
-from triplewire.broker.update.canonical import canonicalize_quads
-from triplewire.broker.update.templates import QuadTemplate, TemplateTerm, TemplateVariable
 
-# The subject, predicate and object of a triple pattern. A string is the name of a variable.
-Pattern: TypeAlias = tuple[Term | str, ...]
+from .clauses import Atom, Clause, Rule
+from .facts import AUXILIARY_PREFIX, FactSet, is_auxiliary
+from .paths import MAX_BRANCHES, TooManyBranchesError
+from .strata import Dependencies, NegativeCycleError
+from .translation import InvalidRuleError, RuleTranslator
 
 _BUILT_IN_RULE_SET = "rdfs-plus"
-_UNSUPPORTED_KEYWORDS = (
-    *("FILTER", "OPTIONAL", "BIND", "MINUS", "UNION", "VALUES", "GRAPH", "SERVICE", "LATERAL"),
-    *("SELECT", "FROM", "GROUP", "HAVING", "ORDER", "LIMIT", "OFFSET"),
-)
-_ANY_IRI = NamedNode("urn:any")
+_USE_SUBSCRIPTION = "use a subscription, a trigger or a summary"
+_REMEDY_BY_UNSUPPORTED_KEYWORD = {
+    "OPTIONAL": "write a UNION of the pattern and of its FILTER NOT EXISTS, or write two rules",
+    **dict.fromkeys(("GRAPH", "FROM"), "a rule applies to the default graph, and to each graph in inference.graphs"),
+    **dict.fromkeys(("SERVICE", "LATERAL", "SELECT", "GROUP", "HAVING", "ORDER", "LIMIT", "OFFSET"), _USE_SUBSCRIPTION),
+}
+_REMEDY_BY_UNREPEATABLE_FUNCTION = {
+    **dict.fromkeys(("NOW", "RAND"), "use a subscription or a trigger"),
+    **dict.fromkeys(("UUID", "STRUUID", "BNODE"), "build an IRI from the values, as with IRI(CONCAT(...))"),
+}
 
 
-class Rule(NamedTuple):
-    """A rule: each solution of the patterns in `body` implies the triples in `head`.
+class RuleSet:
+    """The rules of a broker, by the file or built-in rule set that has them.
 
-    `location` is its file and line.
+    Attributes:
+        clauses: The clauses of all rules.
+        cells: The facts of their VALUES blocks.
+        strata: For each clause with a negation, its place in their order, from 1.
+        needs_memory_state: Whether a start must apply the rules again, even if the stored triples agree with them.
+            Recursion is only cheap with the ranks of its triples, and negations are only ordered by them.
+
+    Raises:
+        ConfigError: The rules have a cycle through a negation.
     """
 
-    location: str
-    head: tuple[Pattern, ...]
-    body: tuple[Pattern, ...]
+    def __init__(self, rules_by_source: Mapping[str, Sequence[Rule]]) -> None:
+        self.rules = [rule for rules in rules_by_source.values() for rule in rules]
+        self.clauses = [clause for rule in self.rules for clause in rule.clauses]
+        self.cells = FactSet(cell for rule in self.rules for cell in rule.cells)
+        self.dependencies = Dependencies(self.clauses, self.cells)
+        try:
+            self.strata = self.dependencies.assign_strata(self.cells.find)
+        except NegativeCycleError as error:
+            raise ConfigError(
+                f"{error}, so the rules have no meaning; give the results another predicate or class than the negated "
+                "pattern has, name those in each template, or use a trigger"
+            ) from None
+        built_in = {clause for rule in rules_by_source.get(_BUILT_IN_RULE_SET, ()) for clause in rule.clauses}
+        own_clauses = [clause for clause in self.clauses if clause not in built_in]
+        self.needs_memory_state = bool(self.strata) or any(map(self.dependencies.is_recursive, own_clauses))
+
+    @property
+    def signatures(self) -> list[list[list[list[str]]]]:
+        """The meaning of the rules, for digests. It does not depend on their order or their files."""
+        return sorted(rule.signature for rule in self.rules)
+
+    @property
+    def infers_from_nothing(self) -> bool:
+        """Whether something can follow in an empty graph."""
+        columns = self.cells.relations
+        return any(all(atom.predicate in columns for atom in clause.atoms) for clause in self.clauses)
 
 
-class _InvalidRuleError(Exception):
-    """A valid query that is not a valid rule. The arguments are the offset in its text, and the reason."""
-
-
-def load_rules(sources: Iterable[str], sparql: SparqlConfig, limits: LimitsConfig) -> list[Rule]:
+def load_rules(sources: Iterable[str], sparql: SparqlConfig, limits: LimitsConfig) -> RuleSet:
     """Read the rules of built-in rule sets and of files.
 
     Raises:
-        ConfigError: A file cannot be read, or has an invalid rule.
+        ConfigError: A file cannot be read, or the rules are invalid.
     """
-    return [
-        rule
-        for source in dict.fromkeys(sources)
-        for rule in _parse_rules(source, _read_rule_source(source), sparql, limits)
-    ]
+    new_predicates = (f"{AUXILIARY_PREFIX}{number}" for number in count())
+    return RuleSet(
+        {
+            source: list(_parse_rules(source, _read_rule_source(source), sparql, limits, new_predicates))
+            for source in dict.fromkeys(sources)
+        }
+    )
 
 
 def _read_rule_source(source: str) -> str:
@@ -73,7 +107,9 @@ def _read_rule_source(source: str) -> str:
         ) from error
 
 
-def _parse_rules(source: str, text: str, sparql: SparqlConfig, limits: LimitsConfig) -> Iterator[Rule]:
+def _parse_rules(
+    source: str, text: str, sparql: SparqlConfig, limits: LimitsConfig, new_predicates: Iterator[str]
+) -> Iterator[Rule]:
     def locate(offset: int) -> str:
         line = text.count("\n", 0, offset) + 1
         return f"{source}, line {line}"
@@ -89,11 +125,18 @@ def _parse_rules(source: str, text: str, sparql: SparqlConfig, limits: LimitsCon
         try:
             check_query_limits(query, limits)
             parsed = parse_query(query, prologue)
+            _check_keywords(query)
             check_syntax(query, prologue, update=False)
-            yield _build_rule(location, parsed, sparql.base_iri)
-        except _InvalidRuleError as error:
+            _check_meaning(parsed)
+            yield _build_rule(location, parsed, new_predicates)
+        except InvalidRuleError as error:
             offset, reason = error.args
             raise ConfigError(f"{locate(start + offset)}: {reason}") from None
+        except TooManyBranchesError:
+            raise ConfigError(
+                f"{location}: the alternatives of this rule have more than {MAX_BRANCHES} combinations; "
+                "let another rule infer what some of them have in common, or list terms with VALUES"
+            ) from None
         except SparqlSyntaxError as error:
             offset = first_token.start_offset if error.offset is None else error.offset
             raise ConfigError(f"{locate(start + offset)}: {error.reason or error}") from error
@@ -114,43 +157,54 @@ def _split_queries(text: str) -> Iterator[tuple[int, str]]:
     yield start, text[start:].rstrip()
 
 
-def _build_rule(location: str, parsed: ParsedSparql[tree.Select], base_iri: str) -> Rule:
-    for token in tokens(parsed.text):
-        if token.is_keyword(*_UNSUPPORTED_KEYWORDS):
-            remedy = "write one rule for each branch" if token.is_keyword("UNION") else "use a trigger"
-            raise _InvalidRuleError(
-                token.start_offset, f"a rule cannot have {token.text.upper()}, only triple patterns; {remedy}"
-            )
+def _check_keywords(query: str) -> None:
+    for token in tokens(query):
+        name = token.text.upper()
+        if token.is_keyword(*_REMEDY_BY_UNSUPPORTED_KEYWORD):
+            reason = f"a rule cannot have {name}; {_REMEDY_BY_UNSUPPORTED_KEYWORD[name]}"
+        elif token.is_keyword(*tree.AGGREGATES):
+            reason = f"a rule cannot have an aggregate such as {name}; {_USE_SUBSCRIPTION}"
+        elif token.is_keyword(*_REMEDY_BY_UNREPEATABLE_FUNCTION):
+            remedy = _REMEDY_BY_UNREPEATABLE_FUNCTION[name]
+            reason = f"a rule cannot call {name}(), whose value does not follow from the data; {remedy}"
+        else:
+            continue
+        raise InvalidRuleError(token.start_offset, reason)
+
+
+def _check_meaning(parsed: ParsedSparql[tree.Select]) -> None:
     query = parsed.syntax_tree
     assert query.construct_template is not None
-    head = _read_patterns(query.construct_template, base_iri)
-    body = _read_patterns(query.where, base_iri)
     offset = query.construct_template.start_offset
-    if head.blank_node_variables:
-        raise _InvalidRuleError(offset, "a rule cannot create blank nodes; use a trigger")
-    for name in head.variables:
-        if name not in body.variables:
-            raise _InvalidRuleError(offset, f"?{name} has no value; use it in the WHERE clause, or remove it")
-    return Rule(location, _convert_patterns(head, offset), _convert_patterns(body, query.where.start_offset))
+    if tree.SyntaxExtension.REIFIER in parsed.syntax_extensions:
+        raise InvalidRuleError(offset, "a rule cannot look inside a triple term; use a trigger")
+    if not (query.construct_template.elements and query.where.elements):
+        raise InvalidRuleError(offset, "expected one or more triple patterns in the template and in the WHERE clause")
+    bound_names = tree.variables_in_scope(query.where)
+    for name in sorted(tree.variables_in_scope(query.construct_template)):
+        if name.startswith("_:"):
+            raise InvalidRuleError(offset, "a rule cannot create blank nodes; BIND an IRI, or use a trigger")
+        if name not in bound_names:
+            raise InvalidRuleError(offset, f"?{name} has no value; use it in the WHERE clause, or remove it")
+    mistakes = [mistake.message for mistake in Findings([query]).list_mistakes()]
+    for message in mistakes + describe_unbound_variables(query):
+        raise InvalidRuleError(query.where_body_start_offset, message)
 
 
-def _read_patterns(group: tree.GroupGraphPattern, base_iri: str) -> QuadTemplate:
-    template = QuadTemplate.from_pattern_group(group, base_iri)
-    if template is None or not template.quads:
-        raise _InvalidRuleError(
-            group.start_offset,
-            "expected one or more plain triple patterns; write a property path as several patterns or as a "
-            "recursive rule, and use a trigger for anything else",
-        )
-    return template
+def _build_rule(location: str, parsed: ParsedSparql[tree.Select], new_predicates: Iterator[str]) -> Rule:
+    translator = RuleTranslator(location, parsed, new_predicates)
+    clauses = translator.translate()
+    match clauses:
+        case [Clause(items=items) as clause] if all(_is_plain_pattern(item) for item in items):
+            body = _list_terms(clause.atoms)
+        case _:
+            body = [[SparqlTextRewriter(parsed).text()]]
+    return Rule(clauses, translator.cells, [_list_terms(translator.head), body])
 
 
-def _convert_patterns(template: QuadTemplate, offset: int) -> tuple[Pattern, ...]:
-    def convert(term: TemplateTerm) -> Term | str:
-        if isinstance(term, TemplateVariable):
-            return term.name
-        if not isinstance(term, NamedNode | Literal | Triple):
-            raise _InvalidRuleError(offset, "a rule cannot look inside a triple term; use a trigger")
-        return canonicalize_quads([Quad(_ANY_IRI, _ANY_IRI, term)])[0].object
+def _is_plain_pattern(item: object) -> bool:
+    return isinstance(item, Atom) and not is_auxiliary(item.predicate)
 
-    return tuple(tuple(map(convert, quad[:3])) for quad in template.quads)
+
+def _list_terms(atoms: Iterable[Atom]) -> list[list[str]]:
+    return [[term.removeprefix("?") for term in atom] for atom in atoms]

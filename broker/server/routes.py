@@ -15,6 +15,7 @@ from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.security.callers import CallerIris
 from triplewire.broker.sparql.sort_columns import SortColumnRewriter
 from triplewire.broker.wire.named_updates import NAMED_UPDATES_URL_PATH
+from triplewire.broker.wire.proofs import PROOF_SUBPATH, PROOF_URL_PATH
 from triplewire.broker.wire.reload import RELOAD_URL_PATH
 from triplewire.gates import journal_feed
 from triplewire.gates.http import echo
@@ -33,6 +34,7 @@ from triplewire.gates.web import alarm_rules, file_import, profile_forms, whoami
 from triplewire.gates.web.assets import public_paths
 from triplewire.gates.websocket.gate import WebSocketGate
 
+from .explain import proof_gate
 from .explain.query_explainer import QueryExplainer
 from .explain.text_explainer import explain_patterns, explain_removals
 from .parts.automation import AutomationPart
@@ -213,6 +215,8 @@ def _add_replication_routes(broker: Broker, router: Router, digests: DigestReade
         write_gate = ForwardedWriteGate(broker.engine.scheduler, digests, histories.check_forwarded_edit)
         gate = wrappers.add_tracing(wrappers.wrap_peer_gate(write_gate))
         router.add_route(base + WRITE_SUBPATH, gate, peer_gate.METHODS, Scope.ADMIN)
+        gate = wrappers.wrap_peer_gate(proof_gate.ForwardedProofGate(broker.context))
+        router.add_route(base + PROOF_SUBPATH, gate, peer_gate.METHODS, Scope.ADMIN)
         gate = wrappers.wrap_write_gate(peer_gate.UnknownPathGate())
         router.add_route(base, gate, peer_gate.METHODS, Scope.ADMIN, with_subpaths=True)
     if replication.journal_gate is not None:
@@ -241,6 +245,7 @@ def _add_explain_routes(broker: Broker, router: Router) -> None:
     )
     removals_gate = explain.TextExplanationGate(update.read_update, lambda text: explain_removals(broker.config, text))
     router.add_route(explain.REMOVALS_URL_PATH, removals_gate, update.METHODS, Scope.UPDATE)
+    router.add_route(PROOF_URL_PATH, proof_gate.ProofGate(broker.context), proof_gate.METHODS, Scope.QUERY)
 
 
 def _create_pages(broker: Broker) -> LazyApplication:

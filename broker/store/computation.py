@@ -14,20 +14,22 @@ import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from itertools import count, islice
-from typing import TypeAlias
+from typing import Generic, NamedTuple, TypeAlias, TypeVar
 
 from pyoxigraph import Quad
 
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.errors import CannotRunInline, EvaluationTooSlow, RequestTooLarge, UpdateTimedOut
+from triplewire.broker.errors import CannotRunInline, Conflict, EvaluationTooSlow, RequestTooLarge, UpdateTimedOut
 from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
 from triplewire.broker.readers.forking import run_job_in_forked_process
 from triplewire.broker.runtime.memory import require_memory
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 
-# A function that only reads the store, and returns some sets of quads. After each `STEPS_PER_CHECKPOINT` units of work
-# it calls its argument, which may raise, with the location of its current rule or shape.
-Computation: TypeAlias = Callable[[Callable[[str], None]], Sequence[set[Quad]]]
+_ResultT = TypeVar("_ResultT")
+
+# A function that only reads the store. After each `STEPS_PER_CHECKPOINT` units of work it calls its argument, which may
+# raise, with the location of its current rule or shape.
+Computation: TypeAlias = Callable[[Callable[[str], None]], _ResultT]
 
 STEPS_PER_CHECKPOINT = 500
 _MAX_CORE_THREAD_STEPS = 10_000
@@ -37,28 +39,46 @@ _BYTES_TO_GROW_SET_PER_QUAD = 64
 _KILL_DELAY_S = 1.0
 
 
-class ComputationRunner:
+class ResultCodec(NamedTuple, Generic[_ResultT]):
+    """The way in which a fork passes a result to its parent. `decode` must release the GIL at intervals."""
+
+    encode: Callable[[_ResultT], bytes]
+    decode: Callable[[bytes], _ResultT]
+
+
+class ComputationRunner(Generic[_ResultT]):
     """The choice of the thread or process for a computation. Without an `evaluator`, it is the calling thread.
 
-    Errors call the computation `name`, and put `location_words` before its location.
+    Errors call the computation `name`, and put `location_words` before its location. A computation leaves the core
+    thread after `max_core_steps`.
     """
 
     def __init__(
-        self, dataset: Dataset, evaluator: WhereClauseEvaluator | None, name: str, location_words: str
+        self,
+        dataset: Dataset,
+        evaluator: WhereClauseEvaluator | None,
+        codec: ResultCodec[_ResultT],
+        name: str,
+        location_words: str,
+        *,
+        max_core_steps: int = _MAX_CORE_THREAD_STEPS,
     ) -> None:
         self.fork_count = 0
+        self._codec = codec
+        self._max_core_steps = max_core_steps
         self._dataset = dataset
         self._evaluator = evaluator
         self._name = name
         self._location_words = location_words
 
-    def run(self, compute: Computation, timeout_s: float) -> Sequence[set[Quad]]:
+    def run(self, compute: Computation[_ResultT], timeout_s: float) -> _ResultT:
         """Run a computation and return its result. The caller holds the store lock.
 
         Raises:
             CannotRunInline: The computation is too long for the event loop.
             UpdateTimedOut: It takes longer than `timeout_s`.
             RequestTooLarge: Its result is too large, or does not fit into memory.
+            Conflict: The computation has raised that error.
             StoreError: The fork failed.
         """
         evaluator = self._evaluator
@@ -77,7 +97,7 @@ class ComputationRunner:
         def checkpoint(location: str) -> None:
             if evaluator.is_on_event_loop:
                 raise CannotRunInline
-            if next(step_counts) > _MAX_CORE_THREAD_STEPS and self._dataset.has_forked_reader_processes:
+            if next(step_counts) > self._max_core_steps and self._dataset.has_forked_reader_processes:
                 raise EvaluationTooSlow(f"{self._name} takes too long for the core thread")
             check_limits(location)
             evaluator.release_store_lock_briefly()
@@ -86,14 +106,24 @@ class ComputationRunner:
             return compute(checkpoint)
         self.fork_count += 1
         with evaluator.release_store_lock():
-            return _decode_result(
-                run_job_in_forked_process(
-                    self._dataset.store_lock,
-                    partial(_compute_and_encode, compute, check_limits),
-                    partial(self._check_deadline, deadline + _KILL_DELAY_S, timeout_s, ""),
-                    has_low_priority=False,
-                )
+            data = run_job_in_forked_process(
+                self._dataset.store_lock,
+                partial(self._compute_and_encode, compute, check_limits),
+                partial(self._check_deadline, deadline + _KILL_DELAY_S, timeout_s, ""),
+                has_low_priority=False,
             )
+            result = pickle.loads(data)  # noqa: S301 - from our own fork
+            if isinstance(result, Exception):
+                raise result
+            return self._codec.decode(result)
+
+    def _compute_and_encode(self, compute: Computation[_ResultT], checkpoint: Callable[[str], None]) -> bytes:
+        """Return the pickled error, or the pickled bytes of the result."""
+        try:
+            result = compute(checkpoint)
+        except (Conflict, RequestTooLarge, UpdateTimedOut) as error:
+            return pickle.dumps(error)
+        return pickle.dumps(self._codec.encode(result))
 
     def _check_deadline(self, deadline: float, timeout_s: float, location: str) -> None:
         if time.monotonic() > deadline:
@@ -103,12 +133,8 @@ class ComputationRunner:
             )
 
 
-def _compute_and_encode(compute: Computation, checkpoint: Callable[[str], None]) -> bytes:
-    """Return the pickled error, or the result in chunks of N-Quads, between which the parent releases the GIL."""
-    try:
-        quad_sets = compute(checkpoint)
-    except (RequestTooLarge, UpdateTimedOut) as error:
-        return pickle.dumps(error)
+def _encode_quad_sets(quad_sets: Sequence[set[Quad]]) -> bytes:
+    """Pickle sets of quads as chunks of N-Quads, between which the parent releases the GIL."""
     return pickle.dumps([_encode_quads(quads) for quads in quad_sets])
 
 
@@ -117,13 +143,14 @@ def _encode_quads(quads: set[Quad]) -> list[bytes]:
     return list(iter(lambda: serialize_quads(list(islice(remaining, _QUADS_PER_CHUNK))), b""))
 
 
-def _decode_result(data: bytes) -> list[set[Quad]]:
+def _decode_quad_sets(data: bytes) -> Sequence[set[Quad]]:
     result = pickle.loads(data)  # noqa: S301 - from our own fork
-    if isinstance(result, Exception):
-        raise result
     quad_sets: list[set[Quad]] = [set() for _ in result]
     for quads, chunks in zip(quad_sets, result, strict=True):
         for chunk in chunks:
             require_memory(len(quads) * _BYTES_TO_GROW_SET_PER_QUAD)
             quads.update(parse_quads(chunk))
     return quad_sets
+
+
+QUAD_SETS_CODEC = ResultCodec(_encode_quad_sets, _decode_quad_sets)

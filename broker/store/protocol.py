@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Protocol, TypeAlias
 
+from pyoxigraph import Quad
+
 from triplewire.broker.config import SparqlConfig
 from triplewire.broker.model import (
     Bindings,
@@ -17,6 +19,7 @@ from triplewire.broker.model import (
     Update,
     VariableValues,
 )
+from triplewire.broker.model.proofs import Proof
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink
 from triplewire.broker.rights import Rights
 from triplewire.broker.runtime.threads import FairLock
@@ -61,6 +64,10 @@ class GraphDeriver(Protocol):
 class Reasoner(GraphDeriver, Protocol):
     """The part of an embedded store that maintains inferred triples. `broker.inference` implements it."""
 
+    @property
+    def has_negation(self) -> bool:
+        """Whether an insertion can remove an inferred triple, and a deletion can add one."""
+
     def view_asserted_quads(self) -> OxigraphStore:
         """Return a view of the store for which `in` is false of inferred quads."""
 
@@ -69,6 +76,9 @@ class Reasoner(GraphDeriver, Protocol):
 
     def list_rule_predicates(self) -> list[tuple[set[object], set[object]]]:
         """Return the predicates in each rule's head, and those in its body. A string is the name of a variable."""
+
+    def prove(self, quad: Quad, check_canceled: CancelCheck) -> Proof:
+        """Return why a graph has a triple. Any thread but the core's may call this, without the store lock."""
 
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""

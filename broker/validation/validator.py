@@ -41,7 +41,7 @@ from triplewire.broker.model.derived_graphs import (
 )
 from triplewire.broker.rights import Rights
 from triplewire.broker.runtime.progress import log_progress
-from triplewire.broker.store.computation import ComputationRunner
+from triplewire.broker.store.computation import QUAD_SETS_CODEC, ComputationRunner
 from triplewire.broker.update.derived import add_graph_drops
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 
@@ -81,7 +81,7 @@ class ShapeValidator:
         if not self._queries and not any(shape.has_targets and shape.constraints for shape in shapes):
             caveats[CHECKS_NOTHING] = Literal(True)
         self._setup = ValidationSetup(dataset, self._index, self._selection, self._counts, caveats)
-        self._runner = ComputationRunner(dataset, evaluator, "the validation", "the shape")
+        self._runner = ComputationRunner(dataset, evaluator, QUAD_SETS_CODEC, "the validation", "the shape")
         self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
         self._refused_count = self._over_limit_count = 0
         self._busy_s = 0.0

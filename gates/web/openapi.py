@@ -22,6 +22,7 @@ from triplewire.broker.wire.aggregates import AGGREGATES, CLOSED_ENDS, COMBINATI
 from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE
 from triplewire.broker.wire.media import GRAPH_FORMATS, RESULTS_FORMATS
 from triplewire.broker.wire.named_updates import NAMED_UPDATES_URL_PATH
+from triplewire.broker.wire.proofs import PROOF_URL_PATH
 from triplewire.broker.wire.records import SEARCH_SUBPATH, UNDO_SUBPATH
 from triplewire.gates.connectors.names import CONNECTORS_URL_PATH
 from triplewire.gates.event_source import EVENT_STREAM_MEDIA_TYPE
@@ -154,6 +155,16 @@ def _describe_sparql_paths(paths: PathsConfig) -> OpenApiObject:
             )
         },
         EXPLAIN: _describe_explain_endpoint(),
+        PROOF_URL_PATH: {
+            "get": _build_operation(
+                "Show how the rules lead to an inferred triple",
+                ok=_JSON_OBJECT_CONTENT,
+                parameters=[
+                    _describe_parameter("triple", _STRING_SCHEMA, required=True),
+                    _describe_parameter("graph", _IRI_SCHEMA),
+                ],
+            )
+        },
         PATTERNS_URL_PATH: {
             "post": _build_operation(
                 "Divide a query into patterns that can be counted",

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
-from triplewire.broker.errors import InvalidSetting, RequestTooLarge
+from triplewire.broker.errors import Conflict, InvalidSetting, RequestTooLarge
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import DerivedKind
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -18,7 +18,7 @@ from triplewire.broker.update.derived import add_graph_drops, compute_removal_de
 
 if TYPE_CHECKING:
     from triplewire.broker.inference.reasoner import RuleReasoner
-    from triplewire.broker.inference.rules import Rule
+    from triplewire.broker.inference.rules import RuleSet
     from triplewire.broker.validation.reader import LoadedShapes
 
 # For each kind, the setting that turns it on, and what to correct if it exceeds a limit.
@@ -32,7 +32,7 @@ _SETTINGS_AND_CULPRITS = {
 class DeriverSections:
     """The rules and the shapes, or None for a feature that is off."""
 
-    rules: list[Rule] | None = None
+    rules: RuleSet | None = None
     shapes: LoadedShapes | None = None
 
 
@@ -172,3 +172,5 @@ def _explain_limit(kind: DerivedKind) -> Iterator[None]:
     except RequestTooLarge as error:
         setting, culprit = _SETTINGS_AND_CULPRITS[kind]
         raise InvalidSetting(setting, f"{error}; correct {culprit}, or raise the limit") from error
+    except Conflict as error:
+        raise InvalidSetting(_SETTINGS_AND_CULPRITS[kind][0], str(error)) from error

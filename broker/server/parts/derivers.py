@@ -19,7 +19,7 @@ from .part import Part, PartContext, Transition
 from .section_digests import SectionDigests, digest_file
 
 if TYPE_CHECKING:
-    from triplewire.broker.inference.rules import Rule
+    from triplewire.broker.inference.rules import RuleSet
 
 _METRICS = (
     ("inference.rules", "inference_rules", "Rules that infer triples"),
@@ -137,7 +137,7 @@ class _DeriversChange(Change):
         self._context.access_control.set_source_graphs(select_source_graphs(self._transition.config))
 
 
-def _load_rules(config: Config, digests: SectionDigests) -> list[Rule]:
+def _load_rules(config: Config, digests: SectionDigests) -> RuleSet:
     from triplewire.broker.inference.rules import load_rules
 
     try:
@@ -146,9 +146,6 @@ def _load_rules(config: Config, digests: SectionDigests) -> list[Rule]:
         raise
     except ConfigError as error:  # it names only the rule's own file and line
         raise InvalidSetting("inference.rules", str(error)) from error
-    patterns = sorted(
-        [[list(map(str, triple)) for triple in part] for part in (rule.head, rule.body)] for rule in rules
-    )
     graphs = expand_selection(config.inference.graphs, config.sparql.prefixes)
-    digests.add("inference", replace(config.inference, graphs=graphs), patterns)
+    digests.add("inference", replace(config.inference, graphs=graphs), rules.signatures)
     return rules

@@ -264,7 +264,8 @@ def fill_graphs(broker, count):
 
 
 @pytest.mark.slow
-def test_thousand_graphs_follow_the_schema_but_not_the_readings_of_the_default_graph():
+def test_thousand_graphs_follow_the_schema_but_not_the_readings_of_the_default_graph(monkeypatch):
+    monkeypatch.setattr("triplewire.broker.inference.reasoner._MAX_CORE_THREAD_STEPS", 25_000)
     with AutomatedBroker(inference=INFERENCE, scheduler=READER_PROCESSES) as broker:
         fill_graphs(broker, 1000)
         assert broker.core.try_update_inline(Update("INSERT DATA { :a1 :value 1 }")) is not None

@@ -20,6 +20,11 @@ def insert_instances(count):
 
 
 @pytest.fixture
+def early_forks(monkeypatch):
+    monkeypatch.setattr("triplewire.broker.inference.reasoner._MAX_CORE_THREAD_STEPS", 5000)
+
+
+@pytest.fixture
 def broker():
     with AutomatedBroker(inference=RULES) as running:
         running.update(SCHEMA)
@@ -93,6 +98,7 @@ def test_property_without_a_name_takes_part_in_inference(broker, schema, consequ
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("early_forks")
 def test_large_change_of_a_property_without_a_name_survives_a_fork_and_a_restart(tmp_path):
     settings = {"scheduler": READER_PROCESSES, "store": {"data": str(tmp_path)}}
     parts = "SELECT ?part { ?part :partOf :house }"
@@ -110,6 +116,7 @@ def test_large_change_of_a_property_without_a_name_survives_a_fork_and_a_restart
 @pytest.mark.slow
 @pytest.mark.promise
 @pytest.mark.parametrize(("engine", "fork_count"), [("memory", 2), pytest.param("disk", 0, marks=pytest.mark.slow)])
+@pytest.mark.usefixtures("early_forks")
 def test_large_changes_equal_the_naive_fixpoint(engine, fork_count, tmp_path, monkeypatch):
     monkeypatch.setattr("triplewire.broker.update.staged._MAX_QUADS_IN_BUILTIN_SET", 100)
     store = {"data": str(tmp_path), "engine": engine}
@@ -144,6 +151,7 @@ def test_short_update_with_many_consequences_leaves_the_event_loop():
         ({"inference": RULES, "limits": {"update_s": 0.0}}, DeadlineExceeded),
     ],
 )
+@pytest.mark.usefixtures("early_forks")
 def test_update_that_exceeds_a_limit_is_refused_whole_and_names_the_rule(settings, error):
     with AutomatedBroker(scheduler=READER_PROCESSES, **settings) as broker:
         for _ in range(30):

@@ -1,0 +1,115 @@
+"""The expressions of a rule's FILTER and BIND, which have the same values as in a query.
+
+This module computes nothing itself. It uses the functions of prepared updates where they are certain of the value, and
+leaves all other rows to Oxigraph, in one query for a whole batch.
+"""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Collection, Sequence
+from typing import TypeAlias
+
+from pyoxigraph import Literal, NamedNode, Quad
+
+from triplewire.broker.model import Term
+from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.parser import parse_group_pattern, unused_variable_names
+from triplewire.broker.update.canonical import canonicalize_quads
+from triplewire.broker.update.expressions import Slots, compile_condition, compile_value
+from triplewire.broker.update.overlay import NeedsGeneralPlannerError
+from triplewire.broker.update.templates import parse_template_term
+from triplewire.spu.row_queries import RowQuery
+
+from .facts import UNBOUND, format_term, parse_term
+
+Arguments: TypeAlias = tuple[str, ...]
+
+TRUE, FALSE = str(Literal(True)), str(Literal(False))
+_ANY_IRI = NamedNode("urn:any")
+_MAX_CACHED_ROWS, _MAX_CACHED_CHARS = 2000, 400
+
+
+def read_constant(constant: tree.Constant) -> str:
+    """Return a constant of the syntax tree as the store has it."""
+    return _format_canonically(parse_template_term(constant, _ANY_IRI.value))  # its IRIs are absolute already
+
+
+def _format_canonically(term: object) -> str:
+    (quad,) = canonicalize_quads([Quad(_ANY_IRI, _ANY_IRI, term)])  # type: ignore[arg-type]
+    return format_term(quad.object)
+
+
+class RuleExpression:
+    """An expression without EXISTS, as a function of the variables in `names`.
+
+    Args:
+        text: The expression, with full IRIs.
+        names: Its variables.
+        base_declaration: The BASE declaration for `IRI()`.
+        is_condition: Whether only its effective boolean value matters. The value is then `TRUE` if that is true.
+    """
+
+    def __init__(self, text: str, names: Sequence[str], base_declaration: str, *, is_condition: bool) -> None:
+        self._names = list(names)
+        self._constants: list[Term] = []
+        self._compute_in_python = self._compile(text, is_condition=is_condition)
+        number, value = (f"?{name}" for name, _ in zip(unused_variable_names("v", names), range(2), strict=False))
+        column = f"IF({text}, true, false)" if is_condition else text
+        self._query = RowQuery(f"{base_declaration} SELECT {number} ({column} AS {value}) {{}}", [number[1:], *names])
+        self._cached_values: dict[Arguments, str] = {}
+
+    def _compile(self, text: str, *, is_condition: bool) -> Callable[[Slots], str] | None:
+        (element,) = parse_group_pattern(f"{{ FILTER({text}) }}").syntax_tree.elements
+        assert isinstance(element, tree.Filter)
+        try:
+            if is_condition:
+                test = compile_condition(element.expression, self._find_slot)
+                return lambda slots: TRUE if test(slots) else FALSE
+            compute = compile_value(element.expression, self._find_slot)
+        except NeedsGeneralPlannerError:
+            return None
+        return lambda slots: UNBOUND if (term := compute(slots)) is None else format_term(term)
+
+    def _find_slot(self, operand: tree.Expression) -> int:
+        if isinstance(operand, tree.Variable):
+            return self._names.index(operand.name)
+        assert isinstance(operand, tree.Term)
+        self._constants.append(parse_term(read_constant(operand.constant)))
+        return len(self._names) + len(self._constants) - 1
+
+    def evaluate(self, rows: Collection[Arguments]) -> dict[Arguments, str]:
+        """Return the value for each row of arguments, which is `UNBOUND` where the expression fails.
+
+        Raises:
+            TermTooLong: A value is too long for the store.
+        """
+        values = {}
+        remaining = []
+        for row in rows:
+            if (value := self._cached_values.get(row)) is None and self._compute_in_python is not None:
+                with contextlib.suppress(NeedsGeneralPlannerError, ValueError):
+                    value = self._compute_in_python([*_parse_arguments(row), *self._constants])
+            if value is None:
+                remaining.append(row)
+            else:
+                values[row] = value
+        return values | self.evaluate_in_oxigraph(remaining) if remaining else values
+
+    def evaluate_in_oxigraph(self, rows: Sequence[Arguments]) -> dict[Arguments, str]:
+        """Return the same as `evaluate`, by a query. Raise Oxigraph's errors, as for an unknown function."""
+        if len(self._cached_values) > _MAX_CACHED_ROWS:
+            self._cached_values = {}
+        values = {}
+        numbered_rows = [(Literal(number), *_parse_arguments(row)) for number, row in enumerate(rows)]
+        for number, term in self._query.evaluate(numbered_rows):
+            assert isinstance(number, Literal)
+            row = rows[int(number.value)]
+            values[row] = value = UNBOUND if term is None else _format_canonically(term)
+            if len(value) + sum(map(len, row)) <= _MAX_CACHED_CHARS:
+                self._cached_values[row] = value
+        return values
+
+
+def _parse_arguments(row: Arguments) -> list[Term | None]:
+    return [None if text == UNBOUND else parse_term(text) for text in row]

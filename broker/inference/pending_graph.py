@@ -1,0 +1,120 @@
+"""A graph with changes that are not written yet.
+
+A lookup in the store costs as much as reading several triples in a row, and far more than a lookup in memory. So once a
+computation has looked up a predicate many times for its size, it reads all triples of that predicate. A small change
+never reads much, and a large one costs little more than reading the triples that rules use.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterator, Sequence
+
+from triplewire.broker.journal.line_sets import split_into_batches
+
+from .facts import Fact, FactSet, Lookup, Relation
+from .graphs import FactSource
+
+_MIN_LOOKUPS_TO_READ_PREDICATE = 500
+_FACTS_READ_PER_LOOKUP = 2
+_ATTEMPT_GROWTH_FACTOR = 2
+
+
+class PendingGraph:
+    """The facts of `base`, with some added and removed. No lookup may be in progress while the graph changes.
+
+    `count_steps` is told how many facts are read at once, and may raise.
+
+    Attributes:
+        added: Facts that `base` does not have.
+        removed: Facts of `base` that are hidden.
+    """
+
+    def __init__(self, base: FactSource, count_steps: Callable[[int], None]) -> None:
+        self.added = FactSet()
+        self.removed: set[Fact] = set()
+        self._base = base
+        self._count_steps = count_steps
+        self._whole_relations: dict[str, Relation] = {}  # with the changes
+        self._lookup_counts: Counter[str] = Counter()
+        self._counts_for_next_attempt: dict[str, int] = {}
+
+    def __contains__(self, fact: Fact) -> bool:
+        if (relation := self._whole_relations.get(fact[1])) is not None:
+            return fact in relation.facts
+        return fact in self.added or (fact not in self.removed and fact in self._base)
+
+    def add(self, predicate: str, facts: Collection[Fact]) -> None:
+        """Add facts of one predicate that the graph does not contain."""
+        if (relation := self._whole_relations.get(predicate)) is not None:
+            relation.add(facts)
+        if self.removed and (returned := self.removed.intersection(facts)):
+            self.removed -= returned
+            facts = [fact for fact in facts if fact not in returned]
+        self.added.add(predicate, facts)
+
+    def remove(self, predicate: str, facts: Collection[Fact]) -> None:
+        """Remove facts of one predicate that the graph contains."""
+        if (relation := self._whole_relations.get(predicate)) is not None:
+            relation.discard(facts)
+        new_facts = [fact for fact in facts if fact in self.added]
+        self.added.discard(predicate, new_facts)
+        self.removed.update(set(facts).difference(new_facts))
+
+    def select_missing(self, predicate: str, facts: Collection[Fact]) -> list[Fact]:
+        """Return those facts of one predicate that the graph does not contain."""
+        relation = self._count_lookups(predicate, len(facts))
+        present = self if relation is None else relation.facts
+        return [fact for fact in facts if fact not in present]
+
+    def find(self, lookup: Lookup, limit: int) -> Collection[Fact] | None:
+        """Implement `FactSource`. The result may exceed the limit if that costs nothing."""
+        if (relation := self._whole_relations.get(lookup[1])) is not None:
+            return relation.find(lookup)
+        added = self.added.find(lookup)
+        if len(added) > limit or (facts := self._base.find(lookup, limit)) is None or len(facts) > 2 * limit:
+            return None
+        if not facts:
+            return added
+        if self.removed and not self.removed.isdisjoint(facts):
+            facts = [fact for fact in facts if fact not in self.removed]
+        return [*facts, *added] if added else facts
+
+    def find_each(
+        self, predicate: str | None, lookups: Sequence[Lookup], limit: int
+    ) -> Sequence[Collection[Fact] | None]:
+        """Return the result of `find` for lookups with the same open positions, and with one `predicate` or any."""
+        if predicate is not None and (relation := self._count_lookups(predicate, len(lookups))) is not None:
+            return relation.find_each(lookups)
+        return [self.find(lookup, limit) for lookup in lookups]
+
+    def iter_pages(self, lookup: Lookup) -> Iterator[Collection[Fact]]:
+        """Implement `FactSource`."""
+        if (relation := self._whole_relations.get(lookup[1])) is not None:
+            yield from split_into_batches(relation.find(lookup))
+            return
+        yield from split_into_batches(self.added.find(lookup))
+        for facts in self._base.iter_pages(lookup):
+            yield [fact for fact in facts if fact not in self.removed]
+
+    def read_predicate(self, predicate: str, limit: int, count_steps: Callable[[int], None]) -> list[Fact] | None:
+        """Implement `FactSource`."""
+        added = self.added.find((None, predicate, None))
+        facts = None if len(added) > limit else self._base.read_predicate(predicate, limit, count_steps)
+        return None if facts is None else [*(fact for fact in facts if fact not in self.removed), *added]
+
+    def _count_lookups(self, predicate: str, count: int) -> Relation | None:
+        """Count lookups that are about to happen. Return all facts of the predicate, if they are worth reading."""
+        if (relation := self._whole_relations.get(predicate)) is not None:
+            return relation
+        self._lookup_counts[predicate] += count
+        count = self._lookup_counts[predicate]
+        if count < self._counts_for_next_attempt.get(predicate, _MIN_LOOKUPS_TO_READ_PREDICATE):
+            return None
+        self._counts_for_next_attempt[predicate] = count * _ATTEMPT_GROWTH_FACTOR
+        facts = self._base.read_predicate(predicate, count * _FACTS_READ_PER_LOOKUP, self._count_steps)
+        if facts is None:
+            return None
+        relation = self._whole_relations[predicate] = Relation(self.added.find((None, predicate, None)))
+        relation.facts.update(fact for fact in facts if fact not in self.removed)
+        return relation

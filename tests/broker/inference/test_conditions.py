@@ -1,0 +1,226 @@
+"""What a rule's WHERE clause means: the same as in a query, with negation also beside a schema and in named graphs."""
+
+from __future__ import annotations
+
+from itertools import permutations
+from random import Random
+
+import pytest
+from pyoxigraph import Quad
+from support.automation import PREFIXES, READER_PROCESSES, AutomatedBroker, triggers
+from support.examples import examples, slow_after
+from support.stores import EX, PROLOGUE
+
+from triplewire.broker.errors import ConfigError, Conflict, RequestTooLarge
+from triplewire.broker.model import Query
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
+
+VALUES = [
+    ":a",
+    ":b",
+    ":c",
+    "1",
+    "2.5",
+    "2.5e0",
+    '"7"^^xsd:int',
+    "'x'",
+    "'x'@en",
+    "true",
+    "'2020-01-01T00:00:00Z'^^xsd:dateTime",
+]
+# Each binds ?x and, mostly, ?y.
+WHERE_CLAUSES = [
+    "?x :p ?y FILTER(?y > 1)",
+    "?x :p ?y FILTER(!(?y > 1))",
+    "?x :p ?y FILTER(?y)",
+    "?x :p ?y, ?z FILTER(?y = ?z && !sameTerm(?y, ?z) || ?y IN (:a, 'x'))",
+    "?x :p ?v BIND(?v * 2 + 0.5 AS ?y)",
+    "?x :p ?v BIND(?v + 1 AS ?w) BIND(COALESCE(?w, 'none') AS ?y)",
+    "?x :p ?v BIND(?v + 1 AS ?w) BIND(BOUND(?w) AS ?y)",
+    "?x :p ?v BIND(?v + 0 AS ?y) ?x :q ?y",  # a BIND that fails leaves the variable to the pattern
+    "?s :p ?y BIND(IRI(CONCAT(STR(?s), '/', ENCODE_FOR_URI(STR(?y)))) AS ?x)",
+    "?x :p ?v BIND(IRI('relative') AS ?y)",
+    "?x :p ?v BIND(REPLACE(STR(?v), '^(.)', '$1$1') AS ?y) FILTER REGEX(?y, 'X|h', 'i')",
+    "?x :p ?v BIND(STRDT('007', xsd:int) AS ?y)",
+    "?x :p ?v BIND(?v + 'P1D'^^xsd:duration AS ?y)",
+    "?x :p ?v BIND(IF(EXISTS { ?x :q ?v }, 'both', ?v) AS ?y)",
+    "?x :p ?y FILTER(EXISTS { ?x :q ?y } = NOT EXISTS { ?y :p [] })",
+    "?x :p ?y FILTER NOT EXISTS { ?x :p ?other FILTER(?other > ?y) }",
+    "?x :p ?y FILTER NOT EXISTS { ?s :q ?other FILTER(?other = ?y) }",
+    "?x :p ?y FILTER NOT EXISTS { ?x :q ?z FILTER NOT EXISTS { ?z :p ?y } }",
+    "?x :p ?y FILTER EXISTS { { ?x :q ?y } UNION { ?y :q ?x } }",
+    "?x :p ?y FILTER EXISTS { ?s :q ?o MINUS { ?x :p ?o } }",
+    "?x :p ?y MINUS { ?s :q ?o }",
+    "?x :p ?y MINUS { { ?x :q 1 } UNION { ?s :q ?o } }",
+    "?x :p ?y MINUS { ?x :q ?z } ?z :p ?w",
+    "?x :p ?y MINUS { ?x :q ?z FILTER NOT EXISTS { ?z :p ?y2 } }",
+    "{ ?x :p ?y } UNION { ?x :q ?z }",
+    "{ ?x :p ?y } UNION { ?x :q ?z } FILTER(!BOUND(?z)) MINUS { ?y :q ?z }",
+    "{ ?x :p ?y } UNION { ?x :q [] } ?y :q ?w",
+    "VALUES (?x ?y) { (:a UNDEF) (UNDEF 1) (:b :c) } ?x :p ?y",
+    "VALUES ?p { :p :q } ?x ?p ?y",
+    "VALUES (?x ?y) { (:a 01) (:nowhere 'z') (1 :a) }",
+    "?x :p ?y } VALUES ?x { :a :b",
+    "?x :p/^:q ?y",
+    "?x (:p|:q)+ ?y",
+    ":a :p* ?y . ?x :q ?y",
+    ":nowhere :p* ?x BIND(1 AS ?y)",
+    "VALUES ?x { :a :nowhere } ?x :p? ?y FILTER(?x != ?y)",
+    "?x :p+ ?x ; :q ?y",
+    "?y ^(:p/:q*)+ ?x",
+    "?x :q ?y FILTER NOT EXISTS { :a :p+ ?x }",
+    "?x :q ?y FILTER NOT EXISTS { ?x :p+ ?y }",
+    "?x :q ?y MINUS { ?x :p* ?y }",
+    "?x :p ?v . ?v :q+ ?w . ?w :p* ?y FILTER(isIRI(?y))",
+    "?x !(:p|:result|^:p|^:result) ?y",
+]
+
+
+def start(tmp_path, rules, *, schema=False, graphs=(), **sections):
+    path = tmp_path / "site.rq"
+    path.write_text(rules)
+    inference = {"rules": [str(path), *["rdfs-plus"] * schema], "graphs": list(graphs)} | sections.pop("inference", {})
+    return AutomatedBroker(inference=inference, **sections)
+
+
+@pytest.mark.promise_cases(2)
+@pytest.mark.parametrize("seed", slow_after(1, range(examples(10))))
+@pytest.mark.hypothesis
+def test_rules_infer_what_their_queries_construct(seed, tmp_path):
+    rng = Random(seed)
+    queries = [
+        f"CONSTRUCT {{ ?x :result{number} ?y }} WHERE {{ {where} }}" for number, where in enumerate(WHERE_CLAUSES)
+    ]
+    # A variable predicate would match the results of the other rules.
+    groups = [queries[:-1], [queries[-1].replace(f"result{len(queries) - 1}", "result")]]
+    for group in groups:
+        with start(tmp_path, "\n".join(group)) as broker, AutomatedBroker() as plain:
+            for _ in range(12):
+                triples = [
+                    f"{rng.choice(VALUES[:3])} {rng.choice([':p', ':q'])} {rng.choice(VALUES[:3] * 3 + VALUES)} ."
+                    for _ in range(4)
+                ]
+                old = [f"{quad.triple} ." for quad in sorted(plain.quads, key=str) if rng.random() < 0.15]
+                for each in (broker, plain):
+                    each.update(f"DELETE DATA {{ {' '.join(old)} }} ; INSERT DATA {{ {' '.join(triples)} }}")
+                with plain.store.store_lock:
+                    rows = [row for query in group for row in plain.store.evaluate(Query(PROLOGUE + query)).rows]
+                inferred = {quad for quad in broker.quads if quad.graph_name == INFERRED_GRAPH}
+                assert inferred == {Quad(*row, INFERRED_GRAPH) for row in rows}
+
+
+DARK_AND_FINE = [
+    "CONSTRUCT { ?x a :Dark } WHERE { ?x a :Customer FILTER NOT EXISTS { ?x :fedBy [] } }",
+    "CONSTRUCT { ?x a :Fine } WHERE { ?x a :Customer MINUS { ?x a :Problem } }",
+]
+TYPES = "SELECT ?x ?c { ?x a ?c FILTER(?c != :Customer && ?c != :Home) }"
+
+
+@pytest.mark.parametrize("rules", [DARK_AND_FINE, DARK_AND_FINE[::-1]])
+def test_negation_sees_what_the_schema_makes_of_another_negation_in_any_order(tmp_path, rules):
+    parts = [
+        ":Dark rdfs:subClassOf :Problem . :Home rdfs:subClassOf :Customer",
+        ":a a :Home . :b a :Home",
+        ":b :fedBy :s",
+    ]
+    with start(tmp_path, "\n".join(rules), schema=True) as broker:
+        for order in permutations(parts):
+            broker.update("CLEAR DEFAULT")
+            for part in order:
+                broker.update(f"INSERT DATA {{ {part} }}")
+            assert broker.select(TYPES) == ["a Dark", "a Problem", "b Fine"]
+
+
+@pytest.mark.parametrize(
+    "schema", [":Fine rdfs:subClassOf :Problem", ":Dark rdfs:subClassOf :Problem . :is owl:inverseOf :fedBy"]
+)
+@pytest.mark.parametrize("graph", ["{ %s }", "{ GRAPH :g { %s } }"])
+def test_schema_that_closes_a_cycle_through_a_negation_is_refused_even_without_instances(tmp_path, schema, graph):
+    rules = "\n".join([*DARK_AND_FINE, "CONSTRUCT { ?x :is ?x } WHERE { ?x a :Fine }"])
+    with start(tmp_path, rules, schema=True, graphs=[f"{EX}g"]) as broker:
+        with pytest.raises(Conflict, match=r"site\.rq, line 2.*rdfs-plus, line"):
+            broker.update(f"INSERT DATA {graph % schema}")
+        assert not broker.quads
+
+
+def test_rules_that_have_no_meaning_with_the_stored_schema_stop_the_start(tmp_path):
+    store = {"data": str(tmp_path / "data")}
+    with AutomatedBroker(store=store) as broker:
+        broker.update("INSERT DATA { :Fine rdfs:subClassOf :Problem }")
+    with pytest.raises(ConfigError, match=r"inference\.rules.*site\.rq, line 2"):
+        start(tmp_path, "\n".join(DARK_AND_FINE), schema=True, store=store)
+
+
+def test_negation_is_possible_beside_own_rules_that_read_a_schema(tmp_path):
+    rules = f"""{DARK_AND_FINE[0]}
+        CONSTRUCT {{ ?alias ?p ?o }} WHERE {{ ?name owl:sameAs ?alias ; ?p ?o }}
+        CONSTRUCT {{ ?s ?p ?alias }} WHERE {{ ?name owl:sameAs ?alias . ?s ?p ?name }}
+        CONSTRUCT {{ ?x ?p ?o }} WHERE {{ ?x a ?class . ?class :gives [ :property ?p ; :value ?o ] }}"""
+    with start(tmp_path, rules, schema=True) as broker:
+        broker.update(
+            "INSERT DATA { :a a :Customer ; owl:sameAs :b . :Dark :gives [ :property :color ; :value :red ] }"
+        )
+        assert broker.select("SELECT ?x { ?x :color :red }") == ["a", "b"]
+        with pytest.raises(Conflict):
+            broker.update("INSERT DATA { :Dark :gives [ :property :fedBy ; :value :battery ] }")
+
+
+def test_negation_in_a_named_graph_sees_that_graph_and_the_default_graph(tmp_path):
+    with start(tmp_path, DARK_AND_FINE[0], graphs=[f"{EX}g*"]) as broker:
+        broker.update(
+            "INSERT DATA { :b :fedBy :s GRAPH :g1 { :a a :Customer . :b a :Customer } GRAPH :g2 { :a :fedBy :s } }"
+        )
+        dark = "SELECT ?x { GRAPH :g1 { ?x a :Dark } }"
+        assert broker.select(dark) == ["a"]
+        broker.update("DELETE DATA { :b :fedBy :s } ; INSERT DATA { :a :fedBy :s }")
+        assert broker.select(dark) == ["b"]
+
+
+@pytest.mark.parametrize("update", ["CLEAR DEFAULT", "DROP ALL", "DELETE WHERE { ?s ?p ?o }"])
+def test_what_follows_from_nothing_outlasts_clearing_the_graph(tmp_path, update):
+    rules = """CONSTRUCT { :site :is :empty } WHERE { FILTER NOT EXISTS { ?x a :Customer } }
+        CONSTRUCT { :site :has ?n } WHERE { VALUES ?n { 1 } }"""
+    with start(tmp_path, rules) as broker:
+        initial = broker.quads
+        assert broker.select("SELECT ?o { :site ?p ?o }") == ["1", "empty"]
+        broker.update("INSERT DATA { :a a :Customer }")
+        assert broker.select("SELECT ?o { :site ?p ?o }") == ["1"]
+        broker.update(update)
+        assert broker.quads == initial
+        assert broker.store.derivers.reasoner.health()["triples"] == 2
+
+
+@pytest.mark.parametrize(
+    ("rule", "value"),
+    [
+        ("CONSTRUCT { ?x :p ?next } WHERE { ?x :p ?n BIND(?n + 1 AS ?next) }", "1"),
+        ("CONSTRUCT { ?x :p ?next } WHERE { ?x :p ?text BIND(CONCAT(?text, ?text) AS ?next) }", "'a'"),
+        ("CONSTRUCT { ?x :q :z } WHERE { ?x :p+ ?y FILTER(?y = :z) }", "[ :p " * 25 + ":a" + " ]" * 25),
+    ],
+)
+def test_rule_that_keeps_making_values_or_pairs_ends_at_the_limit_with_nothing_changed(tmp_path, rule, value):
+    with start(tmp_path, rule, inference={"max_triples": 200}) as broker:
+        with pytest.raises(RequestTooLarge, match=r"inference\.max_triples.*site\.rq, line 1"):
+            broker.update(f"INSERT DATA {{ :a :p {value} }}")
+        assert not broker.quads
+
+
+def test_value_that_grows_along_a_chain_survives_turning_a_link_around(tmp_path):
+    """While the old and the new link both exist, the depths would grow without end."""
+    rules = """CONSTRUCT { ?x :depth 0 } WHERE { ?x a :Root }
+        CONSTRUCT { ?y :depth ?next } WHERE { ?x :depth ?n ; :child ?y BIND(?n + 1 AS ?next) }"""
+    with start(tmp_path, rules, inference={"max_triples": 20}, scheduler=READER_PROCESSES) as broker:
+        broker.update("INSERT DATA { :r a :Root ; :child :a . :a :child :b . :b :child :c }")
+        broker.update("DELETE DATA { :r :child :a . :a :child :b } ; INSERT DATA { :r :child :b . :c :child :a }")
+        assert broker.select("SELECT ?x ?n { ?x :depth ?n }") == ["a 3", "b 1", "c 2", "r 0"]
+
+
+def test_runs_of_a_trigger_are_not_combined_if_a_negation_links_them(tmp_path):
+    """After either run alone, the other solution has ended. After both, it would hold again."""
+    rule = """CONSTRUCT { :site :is :balanced } WHERE {
+        FILTER(EXISTS { :a :state :on } = EXISTS { :b :state :on }) }"""
+    update = "INSERT { ?x :state :on } WHERE { ?x a :Pump . :site :is :balanced }"
+    with start(tmp_path, rule, triggers=triggers(start=update)) as broker:
+        broker.update("INSERT DATA { :a a :Pump . :b a :Pump }")
+        broker.advance()
+        assert len(list(broker.store.dataset.store.query("SELECT * { ?x :state :on }", prefixes=PREFIXES))) == 1

@@ -1,0 +1,172 @@
+"""Rules with conditions, paths and negation against clingo, over seeded random programs and updates."""
+
+from __future__ import annotations
+
+import contextlib
+from random import Random
+
+import pytest
+from pyoxigraph import DefaultGraph, NamedNode, Quad, Store
+from support.automation import PREFIXES, RDFS_PLUS, READER_PROCESSES, AutomatedBroker
+from support.examples import examples, slow_after
+from support.rule_programs import (
+    RDFS_PLUS_CLAUSES,
+    RandomProgram,
+    draw_schema_triple,
+    draw_triple,
+    find_models,
+    to_term,
+)
+from support.stores import EX
+
+from triplewire.broker.errors import Conflict, StoreError
+from triplewire.broker.model import JournalReplayRequest
+from triplewire.broker.model.derived_graphs import DerivedKind
+from triplewire.broker.store.protocol import never_cancel
+
+DEFAULT, G1, G2 = DefaultGraph(), NamedNode(f"{EX}g1"), NamedNode(f"{EX}g2")
+
+
+class Model:
+    """The asserted triples of each graph, and what clingo infers from them."""
+
+    def __init__(self, program, *, has_rdfs_plus):
+        self.program = program
+        self.asserted = {DEFAULT: frozenset(), G1: frozenset(), G2: frozenset()}
+        self._clauses = program.clauses + RDFS_PLUS_CLAUSES * has_rdfs_plus
+
+    def compute_quads(self):
+        (default,) = find_models(self._clauses, self.asserted[DEFAULT])
+        triples = {DEFAULT: default}
+        for graph in (G1, G2):
+            (both,) = find_models(self._clauses, default | self.asserted[graph]) if self.asserted[graph] else (set(),)
+            triples[graph] = (both - default) | self.asserted[graph]
+        quads = set()
+        for graph, own in triples.items():
+            quads |= to_quads(own, graph) | to_quads(own - self.asserted[graph], DerivedKind.INFERRED.name_graph(graph))
+        return quads
+
+
+def to_quads(triples, graph):
+    return {Quad(*map(to_term, triple), graph) for triple in triples}
+
+
+def write_data(triples, graph):
+    text = " ".join(f"{quad.triple} ." for quad in to_quads(triples, DEFAULT))
+    return text if graph == DEFAULT else f"GRAPH {graph} {{ {text} }}"
+
+
+def draw_update(rng, asserted, *, schema_share, may_descend):
+    """Return an update, and the asserted triples after it."""
+    asserted, operations = dict(asserted), []
+    for graph in rng.choices([DEFAULT, G1, G2], [5, 2, 1], k=rng.choice([1, 1, 2])):
+        if rng.random() < 0.04:
+            operations.append("CLEAR DEFAULT" if graph == DEFAULT else f"DROP SILENT GRAPH {graph}")
+            asserted[graph] = frozenset()
+            continue
+        deleted = set(rng.sample(sorted(asserted[graph]), min(len(asserted[graph]), rng.choice([0, 1, 1, 3]))))
+        inserted = {
+            draw_schema_triple(rng, may_descend=may_descend) if rng.random() < schema_share else draw_triple(rng)
+            for _ in range(rng.choice([0, 1, 2, 4]))
+        }
+        operations += [
+            f"DELETE DATA {{ {write_data(deleted, graph)} }}",
+            f"INSERT DATA {{ {write_data(inserted, graph)} }}",
+        ]
+        asserted[graph] = (asserted[graph] - deleted) | inserted
+    return " ; ".join(operations), asserted
+
+
+def check_proof(broker, model, quads, goal):
+    """Check each step with Oxigraph, and that all steps rest on asserted triples."""
+    proof = broker.store.derivers.reasoner.prove(goal, never_cancel)
+    steps = {Quad(*step.conclusion): step for step in proof.steps}
+    assert next(iter(steps)) == goal
+    for conclusion, step in steps.items():
+        source, _, line = step.rule.partition(", line ")
+        if source == "rdfs-plus":
+            rule_text, negation_count = RDFS_PLUS.splitlines()[int(line) - 1], 0
+        else:
+            rule = model.program.rules[int(line) - 1]
+            rule_text, negation_count = rule.positive_sparql, rule.negation_count
+        premises = Store()
+        premises.extend(Quad(*premise[:3]) for premise in step.premises)
+        assert conclusion.triple in set(premises.query(rule_text, prefixes=PREFIXES)), step
+        assert len(step.absent) + len(step.present) == negation_count
+        visible = Store()
+        visible.extend(Quad(*quad.triple) for quad in quads if quad.graph_name in {DEFAULT, conclusion.graph_name})
+        for patterns, expected in ((step.absent, False), (step.present, True)):
+            for pattern in patterns:
+                text = " ".join(map(str, pattern))
+                # A value in the place of a variable is no valid SPARQL in VALUES, and changes what MINUS shares.
+                if "VALUES" not in text and "MINUS" not in text:
+                    assert bool(visible.query(f"ASK {text}")) is expected, step
+    proven = set().union(*(to_quads(triples, graph) for graph, triples in model.asserted.items()))
+    while ready := [each for each, step in steps.items() if all(Quad(*premise) in proven for premise in step.premises)]:
+        for conclusion in ready:
+            assert conclusion in quads - proven
+            del steps[conclusion]
+        proven.update(ready)
+    assert not steps
+
+
+def check_some_proofs(rng, broker, model, quads):
+    inferred = [
+        quad
+        for graph, triples in model.asserted.items()
+        for quad in sorted(quads - to_quads(triples, graph), key=str)
+        if quad.graph_name == graph
+    ]
+    for goal in rng.sample(inferred, min(len(inferred), 3)):
+        check_proof(broker, model, quads, goal)
+
+
+@pytest.mark.promise_cases(21)
+@pytest.mark.parametrize("seed", slow_after(2, range(examples(150))))
+@pytest.mark.hypothesis
+def test_inferred_triples_equal_the_stable_model_and_have_valid_proofs(seed, tmp_path, monkeypatch):
+    rng, path = Random(seed), tmp_path / "rules.rq"
+    has_rdfs_plus, may_descend = seed % 3 > 0, seed % 3 == 2
+    model = Model(RandomProgram(rng, rng.randint(1, 6)), has_rdfs_plus=has_rdfs_plus)
+    path.write_text("".join(f"{rule.sparql}\n" for rule in model.program.rules))
+    monkeypatch.setattr("triplewire.broker.inference.correction._STEPS_PER_RECOMPUTED_TRIPLE", rng.choice([1, 10**9]))
+    if seed % 2:  # small changes then take the ways of large ones
+        monkeypatch.setattr("triplewire.broker.inference.pending_graph._MIN_LOOKUPS_TO_READ_PREDICATE", 3)
+        monkeypatch.setattr("triplewire.broker.inference.closure._MIN_FACTS_FOR_FULL_JOINS", 2)
+    settings = {
+        "store": {"data": str(tmp_path / "data"), "engine": "disk" if seed % 20 == 7 else "memory"},
+        "journal": {"fsync": "never"},
+        "inference": {"rules": [str(path), *["rdfs-plus"] * has_rdfs_plus], "graphs": [f"{EX}g*"]},
+    }
+    if seed % 20 == 4:  # nearly every computation then runs in a fork
+        monkeypatch.setattr("triplewire.broker.inference.reasoner._MAX_CORE_THREAD_STEPS", 0)
+        monkeypatch.setattr("triplewire.broker.inference.budget.STEPS_PER_CHECKPOINT", 1)
+        settings["scheduler"] = READER_PROCESSES
+    for _ in range(2):
+        with AutomatedBroker(**settings) as broker, AutomatedBroker() as follower:
+            follower.core.end_term()
+            quads = model.compute_quads()
+            assert broker.quads == quads
+            follower.store.dataset.store.extend(quads)
+            broker.store.dataset.add_change_listener(
+                lambda delta, follower=follower: follower.execute(
+                    JournalReplayRequest(delta, 1, allows_sequence_gap=True)
+                )
+            )
+            broker.subscribe("SELECT * { ?x :p2 ?y FILTER NOT EXISTS { ?y :p1 ?x } }")
+            for _ in range(15):
+                check_some_proofs(rng, broker, model, quads)
+                update, asserted = draw_update(
+                    rng, model.asserted, schema_share=0.2 * has_rdfs_plus, may_descend=may_descend
+                )
+                if rng.random() < 0.1:
+                    with broker.failing_writes(), contextlib.suppress(Conflict, StoreError):
+                        broker.update(update)
+                else:
+                    with contextlib.suppress(*[Conflict] * may_descend):
+                        broker.update(update)
+                        model.asserted = asserted
+                quads = model.compute_quads()
+                assert broker.quads == quads, update
+                assert follower.quads == quads
+                broker.check_subscriptions()
