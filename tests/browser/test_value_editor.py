@@ -172,6 +172,21 @@ def test_inferred_fact_appears_once_with_a_mark_and_cannot_be_edited(open_with, 
     expect(page.locator(".resource-view .view-header .class-badge")).to_have_text(["Room", "Space"])
 
 
+@pytest.mark.promise
+@pytest.mark.parametrize("graph", ["", "GRAPH :g"])
+def test_mark_of_an_inferred_value_opens_its_proof(open_with, axe, graph):
+    schema = ":exact rdfs:subPropertyOf :value . :in owl:inverseOf :has ."
+    data = ':s :exact "<b>5</b>\\n"@en ; :in :house'
+    page = open_with(f"{schema} {graph} {{ {data} }}" if graph else f"{schema} {data}")
+    for table, premise in (("Properties", "s exact <b>5</b>"), ("References", "s in house")):
+        page.get_by_role("table", name=table).get_by_role("button", name="inferred").click()
+        dialog = page.get_by_role("dialog")
+        expect(dialog.locator(".proof > li")).to_contain_text(["(rdfs-plus, line "])
+        expect(dialog.locator(".proof li li").last).to_have_text(f"{premise} {'in g ' * bool(graph)}(asserted)")
+        audit_on_desktop_and_phone(page, axe, "proof")
+        click_button(page, "Close")
+
+
 def test_asserted_facts_come_first_and_equal_names_get_their_prefixes(open_with):
     page = open_with(":Zone rdfs:subClassOf :Class, rdfs:Class, owl:Class . :s a :Zone ; :value 1")
     values = page.get_by_role("table", name="Properties").locator("tr:not(.gap) td:nth-child(2)")

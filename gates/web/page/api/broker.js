@@ -109,6 +109,12 @@ export function explainPatterns(sparql, signal) {
   return postForJson(`${paths.explain}/patterns`, "application/sparql-query", sparql, {}, signal);
 }
 
+/** Fetch the proof of a triple in the syntax of N-Triples. `graph` is the IRI of a named graph, or undefined. */
+export function explainTriple(triple, graph, signal) {
+  const form = new URLSearchParams({ triple, graph: graph ?? "" });
+  return postForJson(`${paths.explain}/why`, "application/x-www-form-urlencoded", String(form), {}, signal);
+}
+
 /** Fetch the queries for what an update would remove. The broker only parses the update. */
 export function explainRemovals(sparql, parameters, signal) {
   return postForJson(`${paths.explain}/removals`, "application/sparql-update", sparql, parameters, signal);

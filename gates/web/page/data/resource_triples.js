@@ -15,6 +15,7 @@ import { formatNumber } from "../ui/format.js";
 import { iconButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 import { NestedTriples } from "./nested_triples.js";
+import { showProof } from "./proof_dialog.js";
 import { buildInferredTriplesQuery, buildLinkQuery, buildTriplesQuery, fetchLinks } from "./resource_queries.js";
 import { ValueEditor, isEditable } from "./value_editor.js";
 
@@ -225,11 +226,21 @@ export class ResourceTriples {
     let mark = cell.querySelector(".row-mark");
     if (!mark || cell.dataset.mark !== kind) {
       mark?.remove();
-      mark = kind && (kind === "inferred" ? createInferredBadge() : this.createEditButton(row));
+      mark = kind && (kind === "inferred" ? this.createProofButton() : this.createEditButton(row));
       cell.append(...(mark ? [mark] : []));
       cell.dataset.mark = kind;
     }
-    if (kind === "editable") this.rowsByButton.set(mark, row);
+    if (kind) this.rowsByButton.set(mark, row);
+  }
+
+  createProofButton() {
+    const onClick = ({ currentTarget }) => {
+      const resource = { type: "uri", value: this.iri };
+      const { subject = resource, property, value = resource, graph } = this.rowsByButton.get(currentTarget);
+      showProof([subject, property, value], graph?.value);
+    };
+    const title = "The broker infers this from other triples. Show why.";
+    return button("inferred", onClick, { class: "badge row-mark", title });
   }
 
   createEditButton({ property }) {
@@ -256,6 +267,3 @@ function sortByLanguage(entries) {
     group.sort((a, b) => rank(b) - rank(a) || language(b).localeCompare(language(a))),
   );
 }
-
-const createInferredBadge = () =>
-  el("span", { class: "badge row-mark", title: "The broker infers this from other triples." }, "inferred");
