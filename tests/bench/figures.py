@@ -34,6 +34,7 @@ BENCHMARKS = {
     "fan-out": ("test_subscriber_cost.py", "", {}),
     "own-graphs": ("test_own_graphs.py", "", {}),
     "inference": ("test_building.py", "soda_hall and memory", {}),
+    "recursion": ("test_recursive_rules.py", "", {}),
     "retention": ("test_building.py", "expire", {}),
     "history": ("test_value_history.py", "", {}),
     "history-groups": ("test_history_groups.py", "", {}),
