@@ -12,7 +12,8 @@ from triplewire.broker.telemetry.logs import flush_buffered_log_lines, log_buffe
 
 log = logging.getLogger("triplewire.gates.sparql")
 
-_LOG_FLUSH_DELAY_S = 0.02
+# Each flush wakes the log's thread, which costs about as much as a small update.
+_LOG_FLUSH_DELAY_S = 0.2
 
 
 def log_request(message: str, *args: object) -> None:
