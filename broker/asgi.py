@@ -35,7 +35,7 @@ from triplewire.broker.server import routes
 from triplewire.broker.server.app import serve_broker
 from triplewire.broker.server.ports import ListeningAddresses
 from triplewire.broker.server.settings.checking import check_settings
-from triplewire.broker.server.settings.private_data import check_copies_for_grants
+from triplewire.broker.server.settings.private_data import can_copy_data, check_copies_for_grants
 from triplewire.broker.server.wiring import Broker
 from triplewire.clients.connections.asynchronous import ConnectionOptions, load_profile_for_local_broker
 from triplewire.clients.connections.blocking import connect
@@ -99,7 +99,7 @@ class BrokerApplication:
                 "authorize does not protect the stream port; set security.enabled so that the port requires tokens,"
                 " or leave out open_stream_port"
             )
-        if authorize is not None and (config.alarms or config.triggers or config.summaries):
+        if authorize is not None and can_copy_data(config):
             check_copies_for_grants(config, check_settings(config).sections)
         self._config = config
         self._authorize = authorize

@@ -242,9 +242,8 @@ class RuleReasoner:
             step_count += count
             if step_count >= _PROOF_STEPS_PER_PAUSE:
                 step_count = 0
-                check_canceled()
-                self._dataset.store_lock.release()
-                self._dataset.store_lock.acquire()
+                with self._dataset.store_lock.pause():
+                    check_canceled()
                 if self._commit_count != commit_count:
                     raise ProofOutdatedError
 

@@ -18,6 +18,7 @@ SETTINGS = """
 [inference]
 rules = ["rdfs-plus"]
 graphs = ["self"]
+reveals = ["default"]
 
 [validation]
 shapes = ["shapes.ttl"]

@@ -99,10 +99,14 @@ def check_spreading_data(
         problems.add(_describe_revealing_inference(", ".join(names)))
 
 
+def can_copy_data(config: Config) -> bool:
+    """Return whether the settings have a section that can copy data from one graph into another."""
+    return bool(config.alarms or config.triggers or config.summaries or config.inference.graphs)
+
+
 def check_running_copies(config: Config, sections: Mapping[type[Part[Any]], Any]) -> None:
     """Raise `ConfigError` if the permissions file, as it is now, refuses a copy that the settings in force make."""
-    has_copies = config.alarms or config.triggers or config.summaries or config.inference.graphs
-    if has_copies and sections and (permissions := check_permissions(config, ProblemCollector())):
+    if can_copy_data(config) and sections and (permissions := check_permissions(config, ProblemCollector())):
         problems = ProblemCollector()
         check_spreading_data(config, sections, permissions, problems)
         problems.raise_if_any()

@@ -146,7 +146,7 @@ class SettingsReloader:
             self._file_contents = contents
             self._credential_digests = credential_digests
             # The permissions may need a new prefix, or have waited for a section that copies private data.
-            if changes.affect("sparql", "alarms", "triggers", "summaries"):
+            if changes.affect("sparql", "alarms", "triggers", "summaries", "inference"):
                 self._credentials.reload()
 
     def _check_is_running(self) -> None:

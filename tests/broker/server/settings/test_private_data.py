@@ -95,6 +95,13 @@ def test_alarm_rule_needs_a_graph_if_a_host_application_grants_the_rights(tmp_pa
     create_app(path, authorize=lambda _: True, alarms__a__graph="<urn:private>")
 
 
+def test_inference_in_named_graphs_must_be_intended_if_a_host_application_grants_the_rights():
+    settings = {"inference__rules": ["rdfs-plus"], "inference__graphs": ["urn:tenant:*"]}
+    with pytest.raises(ConfigError, match=r"inference\.graphs.*`authorize`"):
+        create_app(authorize=lambda _: True, **settings)
+    create_app(authorize=lambda _: True, inference__reveals=["default"], **settings)
+
+
 @pytest.mark.parametrize("section", [TRIGGER % "INSERT { ?s <urn:q> ?v }", HISTORY + SUMMARY % CLAUSE])
 def test_copy_must_be_intended_if_a_host_application_grants_the_rights(tmp_path, section):
     path = tmp_path / "broker.toml"
