@@ -308,7 +308,11 @@ class StoredGraph:
         if not is_storable(predicate):
             return MemoryGraph(self.state.unstored).read_predicate(predicate, limit, count_steps)
         store, pattern = self._graphs.get_store(), (None, parse_term(predicate), None, self.name)
+        key = (None, predicate, None, *self._name_if_any)
+        if isinstance(exceeded := self._cache.get(key), int) and exceeded >= limit:
+            return None
         if list(islice(store.quads_for_pattern(*pattern), limit, limit + 1)):
+            self._graphs.remember(key, limit)
             return None
         facts = []
         for quad in store.quads_for_pattern(*pattern):
