@@ -47,9 +47,7 @@ def test_search_begins_again_if_an_update_comes_between(tmp_path, monkeypatch):
 
         def update_once():
             if updates and (text := updates.pop(0)):
-                broker.store.store_lock.release()
                 broker.update(text)
-                broker.store.store_lock.acquire()
 
         (step,) = prove(broker, "c is live", update_once).steps
         assert abbreviate(step.premises) == ["s is live", "s link c"]
