@@ -7,6 +7,7 @@ arithmetic use the Python value only, and a value that is computed from an insta
 
 from __future__ import annotations
 
+import sqlite3
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any, ClassVar, Self, SupportsIndex
@@ -32,6 +33,10 @@ class ValueWithOriginalLiteral:
         self.term = term
         return self
 
+    def to_plain(self) -> object:
+        """Return the value as an instance of its base type."""
+        raise NotImplementedError
+
     def lexical(self, datatype: str | None) -> tuple[str, str]:
         """Return the lexical form and datatype IRI for writing this value as an RDF literal.
 
@@ -52,6 +57,11 @@ class ValueWithOriginalLiteral:
         """The datatype, as in a `Literal`."""
         return NamedNode(self.lexical(None)[1])
 
+    def __conform__(self, protocol: type[sqlite3.PrepareProtocol]) -> object:
+        # sqlite3 looks up its adapters by the exact type, and calls this method if it finds none.
+        plain = self.to_plain()
+        return sqlite3.adapt(plain, protocol, plain)
+
     def __reduce_ex__(self, protocol: SupportsIndex) -> tuple[Any, ...]:
         # The base types leave instance attributes out of copies and pickles.
         reduced = super().__reduce_ex__(protocol)
@@ -63,11 +73,19 @@ class ExactDateTime(ValueWithOriginalLiteral, datetime):
 
     DATATYPES = frozenset({XSD + "dateTime", XSD + "dateTimeStamp"})
 
+    def to_plain(self) -> datetime:
+        """Implement `ValueWithOriginalLiteral`."""
+        return datetime.combine(self.date(), self.timetz())
+
 
 class ExactTime(ValueWithOriginalLiteral, time):
     """A time that remembers its RDF literal, because the literal is more precise than a microsecond."""
 
     DATATYPES = frozenset({XSD + "time"})
+
+    def to_plain(self) -> time:
+        """Implement `ValueWithOriginalLiteral`."""
+        return datetime.combine(date.min, self).timetz()
 
 
 class ExactDate(ValueWithOriginalLiteral, date):
@@ -75,17 +93,29 @@ class ExactDate(ValueWithOriginalLiteral, date):
 
     DATATYPES = frozenset({XSD + "date"})
 
+    def to_plain(self) -> date:
+        """Implement `ValueWithOriginalLiteral`."""
+        return date.fromordinal(self.toordinal())
+
 
 class ExactDuration(ValueWithOriginalLiteral, timedelta):
     """A timedelta that remembers its RDF literal, which is more precise than a microsecond or is an xsd:duration."""
 
     DATATYPES = frozenset({XSD + "dayTimeDuration", XSD + "duration"})
 
+    def to_plain(self) -> timedelta:
+        """Implement `ValueWithOriginalLiteral`."""
+        return timedelta(self.days, self.seconds, self.microseconds)
+
 
 class ExactInteger(ValueWithOriginalLiteral, int):
     """An int read from a derived datatype, such as xsd:int, whereas a plain int is bound as an xsd:integer."""
 
     DATATYPES = INTEGER_DATATYPES
+
+    def to_plain(self) -> int:
+        """Implement `ValueWithOriginalLiteral`."""
+        return int(self)
 
 
 class ExactDecimal(ValueWithOriginalLiteral, Decimal):
@@ -96,8 +126,16 @@ class ExactDecimal(ValueWithOriginalLiteral, Decimal):
 
     DATATYPES = frozenset({XSD + "decimal"})
 
+    def to_plain(self) -> Decimal:
+        """Implement `ValueWithOriginalLiteral`."""
+        return Decimal(self)
+
 
 class ExactFloat(ValueWithOriginalLiteral, float):
     """A float read from an xsd:float. It is bound as its original literal, whereas a plain float is an xsd:double."""
 
     DATATYPES = frozenset({XSD + "float"})
+
+    def to_plain(self) -> float:
+        """Implement `ValueWithOriginalLiteral`."""
+        return float(self)

@@ -12,13 +12,23 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any, Final, Self, TypeAlias
 
+import yaml
 from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
 from triplewire.broker.values.long_numbers import is_long_number
 from triplewire.broker.values.namespaces import XSD, XSD_STRING
 from triplewire.broker.values.xsd import RANGE_BY_DATATYPE
 
-from .exact_values import ExactDate, ExactDateTime, ExactDecimal, ExactDuration, ExactFloat, ExactInteger, ExactTime
+from .exact_values import (
+    ExactDate,
+    ExactDateTime,
+    ExactDecimal,
+    ExactDuration,
+    ExactFloat,
+    ExactInteger,
+    ExactTime,
+    ValueWithOriginalLiteral,
+)
 from .lexical import format_day_time_duration, validate_lexical_form
 
 
@@ -49,6 +59,15 @@ class Text(str):
     def __repr__(self) -> str:
         return f"Text({str(self)!r}, {self.language!r})"
 
+
+def _represent_as_base_type(representer: yaml.representer.BaseRepresenter, value: Any) -> yaml.Node:
+    return representer.represent_data(str(value) if isinstance(value, str) else value.to_plain())
+
+
+# PyYAML would refuse these subclasses, or write them as Python objects.
+for _representer in (yaml.representer.SafeRepresenter, yaml.representer.Representer):
+    for _type in (Iri, Text, ValueWithOriginalLiteral):
+        _representer.add_multi_representer(_type, _represent_as_base_type)
 
 Value: TypeAlias = (
     bool | int | float | Decimal | datetime | date | time | timedelta | Iri | Text | str | BlankNode | Literal | Triple

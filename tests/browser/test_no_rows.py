@@ -12,7 +12,8 @@ pytestmark = pytest.mark.slow
 EXTRA_DATA = """
     brick:CO2_Sensor rdfs:subClassOf brick:Sensor . hq:value rdfs:subPropertyOf hq:reading .
     brick:hasPoint <http://www.w3.org/2002/07/owl#inverseOf> brick:isPointOf .
-    hq:R101 hq:name "Lobby"@en ; hq:seats "12" . GRAPH hq:energy { hq:meter hq:power 5 }"""
+    hq:R101 hq:name "Lobby"@en ; hq:seats "12" ; hq:id "143"^^<http://www.w3.org/2001/XMLSchema#long> .
+    hq:badge hq:opens 143 . GRAPH hq:energy { hq:meter hq:power 5 }"""
 
 
 def test_empty_broker_links_to_the_data_view(page, empty_broker):
@@ -66,6 +67,7 @@ class TestFindings:
             ("{ GRAPH ?g { ?s hq:value ?v } }", "default graph"),
             ("{ ?s hq:name 'Lobby'@de }", '"Lobby"@en'),
             ("{ ?s hq:seats 12 }", '"12"'),
+            ("{ ?s hq:id 143 }", '"143"^^xsd:long'),
             ("{ ?s a brick:Sensor }", "path"),
             ("{ ?s hq:reading ?v }", "path"),
             ("{ ?room brick:hasPoint ?s }", "path"),
@@ -87,6 +89,9 @@ class TestFindings:
             ("{ ?s hq:value ?v { FILTER(?v > 5) } }", "FILTER"),
             ("{ ?s hq:value ?v FILTER(?w > 5) }", "?w never"),
             ("{ ?s a brick:Room ; hq:value ?v }", "join with ?s hq:value ?v"),
+            ("{ ?s hq:id 143 }", "datatype"),
+            ("{ ?badge hq:opens ?id . ?room hq:id ?id }", "datatype"),
+            ("{ VALUES ?id { 143 } ?room hq:id ?id }", "datatype"),
             ("{ ?s hq:value ?v MINUS { ?s hq:time ?t } }", "MINUS"),
             ("{ ?s hq:value ?v } OFFSET 100", "OFFSET"),
             ("FROM hq:energy { ?s hq:value ?v }", "FROM"),

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import copy
+import json
 import pickle
+import sqlite3
+from contextlib import closing
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 
 import numpy as np
 import pyoxigraph as ox
 import pytest
+import yaml
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -93,3 +97,36 @@ def test_numpy_times_convert_exactly_or_are_rejected():
     for value in (np.datetime64("NaT", "s"), np.timedelta64(1, "ps")):
         with pytest.raises(ValueError, match=r"NaT|nanosecond"):
             convert_rdflib_or_numpy_value(value)
+
+
+def pass_through_sqlite(value):
+    with closing(sqlite3.connect(":memory:")) as database:
+        return database.execute("SELECT ?", [value]).fetchone()
+
+
+@pytest.mark.filterwarnings("ignore:The default date.* adapter is deprecated")
+@pytest.mark.parametrize("write", [pass_through_sqlite, json.dumps, yaml.safe_dump, yaml.dump])
+@pytest.mark.parametrize(
+    ("term", "plain"),
+    [
+        (literal("7", "int"), 7),
+        (literal("1.5", "float"), 1.5),
+        (literal("0.1234567890123456789012", "decimal"), Decimal("0.1234567890123456789012")),
+        (literal("2024-05-06T07:08:09Z", "dateTimeStamp"), datetime(2024, 5, 6, 7, 8, 9, tzinfo=UTC)),
+        (literal("07:08:09.123456789Z", "time"), time(7, 8, 9, 123456, tzinfo=UTC)),
+        (literal("2024-05-06+02:00", "date"), date(2024, 5, 6)),
+        (literal("P1DT2.5S", "duration"), timedelta(days=1, seconds=2.5)),
+        (ox.NamedNode("urn:x"), "urn:x"),
+        (ox.Literal("Haus", language="de"), "Haus"),
+    ],
+)
+def test_other_libraries_treat_a_value_like_a_plain_one(write, term, plain):
+    value = to_python_value(term)
+    assert type(value) is not type(plain)
+    try:
+        expected = write(plain)
+    except (TypeError, sqlite3.ProgrammingError, yaml.YAMLError) as error:
+        with pytest.raises(type(error)):
+            write(value)
+    else:
+        assert write(value) == expected

@@ -19,6 +19,8 @@ from triplewire.broker.history.points import MAX_TIME_US, MIN_TIME_US, Period, p
 from triplewire.broker.history.storage.point_reader import PointReader
 from triplewire.broker.history.storage.schema import connect_for_reading
 from triplewire.broker.runtime.sqlite import is_database_damage, translate_sqlite_errors
+from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import BASE_BY_DERIVED_DATATYPE, EXACT_NUMBER_DATATYPES, FLOAT_DATATYPES
 
 from .intervals import Intervals
 from .newest_ranges import NewestRange
@@ -27,6 +29,7 @@ from .number_reader import NumberReader
 MAX_ROWS = 100_000
 _SERIES_PER_BATCH = 1000
 _STEPS_PER_DEADLINE_CHECK = 200_000  # of SQLite's virtual machine; a few milliseconds
+_UNIFIED_DATATYPES = BASE_BY_DERIVED_DATATYPE | dict.fromkeys(EXACT_NUMBER_DATATYPES | FLOAT_DATATYPES, f"{XSD}decimal")
 
 # A term, or a text that stands for the IRI and for all literals with that text.
 KeyTerm: TypeAlias = NamedNode | BlankNode | Literal | str
@@ -175,19 +178,22 @@ class HistorySnapshot:
             self.missing_periods.append(Period(last_record_ms * 1000 if is_after_last_record else None, None))
 
     def find_series(self, position: int, terms: Sequence[KeyTerm]) -> set[Series]:
-        """Return the series whose key has one of the terms in the column at `position`."""
-        return set(self._iterate_series(position, terms))
+        """Return the series whose key has one of these very terms in the column at `position`."""
+        return set(self._iterate_series(position, terms, lambda term: term))
 
     def select_series(self, key_terms: Sequence[Sequence[KeyTerm]]) -> set[Series]:
         """Return the series whose keys match `key_terms`, which lists the allowed terms for each column of the key.
 
-        An empty list allows any term in its column. At least one list must not be empty.
+        An empty list allows any term in its column. At least one list must not be empty. A number matches the same
+        number of any datatype.
         """
-        allowed = {position: set(terms) for position, terms in enumerate(key_terms) if terms}
+        allowed = {position: set(map(_unify_datatype, terms)) for position, terms in enumerate(key_terms) if terms}
         candidates: dict[int, list[Series]] = {position: [] for position in allowed}
         # A term such as a property can be in every key. So advance the searches of all columns in turn, and stop
         # when the first one ends. That column has the fewest matches.
-        searches = {position: self._iterate_series(position, terms) for position, terms in allowed.items()}
+        searches = {
+            position: self._iterate_series(position, terms, _unify_datatype) for position, terms in allowed.items()
+        }
         try:
             for position in cycle(searches):
                 if (series := next(searches[position], None)) is None:
@@ -199,14 +205,17 @@ class HistorySnapshot:
         del allowed[position]
         return {series for series in candidates[position] if _has_terms(series.key, allowed)}
 
-    def _iterate_series(self, position: int, terms: Iterable[KeyTerm]) -> Generator[Series, None, None]:
+    def _iterate_series(
+        self, position: int, terms: Iterable[KeyTerm], convert_stored: Callable[[KeyTerm], KeyTerm]
+    ) -> Generator[Series, None, None]:
         for term in terms:
             self.check_deadline()
             for key, series_id in self._execute(
                 "SELECT key, id FROM key_terms CROSS JOIN series ON id = series WHERE text = ? AND position = ?",
                 (term if isinstance(term, str) else term.value, position),
             ):
-                if isinstance(term, str) or key.split("\t")[position] == str(term):
+                stored = key.split("\t")[position]
+                if isinstance(term, str) or stored == str(term) or convert_stored(parse_term(stored)) == term:
                     yield Series(key, series_id)
 
     def find_time_span(self, series: Series | None = None) -> tuple[int, int] | None:
@@ -231,6 +240,13 @@ def _has_terms(key: str, allowed: Mapping[int, set[KeyTerm]]) -> bool:
     """Check whether a key has one of the allowed terms at each of these positions."""
     for position, terms in allowed.items():
         term = parse_term(key.split("\t")[position])
-        if term not in terms and term.value not in terms:
+        if _unify_datatype(term) not in terms and term.value not in terms:
             return False
     return True
+
+
+def _unify_datatype(term: KeyTerm) -> KeyTerm:
+    """Return the same term for literals that have the same text and the same value."""
+    if isinstance(term, Literal) and (datatype := _UNIFIED_DATATYPES.get(term.datatype.value)):
+        return Literal(term.value, datatype=NamedNode(datatype))
+    return term

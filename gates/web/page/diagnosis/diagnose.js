@@ -4,7 +4,7 @@
 // before it. A pattern without matches is a sufficient reason. Otherwise the reason is the first step that leaves no rows.
 
 import { explainPatterns } from "../api/broker.js";
-import { MAX_EXAMPLES, checkDirection, checkInference, explainEmptyPattern } from "./pattern_checks.js";
+import { MAX_EXAMPLES, checkDirection, checkInference, checkJoinedLiteral, explainEmptyPattern } from "./pattern_checks.js";
 import { Probe, inGraphOf } from "./probe.js";
 import { listTerms } from "./query_text.js";
 
@@ -89,6 +89,7 @@ async function explainLastRows(probe, step, earlierSteps) {
     return { title: "One part of the query leaves no rows", text: `No row matches ${step.label}. ${earlierValues}` };
   return (
     (await checkInference(probe, step, before)) ??
+    (await checkJoinedLiteral(probe, step, before, shared)) ??
     (await checkDirection(probe, step, before)) ?? {
       title: "The patterns match separately, but not together",
       text: `The join with ${step.label} removes the last rows. ${earlierValues} ${await describeValues(probe, "In this pattern", shared, inGraphOf(step))}`,

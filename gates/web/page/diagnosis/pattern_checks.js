@@ -5,6 +5,7 @@ import { RDF_TYPE, inGraphOf, isIri, termTexts } from "./probe.js";
 import { createFix, excerpt, listTerms, spellTerm } from "./query_text.js";
 
 export const MAX_EXAMPLES = 3;
+const LITERAL_RULE = "A literal matches only if its datatype, language tag and case are the same.";
 const rdfs = name => `<http://www.w3.org/2000/01/rdf-schema#${name}>`;
 const owl = name => `<http://www.w3.org/2002/07/owl#${name}>`;
 const eitherWay = iri => `(${iri}|^${iri})`;
@@ -139,10 +140,29 @@ async function checkLiteral(probe, step) {
   if (!values?.length) return null;
   return {
     title: `The data has ${listTerms(probe.sparql, values)}, not ${excerpt(probe.sparql, step.terms[2])}`,
-    text: "A literal matches only if its datatype, language tag and case are the same.",
+    text: LITERAL_RULE,
     fixes: values
       .map(value => spellTerm(probe.sparql, value))
       .map(text => createFix(`Use ${text}`, probe.sparql, step.terms[2].span, text)),
+  };
+}
+
+/** Check whether a triple pattern would join with the pattern `context` if literals matched by their text. */
+export async function checkJoinedLiteral(probe, step, context, sharedVariables) {
+  const [subject, predicate, object] = termTexts(step);
+  if (!sharedVariables.includes(object.slice(1))) return null;
+  const [row] =
+    (await probe.select(
+      `${object} ?_value`,
+      `{ { ${context} } FILTER(isLiteral(${object})) BIND(STR(${object}) AS ?_text) }
+      { ${inGraphOf(step, `${subject} ${predicate} ?_value`)} BIND(STR(?_value) AS ?_text) }`,
+      1,
+    )) ?? [];
+  if (!row) return null;
+  const [expected, found] = [row[object.slice(1)], row._value].map(term => listTerms(probe.sparql, [term]));
+  return {
+    title: `${step.label} has ${found}, not ${expected}`,
+    text: `${LITERAL_RULE} To compare values, use two variables and a FILTER with =.`,
   };
 }
 

@@ -65,6 +65,22 @@ def get_error(response):
     return response.status_code, response.json()["error"]
 
 
+def test_number_in_a_key_matches_with_any_datatype(broker):
+    xsd = "http://www.w3.org/2001/XMLSchema#"
+    codes = {"int": f'"71"^^<{xsd}int>', "text": '"71"', "plain": "72"}
+    for name, code in codes.items():
+        update(broker, f'INSERT DATA {{ :typed :has [ :code {code} ; :level "{name}" ] }}')
+
+    def read(properties, context=""):
+        clause = f"SERVICE h:pairs {{ [] {properties} ; h:value ?v }}"
+        return [row[0] for row in select(broker, f"SELECT ?v {{ {context} {clause} }}")]
+
+    assert read("h:key_code 71") == read(f"h:key_s :typed ; h:key_code {codes['int']}") == ["int"]
+    assert read(f'h:key_s :typed ; h:key_code 71, "72"^^<{xsd}long>') == ["int", "plain"]
+    assert read("h:key_code ?code", '[] :code ?code ; :level "int"') == ["int"]
+    assert len(read_points(broker, "pairs", key_code=f'"71"^^<{xsd}integer>')) == 1
+
+
 def test_clause_has_the_rows_of_the_same_read(broker):
     observe(broker, *[("same", f"2020-01-01T{hour:02}:00:00Z", hour) for hour in range(24)])
     properties = 'h:key :same, ?s ; h:every "1d" ; h:timezone "Asia/Tokyo" ; h:time ?t ; h:mean ?m ; h:last ?l'
