@@ -4,7 +4,13 @@
 // before it. A pattern without matches is a sufficient reason. Otherwise the reason is the first step that leaves no rows.
 
 import { explainPatterns } from "../api/broker.js";
-import { MAX_EXAMPLES, checkDirection, checkInference, checkJoinedLiteral, explainEmptyPattern } from "./pattern_checks.js";
+import {
+  MAX_EXAMPLES,
+  checkDirection,
+  checkInference,
+  checkJoinedLiteral,
+  explainEmptyPattern,
+} from "./pattern_checks.js";
 import { Probe, inGraphOf } from "./probe.js";
 import { listTerms } from "./query_text.js";
 
