@@ -91,12 +91,12 @@ def list_deadlines(summands: Sequence[Summand], row: Sequence[Term | None]) -> S
 
 
 def _list_candidates(summands: Sequence[Summand], row: Sequence[Term | None]) -> list[int]:
-    """List the deadlines for times without a zone, for parts of nanoseconds, and for months.
+    """List the deadlines for parts of nanoseconds, and for months.
 
     Months move a time by whole days, so they leave only the day of the flip open. But NOW() plus a month can also jump
     at midnight, because the last days of a long month all lead to the last day of a short one.
     """
-    total_ns = uncertainty_ns = days = uncertain_days = time_count = 0
+    total_ns = days = uncertain_days = time_count = 0
     midnights_ns = []
     for sign, column in summands:
         term = row[column]
@@ -108,18 +108,15 @@ def _list_candidates(summands: Sequence[Summand], row: Sequence[Term | None]) ->
             total_ns += sign * int(duration.seconds * NS_PER_SECOND)
         elif term is not None and (instants := list_instants(term)):
             time_count += sign
-            total_ns += sign * (instants[0] + instants[-1]) // 2
-            uncertainty_ns = max(uncertainty_ns, (instants[-1] - instants[0]) // 2)
+            total_ns += sign * instants[0]
         else:
             return []
     if time_count != 1:
         return []
     deadlines: list[int] = []
-    # Oxigraph compares a time without a zone in the extreme zones, and subtracts it in none. The time is cut off at
-    # nanoseconds, like each other summand.
-    for zone_ns in {-uncertainty_ns, 0, uncertainty_ns}:
-        for day in range(days - uncertain_days, days + uncertain_days + 1):
-            equal_at_ns = total_ns + zone_ns + day * _NS_PER_DAY
-            deadlines += range(equal_at_ns - len(summands) + 1, equal_at_ns + len(summands) + 1)
-            deadlines += [equal_at_ns - (equal_at_ns - midnight_ns) % _NS_PER_DAY for midnight_ns in midnights_ns]
+    for day in range(days - uncertain_days, days + uncertain_days + 1):
+        equal_at_ns = total_ns + day * _NS_PER_DAY
+        # Each summand is cut off at nanoseconds.
+        deadlines += range(equal_at_ns - len(summands) + 1, equal_at_ns + len(summands) + 1)
+        deadlines += [equal_at_ns - (equal_at_ns - midnight_ns) % _NS_PER_DAY for midnight_ns in midnights_ns]
     return deadlines

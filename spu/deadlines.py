@@ -30,8 +30,6 @@ _EXACT_TIMESTAMP_PATTERN = re.compile(
 )
 _TIMESTAMP_DATATYPES = frozenset(NamedNode(XSD + name) for name in ("dateTime", "dateTimeStamp"))
 _EPOCH_ORDINAL = date(1970, 1, 1).toordinal()
-# A timestamp without a zone can be in any zone. Oxigraph compares it only if the zone makes no difference.
-_EXTREME_ZONE_OFFSETS_NS = (-14 * 3600 * NS_PER_SECOND, 14 * 3600 * NS_PER_SECOND)
 _MAX_STALE_HEAP_ENTRIES = 1000
 _MAX_SEARCHED_BUCKET_SIZE = 16
 
@@ -49,7 +47,7 @@ def now_comparison_deadlines(term: Term, offsets_ns: Collection[int]) -> Iterato
 
 
 def list_instants(term: Term) -> tuple[int, ...]:
-    """Return the instant of a timestamp, or its earliest and latest one if it has no zone. Other terms have none."""
+    """Return the instant of a timestamp or a date, which is in UTC if it has no zone. Other terms have none."""
     if not isinstance(term, Literal):
         return ()
     if term.datatype in _TIMESTAMP_DATATYPES and (timestamp_ns := parse_exact_timestamp(term)) is not None:
@@ -57,9 +55,13 @@ def list_instants(term: Term) -> tuple[int, ...]:
     match = _TIMESTAMP_PATTERN.fullmatch(term.value)
     if match is None or (timestamp_ns := _timestamp_match_to_ns(match)) is None:
         return ()
-    if match["zone"]:
-        return (timestamp_ns,)
-    return tuple(timestamp_ns + offset_ns for offset_ns in _EXTREME_ZONE_OFFSETS_NS)
+    return (timestamp_ns,)
+
+
+def lacks_zone(literal: Literal) -> bool:
+    """Check whether a literal spells a timestamp or a date without a zone."""
+    match = _TIMESTAMP_PATTERN.fullmatch(literal.value)
+    return match is not None and not match["zone"]
 
 
 def parse_exact_timestamp(term: Term | None) -> int | None:

@@ -26,6 +26,7 @@ from pyoxigraph import BlankNode, NamedNode, Quad
 from triplewire.broker.errors import TooManyRowsForCore
 from triplewire.broker.model import DatasetView, QuadDelta, Query, Term
 from triplewire.broker.sparql.now import format_now_literal
+from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_TEMPLATE
 from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import Anchor, GraphTraversalStep, QuadRoute
@@ -342,10 +343,10 @@ def build_next_due_timestamp_queries(timing: QueryTimeDependence, now_ns: int) -
     for offset_ns in timing.offsets_from_timestamp_ns:
         for source in timing.timestamp_sources:
             pattern = (
-                f"{_timestamp_pattern_in_any_graph(source)} "
-                f"FILTER(?time >= {format_now_literal(max(now_ns - offset_ns, 0))})"
+                f"{_timestamp_pattern_in_any_graph(source)} BIND({INSTANT_TEMPLATE.format('?time')} AS ?instant) "
+                f"FILTER(?instant >= {format_now_literal(max(now_ns - offset_ns, 0))})"
             )
-            yield offset_ns, f"SELECT (MIN(?time) AS ?first) {{ {pattern} }}"
+            yield offset_ns, f"SELECT (MIN(?instant) AS ?first) {{ {pattern} }}"
 
 
 def _timestamp_pattern_in_any_graph(source: TimestampSource) -> str:

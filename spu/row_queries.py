@@ -15,6 +15,7 @@ from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS, FunctionCall
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.sparql.workarounds.extensions import WEEKDAY
+from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_FUNCTION
 
 _EMPTY_STORE = OxigraphStore()
 _ROWS_PER_QUERY = 1000
@@ -27,7 +28,7 @@ _CONTEXT_DEPENDENT_FUNCTIONS = VOLATILE_FUNCTIONS | {"NOW", "IRI", "URI"}
 
 def is_cheap_function(name: str) -> bool:
     """Check whether a function or an operator depends only on its arguments, and is certain to be cheap."""
-    is_extension = name != WEEKDAY and FunctionCall(name, ()).is_extension_function
+    is_extension = name not in {WEEKDAY, INSTANT_FUNCTION} and FunctionCall(name, ()).is_extension_function
     return not is_extension and name not in _UNBOUNDED_FUNCTIONS | _CONTEXT_DEPENDENT_FUNCTIONS
 
 

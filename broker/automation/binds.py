@@ -10,15 +10,13 @@ from typing import Any
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.sparql import placeholders, tree
-from triplewire.broker.sparql.now import format_date_time
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
-from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.update.plan import Solution, evaluate_select_query
-from triplewire.broker.values.namespaces import XSD
 
 _GET_VALUE_FUNCTION = NamedNode(f"{placeholders.IRI_NAMESPACE}solution-value")
-_XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")
 _DEFERRED_FUNCTIONS = tree.VOLATILE_FUNCTIONS | {"NOW"}
 
 
@@ -60,32 +58,28 @@ class BindEvaluator:
         self._declaration = declaration
         self._base_iri = base_iri
         self._row_variable = next(unused_variable_names("row", parsed.variable_names()))
-        self._now_variable = next(unused_variable_names("now", parsed.variable_names()))
         inputs = {name for bind in binds for name in bind.expression.variables}
-        self._inputs = [*sorted(inputs.difference(self.outputs)), self._now_variable]
+        self._inputs = sorted(inputs.difference(self.outputs))
         rewriter = SparqlTextRewriter(parsed)
-        for part in (part for bind in binds for part in bind.expression.subexpressions()):
-            if isinstance(part, tree.FunctionCall) and part.name == "NOW":
-                rewriter.replace(part.start_offset, part.end_offset, f"(?{self._now_variable})")
         text = " ".join(cut_bind(parsed, rewriter, bind) for bind in binds)
-        self._text = translate_pattern_for_oxigraph(f"{{ {text} }}").strip().removeprefix("{")
+        self._translation = translate_query_for_oxigraph(f"ASK {{ {text} }}", Prologue.get_cached())
 
     def extend_solutions(self, solutions: Sequence[Solution], now_ns: int) -> Sequence[Solution]:
         """Return the solutions with the values of the BINDs, for which NOW() is `now_ns`."""
         if not self.outputs:
             return solutions
-        now = Literal(format_date_time(now_ns), datatype=_XSD_DATE_TIME)
+        binds = self._translation.build_text(now_ns).partition("{")[2]
 
         # The values reach Oxigraph through a function, since text cannot name blank nodes.
         def get_value(number: Literal, name: Literal) -> Any:
-            return now if name.value == self._now_variable else solutions[int(number.value)].get(name.value)
+            return solutions[int(number.value)].get(name.value)
 
         row = f"?{self._row_variable}"
         numbers = " ".join(map(str, range(len(solutions))))
         inputs = " ".join(f'BIND({_GET_VALUE_FUNCTION}({row}, "{name}") AS ?{name})' for name in self._inputs)
         columns = " ".join(f"?{name}" for name in self.outputs)
         options: Mapping[str, Any] = {"base_iri": self._base_iri, "custom_functions": {_GET_VALUE_FUNCTION: get_value}}
-        query = f"{self._declaration} SELECT {row} {columns} {{ VALUES {row} {{ {numbers} }} {inputs} {self._text}"
+        query = f"{self._declaration} SELECT {row} {columns} {{ VALUES {row} {{ {numbers} }} {inputs} {binds}"
         rows: Any = evaluate_select_query(OxigraphStore(), query, options)
         values_by_number = {int(number.value): dict(zip(self.outputs, values, strict=True)) for number, *values in rows}
         return [{**solution, **values_by_number[number]} for number, solution in enumerate(solutions)]

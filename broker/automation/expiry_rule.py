@@ -12,7 +12,8 @@ from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.broker.values.graph_names import has_undeclared_prefix, parse_graph_iri
 from triplewire.broker.values.namespaces import XSD
-from triplewire.spu.deadlines import NS_PER_SECOND, now_comparison_deadlines
+from triplewire.broker.values.zones import MAX_XSD_OFFSET
+from triplewire.spu.deadlines import NS_PER_SECOND, lacks_zone, now_comparison_deadlines
 
 from .dependents import SubjectInGraph
 
@@ -94,8 +95,10 @@ class ExpiryRule:
         """
         term = quad.object
         period_ns = _PERIOD_NS_BY_DATATYPE.get(term.datatype) if isinstance(term, Literal) else None
-        if period_ns is None:
+        if period_ns is None or not isinstance(term, Literal):
             return None
+        if lacks_zone(term):
+            period_ns += int(MAX_XSD_OFFSET.total_seconds()) * NS_PER_SECOND
         expiry_ns = max(now_comparison_deadlines(term, (period_ns + self.max_age_ns,)), default=None)
         return None if expiry_ns is None else -(-expiry_ns // NS_PER_SECOND)
 

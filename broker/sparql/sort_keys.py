@@ -31,7 +31,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 
 from triplewire.broker.model import Row, Term
 from triplewire.broker.values.namespaces import RDF, XSD, XSD_STRING
-from triplewire.broker.values.xsd import BASE_BY_DERIVED_DATATYPE, EXACT_NUMBER_DATATYPES, is_well_formed
+from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES, get_base_datatype, is_well_formed
 
 SORT_COLUMN_PREFIX = "_triplewire_sort"
 SORT_KEY_FUNCTION = NamedNode("urn:x-triplewire:sort-key")
@@ -149,7 +149,7 @@ def encode_term(term: Term | None) -> bytes:
 def _encode_literal(literal: Literal) -> bytes:
     text = literal.value
     datatype = literal.datatype.value
-    base = BASE_BY_DERIVED_DATATYPE.get(datatype, datatype)
+    base = get_base_datatype(literal)
     if base in _PARSERS_BY_DATATYPE:
         if len(text) <= _MAX_VALUE_CHARS:
             data = _encode_value(text, base)

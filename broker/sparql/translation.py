@@ -24,12 +24,22 @@ from .joins.query import LargeRanking, QueryJoins
 from .joins.scan_chains import ScanChain, choose_hash_joins, find_scan_chains
 from .joins.writer import PlanWriter
 from .now import format_now_literal
-from .parser import ParsedSparql, SparqlTextRewriter, parse_query
+from .parser import ParsedSparql, SparqlTextRewriter, parse_query, unused_variable_names
 from .prologue import Prologue
 from .shapes import SparqlTextShape, split_into_shape_and_constants
-from .tree import BinaryOperationChain, Expression, FunctionCall, GroupGraphPattern, Select, Term, TreeNode, walk
+from .tree import (
+    BinaryOperationChain,
+    Expression,
+    FunctionCall,
+    GroupGraphPattern,
+    Select,
+    Service,
+    Term,
+    TreeNode,
+    walk,
+)
 from .workarounds.blank_nodes import BlankNodeRewriter
-from .workarounds.casts import may_name_cast, rewrite_cast
+from .workarounds.casts import rewrite_cast
 from .workarounds.columns import (
     SelectAliasInliner,
     expand_select_star,
@@ -50,12 +60,16 @@ from .workarounds.graphs import rename_shadowing_variables, rewrite_group_in_gra
 from .workarounds.jena import FUNCTIONS_BY_JENA_IRI, JenaExtensionRewriter
 from .workarounds.long_lists import rewrite_long_in_list
 from .workarounds.minus import MinusRewriter
+from .workarounds.now_comparisons import INSTANT_FUNCTION, find_instant_operands, rewrite_instant
+from .workarounds.operands import OperandMarker, affects_operands, hide_marker_graphs
 from .workarounds.products import rewrite_product
 from .workarounds.regex import ConstantPattern, list_pattern_placeholders, rewrite_regex, translate_pattern_constants
+from .workarounds.services import rewrite_service
 from .workarounds.time_arithmetic import DateTimeSumRewriter
 
 NOW_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}now>"
 VALUES_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}values>"
+_REWRITTEN_FUNCTIONS = frozenset({*FUNCTIONS_BY_JENA_IRI, WEEKDAY, NORMALIZE_UNICODE, INSTANT_FUNCTION})
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,8 +162,8 @@ def translate_query_for_oxigraph(
     """
     options = _Options(defaults, merges_graphs, given, storage)
     shaped = split_into_shape_and_constants(sparql, defaults)
-    if shaped is not None and (functions := set(filter(_may_name_rewritten_function, shaped[1]))):
-        shaped = shaped[0].keep_constants(shaped[1], functions)
+    if shaped is not None and (kept := set(filter(_affects_translation, shaped[1]))):
+        shaped = shaped[0].keep_constants(shaped[1], kept)
     while shaped is not None and (translation := _translate_shape(shaped[0], options, None)):
         shape, constants = shaped
         translated = translate_pattern_constants(translation.patterns, constants) if translation.patterns else constants
@@ -191,8 +205,8 @@ def translate_pattern_for_oxigraph(
     return translated.build_text().removeprefix("ASK ")
 
 
-def _may_name_rewritten_function(constant: str) -> bool:
-    return constant in FUNCTIONS_BY_JENA_IRI or constant in {WEEKDAY, NORMALIZE_UNICODE} or may_name_cast(constant)
+def _affects_translation(constant: str) -> bool:
+    return constant in _REWRITTEN_FUNCTIONS or affects_operands(constant)
 
 
 def _read_figures(
@@ -269,15 +283,11 @@ def _rewrite(
     rewriter = SparqlTextRewriter(parsed)
     expand_select_star(parsed, rewriter)
     hide_added_variables(parsed, rewriter)
-    for node in walk(parsed.syntax_tree):
-        if isinstance(node, FunctionCall) and node.name == "NOW":
-            rewriter.replace_expression(node, NOW_PLACEHOLDER)
+    _replace_now(parsed.syntax_tree, rewriter)
     nodes = list(walk(parsed.syntax_tree, services=False))  # another endpoint evaluates those, and needs no workarounds
-    copier = OperandCopier(rewriter)
-    columns = SelectAliasInliner(parsed, rewriter, copier)
-    extensions = JenaExtensionRewriter(nodes, copier)
-    sums = DateTimeSumRewriter(nodes, copier, extensions.string_sums)
     blank_nodes = BlankNodeRewriter(parsed, rewriter)
+    expressions = _ExpressionRewriter(parsed, nodes, rewriter, blank_nodes)
+    service_names = unused_variable_names("typed", parsed.variable_names())
     minuses = MinusRewriter(parsed, rewriter)
     contexts = joins.contexts
     patterns = BasicGraphPatternRewriter(parsed, rewriter, contexts)
@@ -298,31 +308,68 @@ def _rewrite(
         rewrite_count_of_solutions(node, rewriter)
     for node in nodes:
         if isinstance(node, Expression):
-            copier.visit(node)
-            columns.replace_alias_with_expression(node)
-            sums.rewrite_if_time_sum(node)
-            extensions.rewrite(node)
-            rewrite_extension_call(node, copier)
-            rewrite_product(node, copier)
-            rewrite_duration_aggregate(node, copier)
-            rewrite_cast(node, copier)
-            rewrite_regex(node, copier)
-            blank_nodes.rewrite_call(node)
-            rewrite_count(node, copier)
-            rewrite_group_concat(node, copier)
-            rewrite_empty_in_list(node, rewriter)
-            rewrite_long_in_list(node, rewriter)
+            expressions.rewrite(node)
+        elif isinstance(node, Service):
+            rewrite_service(node, rewriter, service_names)
         elif isinstance(node, GroupGraphPattern) and node.end_offset:  # else it only joins a trailing VALUES
             patterns.rewrite_group(node)
             rewrite_group_in_graph(node, contexts[node.start_offset], rewriter)
             minuses.rewrite_group(node, contexts[node.start_offset])
             blank_nodes.bind_seed_of_columns(node)
-            plans.write_group(node)  # last, because it moves the elements away from their offsets
+            plans.write_group(node)  # late, because it moves the elements away from their offsets
+            hide_marker_graphs(node, rewriter)
     if joins.can_start_from_given:
         rewriter.enclose_content(parsed.syntax_tree.written_where, f"{VALUES_PLACEHOLDER} LATERAL {{", "}")
     elif parsed.syntax_tree.where_body_start_offset:
         rewriter.insert_after(parsed.syntax_tree.where_body_start_offset - 1, VALUES_PLACEHOLDER)
     return TranslatedQuery(rewriter.text(), joins.accepts_values_block(), large_rankings, chains)
+
+
+def _replace_now(query: Select, rewriter: SparqlTextRewriter) -> None:
+    for node in walk(query):
+        if isinstance(node, FunctionCall) and node.name == "NOW":
+            rewriter.replace_expression(node, NOW_PLACEHOLDER)
+
+
+class _ExpressionRewriter:
+    """The workarounds for the expressions among `nodes`, in the order in which they must be applied."""
+
+    def __init__(
+        self,
+        parsed: ParsedSparql[Select],
+        nodes: Sequence[TreeNode],
+        rewriter: SparqlTextRewriter,
+        blank_nodes: BlankNodeRewriter,
+    ) -> None:
+        self._rewriter = rewriter
+        self._blank_nodes = blank_nodes
+        self._copier = OperandCopier(rewriter)
+        self._operands = OperandMarker(nodes, rewriter)
+        self._instant_operands = find_instant_operands(nodes)
+        self._columns = SelectAliasInliner(parsed, rewriter, self._copier)
+        self._extensions = JenaExtensionRewriter(nodes, self._copier)
+        self._sums = DateTimeSumRewriter(nodes, self._copier, self._extensions.string_sums)
+
+    def rewrite(self, node: Expression) -> None:
+        """Rewrite an expression whose operands are rewritten already."""
+        rewriter, copier = self._rewriter, self._copier
+        copier.visit(node)
+        self._columns.replace_alias_with_expression(node)
+        if not rewrite_long_in_list(node, rewriter):
+            self._operands.mark_operation(node)
+        self._sums.rewrite_if_time_sum(node)
+        self._extensions.rewrite(node)
+        rewrite_extension_call(node, copier)
+        rewrite_product(node, copier)
+        rewrite_duration_aggregate(node, copier)
+        rewrite_cast(node, copier, self._operands.get_conversion(node))
+        rewrite_regex(node, copier)
+        self._blank_nodes.rewrite_call(node)
+        rewrite_count(node, copier)
+        rewrite_group_concat(node, copier)
+        rewrite_empty_in_list(node, rewriter)
+        self._operands.mark_operand(node)
+        rewrite_instant(node, self._instant_operands, copier)
 
 
 def _list_large_parts(

@@ -19,7 +19,7 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.sparql import tree
 from triplewire.broker.values.namespaces import XSD
-from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES, get_base_datatype
+from triplewire.broker.values.xsd import get_base_datatype
 
 from .canonical import canonicalize_literal, may_be_noncanonical
 from .overlay import NeedsGeneralPlannerError
@@ -129,7 +129,7 @@ def _convert_to_comparable(term: Any) -> Decimal | tuple[datetime, Decimal] | st
     """Convert an integer, a decimal, a time with a zone, or a string. A certainly canonical literal is also valid."""
     if type(term) is Literal and not may_be_noncanonical(term):
         datatype = get_base_datatype(term)
-        if datatype in EXACT_NUMBER_DATATYPES:
+        if datatype in {_XSD_INTEGER.value, _XSD_DECIMAL.value}:
             return Decimal(term.value)
         if datatype == _XSD_DATETIME.value and (time := _TIME_WITH_ZONE_PATTERN.fullmatch(term.value)):
             return datetime.fromisoformat(time[1] + time[3]), Decimal(f"0{time[2]}")

@@ -31,7 +31,7 @@ def is_long_number(literal: Literal) -> bool:
     if len(text) < MIN_LONG_NUMBER_CHARS or datatype.value not in EXACT_NUMBER_DATATYPES:
         return False
     is_decimal = datatype == _DECIMAL
-    if not is_well_formed(text, datatype.value if is_decimal else f"{XSD}integer"):
+    if not is_well_formed(text, datatype.value):
         return False
     minimum, maximum = DECIMAL_BOUNDS if is_decimal else INTEGER_BOUNDS
     return not minimum <= Decimal(text) <= maximum or len(text.partition(".")[2].rstrip("0")) > DECIMAL_PLACES
@@ -40,11 +40,12 @@ def is_long_number(literal: Literal) -> bool:
 def round_long_number(literal: Literal) -> Literal:
     """Return the decimal that stands for a long number in a computation, or the double if no decimal is close."""
     value = Decimal(literal.value)
-    if not _MIN_ROUNDED_DECIMAL <= value.copy_abs() < DECIMAL_BOUNDS[1]:
-        return convert_to_double_literal(literal)
+    decimal = round_to_decimal(value) if value.copy_abs() >= _MIN_ROUNDED_DECIMAL else None
+    return decimal or Literal(repr(float(value)).replace("inf", "INF"), datatype=_DOUBLE)
+
+
+def round_to_decimal(value: Decimal) -> Literal | None:
+    """Return a number as one of Oxigraph's decimals, or None if it is too large."""
+    if value.copy_abs() >= DECIMAL_BOUNDS[1]:
+        return None
     return Literal(f"{value.quantize(SMALLEST_DECIMAL, context=_CONTEXT):f}", datatype=_DECIMAL)
-
-
-def convert_to_double_literal(literal: Literal) -> Literal:
-    """Return the double that is nearest to a number."""
-    return Literal(repr(float(literal.value)).replace("inf", "INF"), datatype=_DOUBLE)

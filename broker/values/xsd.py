@@ -66,7 +66,6 @@ INTEGER_DATATYPES = frozenset((f"{XSD}integer", *RANGE_BY_DATATYPE))
 EXACT_NUMBER_DATATYPES = INTEGER_DATATYPES | {f"{XSD}decimal"}
 FLOAT_DATATYPES = frozenset((f"{XSD}double", f"{XSD}float"))
 TIME_DATATYPES = frozenset(XSD + name for name in _REGEX_BY_TIME_TYPE_NAME)  # including the durations
-# A literal of these datatypes has the value that its text has in the base, even if that is outside its own range.
 BASE_BY_DERIVED_DATATYPE = {
     **dict.fromkeys(RANGE_BY_DATATYPE, f"{XSD}integer"),
     f"{XSD}dateTimeStamp": f"{XSD}dateTime",
@@ -90,8 +89,13 @@ CANONICAL_REGEX_BY_TYPE_NAME = {
 
 
 def get_base_datatype(literal: Literal) -> str:
-    """Return the IRI of the datatype in which a literal has its value, such as `xsd:integer` for an `xsd:int`."""
+    """Return the IRI of the datatype in which a literal has its value, such as `xsd:integer` for an `xsd:int`.
+
+    An integer outside its type's range has no value, so it keeps its own datatype.
+    """
     datatype = literal.datatype.value
+    if datatype in RANGE_BY_DATATYPE and not is_well_formed(literal.value, datatype):
+        return datatype
     return BASE_BY_DERIVED_DATATYPE.get(datatype, datatype)
 
 

@@ -13,6 +13,7 @@ from triplewire.broker.model import GraphName, Term
 from triplewire.broker.sparql.oxigraph.results import Solutions
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.shapes import MAX_CACHEABLE_TEXT_CHARS
+from triplewire.broker.sparql.workarounds.operands import spell_constant
 
 # None matches any term without binding it. It represents blank nodes and the inner nodes of a path.
 TriplePatternTerm: TypeAlias = "Term | Variable | None"
@@ -162,7 +163,7 @@ def parse_canonical_term(text: str, base_iri: str | None) -> Term:
 @lru_cache(maxsize=4096)
 def _canonicalize_in_store(text: str, base_iri: str | None) -> Term:
     try:
-        solutions = _TERM_PARSING_STORE.query(f"SELECT ({text} AS ?term) {{}}", base_iri=base_iri)
+        solutions = _TERM_PARSING_STORE.query(f"SELECT ({spell_constant(text)} AS ?term) {{}}", base_iri=base_iri)
     except (SyntaxError, ValueError, RuntimeError) as error:
         raise UnsupportedQuery(f"{text!r:.80} is not a term") from error
     assert isinstance(solutions, Solutions), "the query is a SELECT"

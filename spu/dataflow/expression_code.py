@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
 from triplewire.broker.sparql.tree import COMPARISONS
+from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_FUNCTION, convert_to_instant
 from triplewire.spu.row_queries import is_cheap_function
 
 from . import functions
@@ -13,7 +14,7 @@ from .functions import ACCESSORS, ARITHMETIC_OPERATORS, TYPE_TESTS, StoreFunctio
 from .rules import IN_LIST, Call, Expression, Slot, walk_expression
 
 _CONDITIONS = frozenset({"BOUND", "!", "&&", "||", "IN", "NOT IN", IN_LIST, "SAMETERM", *COMPARISONS, *TYPE_TESTS})
-_PYTHON_FUNCTIONS = _CONDITIONS | {"IF", "COALESCE", *ARITHMETIC_OPERATORS, *ACCESSORS}
+_PYTHON_FUNCTIONS = _CONDITIONS | {"IF", "COALESCE", INSTANT_FUNCTION, *ARITHMETIC_OPERATORS, *ACCESSORS}
 _INFIX_OPERATORS = frozenset({"&&", "||", *COMPARISONS, *ARITHMETIC_OPERATORS})
 
 
@@ -98,6 +99,8 @@ class ExpressionWriter:
                 )
             case Call("COALESCE", operands):
                 return f"({' or '.join([*map(self.write_value, operands), 'None'])})"
+            case Call(name, [operand]) if name == INSTANT_FUNCTION:
+                return f"{self.name_object(convert_to_instant)}({self.write_value(operand)})"
             case Call(name, operands) if name in ACCESSORS:
                 return self._write_call(functions.get_accessor(name), *operands)
             case Call(name, operands) if name in ARITHMETIC_OPERATORS:

@@ -9,6 +9,7 @@ from typing import TypeAlias
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.tree import COMPARISONS
+from triplewire.broker.sparql.workarounds.now_comparisons import convert_to_instant
 from triplewire.spu.analysis.clock import NowComparison
 from triplewire.spu.analysis.occurrence import parse_canonical_term
 from triplewire.spu.computed_times import parse_fixed_duration
@@ -33,7 +34,8 @@ def create_time_test(
 
     def test(run: Run, state: int, timestamp: Term | None) -> Term | None:
         now_ns = run.times_ns[state]
-        if comparison is not None and (timestamp_ns := parse_exact_timestamp(timestamp)) is not None:
+        timestamp_ns = parse_exact_timestamp(timestamp) or parse_exact_timestamp(convert_to_instant(timestamp))
+        if comparison is not None and timestamp_ns is not None:
             return BOOLEANS[COMPARISONS[comparison.operator](timestamp_ns, now_ns - comparison.offset_before_now_ns)]
         return compare_in_store(run, timestamp, _create_now_literal(now_ns))
 

@@ -91,13 +91,30 @@ def test_a_service_gets_its_constants_as_they_were_written():
     with closing(StubEndpoint()) as endpoint, ExitStack() as stack:
         broker = RunningBroker.start('--set=sparql.service_hosts=["127.0.0.1"]')
         stack.callback(broker.kill)
-        pattern = f'?s <urn:p> "5"^^<{XSD}int> VALUES ?y {{ "6"^^<{XSD}byte> }} FILTER(?x > 1)'
+        pattern = f'?s <urn:p> "5"^^<{XSD}int>, ?x VALUES ?y {{ "6"^^<{XSD}byte> }} FILTER(?x > 1)'
         assert rows(broker, f"SELECT ?x {{ SERVICE <{endpoint.url}> {{ {pattern} }} }}") == ["1"]
         *_, body = endpoint.asked[0]
         (query,) = parse_qs(body).get("query", [body])
         assert f'"5"^^<{XSD}int>' in query
         assert f'"6"^^<{XSD}byte>' in query
         assert "triplewire" not in query
+
+
+def test_a_literal_of_a_service_equals_itself():
+    with ExitStack() as stack:
+        remote = RunningBroker.start()
+        stack.callback(remote.kill)
+        local = RunningBroker.start('--set=sparql.service_hosts=["127.0.0.1"]')
+        stack.callback(local.kill)
+        values = f'"7"^^xsd:int, "2027-01-05T10:00:00Z"^^xsd:dateTimeStamp, {LATITUDE}, "a"@en, <urn:x>'
+        update(remote, f"INSERT DATA {{ <urn:k> <urn:n> {values}, 8 }}")
+        update(local, f'INSERT DATA {{ <urn:k> <urn:n> {values}, "8"^^xsd:int }}')
+        service = f"SERVICE <{remote.http}/query> {{ ?b <urn:n> ?n }}"
+        assert len(rows(local, f"SELECT ?n {{ ?a <urn:n> ?n {service} }}")) == 5
+        assert rows(local, f"SELECT ?n {{ ?a <urn:n> ?n FILTER NOT EXISTS {{ {service} }} }}") == ["8"]
+        assert rows(local, f"SELECT ?n {{ {service} FILTER(?n > 6) }}") == [LATITUDE, "7", "8"]
+        update(local, f"INSERT {{ ?b <urn:n> ?n }} WHERE {{ {service} }}")
+        assert rows(local, "SELECT (COUNT(*) AS ?count) { ?a <urn:n> ?n }") == ["7"]
 
 
 @pytest.mark.parametrize("engine", ["memory", "disk", "served"])

@@ -10,6 +10,10 @@ import pytest
 from pyoxigraph import Literal, NamedNode, Store
 
 from triplewire.broker.sparql.now import format_now_literal
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.spu.deadlines import (
     NS_PER_SECOND,
     TimestampDeadlineQueue,
@@ -33,8 +37,7 @@ def timestamp(text, kind="dateTime"):
         "2027-01-15T08:00:00.1234567891Z",
         "2027-01-15T10:00:00+02:00",
         "2027-01-15T03:30:00-04:30",
-        "2027-01-15T22:00:00",
-        "2027-01-14T18:00:00",
+        "2027-01-15T08:00:00",
     ],
 )
 @pytest.mark.parametrize("operator", ["<", "<=", ">", ">=", "=", "!="])
@@ -48,8 +51,9 @@ def test_comparison_of_a_timestamp_with_now_changes_only_at_the_computed_deadlin
     )
 
     def compared(deadline):
-        query = f'SELECT ("{text}"^^<{XSD}dateTime> {operator} {format_now_literal(deadline)} AS ?found) {{}}'
-        return next(iter(Store().query(query)))[0]
+        query = f'SELECT ("{text}"^^<{XSD}dateTime> {operator} NOW() AS ?found) {{}}'
+        translated = translate_query_for_oxigraph(query, Prologue.get_cached())
+        return next(run_translated_query(OxigraphStore(), translated.build_text(deadline)))[0]
 
     for first, last in itertools.pairwise(deadlines):
         assert compared(first) == compared((first + last) // 2) == compared(last - 1)

@@ -21,8 +21,9 @@ the query has. So other datasets cost what they do in Oxigraph.
 | `store`       | The store.                                                       |
 | `literals`    | Wrapping and unwrapping terms.                                   |
 | `texts`       | Wrapping the constants of SPARQL, and scanning RDF documents.    |
-| `expressions` | The rewrite of operands.                                         |
-| `functions`   | The Python functions that this rewrite calls.                    |
+| `marks`       | The marks that a translation puts around such operands.          |
+| `expressions` | The recipes that replace those marks.                            |
+| `functions`   | The Python functions that the recipes call.                      |
 | `results`     | Unwrapping the results of queries, as terms and as serializations. |
 
 If Oxigraph learns to keep these literals, `pyoxigraph.Store` can replace this package. An on-disk store that has a

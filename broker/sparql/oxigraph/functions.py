@@ -1,8 +1,8 @@
-"""The Python functions that the rewrite of `expressions` calls. They get and return literals as they were written."""
+"""The Python functions that the recipes of `expressions` call. They get and return literals as they were written."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from decimal import Decimal
 from functools import partial
 from typing import Any
@@ -12,26 +12,29 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad, QuerySolutions, Trip
 
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.sort_keys import encode_term
-from triplewire.broker.values.long_numbers import convert_to_double_literal, is_long_number, round_long_number
-from triplewire.broker.values.namespaces import XSD_STRING
-from triplewire.broker.values.xsd import BASE_BY_DERIVED_DATATYPE, is_well_formed
+from triplewire.broker.values.long_numbers import is_long_number, round_long_number
+from triplewire.broker.values.namespaces import XSD, XSD_STRING
+from triplewire.broker.values.xsd import BASE_BY_DERIVED_DATATYPE, get_base_datatype, is_well_formed
 
-from .literals import convert_innermost_object
+from .literals import WRAPPER_PREFIX, convert_innermost_object, find_innermost_object, wrap_term
 
 _NAMESPACE = "urn:x-triplewire:literal:"
 BASE_FUNCTION = NamedNode(f"{_NAMESPACE}base")
 VALUE_FUNCTION = NamedNode(f"{_NAMESPACE}value")
-SUMMAND_FUNCTION = NamedNode(f"{_NAMESPACE}summand")
-IDENTITY_FUNCTION = NamedNode(f"{_NAMESPACE}identity")
+MEMBERSHIP_FUNCTION = NamedNode(f"{_NAMESPACE}in")
+RESTORE_FUNCTION = NamedNode(f"{_NAMESPACE}restore")
 EXACT_KEY_FUNCTION = NamedNode(f"{_NAMESPACE}exact-key")
-DATATYPE_FUNCTION = NamedNode(f"{_NAMESPACE}datatype")
-STRDT_FUNCTION = NamedNode(f"{_NAMESPACE}strdt")
 CHOICE_FUNCTIONS = {name: NamedNode(f"{_NAMESPACE}choose-{name.lower()}") for name in ("MIN", "MAX")}
-AGGREGATES_BY_NAME = {name: NamedNode(_NAMESPACE + name.lower()) for name in ("MIN", "MAX", "SUM", "AVG")}
-SKIPPED_VALUE = NamedNode(f"{_NAMESPACE}skipped")  # the aggregates for MIN and MAX ignore it
+# The functions and aggregates that take the place of built-in ones. Those for SUM and AVG imply DISTINCT.
+REPLACEMENTS = {
+    name: NamedNode(_NAMESPACE + name.lower()) for name in ("MIN", "MAX", "SUM", "AVG", "DATATYPE", "STRDT")
+}
+SKIPPED_VALUE = NamedNode(f"{_NAMESPACE}skipped")  # MIN and MAX ignore it; in a list, it stands for an error
 ROUNDED_KEY = Literal("1")
 
-_MAX_EXACT_SUMMAND = 2**63  # a few greater decimals would overflow a sum
+_MIN_HUGE_SUMMAND = f"{2**63}.0"  # a few such decimals can overflow a sum
+_EXACT_BASES = frozenset({f"{XSD}integer", f"{XSD}decimal"})
+_OPERAND = NamedNode("urn:operand")
 _HAS_VALUE = NamedNode("urn:value")
 
 
@@ -39,8 +42,9 @@ def convert_to_base(term: Term) -> Term:
     """Give a derived literal the datatype from which it is derived."""
     if isinstance(term, Triple):
         return convert_innermost_object(term, convert_to_base)
-    base = BASE_BY_DERIVED_DATATYPE.get(term.datatype.value) if isinstance(term, Literal) else None
-    if base and is_well_formed(term.value, base):
+    if not isinstance(term, Literal) or (base := get_base_datatype(term)) == term.datatype.value:
+        return term
+    if is_well_formed(term.value, base):
         return Literal(term.value, datatype=NamedNode(base))
     return term
 
@@ -54,20 +58,62 @@ def _convert_to_value(term: Term) -> Term:
     return convert_to_base(term)
 
 
-def _convert_to_summand(term: Term) -> Term:
-    if isinstance(term, Literal) and is_long_number(term) and Decimal(term.value).copy_abs() >= _MAX_EXACT_SUMMAND:
-        return convert_to_double_literal(term)
-    return _convert_to_value(term)
+def _is_member(term: Term, *entries: Term) -> Literal | None:
+    """Compute IN (SPARQL 1.1 Query, 17.4.1.9) for operands in their base datatypes."""
+    truths = [_is_equal(term, entry) for entry in entries]
+    return None if None in truths and not any(truths) else Literal(any(truths))
 
 
-def _convert_to_identity(term: Term) -> Term:
-    """Return an operand for `=`. Long numbers are often IDs, so rounding must not make two of them equal."""
-    if isinstance(term, Triple):
-        return convert_innermost_object(term, _convert_to_identity)
-    value = _convert_to_value(term)
-    if isinstance(term, Literal) and is_long_number(term) and encode_term(value) != encode_term(term):
-        return NamedNode(f"{_NAMESPACE}number:{encode_term(term).hex()}")
-    return value
+def _is_equal(left: Term, right: Term) -> bool | None:
+    """Compute `=` with all digits, unless a double or a float promotes the other number (XPath 2.0, B.1)."""
+    if right == SKIPPED_VALUE:
+        return None
+    first, second = _read_exact_number(left), _read_exact_number(right)
+    if first is not None and second is not None:
+        if first != second:
+            return False
+        if isinstance(left, Literal) and isinstance(right, Literal):
+            return True
+    operands = [wrap_term(_convert_to_value(term)) for term in (left, right)]
+    query = f"SELECT ({_OPERAND}(0) = {_OPERAND}(1) AS ?truth) {{}}"  # a text cannot name a blank node
+    truth = _select_one(pyoxigraph.Store(), query, custom_functions={_OPERAND: lambda at: operands[int(at.value)]})
+    return None if truth is None else truth == Literal(True)
+
+
+def _read_exact_number(term: Term) -> Decimal | None:
+    """Return the value of the integer or the decimal that a term is or contains."""
+    literal = find_innermost_object(term) if isinstance(term, Triple) else term
+    if isinstance(literal, Literal) and (datatype := get_base_datatype(literal)) in _EXACT_BASES:
+        return Decimal(literal.value) if is_well_formed(literal.value, datatype) else None
+    return None
+
+
+def _restore_datatype(term: Term, datatype: Term) -> Literal | None:
+    """Return a value of a SERVICE with the datatype that the endpoint has reported, or None if it has not lost that."""
+    if not isinstance(term, Literal) or not isinstance(datatype, NamedNode):
+        return None
+    needs_wrapping = datatype.value in BASE_BY_DERIVED_DATATYPE or datatype.value.startswith(WRAPPER_PREFIX)
+    return Literal(term.value, datatype=datatype) if needs_wrapping else None
+
+
+def format_sum(name: str, value: str) -> str:
+    """Write SUM or AVG of a value that may be a rounded long number. If those overflow, they are added as doubles."""
+    summand = f"IF(ABS({value}) >= {_MIN_HUGE_SUMMAND}, <{XSD}double>({value}), {value})"
+    return f"COALESCE({name}({value}), {name}({summand}))"
+
+
+def sum_terms(name: str, terms: Iterable[Term]) -> Term | None:
+    """Return the SUM or the AVG of numbers, or None if that is an error."""
+    scratch = pyoxigraph.Store()
+    scratch.extend(Quad(BlankNode(), _HAS_VALUE, wrap_term(_convert_to_value(term))) for term in terms)
+    return _select_one(scratch, f"SELECT ({format_sum(name, '?value')} AS ?result) {{ ?row ?has ?value }}")
+
+
+def _select_one(store: pyoxigraph.Store, query: str, **options: Any) -> Term | None:
+    solutions = store.query(query, **options)
+    assert isinstance(solutions, QuerySolutions)
+    result: Term | None = next(solutions)[0]
+    return result
 
 
 def _build_exact_key(term: Term) -> Literal:
@@ -112,30 +158,25 @@ class _DistinctSum:
         self._terms[term] = None
 
     def finish(self) -> Term | None:
-        scratch = pyoxigraph.Store()
-        scratch.extend(Quad(BlankNode(), _HAS_VALUE, _convert_to_summand(term)) for term in self._terms)
-        solutions = scratch.query(f"SELECT ({self._name}(?value) AS ?result) {{ ?row ?has ?value }}")
-        assert isinstance(solutions, QuerySolutions)
-        result: Term | None = next(solutions)[0]
-        return result
+        return sum_terms(self._name, self._terms)
 
 
 FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     BASE_FUNCTION: convert_to_base,
     VALUE_FUNCTION: _convert_to_value,
-    SUMMAND_FUNCTION: _convert_to_summand,
-    IDENTITY_FUNCTION: _convert_to_identity,
+    MEMBERSHIP_FUNCTION: _is_member,
+    RESTORE_FUNCTION: _restore_datatype,
     EXACT_KEY_FUNCTION: _build_exact_key,
-    DATATYPE_FUNCTION: lambda term: term.datatype if isinstance(term, Literal) else None,
-    STRDT_FUNCTION: _build_typed_literal,
+    REPLACEMENTS["DATATYPE"]: lambda term: term.datatype if isinstance(term, Literal) else None,
+    REPLACEMENTS["STRDT"]: _build_typed_literal,
     CHOICE_FUNCTIONS["MIN"]: lambda other, plain: (
         other if isinstance(plain, Triple) else min(other, plain, key=encode_term)
     ),
     CHOICE_FUNCTIONS["MAX"]: partial(max, key=encode_term),
 }
 AGGREGATE_FUNCTIONS: dict[NamedNode, Callable[[], Any]] = {
-    AGGREGATES_BY_NAME["MIN"]: partial(_Extreme, min),
-    AGGREGATES_BY_NAME["MAX"]: partial(_Extreme, max),
-    AGGREGATES_BY_NAME["SUM"]: partial(_DistinctSum, "SUM"),
-    AGGREGATES_BY_NAME["AVG"]: partial(_DistinctSum, "AVG"),
+    REPLACEMENTS["MIN"]: partial(_Extreme, min),
+    REPLACEMENTS["MAX"]: partial(_Extreme, max),
+    REPLACEMENTS["SUM"]: partial(_DistinctSum, "SUM"),
+    REPLACEMENTS["AVG"]: partial(_DistinctSum, "AVG"),
 }

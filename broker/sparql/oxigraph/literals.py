@@ -92,7 +92,7 @@ def find_literal_kinds(term: object) -> LiteralKinds | None:
         if datatype in EXACT_NUMBER_DATATYPES and len(term.value) >= MIN_LONG_NUMBER_CHARS and is_long_number(term):
             return LiteralKinds.LONG
         return LiteralKinds.WRAPPED if datatype in _WRAPPERS or datatype.startswith(WRAPPER_PREFIX) else None
-    return find_literal_kinds(_find_innermost_object(term)) if type(term) is Triple else None
+    return find_literal_kinds(find_innermost_object(term)) if type(term) is Triple else None
 
 
 @lru_cache(maxsize=4096)
@@ -108,7 +108,8 @@ def _find_canonical_text(text: str, datatype: str) -> str | None:
 
 
 # These two are not recursive, because updates can nest stored terms to any depth.
-def _find_innermost_object(triple: Triple) -> object:
+def find_innermost_object(triple: Triple) -> object:
+    """Return the only part of a triple term that can be a literal."""
     term = triple.object
     while isinstance(term, Triple):
         term = term.object
@@ -117,7 +118,7 @@ def _find_innermost_object(triple: Triple) -> object:
 
 def convert_innermost_object(triple: Triple, convert: Callable[[Any], Any]) -> Triple:
     """Apply a function to the only place in a triple term that can be a literal. Return `triple` if that stays."""
-    innermost = _find_innermost_object(triple)
+    innermost = find_innermost_object(triple)
     result = convert(innermost)
     if result is innermost:
         return triple

@@ -12,7 +12,7 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES
 
-from .expressions import MARKER_GRAPHS, rewrite_expressions
+from .expressions import MARKER_GRAPHS, prepare_text
 from .functions import AGGREGATE_FUNCTIONS, FUNCTIONS
 from .literals import LiteralKinds, find_literal_kinds, unwrap_quad, unwrap_term, wrap_quad, wrap_term
 from .results import QueryResults, unwrap_results, write_unwrapped
@@ -29,7 +29,7 @@ _POSSIBLY_LONG_OBJECTS_QUERY = (
 class OxigraphStore:
     """A store in memory, or on disk at `path`. The methods have the arguments and errors of `pyoxigraph.Store`.
 
-    A SPARQL text must have its keywords in upper case, and the IRIs in its expressions in full, as a translation has.
+    An expression computes with derived literals and long numbers only where it has `marks`, as a translation does.
     """
 
     def __init__(self, path: str | None = None, *, is_read_only: bool = False) -> None:
@@ -101,14 +101,14 @@ class OxigraphStore:
         """Evaluate a query."""
         while True:
             stored_kinds = self._kinds
-            rewritten, rewritten_options, kinds = _prepare_evaluation(text, options, stored_kinds, is_update=False)
+            rewritten, rewritten_options, kinds = _prepare_evaluation(text, options, stored_kinds)
             results = self._store.query(rewritten, **rewritten_options)
             if self._kinds == stored_kinds:  # otherwise the results may have a literal that the text does not expect
                 return unwrap_results(results) if _WRAPPED in kinds else results
 
     def run_failing_update(self, text: str, **options: Any) -> None:
         """Execute an update that computes its quads, and that must fail so that nothing is written."""
-        text, options, _ = _prepare_evaluation(text, options, self._kinds, is_update=True)
+        text, options, _ = _prepare_evaluation(text, options, self._kinds)
         self._store.update(text, **options)
 
     # --- writing ----------------------------------------------------------------------------------------------------
@@ -221,16 +221,13 @@ def move_default_graph(quads: Iterable[Quad], to_graph: NamedNode) -> Iterator[Q
 
 
 def _prepare_evaluation(
-    text: str, options: dict[str, Any], kinds: LiteralKinds, *, is_update: bool
+    text: str, options: dict[str, Any], kinds: LiteralKinds
 ) -> tuple[str, dict[str, Any], LiteralKinds]:
     """Return the text and the options for Oxigraph, and the kinds of literals that the evaluation can meet."""
-    text, text_kinds = wrap_constants(text)
-    if text_kinds:
-        kinds |= text_kinds
     substitutions = options.get("substitutions") or {}
     for term_kinds in filter(None, map(find_literal_kinds, substitutions.values())):
         kinds |= term_kinds
-    text, kinds = rewrite_expressions(text, kinds, is_update=is_update)
+    text, kinds = prepare_text(text, kinds)
     if not kinds:
         return text, options, kinds
     functions = FUNCTIONS | (options.get("custom_functions") or {})

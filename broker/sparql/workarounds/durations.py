@@ -19,7 +19,8 @@ from typing import Any
 
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.sparql.oxigraph.store import OxigraphStore
+from triplewire.broker.model import Term
+from triplewire.broker.sparql.oxigraph.functions import sum_terms
 from triplewire.broker.sparql.tree import Expression, FunctionCall
 from triplewire.broker.values.xsd_durations import DURATION, XsdDuration, format_duration, read_duration
 
@@ -84,10 +85,9 @@ def rewrite_duration_aggregate(expression: Expression, copier: OperandCopier) ->
     """If an expression is a SUM or an AVG whose values may be durations, let it have a value for those."""
     match expression:
         case FunctionCall("SUM" | "AVG" as name, [argument], distinct) if may_be_duration(argument):
-            in_store = f"{name}( {'DISTINCT ' * distinct}"
             in_python = f"{_AGGREGATES[name, distinct]} ( "
-            template = f"COALESCE( {in_store}{{0}} ) , {in_python}IF( ISNUMERIC( {{0}} ) , COALESCE( ) , {{0}} ) ) )"
-            copier.rewrite(expression, template, [argument], without_copies=f"{in_python}{{0}} )")
+            template = f"COALESCE( {{1}} , {in_python}IF( ISNUMERIC( {{0}} ) , COALESCE( ) , {{0}} ) ) )"
+            copier.rewrite(expression, template, [argument, expression], without_copies=f"{in_python}{{0}} )")
 
 
 class _Accumulator:
@@ -99,9 +99,9 @@ class _Accumulator:
         self._function = function
         self._seen: set[object] | None = set() if is_distinct else None
         self._durations: DurationSum | None = None
-        self._other_terms: list[object] = []
+        self._other_terms: list[Term] = []
 
-    def accumulate(self, term: object) -> None:
+    def accumulate(self, term: Term) -> None:
         if self._seen is not None:
             if term in self._seen:
                 return
@@ -112,17 +112,10 @@ class _Accumulator:
             self._durations = self._durations or DurationSum()
             self._durations.add(duration)
 
-    def finish(self) -> Literal | None:
+    def finish(self) -> Term | None:
         if self._durations is not None:
             return None if self._other_terms else self._durations.compute(self._function)
-        if not all(isinstance(term, Literal) for term in self._other_terms):
-            return None
-        values = " ".join(map(str, self._other_terms))
-        solutions: Any = OxigraphStore().query(
-            f"SELECT ( {self._function}( ?x ) AS ?result ) {{ VALUES ?x {{ {values} }} }}"
-        )
-        result: Literal | None = next(solutions)[0]
-        return result
+        return sum_terms(self._function, self._other_terms)
 
 
 DURATION_AGGREGATES: dict[NamedNode, Callable[[], Any]] = {

@@ -13,6 +13,7 @@ from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.sort_keys import SORT_KEY_FUNCTION, compute_key_part
 
+from .casts import CAST_FUNCTIONS
 from .choices import CHOICE_FUNCTIONS
 from .durations import DURATION_AGGREGATES
 from .extensions import EXTENSION_FUNCTIONS
@@ -33,6 +34,7 @@ from .registers import STORE_FUNCTION, create_register_functions
 from .time_arithmetic import TIME_SUM_FUNCTION, compute_time_sum
 
 WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
+    **CAST_FUNCTIONS,
     **CHOICE_FUNCTIONS,
     **EXTENSION_FUNCTIONS,
     **JENA_FUNCTIONS,

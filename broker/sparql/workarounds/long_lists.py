@@ -16,6 +16,8 @@ from collections.abc import Sequence
 from triplewire.broker.sparql.parser import SparqlTextRewriter
 from triplewire.broker.sparql.tree import Expression, FunctionCall, Term, Variable
 
+from .operands import format_membership, is_variable_text
+
 _MIN_SEARCHED_ENTRIES, _MAX_LEAF_ENTRIES = 256, 32
 # The entries whose value is evident from their text. Escapes and relative parts of IRIs are left to Oxigraph.
 _ENTRY_PATTERN = re.compile(
@@ -25,17 +27,19 @@ _ENTRY_PATTERN = re.compile(
 )
 
 
-def rewrite_long_in_list(expression: Expression, rewriter: SparqlTextRewriter) -> None:
-    """Make IN and NOT IN find a variable's value among many IRIs, strings or integers in logarithmic time."""
+def rewrite_long_in_list(expression: Expression, rewriter: SparqlTextRewriter) -> bool:
+    """Make IN and NOT IN find a variable's value among many IRIs, strings or integers in logarithmic time.
+
+    Return whether the expression is such a list.
+    """
     match expression:
         case FunctionCall("IN" | "NOT IN" as name, [Variable() as operand, *entries]):
-            if len(entries) < _MIN_SEARCHED_ENTRIES:
-                return
-            variable = f"?{operand.name}"
             # Another workaround may have replaced the variable with an expression, which must not be copied.
-            if rewriter.text_of(operand).strip("() ")[1:] == operand.name:
+            if len(entries) >= _MIN_SEARCHED_ENTRIES and is_variable_text(variable := rewriter.text_of(operand)):
                 condition = " || ".join(_format_alternatives(variable, entries, rewriter))
                 rewriter.replace_expression(expression, condition if name == "IN" else f"! ( {condition} )")
+                return True
+    return False
 
 
 def _format_alternatives(variable: str, entries: Sequence[Expression], rewriter: SparqlTextRewriter) -> list[str]:
@@ -52,18 +56,14 @@ def _format_alternatives(variable: str, entries: Sequence[Expression], rewriter:
         _format_search(variable, "{}" if kind == "integer" else "STR( {} )", [texts[key] for key in sorted(texts)])
         for kind, texts in texts_by_type.items()
     ]
-    return [*alternatives, _format_in(variable, other_texts)] if other_texts else alternatives
+    return [*alternatives, format_membership(variable, other_texts)] if other_texts else alternatives
 
 
 def _format_search(variable: str, key_template: str, sorted_texts: Sequence[str]) -> str:
     if len(sorted_texts) <= _MAX_LEAF_ENTRIES:
-        return _format_in(variable, sorted_texts)
+        return format_membership(variable, sorted_texts)
     middle = len(sorted_texts) // 2
     is_lower = f"{key_template.format(variable)} < {key_template.format(sorted_texts[middle])}"
     lower = _format_search(variable, key_template, sorted_texts[:middle])
     upper = _format_search(variable, key_template, sorted_texts[middle:])
     return f"IF( COALESCE( {is_lower} , false ) , {lower} , {upper} )"
-
-
-def _format_in(variable: str, texts: Sequence[str]) -> str:
-    return f"{variable} IN ( {' , '.join(texts)} )"

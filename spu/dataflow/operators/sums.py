@@ -45,7 +45,6 @@ _MAX_INT128 = 2**127 - 1
 # again when those have shrunk by this factor, as they do when a huge outlier is removed.
 _MAX_MAGNITUDE_LOSS = 16
 _ZERO = Fraction()
-_MIN_HUGE_SUM = 1e18  # safely below the limit of 64 bits
 
 
 @dataclass(slots=True)
@@ -152,9 +151,9 @@ def add_doubles_in_order(function: str, terms: Sequence[Term]) -> Term:
 def needs_general_query(total: Term | None) -> bool:
     """Check whether a sum for which 0 was added to each value may differ from the sum of the values themselves.
 
-    That sum has no value for durations. It also adds numbers beyond 64 bits as decimals, and SUM adds them as doubles.
+    That sum has no value for durations, or if long numbers overflow it, which SUM then adds as doubles.
     """
-    return not isinstance(total, Literal) or _MIN_HUGE_SUM <= abs(float(total.value)) < math.inf
+    return total is None
 
 
 def is_floating_point(term: Term | None) -> bool:

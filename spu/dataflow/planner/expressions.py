@@ -7,6 +7,7 @@ from abc import ABC, abstractmethod
 from triplewire.broker.model import Query
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.workarounds.jena import XSD_STRING, find_concatenated_operands
+from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_FUNCTION, find_instant_operands
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.clock import (
@@ -63,6 +64,7 @@ class ExpressionPlanner(TriplePlanner, ABC):
         self._alias_sums: dict[Slot, LinearTimeExpression] = {}
         self._timing = analysis.time_dependence
         self._calendar_constants: set[tree.Constant] = set()
+        self._instant_operands = find_instant_operands(list(tree.walk(self.parsed.syntax_tree)))
 
     @abstractmethod
     def plan_group(self, group: tree.GroupGraphPattern, context: Context) -> Fragment:
@@ -124,6 +126,13 @@ class ExpressionPlanner(TriplePlanner, ABC):
 
     def _convert(self, expression: tree.Expression, fragment: Fragment, context: Context, depth: int = 0) -> Expression:
         """Convert an expression of the syntax tree. Each EXISTS and each comparison with NOW() becomes an item."""
+        if expression in self._instant_operands:
+            return Call(INSTANT_FUNCTION, (self._convert_as_written(expression, fragment, context, depth + 1),))
+        return self._convert_as_written(expression, fragment, context, depth)
+
+    def _convert_as_written(
+        self, expression: tree.Expression, fragment: Fragment, context: Context, depth: int
+    ) -> Expression:
         if depth > _MAX_EXPRESSION_DEPTH:
             raise UnsupportedQuery("an expression that is nested too deeply")
         match expression:

@@ -11,6 +11,7 @@ from support.examples import examples
 from support.mixed_terms import draw_terms
 
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
+from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.sort_keys import (
     SortColumn,
     encode_key_part,
@@ -18,6 +19,8 @@ from triplewire.broker.sparql.sort_keys import (
     encode_term,
     find_sort_columns,
 )
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.values.namespaces import XSD
 
 IRI = NamedNode("urn:a")
@@ -38,14 +41,19 @@ def store_columns(rng):
     return store
 
 
+def select(store, query):
+    return run_translated_query(store, translate_query_for_oxigraph(query, Prologue.get_cached()).build_text())
+
+
 @pytest.mark.hypothesis
 def test_keys_sort_any_terms_as_the_store_does():
     rng = Random(1)
     for _ in range(examples(2000)):
         directions = rng.choices(["ASC", "DESC"], k=2)
-        rows = store_columns(rng).query(
+        rows = select(
+            store_columns(rng),
             "SELECT ?a ?b ?row { ?row a <urn:row> OPTIONAL { ?row <urn:a> ?a } OPTIONAL { ?row <urn:b> ?b } }"
-            f" ORDER BY {directions[0]}(?a) {directions[1]}(?b) ?row"
+            f" ORDER BY {directions[0]}(?a) {directions[1]}(?b) ?row",
         )
         columns = [SortColumn(position, direction == "DESC") for position, direction in enumerate([*directions, ""])]
         for first, second in pairwise(map(tuple, rows)):
@@ -58,7 +66,7 @@ def test_min_and_max_of_the_store_have_the_least_and_the_greatest_key():
     for _ in range(examples(1000)):
         store = store_columns(rng)
         keys = [encode_term(quad.object) for quad in store.quads_for_pattern(None, IRI, None)]
-        [extremes] = store.query("SELECT (MIN(?a) AS ?min) (MAX(?a) AS ?max) { ?row <urn:a> ?a }")
+        [extremes] = select(store, "SELECT (MIN(?a) AS ?min) (MAX(?a) AS ?max) { ?row <urn:a> ?a }")
         assert list(map(encode_term, extremes)) == [min(keys), max(keys)]
 
 

@@ -11,6 +11,8 @@ from support.sparql_strategies import PROLOGUE, data_blocks, queries
 
 from triplewire.broker.errors import SparqlSyntaxError
 from triplewire.broker.sparql.now import format_now_literal
+from triplewire.broker.sparql.oxigraph.expressions import prepare_text
+from triplewire.broker.sparql.oxigraph.literals import LiteralKinds
 from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
@@ -69,7 +71,8 @@ def test_now_call_in_any_spelling_is_replaced_by_the_given_timestamp(now):
 )
 def test_now_in_strings_names_and_comments_is_not_replaced(text):
     assert not translate_query_for_oxigraph(text, DEFAULTS).calls_now_function
-    assert translate_query_for_oxigraph(text, DEFAULTS).build_text(MOMENT).split() == normal_spelling(text).split()
+    translated, _ = prepare_text(translate_query_for_oxigraph(text, DEFAULTS).build_text(MOMENT), LiteralKinds.NONE)
+    assert translated.split() == normal_spelling(text).split()
 
 
 # --- SELECT * ---------------------------------------------------------------------------------------------------

@@ -113,9 +113,19 @@ def test_text_is_compared_only_where_that_is_intended(when, is_judged):
         assert (bool(broker.open_keys), not broker.problem) == (is_judged, is_judged)
 
 
-def test_time_without_a_zone_is_named_as_the_cause():
+@pytest.mark.parametrize("time", ['"2027-01-16T00:00:00"^^xsd:dateTime', '"2027-01-16"^^xsd:date'])
+def test_time_without_a_zone_counts_as_utc(time):
     with start(SILENT) as broker:
-        broker.update('INSERT DATA { :a :at "2027-01-15T07:00:00"^^xsd:dateTime }')
+        broker.update(f"INSERT DATA {{ :a :at {time} }}")
+        broker.advance(16 * 3600 + 300)
+        assert (broker.open_keys, broker.problem) == ([], "")
+        broker.advance(0.001)
+        assert (broker.open_keys, broker.problem) == (["a"], "")
+
+
+def test_missing_zone_is_named_as_the_cause_if_two_stored_times_cannot_be_compared():
+    with start(SILENT | {"query": "SELECT * { ?s :at ?at ; :due ?due }", "when": "?at > ?due"}) as broker:
+        broker.update(f'INSERT DATA {{ :a :at "2027-01-15T07:00:00"^^xsd:dateTime ; :due {time_literal(0)} }}')
         assert "zone" in broker.problem
 
 

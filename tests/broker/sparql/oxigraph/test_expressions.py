@@ -10,12 +10,14 @@ import pytest
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, parse
 from support.retyping import retype_at_random, to_base_term
 
+from triplewire.broker.sparql.oxigraph.marks import mark
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.sort_keys import encode_term
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import RANGE_BY_DATATYPE
 
 PREFIXES = {"": "urn:", "xsd": XSD}
 PROLOGUE = Prologue.get_cached(None, PREFIXES)
@@ -118,11 +120,62 @@ def test_derived_literals_compute_like_their_base(expression, has_long_number):
         (", ".join([COUNTER] * 20), "SUM(?v) > 3.6e20", "true"),
         ("1234567890123456789012345", "?v = 1234567890123456789012346", "false"),
         ("1234567890123456789012345", "?v IN (1, 01234567890123456789012345)", "true"),
+        ("10000000000000000001, 2", "SUM(?v)", '"10000000000000000003"^^xsd:decimal'),
+        ("10000000000000000001, 2, 2", "SUM(DISTINCT ?v)", '"10000000000000000003"^^xsd:decimal'),
+        ("10000000000000000001, 2", "SUM(IF(RAND() < 2, ?v, 0))", '"10000000000000000003"^^xsd:decimal'),
+        ("10000000000000000001, 2", "AVG(?v)", "5000000000000000001.5"),
+        ('"18446744073709551615"', "xsd:unsignedLong(?v)", COUNTER),
+        (COUNTER, "xsd:unsignedLong(?v)", COUNTER),
+        (COUNTER, "xsd:long(?v)", ""),
+        ('"18446744073709551616"', "xsd:unsignedLong(?v)", ""),
+        ('"89490200001234567891"', "xsd:integer(?v)", "89490200001234567891"),
+        ('"89490200001234567891"', "xsd:integer(?v) - 89490200001234567890", '"1"^^xsd:decimal'),
+        ('"89490200001234567891"', "xsd:integer(?v) = 89490200001234567892", "false"),
+        ('"89490200001234567891", "5"', "MAX(xsd:integer(?v))", "89490200001234567891"),
+        ('"8949020000123456789.1"', "xsd:integer(?v)", ""),
+        (LATITUDE, "xsd:byte(?v)", '"51"^^xsd:byte'),
+        (f"-{CHARGE}", "xsd:integer(?v)", "0"),
+        ('"0.30000000000000004441"', "xsd:decimal(?v)", "0.300000000000000044"),
+        *(
+            (number, query, expected)
+            for number in ('"300"^^xsd:byte', '"0"^^xsd:positiveInteger', '"99999999999999999999"^^xsd:long')
+            for query, expected in (
+                ("ISNUMERIC(?v)", "false"),
+                (f"ISNUMERIC({number})", "false"),
+                ("ISNUMERIC(SAMPLE(?v))", "false"),
+                ("?v + 1", ""),
+                ("?v * 2", ""),
+                ("?v >= 0", ""),
+                ("SUM(?v)", ""),
+                ("xsd:integer(?v)", ""),
+                ("?v = ?v", "true"),
+            )
+        ),
+        ("48.85661400000000043065", "?v = 48.856614e0", "true"),
+        ("48.85661400000000043065", "48.856614e0 + 0 != ?v", "false"),
+        ("48.85661400000000043065", "?v IN (?none, 1, 48.856614e0)", "true"),
+        ("48.85661400000000043065", "?v NOT IN (?none, 1)", ""),
+        ("48.85661400000000043065", "?v = IF(RAND() < 2, 48.856614e0, 0)", "true"),
+        ("48.85661400000000043065", f"?v IN ({', '.join(map(str, range(300)))}, 48.856614e0)", "true"),
+        ('"5"^^xsd:int', f"?v IN ({', '.join(map(str, range(300)))})", "true"),
+        (LATITUDE, f"?v IN ({', '.join(map(str, range(300)))})", "false"),
     ],
+    ids=lambda text: text[:50],
 )
 def test_value(values, query, expected):
     rows = select(create_store(read_terms(values)), f"SELECT ({query} AS ?result) {{ ?s :p ?v }}")
     assert rows == [tuple(read_terms(expected))]
+
+
+@pytest.mark.parametrize("datatype", RANGE_BY_DATATYPE)
+def test_an_integer_is_a_number_exactly_within_its_range(datatype):
+    low, high = RANGE_BY_DATATYPE[datatype]
+    numbers = {
+        sign * 2**bits + step for sign in (-1, 0, 1) for bits in (7, 8, 15, 16, 31, 32, 63, 64) for step in (-1, 0, 1)
+    }
+    store = create_store(Literal(str(number), datatype=NamedNode(datatype)) for number in numbers)
+    rows = select(store, "SELECT ?v { ?s :p ?v FILTER(ISNUMERIC(?v)) }")
+    assert {int(term.value) for (term,) in rows} == {number for number in numbers if low <= number <= high}
 
 
 @pytest.mark.parametrize("direction", ["ASC", "DESC"])
@@ -143,10 +196,11 @@ def test_the_latest_time_can_be_joined():
     assert select(create_store(times), query) == [(NamedNode("urn:s0"),)]
 
 
-def test_queries_of_one_skeleton_keep_their_own_constants():
+def test_a_string_is_never_taken_for_a_mark():
     store = create_store(read_terms('"5"^^xsd:int, "7"^^xsd:int'))
-    for limit, text in ((4, "a } FILTER(?v)"), (6, "\1\1 VALUES () {\5\5}")):
-        where = f"VALUES ?x {{ {Literal(text)} }} ?s :p ?v FILTER(?v > {limit})"
+    for limit, text in ((4, "a } FILTER(?v)"), (6, mark("variable_value", "?v"))):
+        string = '"""{}"""'.format(text.replace('"""', '""\\"'))
+        where = f"VALUES ?x {{ {string} }} ?s :p ?v FILTER(?v > {limit})"
         query = f"SELECT (COUNT(*) AS ?n) ?x {{ {where} }} GROUP BY ?x"
         assert select(store, query) == [(Literal(2 if limit == 4 else 1), Literal(text))]
 

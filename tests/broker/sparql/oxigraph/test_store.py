@@ -26,6 +26,9 @@ from pyoxigraph import (
 from triplewire.broker.sparql.oxigraph import texts
 from triplewire.broker.sparql.oxigraph.literals import WRAPPER_PREFIX
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import RANGE_BY_DATATYPE
 
@@ -64,8 +67,12 @@ QUADS = {Quad(P, P, term) for term in TERMS}
 NQUADS = serialize(QUADS, format=RdfFormat.N_QUADS)
 
 
+def translate(query):
+    return translate_query_for_oxigraph(query, Prologue.get_cached()).build_text()
+
+
 def select(store, query, **options):
-    return [tuple(solution) for solution in store.query(query, **options)]
+    return [tuple(solution) for solution in run_translated_query(store, translate(query), options)]
 
 
 def load_as(format_, **options):
@@ -195,4 +202,4 @@ def test_long_numbers_of_a_plain_store_are_found(tmp_path):
     )
     subprocess.run([sys.executable, "-c", program], check=True)
     OxigraphStore(str(tmp_path)).find_long_numbers()
-    assert OxigraphStore.read_only(str(tmp_path)).query("ASK { ?s ?p ?o FILTER(?o > 51) }")
+    assert OxigraphStore.read_only(str(tmp_path)).query(translate("ASK { ?s ?p ?o FILTER(?o > 51) }"))

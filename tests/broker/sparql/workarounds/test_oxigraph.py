@@ -26,6 +26,7 @@ FAULTS = [
     ("blank_nodes", "SELECT (COUNT(DISTINCT BNODE('x')) AS ?n) { VALUES ?v { 1 2 } }", ["2"]),
     ("casts", "SELECT (xsd:decimal(21.3e0) AS ?n) {}", ["21.3"]),
     ("casts", "SELECT (xsd:int(3.6e6) AS ?n) (xsd:byte(128) AS ?m) {}", ["3600000 -"]),
+    ("casts", "SELECT (xsd:integer('89490200001234567891') AS ?n) {}", ["89490200001234567891"]),
     ("columns", "SELECT * { VALUES (?b ?a) { (1 2) } }", ["1 2"]),
     ("columns", "SELECT (COUNT(*) AS ?n) (?n + 1 AS ?m) {}", ["1 2"]),
     ("columns", "SELECT ?m (COUNT(*) AS ?count) { ?s :n ?n } GROUP BY (?n AS ?m)", ["1 1"]),
@@ -43,6 +44,8 @@ FAULTS = [
     ("minus", "SELECT ?n { GRAPH ?g { :b :n ?n MINUS { :a :n ?m } } }", ["2"]),
     ("minus", "SELECT ?n { GRAPH ?g { :b :n ?n OPTIONAL { :b :to ?t } MINUS { ?t :n 1 } } }", ["2"]),
     ("minus", "SELECT ?n { ?s :n ?n FILTER EXISTS { ?s :at ?t MINUS { ?x :n ?y } } }", ["1"]),
+    ("now_comparisons", "SELECT (?day < NOW() AS ?is_past) { :a :at ?day }", ["true"]),
+    ("operands", "SELECT (10000000000000000001 > 1 AS ?is_greater) {}", ["true"]),
     ("paths", "SELECT (SUM(?n) AS ?sum) { :a :n|:n ?n }", ["2"]),
     ("paths", "SELECT ?c { :Sensor rdfs:subClassOf* ?c }", [f"{EX}Sensor"]),
     ("paths", "SELECT ?g { GRAPH ?g { :x :to+ :z } }", [f"{EX}h"]),
@@ -54,7 +57,7 @@ FAULTS = [
     ("regex", "SELECT (REPLACE('ab', '(a)', '$1_') AS ?text) {}", ["a_b"]),
     ("time_arithmetic", "SELECT ('P1D'^^xsd:duration + ?day AS ?next) { :a :at ?day }", ["2020-01-02"]),
 ]
-TESTED_SEPARATELY = {"long_lists"}
+TESTED_SEPARATELY = {"long_lists", "services"}
 HELPER_MODULES = {
     "durations",
     "extensions",

@@ -1,0 +1,127 @@
+"""Dates, and times without a zone, in comparisons with NOW().
+
+Oxigraph cannot compare a date with a timestamp, and compares a time without a zone only if no zone would change the
+result. Here a date counts as the start of its day, and a value without a zone as UTC, as in the order of values.
+
+A *comparison with NOW()* has a side that is made from NOW(), by sums, casts, choices and variables that are bound to
+those. Both sides are read as sums, and each summand that may be a time becomes an *instant*. So `?due + :hour < NOW()`
+means the same as `?due < NOW() - :hour`. The summands beside NOW() are also converted outside comparisons, because
+`NOW() - ?due` is often bound to a variable first.
+
+`find_instant_operands` decides that for translations and for the plans of subscriptions.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Sequence
+
+from pyoxigraph import Literal, NamedNode
+
+from triplewire.broker.model import Term
+from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, Variable
+from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.values.xsd import get_base_datatype, is_well_formed
+
+from .copies import OperandCopier
+from .time_types import may_be_time
+
+INSTANT_FUNCTION = "<urn:x-triplewire:instant>"  # how the queries of a subscription's plan ask for the conversion
+
+_DATE, _DATE_TIME = NamedNode(f"{XSD}date"), NamedNode(f"{XSD}dateTime")
+# TZ fails for anything but a time, so a string is not cast. The cast fails for a time that has no full date.
+INSTANT_TEMPLATE = (
+    f'COALESCE( IF( TZ( {{0}} ) = "" , {_DATE_TIME} ( CONCAT( STR( {_DATE_TIME} ( {{0}} ) ) , "Z" ) ) , '
+    f"{_DATE_TIME} ( {{0}} ) ) , {{0}} )"
+)
+_TIME_PATTERN = re.compile(r"(?P<date>-?\d++-\d\d-\d\d)(?P<time>T[\d:.]++)?(?P<zone>.*)")
+
+
+def convert_to_instant(term: Term | None) -> Term | None:
+    """Compute `INSTANT_FUNCTION`. Return a date or a timestamp as a timestamp with a zone, and any other term as is."""
+    if not isinstance(term, Literal) or (datatype := get_base_datatype(term)) not in {_DATE.value, _DATE_TIME.value}:
+        return term
+    match = _TIME_PATTERN.fullmatch(term.value)
+    if match is None or (match["time"] and match["zone"]) or not is_well_formed(term.value, datatype):
+        return term
+    return Literal(f"{match['date']}{match['time'] or 'T00:00:00'}{match['zone'] or 'Z'}", datatype=_DATE_TIME)
+
+
+def find_instant_operands(nodes: Sequence[tree.TreeNode]) -> set[Expression]:
+    """Return the expressions that must become instants. `nodes` are those of a whole query, in the order of `walk`."""
+    if not any(isinstance(node, FunctionCall) and node.name == "NOW" for node in nodes):
+        return set()
+    made_from_now = _find_results_of_now(nodes, only_instants=False)
+    instants = _find_results_of_now(nodes, only_instants=True)
+    operands: set[Expression] = set()
+    for node in nodes:
+        match node:
+            case BinaryOperationChain(["+" | "-", *_]) if node in instants:
+                operands.update(_list_summands([node]))
+            case BinaryOperationChain([operator], sides) | FunctionCall(operator, sides):
+                if operator in {*tree.COMPARISONS, "IN", "NOT IN"} and not made_from_now.isdisjoint(sides):
+                    operands.update(_list_summands(sides))
+    return {operand for operand in operands - instants if may_be_time(operand)}
+
+
+def rewrite_instant(expression: Expression, operands: set[Expression], copier: OperandCopier) -> None:
+    """Convert an expression if it is among the `find_instant_operands`, or a call of `INSTANT_FUNCTION`."""
+    if isinstance(expression, FunctionCall) and expression.name == INSTANT_FUNCTION and len(expression.arguments) == 1:
+        copier.rewrite(expression, INSTANT_TEMPLATE, expression.arguments)
+    elif expression in operands:
+        copier.rewrite(expression, INSTANT_TEMPLATE, [expression])
+
+
+def _find_results_of_now(nodes: Sequence[tree.TreeNode], *, only_instants: bool) -> set[Expression]:
+    """Return the expressions that are made from NOW(), or only those of them that cannot be a date or lack a zone."""
+    definitions: dict[str, list[Expression]] = {}
+    for name, definition in _list_definitions(nodes):
+        definitions.setdefault(name, []).append(definition)
+    combine = all if only_instants else any
+    results: set[Expression] = set()
+    names: set[str] = set()
+    while True:
+        for node in nodes:
+            is_root = isinstance(node, Variable | FunctionCall) and (
+                node.name in names if isinstance(node, Variable) else node.name == "NOW"
+            )
+            if isinstance(node, Expression) and (is_root or not results.isdisjoint(_list_origins(node, only_instants))):
+                results.add(node)
+        found_names = {name for name, each in definitions.items() if combine(map(results.__contains__, each))}
+        if found_names == names:
+            return results
+        names = found_names
+
+
+def _list_definitions(nodes: Iterable[tree.TreeNode]) -> Iterator[tuple[str, Expression]]:
+    for node in nodes:
+        if isinstance(node, tree.Bind):
+            yield node.variable, node.expression
+        elif isinstance(node, tree.Select):
+            columns = node.columns_and_named_group_keys
+            yield from ((column.variable, column.expression) for column in columns if column.expression is not None)
+
+
+def _list_origins(expression: Expression, only_instants: bool) -> Sequence[Expression]:
+    """Return the operands whose time an expression passes on."""
+    match expression:
+        case BinaryOperationChain(["+" | "-", *_], operands):
+            return operands
+        case FunctionCall(name, [time, *_]) if name in {"ADJUST", "MIN", "MAX", "SAMPLE", str(_DATE_TIME)}:
+            return [time]
+        case FunctionCall(name, [time]) if name == str(_DATE) and not only_instants:
+            return [time]
+        case FunctionCall("IF", [_, *choices]) | FunctionCall("COALESCE", [*choices]) if not only_instants:
+            return choices
+    return ()
+
+
+def _list_summands(expressions: Iterable[Expression]) -> Iterator[Expression]:
+    pending = list(expressions)
+    while pending:
+        match expression := pending.pop():
+            case BinaryOperationChain(["+" | "-", *_], operands):
+                pending += operands
+            case _:
+                yield expression
