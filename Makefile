@@ -4,7 +4,7 @@ BIN := $(VENV)/bin
 BIOME := npx --yes @biomejs/biome@2.6.11
 # With LOCK=/dev/null, a new environment gets the newest versions.
 LOCK ?= requirements.lock
-EXTRAS := agents,kafka,mqtt,notebook,regex,spark,tracing
+EXTRAS := agents,geo,kafka,mqtt,notebook,regex,spark,tracing
 # Dependency groups need pip 25.1. Python compiles the modules that are used, which are few.
 INSTALL = $(BIN)/pip install --quiet --disable-pip-version-check 'pip>=25.1' && \
   $(BIN)/pip install -qq --disable-pip-version-check --no-compile --constraint $(LOCK) --editable
@@ -48,7 +48,7 @@ test-lower-bounds: BIN = $(OLDEST)/bin
 test-lower-bounds: typing-links  ## the quick tests on the oldest supported Python and dependencies
 	rm -rf $(OLDEST)
 	$(MAKE) VENV=$(OLDEST) PYTHON=python3.11 $(OLDEST)/dev.ok
-	$(PRINT_BOUNDS) dependencies kafka mqtt notebook parquet regex spark tracing > $(OLDEST)/bounds.txt
+	$(PRINT_BOUNDS) dependencies geo kafka mqtt notebook parquet regex spark tracing > $(OLDEST)/bounds.txt
 	$(INSTALL_BOUNDS)
 	$(PYTEST) $(NOT_SLOW) --override-ini=filterwarnings= $(addprefix --ignore=,$(AGENT_TESTS))
 	$(PRINT_BOUNDS) agents > $(OLDEST)/bounds.txt

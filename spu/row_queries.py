@@ -15,6 +15,7 @@ from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS, FunctionCall
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.sparql.workarounds.extensions import WEEKDAY
+from triplewire.broker.sparql.workarounds.mathematics import MATH_IRIS
 from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_FUNCTION
 
 _EMPTY_STORE = OxigraphStore()
@@ -24,11 +25,12 @@ _HAS_VALUE = NamedNode("urn:value")
 # exponentially.
 _UNBOUNDED_FUNCTIONS = frozenset({"REGEX", "REPLACE", "CONCAT", "ENCODE_FOR_URI", "TRIPLE"})
 _CONTEXT_DEPENDENT_FUNCTIONS = VOLATILE_FUNCTIONS | {"NOW", "IRI", "URI"}
+_CHEAP_EXTENSIONS = MATH_IRIS | {WEEKDAY, INSTANT_FUNCTION}
 
 
 def is_cheap_function(name: str) -> bool:
     """Check whether a function or an operator depends only on its arguments, and is certain to be cheap."""
-    is_extension = name not in {WEEKDAY, INSTANT_FUNCTION} and FunctionCall(name, ()).is_extension_function
+    is_extension = name not in _CHEAP_EXTENSIONS and FunctionCall(name, ()).is_extension_function
     return not is_extension and name not in _UNBOUNDED_FUNCTIONS | _CONTEXT_DEPENDENT_FUNCTIONS
 
 

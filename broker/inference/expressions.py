@@ -12,6 +12,7 @@ from typing import TypeAlias
 
 from pyoxigraph import Literal, NamedNode, Quad
 
+from triplewire.broker.errors import Conflict
 from triplewire.broker.model import Term
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.parser import parse_group_pattern, unused_variable_names
@@ -83,6 +84,7 @@ class RuleExpression:
 
         Raises:
             TermTooLong: A value is too long for the store.
+            Conflict: A function fails the request, as for an unsupported geometry.
         """
         values = {}
         remaining = []
@@ -94,7 +96,10 @@ class RuleExpression:
                 remaining.append(row)
             else:
                 values[row] = value
-        return values | self.evaluate_in_oxigraph(remaining) if remaining else values
+        try:
+            return values | self.evaluate_in_oxigraph(remaining) if remaining else values
+        except RuntimeError as error:
+            raise Conflict(f"an inference rule failed: {error}") from error
 
     def evaluate_in_oxigraph(self, rows: Sequence[Arguments]) -> dict[Arguments, str]:
         """Return the same as `evaluate`, by a query. Raise Oxigraph's errors, as for an unknown function."""

@@ -1,7 +1,8 @@
 """The main loop of a reader process, which receives a query, sends its results, and waits for the next query.
 
 In a fork of the broker, locks that other threads held at the time of the fork stay locked forever. So this
-code does not log, import or start threads, and it exits without cleaning up.
+code does not log, import or start threads, and it exits without cleaning up. The exception is a distance to a
+line or a polygon, which imports its libraries if this process is older than the first query with a distance.
 """
 
 from __future__ import annotations
@@ -69,6 +70,7 @@ class ReaderProcessLoop:
 
     def serve(self) -> NoReturn:
         """Answer the broker's queries and apply its changes until it disconnects, and then exit the process."""
+        os.environ["OPENBLAS_NUM_THREADS"] = "1"  # NumPy's threads would use up the process's address space
         try:
             while True:
                 self._handle_frame_from_parent(*self._parent_channel.receive())

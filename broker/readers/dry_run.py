@@ -13,7 +13,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
-from triplewire.broker.sparql.workarounds.evaluation import add_workaround_functions
+from triplewire.broker.sparql.workarounds.evaluation import add_workaround_functions, get_failure_check
 
 RECORD_SOLUTION_FUNCTION_IRI = NamedNode("urn:x-triplewire:note")
 NEW_BLANK_NODE_FUNCTION_IRI = NamedNode("urn:x-triplewire:blank")
@@ -38,14 +38,17 @@ def execute_dry_run(store: OxigraphStore, sparql: str, options: Mapping[str, Any
         RECORD_SOLUTION_FUNCTION_IRI: record,
         NEW_BLANK_NODE_FUNCTION_IRI: lambda *_: BlankNode(),
     }
+    options = add_workaround_functions(sparql, {**options, "custom_functions": functions})
     try:
         store.run_failing_update(
             f"{sparql} ; CREATE GRAPH <{_ROLLBACK_TRIGGER_GRAPH_IRI}> ; CREATE GRAPH <{_ROLLBACK_TRIGGER_GRAPH_IRI}>",
-            **add_workaround_functions(sparql, {**options, "custom_functions": functions}),
+            **options,
         )
     except RuntimeError as error:
         if "read-write instances" in str(error):
             raise OSError("there is no room on the disk to compute the update") from error
         if _ROLLBACK_TRIGGER_GRAPH_IRI not in str(error):
             raise
+    if check := get_failure_check(options):
+        check()
     return recorded_rows

@@ -49,7 +49,7 @@ from .workarounds.columns import (
 from .workarounds.copies import OperandCopier
 from .workarounds.datasets import BasicGraphPatternRewriter
 from .workarounds.durations import rewrite_duration_aggregate
-from .workarounds.extensions import NORMALIZE_UNICODE, WEEKDAY, rewrite_extension_call
+from .workarounds.extensions import EXTENSION_IRIS, rewrite_extension_call
 from .workarounds.functions import (
     rewrite_count,
     rewrite_count_of_solutions,
@@ -69,7 +69,7 @@ from .workarounds.time_arithmetic import DateTimeSumRewriter
 
 NOW_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}now>"
 VALUES_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}values>"
-_REWRITTEN_FUNCTIONS = frozenset({*FUNCTIONS_BY_JENA_IRI, WEEKDAY, NORMALIZE_UNICODE, INSTANT_FUNCTION})
+_REWRITTEN_FUNCTIONS = frozenset({*FUNCTIONS_BY_JENA_IRI, *EXTENSION_IRIS, INSTANT_FUNCTION})
 
 
 @dataclass(frozen=True, slots=True)

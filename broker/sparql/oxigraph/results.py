@@ -9,6 +9,7 @@ from typing import IO, Any, Self, TypeAlias, cast
 
 from pyoxigraph import QueryBoolean, QueryResultsFormat, QuerySolutions, QueryTriples, RdfFormat, Triple, serialize
 
+from .checked_results import CheckedSolutions, CheckedTriples
 from .literals import WRAPPER_PREFIX, unwrap_term
 
 _PREFIX = WRAPPER_PREFIX.encode()
@@ -56,8 +57,8 @@ class UnwrappedTriples:
         return serialize(self, output, format)
 
 
-Solutions: TypeAlias = QuerySolutions | UnwrappedSolutions
-Triples: TypeAlias = QueryTriples | UnwrappedTriples
+Solutions: TypeAlias = QuerySolutions | UnwrappedSolutions | CheckedSolutions
+Triples: TypeAlias = QueryTriples | UnwrappedTriples | CheckedTriples
 QueryResults: TypeAlias = Solutions | Triples | QueryBoolean
 
 
@@ -66,6 +67,14 @@ def unwrap_results(results: QuerySolutions | QueryTriples | QueryBoolean) -> Que
     if isinstance(results, QuerySolutions):
         return UnwrappedSolutions(results)
     return UnwrappedTriples(results) if isinstance(results, QueryTriples) else results
+
+
+def check_results(results: QueryResults, check: Callable[[], None]) -> QueryResults:
+    """Return results whose reader gets the error that `check` raises. Oxigraph computes them while they are read."""
+    check()
+    if isinstance(results, Solutions):
+        return CheckedSolutions(results, check)
+    return CheckedTriples(results, check) if isinstance(results, Triples) else results
 
 
 def write_unwrapped(write: Callable[[Any], object], output: IO[bytes] | None, format_: object) -> bytes | None:

@@ -7,6 +7,7 @@
 | `columns`         | Sorts the columns of `SELECT *`. Refuses some names in queries with aggregates.              |
 | `datasets`        | Matches a triple once for each default graph that has it.                                    |
 | `functions`       | Fails on `IN ()`, errors in COUNT and non-strings in GROUP_CONCAT. Miscounts `DISTINCT *`.   |
+| `geometries`      | Has no value for EPSG:4326, distances to lines and polygons, and unsupported geometries.     |
 | `graphs`          | Does not evaluate a sub-SELECT or VALUES in each graph of `GRAPH ?g`.                        |
 | `long_lists`      | Compares each solution with every entry of an `IN`, however long the list is.                |
 | `minus`           | Counts the variables from outside EXISTS or `GRAPH ?g` as shared by both sides of a MINUS.   |
@@ -22,7 +23,8 @@
 the result. One more workaround is outside this package, because the parser applies it: `sparql.trig`, for the
 annotations that Oxigraph's TriG reader gets wrong. `choices` corrects no fault: it makes SAMPLE and GROUP_CONCAT
 repeatable for subscriptions. Nor do the modules that add to SPARQL: `jena` has two extensions of Apache Jena,
-`durations` has XPath's arithmetic on durations, and `extensions` has named zones, weekdays and Unicode's normal forms.
+`durations` has XPath's arithmetic on durations, `mathematics` has its `math:` functions, and `extensions` has named
+zones, weekdays and Unicode's normal forms.
 
 A workaround applies however the query is spelled, and whatever its size. One that needs an operand twice gives a
 template to `copies`, which never declines. One that cannot handle a query raises an error, as `columns` does.

@@ -9,7 +9,7 @@ from typing import Any
 from pyoxigraph import NamedNode
 
 from triplewire.broker.sparql.internal_graphs import skip_needless_filters
-from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions
+from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions, check_results
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.sort_keys import SORT_KEY_FUNCTION, compute_key_part
 
@@ -18,7 +18,9 @@ from .choices import CHOICE_FUNCTIONS
 from .durations import DURATION_AGGREGATES
 from .extensions import EXTENSION_FUNCTIONS
 from .functions import COUNT_DISTINCT_AGGREGATE, SOLUTION_KEY_FUNCTION, DistinctCounter, compute_solution_key
+from .geometries import GEOMETRY_FUNCTION, GeometryFallback
 from .jena import JENA_FUNCTIONS
+from .mathematics import MATH_FUNCTIONS
 from .products import PRODUCT_FUNCTION, compute_product
 from .regex import (
     REGEX_FUNCTION,
@@ -38,6 +40,7 @@ WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     **CHOICE_FUNCTIONS,
     **EXTENSION_FUNCTIONS,
     **JENA_FUNCTIONS,
+    **MATH_FUNCTIONS,
     PRODUCT_FUNCTION: compute_product,
     REGEX_FUNCTION: compute_regex,
     REPLACE_FUNCTION: compute_replace,
@@ -60,13 +63,25 @@ _COMMON_IRI_PREFIX = "<urn:x-triplewire:"
 
 
 def add_workaround_functions(text: str, options: Mapping[str, Any] | None = None) -> dict[str, Any]:
-    """Return the options of `Store.query` or `Store.update` with the functions for one evaluation of a translation."""
+    """Return the options of `Store.query` or `Store.update` with the functions for one evaluation of a translation.
+
+    After the evaluation, the caller must call the result of `get_failure_check`.
+    """
     options = dict(options or {})
     if _COMMON_IRI_PREFIX in text:
         registers = create_register_functions() if STORE_FUNCTION.value in text else {}
         options["custom_functions"] = WORKAROUND_FUNCTIONS | registers | options.get("custom_functions", {})
         options["custom_aggregate_functions"] = _AGGREGATES
+        if GEOMETRY_FUNCTION.value in text:
+            options["custom_functions"][GEOMETRY_FUNCTION] = GeometryFallback()
     return options
+
+
+def get_failure_check(options: Mapping[str, Any]) -> Callable[[], None] | None:
+    """Return a function that raises `RuntimeError` if the evaluation with these options must fail, if it ever can."""
+    functions = options.get("custom_functions")
+    fallback: GeometryFallback | None = functions.get(GEOMETRY_FUNCTION) if functions else None
+    return None if fallback is None else fallback.check
 
 
 def run_translated_query(store: OxigraphStore, text: str, options: Mapping[str, Any] | None = None) -> QueryResults:
@@ -91,7 +106,10 @@ def run_translated_query(store: OxigraphStore, text: str, options: Mapping[str, 
             if not _has_only_keys(store, keys_query, options, keys):
                 raise ValueError(KEYS_CHANGED_MESSAGE)
     text = skip_needless_filters(text, store)
-    return store.query(text, **add_workaround_functions(text, options))
+    options = add_workaround_functions(text, options)
+    results = store.query(text, **options)
+    check = get_failure_check(options)
+    return results if check is None else check_results(results, check)
 
 
 def _has_only_keys(store: OxigraphStore, keys_query: str, options: Mapping[str, Any], keys: set[str]) -> bool:

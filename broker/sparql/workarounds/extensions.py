@@ -23,9 +23,12 @@ from triplewire.broker.values.xsd_durations import DAY_TIME_DURATION
 from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
 
 from .copies import OperandCopier
+from .geometries import GEOMETRY_IRIS, rewrite_geometry_call
+from .mathematics import MATH_IRIS, rewrite_math_call
 
 WEEKDAY = "<urn:triplewire:weekday>"
 NORMALIZE_UNICODE = "<http://www.w3.org/2005/xpath-functions#normalize-unicode>"
+EXTENSION_IRIS = frozenset({WEEKDAY, NORMALIZE_UNICODE, *GEOMETRY_IRIS, *MATH_IRIS})
 
 _ZONE_OFFSET_FUNCTION = NamedNode("urn:x-triplewire:zone-offset")
 _WEEKDAY_FUNCTION = NamedNode("urn:x-triplewire:weekday")
@@ -36,7 +39,7 @@ _NORMALIZATION_FORMS: Final = ("NFC", "NFD", "NFKC", "NFKD")
 
 
 def rewrite_extension_call(expression: Expression, copier: OperandCopier) -> None:
-    """If an expression may use one of the extensions, rewrite it for Oxigraph."""
+    """If an expression may use one of the extensions, `math:` or GeoSPARQL, rewrite it for Oxigraph."""
     match expression:
         case FunctionCall("ADJUST", [time, zone]) if find_zone_constant(expression) or not isinstance(zone, Term):
             template = f"ADJUST( {{0}} , {_ZONE_OFFSET_FUNCTION} ( <{XSD}dateTime> ( {{0}} ) , {{1}} ) )"
@@ -48,6 +51,10 @@ def rewrite_extension_call(expression: Expression, copier: OperandCopier) -> Non
         case FunctionCall(name, [_] | [_, _] as arguments) if name == NORMALIZE_UNICODE:
             form = "{1}" if arguments[1:] else '"NFC"'
             copier.rewrite(expression, f"{_NORMALIZE_FUNCTION} ( {{0}} , {form} )", arguments)
+        case FunctionCall(name) if name in MATH_IRIS:
+            rewrite_math_call(expression, copier)
+        case FunctionCall(name) if name in GEOMETRY_IRIS:
+            rewrite_geometry_call(expression, copier)
 
 
 def find_zone_constant(node: TreeNode) -> Constant | None:

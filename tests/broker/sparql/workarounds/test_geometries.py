@@ -1,0 +1,272 @@
+"""GeoSPARQL's functions, for the geometries that Oxigraph alone has no value for."""
+
+from __future__ import annotations
+
+import math
+import random
+import sys
+from itertools import pairwise, product
+
+import httpx
+import pytest
+import shapely
+from geographiclib.geodesic import Geodesic
+from support.clocked import PROLOGUE, ManualClockCore
+from support.running import RunningBroker
+from support.waiting import wait_until
+
+from triplewire.broker.errors import RequestError
+from triplewire.broker.model import Query, Update
+from triplewire.broker.sparql.geometry.functions import GEOMETRY_COUNTS
+from triplewire.clients import connect
+
+GEO = """PREFIX geof: <http://www.opengis.net/def/function/geosparql/> PREFIX gsp: <http://www.opengis.net/ont/geosparql#>
+    PREFIX uom: <http://www.opengis.net/def/uom/OGC/1.0/> """
+EPSG = "http://www.opengis.net/def/crs/EPSG/0/"
+SPHERE = Geodesic(6_371_008.8, 0)
+METERS_PER_DEGREE = SPHERE.Inverse(0, 0, 1, 0)["s12"]
+
+
+def wkt(text, code=None):
+    return f'"<{EPSG}{code}> {text}"^^gsp:wktLiteral' if code else f'"{text}"^^gsp:wktLiteral'
+
+
+def swap_axes(text):
+    return shapely.transform(shapely.from_wkt(text), lambda positions: positions[:, ::-1]).wkt
+
+
+YARD = wkt("POLYGON((10 59, 11 59, 11 60, 10 60, 10 59))")
+PROJECTED = wkt("POINT(597000 6643000)", 25832)
+SHAPES = [
+    "POINT(10.5 59.5)",
+    "POINT(59.5 10.5)",
+    "MULTIPOINT(10 59.5, -3e1 -.5)",
+    "LINESTRING(9 59.5, 12 59.25)",
+    "POLYGON((10 59, 11 59, 11 60, 10 60, 10 59))",
+    "MULTIPOLYGON(((10.5 58, 13 58, 13 61, 10.5 61, 10.5 58), (11 59, 12 59, 12 60, 11 59)))",
+]
+
+
+def evaluate(expression):
+    ((value,),) = ManualClockCore().fresh(Query(f"{PROLOGUE} {GEO} SELECT ({expression} AS ?x) {{}}"))
+    return None if value is None else value.value
+
+
+def measure(first, second):
+    return float(evaluate(f"geof:distance({first}, {second}, uom:metre)"))
+
+
+@pytest.mark.parametrize(
+    "name", ["Within", "Contains", "Intersects", "Disjoint", "Touches", "Crosses", "Overlaps", "Equals"]
+)
+def test_relations_in_epsg_4326_equal_those_of_geos(name):
+    for first, second in product(SHAPES, repeat=2):
+        expected = getattr(shapely, name.lower())(shapely.from_wkt(first), shapely.from_wkt(second))
+        for other in (wkt(second), wkt(swap_axes(second), 4326)):
+            value = evaluate(f"geof:sf{name}({wkt(swap_axes(first), 4326)}, {other})")
+            assert value == str(expected).lower(), (first, second)
+
+
+@pytest.mark.parametrize("name", sorted(GEOMETRY_COUNTS.keys() - {"getSRID"}))
+def test_each_function_has_the_same_value_in_both_systems(name):
+    options = {"area": ["uom:square_metre"], "relate": ["'T********'"]}.get(name, [])
+    options += ["uom:metre"] * (name in {"distance", "length", "perimeter"})
+    shapes = SHAPES[-GEOMETRY_COUNTS[name] :]
+    expected = evaluate(f"geof:{name}({', '.join([*map(wkt, shapes), *options])})")
+    value = evaluate(f"geof:{name}({', '.join([*(wkt(swap_axes(shape), 4326) for shape in shapes), *options])})")
+    if expected.startswith("<"):
+        system, _, text = value.partition(" ")
+        assert system == f"<{EPSG}4326>"
+        assert shapely.from_wkt(swap_axes(text)).equals_exact(shapely.from_wkt(expected.partition(" ")[2]), 1e-9)
+    else:
+        assert value == expected
+
+
+@pytest.mark.parametrize(
+    ("expression", "value"),
+    [
+        (f"geof:sfWithin({wkt('POINT(59.5 10.5)', 4326)}, {YARD})", "true"),
+        (f"geof:sfWithin({wkt('point zm (59.5 10.5 3 4)', 4326)}, {YARD})", "true"),
+        (f"geof:sfWithin({wkt('POINT(10.5 59.5 3)')}, {YARD})", "true"),
+        (f"geof:sfWithin({'geof:centroid(' * 8}{wkt('POINT(59.5 10.5)', 4326)}{')' * 8}, {YARD})", "true"),
+        (f"geof:sfWithin(SAMPLE({wkt('POINT(59.5 10.5)', 4326)}), {YARD})", "true"),
+        (f"geof:getSRID({wkt('POINT(59.5 10.5)', 4326)})", f"{EPSG}4326"),
+        (f"geof:getSRID({PROJECTED})", f"{EPSG}25832"),
+        (f"IF(STRENDS(STR(geof:getSRID({PROJECTED})), '25832'), 'skipped', geof:isEmpty({PROJECTED}))", "skipped"),
+        (f"geof:isEmpty({wkt('')})", "true"),
+        ("geof:isEmpty(''^^gsp:geoJSONLiteral)", "true"),
+        (f"geof:distance({wkt('POINT(10.5 59.5)')}, {YARD}, uom:metre)", "0"),
+        (f"ROUND(geof:distance({wkt('POINT(58 10.5)', 4326)}, {YARD}, uom:kilometre))", "111"),
+        (f"geof:distance({wkt('POINT EMPTY')}, {YARD}, uom:metre)", None),
+        (f"geof:distance({wkt('POINT(10 95)')}, {YARD}, uom:metre)", None),
+        (f"geof:distance({wkt('LINESTRING(0 0)')}, {YARD}, uom:metre)", None),
+        (f"geof:centroid({wkt('POLYGON EMPTY')})", None),
+        (f"geof:sfWithin({wkt('POINT(59.5)', 4326)}, {YARD})", None),
+        (f"geof:sfWithin({wkt('nowhere')}, {YARD})", None),
+        (f"geof:sfWithin('POINT(10.5 59.5)', {YARD})", None),
+        (f"geof:sfWithin(BNODE(), {YARD})", None),
+        (f"geof:sfWithin(?unbound, {YARD})", None),
+    ],
+)
+def test_value(expression, value):
+    assert evaluate(expression) == value
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "degrees"),
+    [
+        ("POINT(0 0)", "POLYGON((-5 -5, 5 -5, 5 5, -5 5, -5 -5), (-2 -1, 2 -1, 2 3, -2 3, -2 -1))", 1),
+        ("POINT(179.5 0)", "LINESTRING(-179.5 -1, -179.5 1)", 1),
+        ("POINT(0 89)", "LINESTRING(180 89, 180 80)", 2),
+        ("POINT(0 0)", "LINESTRING(180 -1, 180 1)", 179),
+        ("POINT(0 0)", "MULTILINESTRING((-9 0, -3 0), (2 0, 9 0))", 2),
+        ("POINT(0 0)", "GEOMETRYCOLLECTION(MULTIPOINT(0 4, 0 -4), LINESTRING(3 -1, 3 1), LINESTRING(9 9, 9 9))", 3),
+        ("LINESTRING(-1 0, 1 0)", "LINESTRING(0.005 -1, 0.005 1)", 0),
+        ("LINESTRING(0 0, 0.008 0)", "LINESTRING(0.004 0.001, 0.004 1)", 0.001),
+        ("LINESTRING(0 0, 1 0)", "LINESTRING(0 2, 1 2)", 2),
+    ],
+)
+def test_distance_along_a_meridian_or_the_equator(first, second, degrees):
+    assert measure(wkt(first), wkt(second)) == pytest.approx(degrees * METERS_PER_DEGREE, abs=0.05)
+    assert measure(wkt(second), wkt(first)) == pytest.approx(degrees * METERS_PER_DEGREE, abs=0.05)
+
+
+def test_distance_to_geojson():
+    line = """'{"type": "LineString", "coordinates": [[10, 61], [11, 61]]}'^^gsp:geoJSONLiteral"""
+    assert measure(YARD, line) == pytest.approx(METERS_PER_DEGREE, abs=0.1)
+
+
+def search_distance(point, start, end):
+    """Narrow down the nearest point of an edge, with GeographicLib's distances."""
+
+    def measure_at(fraction):
+        longitude, latitude = (a + fraction * (b - a) for a, b in zip(start, end, strict=True))
+        return SPHERE.Inverse(point[1], point[0], latitude, longitude)["s12"]
+
+    best, step = 0.5, 0.125
+    for _ in range(12):
+        best = min((min(1, max(0, best + index * step)) for index in range(-4, 5)), key=measure_at)
+        step /= 4
+    return measure_at(best)
+
+
+@pytest.mark.parametrize("seed", range(24))
+def test_distances_equal_those_of_geographiclib(seed):
+    rng = random.Random(seed)
+    size = 10.0 ** (seed % 6 - 4)
+    west, south = rng.uniform(-170, 140), rng.uniform(-80, 70)
+    first, second = (
+        [(west + (shift + rng.random()) * size, south + rng.random() * size) for _ in range(count)]
+        for shift, count in ((0, rng.choice([1, 3])), (1.2, 4))
+    )
+    expected = math.inf
+    for points, line in ((first, second), (second, first)):
+        for point, edge in product(points, pairwise(line)):
+            expected = min(expected, search_distance(point, *edge))
+    geometry = shapely.LineString(first) if len(first) > 1 else shapely.Point(first)
+    assert measure(wkt(geometry.wkt), wkt(shapely.LineString(second).wkt)) == pytest.approx(expected, abs=0.1)
+
+
+@pytest.mark.parametrize(
+    ("expression", "cause"),
+    [
+        (f"geof:sfWithin({PROJECTED}, {YARD})", "25832"),
+        (f"COALESCE(geof:sfWithin({YARD}, {PROJECTED}), false)", "25832"),
+        (f"geof:sfWithin('<gml:Point/>'^^gsp:gmlLiteral, {YARD})", "gmlLiteral"),
+        (f"geof:sfWithin({wkt('CIRCULARSTRING(0 0, 1 1, 2 0)')}, {YARD})", "CIRCULARSTRING"),
+        (f"geof:sfWithin({wkt('TIN Z(((0 0 0, 1 0 0, 1 1 0, 0 0 0)))', 4326)}, {YARD})", "TIN"),
+        (f"geof:sfWithin({wkt('MULTIPOINT((1 2), EMPTY)')}, {YARD})", "EMPTY"),
+        (f"geof:intersection({wkt('LINESTRING(0 0, 1 1)')}, {YARD})", "intersection"),
+        (f"geof:distance({YARD}, {YARD}, uom:degree)", "degree"),
+    ],
+)
+def test_unsupported_geometry_fails_the_request(expression, cause):
+    with pytest.raises(RequestError, match=cause):
+        evaluate(expression)
+
+
+def test_only_distances_to_lines_and_polygons_need_the_extra(monkeypatch):
+    monkeypatch.setitem(sys.modules, "shapely", None)
+    monkeypatch.delitem(sys.modules, "triplewire.broker.sparql.geometry.nearest", raising=False)
+    assert measure(wkt("POINT(1 0)", 4326), wkt("POINT(0 0)")) == pytest.approx(METERS_PER_DEGREE)
+    with pytest.raises(RequestError, match=r"triplewire\[geo\]"):
+        measure(wkt("POINT(0 0)"), YARD)
+
+
+@pytest.fixture(params=["memory", "disk"])
+def start_broker(request, tmp_path):
+    def start(*arguments):
+        options = [f"--data={tmp_path}/data", f"--set=store.engine={request.param}"]
+        broker = RunningBroker.start(*options, *arguments, memory=False)
+        request.addfinalizer(broker.kill)
+        return broker
+
+    return start
+
+
+def test_geofences_follow_a_moving_point(start_broker):
+    where = f"?s gsp:asWKT ?point FILTER(geof:distance(?point, {YARD}, uom:metre) < 100)"
+    query = f"{GEO} SELECT ?inside {{ {where} BIND(geof:sfWithin(?point, {YARD}) AS ?inside) }}"
+    with connect(start_broker().http) as client, client.live(query) as live:
+        for latitude, expected in [(59.5, [True]), (58.9992, [False]), (58.999, []), (60.0008, [False])]:
+            point = wkt(f"POINT({latitude} 10.5)", 4326)
+            client.update(f"{GEO} CLEAR DEFAULT ; INSERT DATA {{ <urn:truck> gsp:asWKT {point} }}")
+            assert [row.inside for row in client.query(query)] == expected
+            wait_until(lambda expected=expected: [row.inside for row in live.rows] == expected)
+
+
+def test_unsupported_geometry_in_the_data_fails_each_kind_of_request(start_broker):
+    broker = start_broker()
+    where = f"{{ ?s gsp:asWKT ?point FILTER(geof:sfWithin(?point, {YARD})) }}"
+    requests = [
+        ("query", f"SELECT * {where}", "application/sparql-results+json"),
+        ("query", f"SELECT * {where} ORDER BY ?s LIMIT 1", "text/csv"),
+        ("query", f"SELECT (COUNT(*) AS ?n) {where}", "application/sparql-results+xml"),
+        ("query", f"ASK {{ ?s gsp:asWKT ?point FILTER(!geof:sfWithin(?point, {YARD})) }}", "*/*"),
+        ("query", f"CONSTRUCT {{ ?s a <urn:Inside> }} {where}", "text/turtle"),
+        ("query", f"CONSTRUCT {{ ?s a <urn:Inside> }} {where}", "application/n-triples"),
+        ("update", f"INSERT {{ ?s a <urn:Inside> }} WHERE {where}", "*/*"),
+        ("update", f"COPY DEFAULT TO <urn:g> ; INSERT {{ ?s a <urn:Inside> }} USING <urn:g> WHERE {where}", "*/*"),
+    ]
+    with connect(broker.http) as client:
+        client.update(f"{GEO} INSERT DATA {{ <urn:a> gsp:asWKT {PROJECTED}, {wkt('POINT(10.5 59.4)')} }}")
+        for _ in range(2):
+            for kind, text, accept in requests:
+                response = httpx.post(f"{broker.http}/{kind}", data={kind: GEO + text}, headers={"Accept": accept})
+                assert (response.status_code, "25832" in response.text) == (400, True), (text, response.text)
+            client.update("INSERT DATA { <urn:a> <urn:id> '1'^^xsd:int }")  # results are then unwrapped too
+        assert not list(client.query("SELECT * { ?s a <urn:Inside> }"))
+        client.update(f"{GEO} DELETE DATA {{ <urn:a> gsp:asWKT {PROJECTED} }}")
+        for kind, text, accept in requests:
+            assert httpx.post(f"{broker.http}/{kind}", data={kind: GEO + text}, headers={"Accept": accept}).is_success
+
+
+@pytest.mark.parametrize("is_constant", [False, True])
+def test_unsupported_geometry_ends_only_the_subscription_that_meets_it(is_constant):
+    core = ManualClockCore()
+    text = GEO + "SELECT ?s {{ ?s :in {} ; gsp:asWKT ?point FILTER(geof:sfWithin(?point, {})) }}"
+    good = core.subscribe(text.format(":north", YARD))
+    bad = core.subscribe(text.format(":south", PROJECTED if is_constant else YARD))
+    point = wkt("POINT(59.5 10.5)", 4326)
+    data = f":a :in :north ; gsp:asWKT {point} . :b :in :south ; gsp:asWKT {point if is_constant else PROJECTED}"
+    outcome = core.core.execute_request(Update(f"{PROLOGUE} {GEO} INSERT DATA {{ {data} }}"))
+    messages = {message.spuid: message for _, message in outcome.subscriber_messages}
+    assert "25832" in str(messages[bad.first.spuid])
+    good.hear(messages[good.first.spuid])
+    core.update(f"{GEO} INSERT DATA {{ :c :in :north ; gsp:asWKT {point} }}")
+    assert len(good.bag) == 2
+
+
+def test_inference_rule_reads_epsg_4326_and_refuses_an_unsupported_geometry(start_broker, tmp_path):
+    where = f"?s gsp:asWKT ?point FILTER(geof:distance(?point, {YARD}, uom:metre) < 100)"
+    (tmp_path / "near.rq").write_text(f"{GEO} CONSTRUCT {{ ?s a <urn:Near> }} WHERE {{ {where} }}")
+    (tmp_path / "broker.toml").write_text('inference.rules = ["near.rq"]')
+    broker = start_broker(f"--config={tmp_path}/broker.toml")
+    response = httpx.post(
+        f"{broker.http}/update", data={"update": f"{GEO} INSERT DATA {{ <urn:b> gsp:asWKT {PROJECTED} }}"}
+    )
+    assert (response.status_code, "25832" in response.text) == (409, True)
+    with connect(broker.http) as client:
+        client.update(f"{GEO} INSERT DATA {{ <urn:a> gsp:asWKT {wkt('POINT(58.9992 10.5)', 4326)} }}")
+        assert len(list(client.query("SELECT * { ?s a <urn:Near> }"))) == 1
+        assert len(list(client.query(f"{GEO} SELECT * {{ ?s gsp:asWKT ?point }}"))) == 1
