@@ -3,7 +3,8 @@
 The fractions in a message are `Decimal`, but the library reads the numbers in a path through `float`. The float 0.1
 differs from the decimal 0.1, and integers above 2**53 lose their last digits.
 
-The functions `match` and `search` use SPARQL's matcher, because the library's can take exponential time.
+The functions `match` and `search` use SPARQL's matcher, because the library's can take exponential time. A slice
+selects nothing from a string, of which the library would select characters.
 """
 
 from __future__ import annotations
@@ -74,6 +75,12 @@ class ExactJsonPathEnvironment(JSONPathEnvironment):
             except PatternError as error:
                 raise JSONPathSyntaxError(f"the pattern cannot be used: {error}", token=token) from error
         return args
+
+    def getitem(self, obj: Any, key: Any) -> Any:
+        """Return a member, an element or a slice. Only an array has slices (RFC 9535, 2.3.4.2)."""
+        if isinstance(obj, str) and isinstance(key, slice):
+            return []
+        return super().getitem(obj, key)
 
     def compare(self, left: object, operator: str, right: object) -> bool:
         """Compare two values of a filter. Some devices send NaN, which a `Decimal` refuses to be compared with."""

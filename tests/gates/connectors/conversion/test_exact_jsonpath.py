@@ -32,6 +32,12 @@ def test_reading_exactly_at_a_threshold_equals_it(in_message, in_path):
     assert [each for each in operators if select(f"$.v[?@.x {each} {in_path}]", body)] == ["==", "<=", ">="]
 
 
+@pytest.mark.parametrize("path", ["$.samples[-1:]", "$..[-1:]", "$[?@[-1:]][-1]"])
+def test_slice_selects_from_an_array_but_not_from_a_string(path):
+    assert select(path, '{"samples": [1, 2]}') == [2]
+    assert select(path, '{"samples": "ERR 503"}') == []
+
+
 def test_nan_is_neither_above_nor_below_a_threshold():
     assert select("$[?@ < 0.1 || @ >= 0.1]", "[NaN, 1]") == [1]
 
