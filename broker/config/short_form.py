@@ -12,6 +12,7 @@ from triplewire.broker.errors import ConfigError, InvalidSetting
 from triplewire.broker.values.iri_encoding import encode_iri_part
 from triplewire.broker.values.namespaces import HISTORY
 from triplewire.broker.values.reading_vocabulary import build_vocabulary
+from triplewire.broker.values.units import is_same_unit
 
 from .connectors import SHORT_FORM_FIELDS, InputConfig
 from .history import HistoryConfig
@@ -164,7 +165,7 @@ def check_units(config: Config, problems: ProblemCollector) -> None:
                     continue
                 other_name, unit = first_by_quantity.setdefault(name, (input_name, quantity.unit))
                 conflict = frozenset({input_name, other_name}), name
-                if unit != quantity.unit and conflict not in reported:
+                if not is_same_unit(unit, quantity.unit) and conflict not in reported:
                     reported.add(conflict)
                     reason = (
                         f"this is in {quantity.unit}, but inputs.{other_name} gives the history {history_name} that "

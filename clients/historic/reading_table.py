@@ -8,8 +8,8 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import unquote
 
+from triplewire.broker.values.units import QUDT_UNIT, SYMBOL_BY_UNIT_IRI
 from triplewire.clients.historic.plain.preview import ImportPreview, Reading
-from triplewire.clients.historic.units import QUDT_UNIT, SYMBOL_BY_UNIT_IRI
 
 READING_TABLE_HEADINGS: Final = ("sensor", "property", "time", "value", "unit")
 MAX_TABLE_READINGS: Final = 12

@@ -7,13 +7,12 @@ import tomllib
 from collections.abc import Iterator
 from typing import Any, Final
 
+from triplewire.broker.values.units import SYMBOL_BY_UNIT_IRI
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
 from triplewire.clients.historic.short_mapping.draft_doubts import ZONE_SUBJECT
 from triplewire.clients.historic.short_mapping.drafting import MappingDraft
 from triplewire.clients.historic.short_mapping.mapping_file import find_format_by_suffix
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft
-
-from .units import SYMBOL_BY_UNIT_IRI
 
 # The label of the form's field that sets each key of a mapping.
 _LABEL_BY_KEY: Final = {

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from triplewire.broker.values.units import QUDT
 from triplewire.clients.historic.plain.evaluation import Quad
 
 from .lexical import RDF_TYPE, SOSA_RESULT, SOSA_SIMPLE_RESULT
-from .units import QUDT
 
 _SUBJECTS_PER_UPDATE: Final = 1000  # Other clients' updates can run between the batches.
 _READINGS_PER_QUERY: Final = 1000

@@ -15,7 +15,7 @@ from support.pages import open_page
 from support.running import RunningBroker
 from support.value_histories import HTTP
 
-from triplewire.clients.historic.units import QUDT_UNIT, SYMBOL_BY_UNIT_IRI, UNIT_IRI_BY_SYMBOL
+from triplewire.broker.values.units import QUDT_UNIT, SYMBOL_BY_UNIT_IRI, UNIT_IRI_BY_SYMBOL
 
 pytestmark = pytest.mark.slow
 SETTINGS = """

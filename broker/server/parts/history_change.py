@@ -24,6 +24,7 @@ from triplewire.broker.history.switch import HistorySwitch
 from triplewire.broker.model.lifecycle import Change, Reason, Transaction
 from triplewire.broker.model.writer_definitions import WriterDefinitions
 from triplewire.broker.runtime.tasks import run_in_worker
+from triplewire.broker.values.units import is_same_unit
 
 from .history_preparation import run_preparation
 from .history_service import HistoryService
@@ -110,7 +111,7 @@ class HistoryChange(Change):
             f"history.{name} would record <{quantity}> in {unit}, while its earlier points stay in {earlier}, so "
             "totals would mix the two (to avoid that, convert with the input's `factor`, or rename the quantity)"
             for quantity, unit in definition.units.items()
-            if (earlier := earlier_units.get(quantity, unit)) != unit
+            if not is_same_unit(earlier := earlier_units.get(quantity, unit), unit)
         ]
 
     def _read_units(self, name: str) -> dict[str, str]:

@@ -33,8 +33,8 @@ from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad, RdfFor
 
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import RDF
+from triplewire.broker.values.units import QUDT
 from triplewire.clients.historic.lexical import SOSA
-from triplewire.clients.historic.units import QUDT
 from triplewire.clients.sparql import SparqlClient
 
 from .insert_data import build_insert_updates

@@ -24,9 +24,9 @@ from pyoxigraph import NamedNode, Quad
 from triplewire.broker.sparql.oxigraph.functions import convert_to_base
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import RDF
+from triplewire.broker.values.units import QUDT
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.lexical import SOSA
-from triplewire.clients.historic.units import QUDT
 
 from .copied_datasets import recognize_imports
 from .corrections import (

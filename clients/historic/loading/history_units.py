@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from typing import Final
 
+from triplewire.broker.values.units import QUDT, QUDT_UNIT, find_unit_iri, format_units
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.lexical import SOSA
 from triplewire.clients.historic.plain.preview import preview_files
@@ -16,14 +17,6 @@ from triplewire.clients.historic.plan import (
     MappingExpression,
     MappingPlan,
     TermMap,
-)
-from triplewire.clients.historic.short_mapping.column_units import UNIT_BY_AMBIGUOUS_SYMBOL
-from triplewire.clients.historic.units import (
-    QUDT,
-    QUDT_UNIT,
-    UNIT_IRI_BY_SYMBOL,
-    format_units,
-    normalize_unit_symbol,
 )
 
 _MAX_SAMPLED_VALUES: Final = 20_000
@@ -75,7 +68,7 @@ def describe_mixed_units(mapped_units: Mapping[str, set[str]], live_units: Mappi
     for property_, units in mapped_units.items():
         stated_units = units - {""}
         live_symbol = live_units.get(property_, "")
-        if live_unit := _find_unit_iri(live_symbol):
+        if live_unit := find_unit_iri(live_symbol):
             if other_units := stated_units - {live_unit}:
                 yield (
                     f"the mapping gives <{property_}> in {format_units(other_units)}, but the inputs record it in "
@@ -92,11 +85,5 @@ def describe_mixed_units(mapped_units: Mapping[str, set[str]], live_units: Mappi
 def describe_unchecked_units(mapped_units: Mapping[str, set[str]], live_units: Mapping[str, str]) -> Iterator[str]:
     """Yield a note for each property whose unit in the inputs cannot be compared with the mapping's."""
     for property_, units in mapped_units.items():
-        if (symbol := live_units.get(property_)) and ("" in units or not _find_unit_iri(symbol)):
+        if (symbol := live_units.get(property_)) and ("" in units or not find_unit_iri(symbol)):
             yield f"the inputs record <{property_}> in {symbol}: if the file has another unit, write a `factor`"
-
-
-def _find_unit_iri(symbol: str) -> str:
-    if symbol in UNIT_BY_AMBIGUOUS_SYMBOL:
-        return QUDT_UNIT + UNIT_BY_AMBIGUOUS_SYMBOL[symbol].removeprefix("unit:")
-    return UNIT_IRI_BY_SYMBOL.get(normalize_unit_symbol(symbol), "")

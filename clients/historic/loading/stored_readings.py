@@ -24,8 +24,8 @@ from pyoxigraph import DefaultGraph, NamedNode, Quad, RdfFormat, parse
 from triplewire.broker.model.dataset_facts import DatasetFacts
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import RDF
+from triplewire.broker.values.units import QUDT
 from triplewire.clients.historic.lexical import SOSA
-from triplewire.clients.historic.units import QUDT
 from triplewire.clients.solutions import Solution
 from triplewire.clients.sparql import SparqlClient
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL
+from triplewire.broker.values.units import UNIT_IRI_BY_SYMBOL
 
 GROUPING_CHARACTERS: Final = " \u00a0\u202f'\u2019"
 """The thousands separators that cannot be decimal separators."""

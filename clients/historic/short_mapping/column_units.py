@@ -6,7 +6,12 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-from triplewire.clients.historic.units import ASCII_BY_FULL_WIDTH_CHARACTER, UNIT_IRI_BY_SYMBOL, normalize_unit_symbol
+from triplewire.broker.values.units import (
+    ASCII_BY_FULL_WIDTH_CHARACTER,
+    UNIT_BY_AMBIGUOUS_SYMBOL,
+    UNIT_IRI_BY_SYMBOL,
+    normalize_unit_symbol,
+)
 
 from .roles import find_unit_suffix, is_missing_value_marker
 from .sheet import CsvSample
@@ -15,8 +20,6 @@ from .sheet import CsvSample
 UNAMBIGUOUS_UNIT_SYMBOLS: Final = frozenset(
     symbol for symbol in UNIT_IRI_BY_SYMBOL if len(symbol) > 1 and re.search(r"[A-Z\u00b0/%]", symbol)
 )
-UNIT_BY_AMBIGUOUS_SYMBOL: Final = {"C": "unit:DEG_C", "F": "unit:DEG_F"}
-"""Symbols that mean these units only where a unit is expected."""
 _UNIT_IN_COLUMN_NAME_REGEX: Final = re.compile(
     r"^(.*?)[\s,_]*[(\[]\s*([^()\[\]]+?)\s*[)\]]\s*$|^(.*?)\s*[,;]\s*([^\s,;]+)(?:\s*\(.*\))?$"
 )

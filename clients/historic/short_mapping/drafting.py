@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
+from triplewire.broker.values.units import UNIT_BY_AMBIGUOUS_SYMBOL, UNIT_IRI_BY_SYMBOL
 from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.plain.preview import preview_files
@@ -18,13 +19,11 @@ from triplewire.clients.historic.plain.terms import encode_template_value
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, PercentEncoding
 from triplewire.clients.historic.sources.spreadsheets import SPREADSHEET_SUFFIXES
 from triplewire.clients.historic.sources.unpacked import open_unpacked_files
-from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL
 
 from . import home_assistant
 from .cell_kinds import NUMBER_REGEX
 from .column_units import (
     UNAMBIGUOUS_UNIT_SYMBOLS,
-    UNIT_BY_AMBIGUOUS_SYMBOL,
     ColumnUnit,
     find_column_unit,
     guess_unit_from_column_name,

@@ -8,9 +8,10 @@ from collections.abc import Sequence
 from itertools import filterfalse
 from typing import Final
 
+from triplewire.broker.values.units import UNIT_IRI_BY_SYMBOL
 from triplewire.clients.historic.sources.header_lines import TIME_NAME_REGEX
 from triplewire.clients.historic.sources.stacked_tables import find_labeled_sensor_name
-from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL, is_unit_line, measure_unit_fraction
+from triplewire.clients.historic.unit_lines import is_unit_line, measure_unit_fraction
 
 from .cell_kinds import NUMBER_REGEX, count_numeric_cells, find_time_cells, has_time_cell
 

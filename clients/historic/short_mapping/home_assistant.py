@@ -17,10 +17,10 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from triplewire.broker.values.missing import parse_finite_number
+from triplewire.broker.values.units import UNIT_IRI_BY_SYMBOL
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.csv_text import read_csv_lines
 from triplewire.clients.historic.sources.local_files import list_local_files
-from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL
 
 from .corrections import DraftCorrections
 from .draft_doubts import Answer, Doubt, DoubtMarker

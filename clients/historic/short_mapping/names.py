@@ -21,6 +21,7 @@ from typing import TypeAlias
 from urllib.parse import quote
 
 from triplewire.broker.values.namespaces import RDF, RDFS, XSD
+from triplewire.broker.values.units import QUDT, QUDT_UNIT
 from triplewire.clients.historic.errors import MappingProblem, format_did_you_mean
 from triplewire.clients.historic.geometries import GEOSPARQL
 from triplewire.clients.historic.lexical import IRI_PATTERN, SOSA
@@ -37,7 +38,6 @@ from triplewire.clients.historic.plan import (
     TermType,
 )
 from triplewire.clients.historic.references import parse_json_path, parse_template
-from triplewire.clients.historic.units import QUDT, QUDT_UNIT
 
 from .table import ConfigTable
 

@@ -11,6 +11,7 @@ from triplewire.broker.values.missing import DEFAULT_MISSING_VALUE_MARKERS
 from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.broker.values.scales import format_scale_setting, parse_scale
 from triplewire.broker.values.states import format_states_setting, parse_states
+from triplewire.broker.values.units import QUDT, UNIT_IRI_BY_SYMBOL
 from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
 from triplewire.clients.historic.errors import MappingProblem
 from triplewire.clients.historic.execution.time_patterns import UNIT_EXPONENT_BY_EPOCH_FORMAT
@@ -32,7 +33,6 @@ from triplewire.clients.historic.plan import (
     list_field_references,
 )
 from triplewire.clients.historic.references import parse_template
-from triplewire.clients.historic.units import QUDT, UNIT_IRI_BY_SYMBOL
 
 from .names import (
     OWL_TIME,

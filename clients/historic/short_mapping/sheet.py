@@ -38,7 +38,7 @@ from triplewire.clients.historic.sources.header_lines import Header
 from triplewire.clients.historic.sources.spreadsheets import UNCALCULATED_FORMULA
 from triplewire.clients.historic.sources.stacked_tables import find_labeled_sensor_name
 from triplewire.clients.historic.sources.unpacked import open_source_file
-from triplewire.clients.historic.units import is_unit_line
+from triplewire.clients.historic.unit_lines import is_unit_line
 
 from .cell_kinds import count_numeric_cells, find_time_cells, has_time_and_number, may_be_data_row
 from .corrections import DraftCorrections

@@ -36,7 +36,7 @@ from triplewire.clients.historic.plan import (
     list_field_references,
     list_optional_fields,
 )
-from triplewire.clients.historic.units import is_unit_line
+from triplewire.clients.historic.unit_lines import is_unit_line
 
 from .header_lines import MAX_LINES_BELOW_NAMES, Header, find_full_names, normalize_name
 from .unit_check import find_column_units

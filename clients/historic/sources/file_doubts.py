@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from triplewire.clients.historic.plan import MappingSource
-from triplewire.clients.historic.units import is_unit_line
+from triplewire.clients.historic.unit_lines import is_unit_line
 
 from .csv_layout import CsvLayout, ExpectedColumns
 from .offset_check import OffsetCheck, read_row_time

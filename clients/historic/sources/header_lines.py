@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from itertools import combinations, starmap, zip_longest
 from typing import Final
 
-from triplewire.clients.historic.units import measure_unit_fraction
+from triplewire.clients.historic.unit_lines import measure_unit_fraction
 
 TIME_NAME_REGEX: Final = re.compile(r"\W*(?:time|date|zeit|datum)(?! ?(?:zone|step|range))", re.IGNORECASE)
 MAX_LINES_BELOW_NAMES: Final = 6

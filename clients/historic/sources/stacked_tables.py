@@ -29,7 +29,7 @@ from typing import IO, Any, Final
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import TITLE_FIELD, MappingSource
-from triplewire.clients.historic.units import is_unit_line
+from triplewire.clients.historic.unit_lines import is_unit_line
 
 from .csv_layout import (
     MAX_PREAMBLE_LINES,

@@ -5,16 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
-from triplewire.clients.historic.plan import ConstantTerm, MappingPlan, NumberFormat, SourceFieldReference
-from triplewire.clients.historic.units import (
+from triplewire.broker.values.units import (
     QUDT,
     SYMBOL_BY_UNIT_IRI,
     UNIT_IRI_BY_SYMBOL,
     format_units,
-    is_unit_line,
-    measure_unit_fraction,
     normalize_unit_symbol,
 )
+from triplewire.clients.historic.plan import ConstantTerm, MappingPlan, NumberFormat, SourceFieldReference
+from triplewire.clients.historic.unit_lines import is_unit_line, measure_unit_fraction
 
 # A file can state one unit of such a pair and its mapping the other, without a conversion.
 _COMPATIBLE_SYMBOLS: Final = ({"%", "%RH"}, {"mbar", "hPa"}, {"°", "°C"}, {"°", "°F"})

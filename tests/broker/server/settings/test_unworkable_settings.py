@@ -82,6 +82,62 @@ def test_variable_that_is_bound_or_left_unbound_on_purpose_is_accepted(tmp_path,
     assert not list_refused_settings(tmp_path, streams={"a": stream})
 
 
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT ?s { ?s <urn:t> ?t } GROUP BY ?s HAVING (MAX(?NAME) > 30)",
+        "SELECT ?s (AVG(?NAME) AS ?mean) { ?s <urn:t> ?t } GROUP BY ?s",
+        "SELECT ?s (?NAME + 1 AS ?next) { ?s <urn:t> ?t }",
+        "SELECT ?s ?NAME { ?s <urn:t> ?t }",
+        "SELECT ?s { ?s <urn:t> ?t } ORDER BY DESC(?NAME) LIMIT 3",
+        "SELECT (COUNT(*) AS ?n) { ?s <urn:t> ?t } GROUP BY ?NAME",
+        "SELECT (COUNT(*) AS ?n) { ?s <urn:t> ?t } GROUP BY (ROUND(?NAME) AS ?degrees)",
+        "SELECT * { { SELECT (MAX(?NAME) AS ?max) { ?s <urn:t> ?t } } }",
+        "SELECT ?NAME { { SELECT ?t { ?tmp <urn:t> ?t } } }",
+        "SELECT ?NAME { ?s <urn:t> ?t MINUS { ?s <urn:u> ?tmp } }",
+    ],
+)
+def test_variable_that_nothing_binds_is_refused_in_every_part_of_a_query(tmp_path, query):
+    for name, settings in (("t", []), ("tmp", ["outputs.a.query"])):
+        output = {"url": WEBHOOK, "query": query.replace("NAME", name)}
+        assert list_refused_settings(tmp_path, outputs={"a": output}) == settings
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "CONSTRUCT { ?s <urn:mean> ?m } { SELECT ?s (AVG(?NAME) AS ?m) { ?s <urn:t> ?t } GROUP BY ?s }",
+        "CONSTRUCT { ?s <urn:last> ?NAME } { ?s <urn:t> ?t }",
+    ],
+)
+def test_summary_with_a_variable_that_nothing_binds_is_refused(tmp_path, query):
+    for name, settings in (("t", []), ("tmp", ["summaries.a.query"])):
+        assert list_refused_settings(tmp_path, summaries={"a": {"query": query.replace("NAME", name)}}) == settings
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT ?s (AVG(?t) AS ?mean) (?mean * 2 AS ?twice) { ?s <urn:t> ?t } GROUP BY ?s ORDER BY ?mean",
+        "SELECT ?d (COUNT(*) AS ?n) { ?s <urn:t> ?t } GROUP BY (ROUND(?t) AS ?d) HAVING (?n > 1)",
+        "SELECT ?s ?room { ?s <urn:t> ?t } VALUES ?room { <urn:hall> }",
+        "SELECT ?s (COALESCE() AS ?empty) { ?s <urn:t> ?t }",
+        "SELECT ?s (COALESCE(?label, ?s) AS ?name) { ?s <urn:t> ?t }",
+        "SELECT ?s { ?s <urn:t> ?t FILTER EXISTS { SELECT ?s { ?other <urn:t> 30 } } }",
+        "SELECT ?g ?who { GRAPH ?g { ?s <urn:t> ?t {| <urn:by> ?who |} } }",
+        "CONSTRUCT { ?s <urn:reading> [ <urn:value> ?t ] } { ?s <urn:t> ?t }",
+    ],
+)
+def test_variables_that_other_parts_of_a_query_bind_are_accepted(tmp_path, query):
+    assert not list_refused_settings(tmp_path, streams={"a": {"kind": "subscription", "query": query}})
+
+
+@pytest.mark.parametrize("table", ["triggers", "updates"])
+def test_update_whose_template_has_a_variable_that_nothing_binds_is_refused(tmp_path, table):
+    section = {"update": "INSERT { ?s <urn:last> ?tmp } WHERE { ?s <urn:t> ?t }"}
+    assert list_refused_settings(tmp_path, **{table: {"a": section}}) == [f"{table}.a.update"]
+
+
 def test_variable_that_a_message_or_a_call_supplies_is_accepted(tmp_path):
     section = {"update": MISSPELLED, "types": {"tmp": "xsd:integer"}}
     assert not list_refused_settings(tmp_path, inputs={"a": section | {"receive": True, "bindings": {"tmp": "t"}}})
@@ -101,6 +157,18 @@ def test_all_inputs_that_a_history_records_must_agree_on_a_unit(tmp_path):
     assert list_refused_settings(tmp_path, inputs=inputs) == [f"inputs.{name}.values.energy" for name in "df"]
     assert len(list_refused_settings(tmp_path, inputs=build_inputs(a=("h", "kWh"), b=("other", "Wh")))) == 1
     assert not list_refused_settings(tmp_path, inputs=build_inputs(a=("", "kWh"), b=("", "Wh")))
+
+
+@pytest.mark.parametrize(
+    ("first", "second"), [("°C", "Cel"), ("C", "degC"), ("µg/m³", "ug/m3"), ("µmol/m²", "umol/m^2")]
+)
+def test_inputs_may_spell_one_unit_in_two_ways(tmp_path, first, second):
+    assert not list_refused_settings(tmp_path, inputs=build_inputs(a=("h", first), b=("h", second)))
+
+
+@pytest.mark.parametrize(("first", "second"), [("°F", "Cel"), ("mg/m³", "ug/m3"), ("mW", "MW"), ("mPa", "MPa")])
+def test_units_with_similar_symbols_are_different(tmp_path, first, second):
+    assert list_refused_settings(tmp_path, inputs=build_inputs(a=("h", first), b=("h", second)))
 
 
 @pytest.mark.parametrize("command", [["check"], ["serve", "--memory", "--set=http.port=0", "--config"]])
@@ -127,6 +195,8 @@ def test_new_unit_in_a_history_needs_a_confirmation_at_a_reload_and_at_a_start(r
     broker = reloadable("--data", tmp_path / "data", **build_settings("kWh"))
     assert post_and_count_points(2) == 1
     assert "--yes" in broker.refuse(**build_settings("Wh"))
+    broker.reload(**build_settings("kW h"))
+    broker.reload(**build_settings("kWh"))
     broker.reload(**build_settings(""))
     for _ in range(2):
         broker.running.stop()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from triplewire.broker.values.units import UNIT_IRI_BY_SYMBOL
 from triplewire.clients.historic.errors import MappingError, MappingProblem, MappingProblemCollector
 from triplewire.clients.historic.plan import (
     ConstantTerm,
@@ -19,7 +20,6 @@ from triplewire.clients.historic.short_mapping.names import (
     ResourceIriSpec,
 )
 from triplewire.clients.historic.short_mapping.table import ConfigTable
-from triplewire.clients.historic.units import UNIT_IRI_BY_SYMBOL
 
 BASE = "https://example.org/"
 RESOLVER = ResourceIriResolver(

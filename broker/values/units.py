@@ -1,17 +1,17 @@
-"""Unit symbols that occur in sensor files, and their QUDT IRIs (http://qudt.org/vocab/unit/)."""
+"""Unit symbols that occur in sensor files and in the settings of inputs, and their QUDT IRIs (http://qudt.org/vocab/unit/)."""
 
 from __future__ import annotations
 
 import re
 import unicodedata
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Final
 
 QUDT = "http://qudt.org/schema/qudt/"
 QUDT_UNIT = "http://qudt.org/vocab/unit/"
 
 _SYMBOLS_BY_UNIT: dict[str, tuple[str, ...]] = {
-    "DEG_C": ("°C", "℃", "*C", "oC", "degC", "deg C", "Deg C", "Degree C", "Grad C", "celsius", "Celsius"),
+    "DEG_C": ("°C", "℃", "Cel", "*C", "oC", "degC", "deg C", "Deg C", "Degree C", "Grad C", "celsius", "Celsius"),
     "DEG_F": ("°F", "℉", "*F", "degF", "deg F", "Deg F", "fahrenheit", "Fahrenheit"),
     "K": ("K", "kelvin"),
     "PERCENT": ("%", "percent", "pct"),
@@ -105,6 +105,9 @@ UNIT_IRI_BY_SYMBOL: dict[str, str] = {
 }
 """Includes both micro signs (U+00B5, U+03BC) and both ohm signs. Omits ambiguous symbols, such as C (also coulomb)."""
 
+UNIT_BY_AMBIGUOUS_SYMBOL: Final = {"C": "unit:DEG_C", "F": "unit:DEG_F"}
+"""Symbols that mean these units only where a unit is expected."""
+
 ASCII_BY_FULL_WIDTH_CHARACTER: Final = {code: code - 0xFEE0 for code in range(0xFF01, 0xFF5F)} | str.maketrans(
     "\u3010\u3011\u3014\u3015", "[][]"
 )
@@ -125,19 +128,22 @@ def normalize_unit_symbol(text: str) -> str:
     return _SYMBOL_BY_LOWERCASE.get(symbol.lower(), symbol) if symbol.isupper() or symbol.islower() else symbol
 
 
-def measure_unit_fraction(record: Sequence[str]) -> float:
-    """Return the fraction of the filled cells after the first that are known units, or are in brackets."""
-    labels = [cell.strip() for cell in record[1:] if cell.strip(" \t-")]
-    unit_count = sum(
-        normalize_unit_symbol(label) in UNIT_IRI_BY_SYMBOL or label[0] + label[-1] in ("[]", "()") for label in labels
-    )
-    return unit_count / max(1, len(labels))
+def find_unit_iri(symbol: str) -> str:
+    """Return the IRI of the unit that a setting states, or an empty string if the symbol is unknown."""
+    if symbol in UNIT_BY_AMBIGUOUS_SYMBOL:
+        return QUDT_UNIT + UNIT_BY_AMBIGUOUS_SYMBOL[symbol].removeprefix("unit:")
+    return UNIT_IRI_BY_SYMBOL.get(normalize_unit_symbol(symbol), "")
 
 
-def is_unit_line(record: Sequence[str]) -> bool:
-    """Return whether a line has mostly units, which are not all single letters or digits as in `Station,A`."""
-    has_distinct_symbol = any(len(cell) > 1 or not cell.isalnum() for cell in map(str.strip, record[1:]) if cell)
-    return has_distinct_symbol and measure_unit_fraction(record) > 0.5
+def is_same_unit(first_symbol: str, second_symbol: str) -> bool:
+    """Check whether two symbols are spellings of one unit, such as `°C` and `Cel`."""
+    return _identify_unit(first_symbol) == _identify_unit(second_symbol)
+
+
+def _identify_unit(symbol: str) -> str:
+    # NFKC turns superscripts into digits, and the micro sign into the Greek letter.
+    plain_symbol = unicodedata.normalize("NFKC", symbol).replace("\u03bc", "u").replace("^", "")
+    return find_unit_iri(symbol) or find_unit_iri(plain_symbol) or plain_symbol
 
 
 def format_units(iris: Iterable[str]) -> str:

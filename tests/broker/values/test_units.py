@@ -6,10 +6,7 @@ import re
 
 import pytest
 
-from triplewire.clients.historic.units import (
-    QUDT_UNIT,
-    UNIT_IRI_BY_SYMBOL,
-)
+from triplewire.broker.values.units import QUDT_UNIT, UNIT_IRI_BY_SYMBOL
 
 
 @pytest.mark.parametrize(
@@ -28,7 +25,7 @@ def test_common_symbols_map_to_qudt_units(symbol, name):
 
 
 def test_no_symbol_is_listed_for_two_units():
-    from triplewire.clients.historic.units import _SYMBOLS_BY_UNIT
+    from triplewire.broker.values.units import _SYMBOLS_BY_UNIT
 
     symbols = [symbol for result in _SYMBOLS_BY_UNIT.values() for symbol in result]
     assert len(symbols) == len(set(symbols))
