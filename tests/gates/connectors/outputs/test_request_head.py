@@ -21,7 +21,7 @@ from triplewire.broker.server.settings.checking import check_settings
 from triplewire.gates.connectors.outputs.placeholders import TemplateParser
 from triplewire.gates.connectors.outputs.request_head import HeaderTemplate, UnusableValueError, UrlTemplate
 
-QUERY = "SELECT ?v ?unbound { ?s <urn:v> ?v }"
+QUERY = "SELECT ?v (COALESCE() AS ?unbound) { ?s <urn:v> ?v }"
 PARSER = TemplateParser("outputs.a", query_variables={"v", "w"})
 TEXTS = st.text() | st.lists(st.sampled_from([*"./\\?#@:&=; \r\n%", "..", "%2e", "%2F"])).map("".join)
 
