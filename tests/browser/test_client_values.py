@@ -129,6 +129,83 @@ def test_plain_values_stay_usable_where_no_row_has_made_them_ambiguous(run):
     """)
 
 
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    "term", [*OBJECTS, "21", "0.1", "1234.56789", '"37"^^xsd:int', '"9007199254740993"^^xsd:long', '"0.5"^^xsd:float']
+)
+def test_plain_value_of_a_row_finds_its_own_term_or_is_refused(broker, term):
+    source = """
+      await broker.update(`${XSD} INSERT DATA { <urn:s> <urn:p> ${term} }`);
+      const [{ o }] = await broker.query(ALL);
+      for (const build of [
+        () => sparql`ASK { ?s ?p ${o} }`,
+        () => sparql`ASK { VALUES ?o { ${[o]} } ?s ?p ?o }`,
+        () => sparql`ASK { VALUES (?o ?n) { (${o} -1) } ?s ?p ?o }`,
+        () => sparql`ASK { BIND(${o} AS ?o) ?s ?p ?o }`,
+        () => sparql`ASK { BIND(COALESCE(?none, ${o}) AS ?o) ?s ?p ?o }`,
+        () => sparql`ASK { { SELECT (${o} AS ?o) {} } ?s ?p ?o }`,
+        () => sparql`ASK { ?s ?p ?o FILTER(sameTerm(?o, ${o})) }`,
+        () => sparql`ASK { ?s ?p ?o FILTER(?o = ${o}) }`,
+        () => sparql`ASK { ?s ?p ?o FILTER(${o} = COALESCE(?o)) }`,
+        () => sparql`ASK { ?s ?p ?o FILTER(?o IN (<urn:other>, ${o})) }`,
+        () => sparql`ASK { ?s ?p ?o FILTER(?o IN (${[o]})) }`,
+        () => sparql`ASK { ?s ?p ?o FILTER(?o <= ${o} && ${o} <= ?o) }`,
+        () => `ASK { ${sparql`<urn:s> <urn:p> ${o}`} }`,
+        () => `ASK { <urn:s> <urn:p> ${sparql`${o}`} }`,
+      ]) {
+        let query;
+        try {
+          query = build();
+        } catch (error) {
+          assert.match(String(error), /TypeError.*termsOf/);
+        }
+        if (query) assert(await broker.ask(query), query);
+      }
+    """
+    run_in_node(SETUP + source, url=broker.http, term=term)
+
+
+@pytest.mark.promise
+def test_values_that_were_not_read_are_accepted_whatever_rows_have_had(run):
+    run("""
+      await broker.update(`${XSD} INSERT DATA { <urn:s> <urn:p> ${objects.join(", ")}, "1"^^xsd:int }`);
+      await broker.query(ALL);
+      const triples = sparql.fragment`<urn:s> <urn:q> ${"typed"}, ${3}, ${2.5}, ${"urn:new"}, ${"2027-01-01"}, ${"1"}`;
+      assert.equal((await broker.update(sparql`INSERT DATA { ${triples} }`)).added, 6);
+      assert(await broker.ask(sparql`ASK { ${triples} }`));
+    """)
+
+
+def test_read_values_are_accepted_where_only_their_text_or_their_number_counts(run):
+    run("""
+      await broker.update(`${XSD} INSERT DATA {
+        <urn:s> <urn:id> "1"^^xsd:int ; <urn:t> 21.5 ; <urn:name> "hall"@en ; <urn:due> "2026-12-24"^^xsd:date }`);
+      const pattern = sparql.fragment`?s <urn:id> ?id ; <urn:t> ?t ; <urn:name> ?name ; <urn:due> ?due`;
+      const [{ id, t, name, due }] = await broker.query(sparql`SELECT * { ${pattern} }`);
+      for (const condition of [
+        sparql.fragment`?id = ${id} && ?id IN (${[id]}) && ?t >= ${t} && ?t < ABS(${t}) + ${id}`,
+        sparql.fragment`CONTAINS(LCASE(?name), LCASE(${name})) && LCASE(STR(?name)) = ${name} && ${name} <= STR(?name)`,
+        sparql.fragment`?due = xsd:date(${due}) && ?name = STRLANG(${name}, "en") && STR(?due) NOT IN (${name})`,
+      ]) {
+        assert(await broker.ask(XSD + sparql`ASK { ${pattern} FILTER(${condition}) }`));
+      }
+      assert.throws(() => sparql`INSERT { ?s <urn:t> ?next } WHERE { BIND(${t} + 1 AS ?next) }`, /decimal/);
+      assert.throws(() => sparql`SELECT (YEAR(${due}) AS ?year) {}`, /date/);
+    """)
+
+
+def test_value_stays_refused_and_new_ones_accepted_after_many_rows():
+    source = """
+      const { ROW_FORMATS } = await import(rowsUrl);
+      const datatype = "http://www.w3.org/2001/XMLSchema#decimal";
+      const toRow = ROW_FORMATS.get("values");
+      for (let n = 0; n < 300_000; n++) toRow({ t: { type: "literal", value: `${n}.5`, datatype } });
+      assert.throws(() => sparql`ASK { ?s ?p ${0.5} }`, TypeError);
+      for (let n = 0; n < 30_000; n++) sparql`ASK { ?s ?p ${n + 0.25}, ${n} }`;
+    """
+    run_in_node(source, rowsUrl=(MODULE.parent / "src" / "rows.js").as_uri())
+
+
 def test_construct_results_decode_to_the_same_javascript_values_as_select_results(run):
     """An empty graph, blank nodes and triple terms are read too."""
     run("""

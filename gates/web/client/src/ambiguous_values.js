@@ -1,29 +1,32 @@
 // The guard against plain values that would go back to the broker as other terms than those they were read from.
 //
 // A string or a number does not remember its term: 21.5 can be a decimal or a double, and "urn:ann" an IRI or a text.
-// Nor can `sparql` tell a value that was read from an equal one that is new. So this module notes the *kinds* of the
-// plain values that rows have had for other terms, and `sparql` refuses a plain value of such a kind in an update.
-// Noting kinds instead of values needs little memory, and lets a program fail in its first test, not at a rare value.
+// So this module notes each plain value that a row has had for another term than `sparql` would write, and `sparql`
+// refuses that value wherever the difference matters. A new value that equals such a value cannot be told from it.
 
 import { XSD, bindingToValue } from "./terms.js";
+import { TextFilter } from "./text_filter.js";
 
-// The start of an IRI up to the end of its host, or that of a blank node.
-const RESOURCE_START = /^(?:[a-z][a-z\d+.-]*:(?:\/\/[^/?#\s]*)?|_:)(?=\S*$)/i;
+const MAX_EXACT_DIGITS = 15; // of a decimal that a JavaScript number holds without rounding
 
-// For each kind of plain value, a description of a term that it has stood for.
-const termByKind = new Map();
+// A program can keep a value for as long as it runs, while a subscription brings new ones without end.
+const readValues = new TextFilter();
+// The descriptions of the terms that values have stood for. Each maps to whether `=` finds the term with its value.
+const lostTerms = { string: new Map(), number: new Map(), bigint: new Map() };
 
-function getKind(value) {
-  return typeof value === "string" ? (value.match(RESOURCE_START)?.[0] ?? "text") : typeof value;
-}
-
-/** Convert a binding to the plain value for a row, and note its kind if `sparql` would make another term of it. */
+/** Convert a binding to the plain value for a row, and note that value if `sparql` would make another term of it. */
 export function readPlainValue(binding) {
   const value = bindingToValue(binding);
-  const term = describeLostTerm(binding, value);
-  if (term) termByKind.set(getKind(value), term);
+  let term = describeLostTerm(binding, value);
+  if (!term) return value;
+  const isRounded = typeof value === "number" && isRoundedNumber(binding, value);
+  if (isRounded) term += ", whose exact value a number lacks";
+  lostTerms[typeof value].set(term, typeof value !== "string" && !isRounded);
+  readValues.add(formatEntry(term, value));
   return value;
 }
+
+const formatEntry = (term, value) => `${typeof value} ${value} ${term}`;
 
 function describeLostTerm({ type, datatype = `${XSD}string`, "xml:lang": language }, value) {
   if (type === "uri") return "an IRI";
@@ -33,24 +36,26 @@ function describeLostTerm({ type, datatype = `${XSD}string`, "xml:lang": languag
   return `a literal of the datatype ${datatype}`;
 }
 
+function isRoundedNumber({ datatype, value: text }, number) {
+  if (datatype === `${XSD}float`) return Math.fround(number) !== number;
+  return datatype === `${XSD}decimal` && text.replace(/\D/g, "").replace(/^0+/, "").length > MAX_EXACT_DIGITS;
+}
+
 function getWrittenDatatype(value) {
   if (typeof value === "bigint" || Number.isSafeInteger(value)) return "integer";
   return typeof value === "number" ? "double" : typeof value;
 }
 
-/** Throw a TypeError if a plain value may have been read from a row, in which it stood for another term. */
-export function refuseAmbiguousValue(value) {
-  const term = termByKind.get(getKind(value));
-  if (!term) return;
-  const datatype = typeof value === "string" ? "" : `, { datatype: "xsd:${getWrittenDatatype(value)}" }`;
-  throw new TypeError(
-    `${String(value).slice(0, 100)} is ambiguous, because rows have had such a plain value for ${term}: ` +
-      `write termsOf(row).NAME for a value of a row, and new Literal(value${datatype}) or new Iri(value) for a new ` +
-      'one; or create the client with { rows: "terms" }',
-  );
-}
-
-/** Like `refuseAmbiguousValue`, but only for a string that may be an IRI or a blank node. */
-export function refuseAmbiguousResource(value) {
-  if (typeof value === "string" && RESOURCE_START.test(value)) refuseAmbiguousValue(value);
+/** Throw a TypeError if a row has had a plain value for a term that it cannot replace in this use (`classifyUse`). */
+export function refuseAmbiguousValue(value, use) {
+  if (use === "text") return;
+  for (const [term, isEqual] of lostTerms[typeof value] ?? []) {
+    if ((use === "value" && isEqual) || !readValues.has(formatEntry(term, value))) continue;
+    const datatype = typeof value === "string" ? "" : `, { datatype: "xsd:${getWrittenDatatype(value)}" }`;
+    throw new TypeError(
+      `${String(value).slice(0, 100)} is ambiguous, because a row has had this plain value for ${term}: ` +
+        `write termsOf(row).NAME for a value of a row, and new Literal(value${datatype}) or new Iri(value) for a ` +
+        'new one; or create the client with { rows: "terms" }',
+    );
+  }
 }

@@ -4,8 +4,9 @@
 // a user's text, so a part that is meant for another template has its own class, Fragment. Fragments are joined before
 // any value is written, because the form of a value depends on its position in the whole text.
 
-import { refuseAmbiguousResource, refuseAmbiguousValue } from "./ambiguous_values.js";
+import { refuseAmbiguousValue } from "./ambiguous_values.js";
 import { EMPTY_LIST, INVALID_IRI_CHARACTER, Iri, serializeTerm } from "./terms.js";
+import { classifyUse } from "./value_uses.js";
 
 const MAX_RECENT_TEXTS = 100;
 const MAX_RECENT_TEXT_CHARS = 2000;
@@ -44,15 +45,8 @@ class Fragment {
   toString() {
     const positions = classifyPositions(this.texts);
     const schemes = new Set();
-    const tokens = this.texts.join(" ").match(TOKEN) ?? [];
-    const isUpdate = tokens.some(token => /^(?:INSERT|DELETE)$/i.test(token));
-    const isQuery = tokens.some(token => /^(?:SELECT|ASK|CONSTRUCT|DESCRIBE)$/i.test(token));
-    const serialize = (value, position) => {
-      // In a query, a plain value is usually a search word or a limit. Only a string in the place of an IRI is refused.
-      // Any other text is a part that may end up in an update, where a decimal must not become a double.
-      const isMatched = position === "object" || position === "data";
-      if (isUpdate || (!isQuery && isMatched && isFraction(value))) refuseAmbiguousValue(value);
-      else if (isMatched || position === "variable" || position === "variableList") refuseAmbiguousResource(value);
+    const serialize = (value, use) => {
+      refuseAmbiguousValue(value, use);
       const term = serializeTerm(value);
       // Only an IRI or a datatype ends with this bracket.
       if (term.endsWith(">")) schemes.add(term.slice(term.lastIndexOf("<")).match(/^<([\w.-]+):(?!\/\/)/)?.[1]);
@@ -60,15 +54,14 @@ class Fragment {
     };
     let result = this.texts[0];
     this.values.forEach((value, index) => {
-      const text = serializeValue(value, positions[index], each => serialize(each, positions[index]));
+      const { position, use } = positions[index];
+      const text = serializeValue(value, position, each => serialize(each, use));
       result = appendText(appendText(result, text), this.texts[index + 1]);
     });
     for (const scheme of schemes) refusePrefixAsScheme(scheme, this.texts);
     return result;
   }
 }
-
-const isFraction = value => Number.isFinite(value) && !Number.isInteger(value);
 
 /** Throw a TypeError if the scheme of a value's IRI is a standard prefix, or one that the template uses or declares. */
 function refusePrefixAsScheme(scheme, texts) {
@@ -129,47 +122,51 @@ const TOKEN = new RegExp(
   "g",
 );
 const STARTS_TERM = /^(?:[\0?$"'[(^+\d-]|<.|(?:a|true|false|!)$)|:/;
-const VARIABLE = /^[?$]./;
 const PREDICATE = /^(?:[?$<].|a$)|:/;
 const BEFORE_IRI = /^(?:GRAPH|FROM|NAMED|WITH|USING|DESCRIBE)$/i;
 const BEFORE_CONDITION = /^(?:FILTER|HAVING|IF|BY|ASC|DESC|[&|!(])$/i;
 
 /**
- * Classify the position of each value in a template: "count", "list" (of IN), "data" (of VALUES), "condition" (of
- * FILTER, HAVING or ORDER BY), "iri", "object" (of a triple), "variable" (equated with one), "variableList" (of IN
- * after a variable), "term", "comment", or "quoted" (inside a string or an IRI).
+ * Return the `position` and the `use` (see `classifyUse`) of each value in a template. The positions are "count", "list"
+ * (of IN), "data" (of VALUES), "condition" (of FILTER, HAVING or ORDER BY), "iri", "object" (of a triple), "term",
+ * "comment", and "quoted" (inside a string or an IRI).
  */
 function classifyPositions(texts) {
   const template = texts.map(text => text.replaceAll("\0", " ")).join("\0");
   const allTokens = template.match(TOKEN) ?? [];
   const tokens = allTokens.filter(token => token[0] !== "#");
+  // Any other text is an update, or a part that may end up in one.
+  const isQuery =
+    tokens.some(token => /^(?:SELECT|ASK|CONSTRUCT|DESCRIBE)$/i.test(token)) &&
+    !tokens.some(token => /^(?:INSERT|DELETE)$/i.test(token));
   const positions = [];
-  const brackets = []; // the open brackets; "data" is the brace of VALUES
+  const brackets = []; // the open brackets; the kind "data" is the brace of VALUES
   let isAfterValues = false;
   tokens.forEach((token, index) => {
-    if (token === "\0") positions.push(classifyPosition(tokens, index, brackets.at(-1)));
-    else if (/^VALUES$/i.test(token)) isAfterValues = true;
-    else if (token === "(" || token === "[") brackets.push(token);
+    if (token === "\0") {
+      const bracket = brackets.at(-1);
+      const position = classifyPosition(tokens, index, bracket?.kind);
+      const isMatched = position === "iri" || position === "object" || brackets.some(({ kind }) => kind === "data");
+      positions.push({ position, use: isMatched ? "term" : classifyUse(tokens, index, bracket?.index, isQuery) });
+    } else if (/^VALUES$/i.test(token)) isAfterValues = true;
+    else if (token === "(" || token === "[") brackets.push({ kind: token, index });
     else if (token === ")" || token === "]" || token === "}") brackets.pop();
     else if (token === "{") {
-      brackets.push(isAfterValues ? "data" : token);
+      brackets.push({ kind: isAfterValues ? "data" : token, index });
       isAfterValues = false;
     }
   });
   let index = 0;
   return allTokens.flatMap(token => {
     if (token === "\0") return positions[index++];
-    return Array(token.split("\0").length - 1).fill(token[0] === "#" ? "comment" : "quoted");
+    return Array(token.split("\0").length - 1).fill({ position: token[0] === "#" ? "comment" : "quoted" });
   });
 }
 
 function classifyPosition(tokens, index, bracket) {
   const [before = "", after = ""] = [tokens[index - 1], tokens[index + 1]];
   if (/^(?:LIMIT|OFFSET)$/i.test(before)) return "count";
-  if (/^IN$/i.test(tokens[index - 2]) && before === "(" && after === ")") {
-    const operand = tokens[/^NOT$/i.test(tokens[index - 3]) ? index - 4 : index - 3];
-    return VARIABLE.test(operand) ? "variableList" : "list";
-  }
+  if (/^IN$/i.test(tokens[index - 2]) && before === "(" && after === ")") return "list";
   if (bracket === "data") return "data";
   const startsCondition = /^[&|!]$/.test(before) || (before === "(" && BEFORE_CONDITION.test(tokens[index - 2]));
   if (bracket === "(" && startsCondition && /^[&|),]$/.test(after)) return "condition";
@@ -178,25 +175,7 @@ function classifyPosition(tokens, index, bracket) {
   if ((isInTriple && STARTS_TERM.test(after)) || BEFORE_IRI.test(before)) return "iri";
   // A part of a pattern can have a triple without braces around it.
   if (isInTriple || (bracket === undefined && PREDICATE.test(before))) return "object";
-  return isEquatedWithVariable(tokens, index) ? "variable" : "term";
-}
-
-/** Return whether a value is the whole expression of a BIND, or is compared with a variable by =, != or sameTerm. */
-function isEquatedWithVariable(tokens, index) {
-  const abbreviate = token => (VARIABLE.test(token) ? "?" : token);
-  const before = tokens
-    .slice(Math.max(index - 4, 0), index)
-    .map(abbreviate)
-    .join(" ");
-  const after = tokens
-    .slice(index + 1, index + 3)
-    .map(abbreviate)
-    .join(" ");
-  return (
-    /(?:\? !?=|sameTerm \( \? ,)$/i.test(before) ||
-    /^!?= \?$/.test(after) ||
-    (/(?:BIND|sameTerm) \($/i.test(before) && /^(?:AS|,) \?$/i.test(after))
-  );
+  return "term";
 }
 
 function serializeValue(value, position, serialize) {
@@ -212,7 +191,7 @@ function serializeValue(value, position, serialize) {
     throw new TypeError(`${JSON.stringify(value)} would become a string: build it with sparql.fragment to nest it`);
   }
   if (Array.isArray(value) || value instanceof Set) {
-    if (position === "list" || position === "variableList") return [...value].map(serialize).join(", ") || EMPTY_LIST;
+    if (position === "list") return [...value].map(serialize).join(", ") || EMPTY_LIST;
     if (position === "data") return [...value].map(serialize).join(" ");
     throw new TypeError(
       "a list is only allowed as the whole content of IN (...), in VALUES { ... }, or in sparql.join",
