@@ -110,8 +110,9 @@ def check(
 ) -> int:
     """Check a settings file, and the files that it names. If anything is invalid, list the problems and exit with 2.
 
-    The check opens no data and no connection, so a broker may be running. To see what the file would change in that
-    broker, run `triplewire reload --dry-run`.
+    The check writes nothing and opens no connection, so a broker may be running. To see what the file would change in
+    that broker, run `triplewire reload --dry-run`. With --data, the check warns if an update declares a derived
+    datatype, such as xsd:int, for a property whose stored values lack it.
 
     With --input, print what that input reads from a message instead, and why it leaves out the rest. The exit code is
     1 if the message has no reading, or if something would be set aside.
@@ -124,7 +125,12 @@ def check(
         return try_message(file, overrides, input_name, topic, key)
     if topic or key:
         raise click.UsageError("--topic and --key need --input")
-    _load_and_check(file, overrides)
+    loaded = _load_and_check(file, overrides)
+    if data is not None:
+        from triplewire.broker.server.settings.stored_datatypes import describe_outdated_datatypes
+
+        for warning in describe_outdated_datatypes(loaded):
+            click.echo(f"warning: {warning}", err=True)
     print(f"{file} is valid")
     return 0
 
