@@ -7,6 +7,7 @@ nearest points. So all geometries have the same parser, the same units and the s
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import lru_cache
 from importlib import import_module
 
 from pyoxigraph import Literal, NamedNode
@@ -97,6 +98,7 @@ def _compute_distance(geometries: list[Literal], options: tuple[Term, ...]) -> L
     return _call_oxigraph("distance", *literals, *options)
 
 
+@lru_cache(maxsize=64)  # a geofence asks the same about its area for each position
 def _call_oxigraph(name: str, *arguments: Term) -> Literal | None:
     # As results of functions, long geometries need not be written and parsed as SPARQL.
     functions = {NamedNode(f"urn:argument:{index}"): lambda term=term: term for index, term in enumerate(arguments)}

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
 import numpy as np
@@ -21,12 +22,13 @@ Position: TypeAlias = tuple[float, float]  # longitude and latitude
 _Vectors: TypeAlias = NDArray[np.float64]
 
 _SEGMENT_DEGREES = 0.01  # such a segment is within a few centimeters of its edge
-_MAX_ADDED_VERTICES = 200_000  # longer outlines get longer segments
+_MAX_ADDED_VERTICES = 50_000  # longer outlines get longer segments
 
 
 class _Outline(NamedTuple):
-    """The vertices of a geometry, and the step from each to the next. The last one of a line has a step of zero."""
+    """A geometry, its vertices, and the step from each to the next. The last one of a line has a step of zero."""
 
+    geometry: shapely.Geometry
     vertices: _Vectors
     steps: _Vectors
 
@@ -42,14 +44,14 @@ class _Pair(NamedTuple):
 def find_nearest_points(first_geojson: str, second_geojson: str) -> tuple[Position, Position] | None:
     """Return two points that are as far apart as two geometries, or None if a geometry is invalid."""
     try:
-        first, second = shapely.from_geojson([first_geojson, second_geojson])
-        if not _is_on_earth(first) or not _is_on_earth(second):
+        first, second = _build_outline(first_geojson), _build_outline(second_geojson)
+        if first is None or second is None:
             return None
-        if first.intersects(second):
+        if first.geometry.intersects(second.geometry):
             return (0, 0), (0, 0)
-        smaller, larger = sorted(map(_build_outline, (first, second)), key=lambda outline: len(outline.vertices))
     except shapely.errors.GEOSException:
         return None
+    smaller, larger = sorted((first, second), key=lambda outline: len(outline.vertices))
     pair = _find_nearest_pair(smaller.vertices, larger)
     if smaller.steps.any():
         pair = min(pair, _find_nearest_pair(larger.vertices, smaller), key=lambda pair: pair.chord)
@@ -71,7 +73,11 @@ def _iterate_lines_and_points(geometry: shapely.Geometry) -> Iterator[shapely.Ge
             yield from _iterate_lines_and_points(part)
 
 
-def _build_outline(geometry: shapely.Geometry) -> _Outline:
+@lru_cache(maxsize=32)
+def _build_outline(geojson: str) -> _Outline | None:
+    geometry = shapely.from_geojson(geojson)
+    if not _is_on_earth(geometry):
+        return None
     parts = list(_iterate_lines_and_points(geometry))
     segment_degrees = max(_SEGMENT_DEGREES, geometry.length / _MAX_ADDED_VERTICES)
     parts = [part.segmentize(segment_degrees) if part.length else part for part in parts]
@@ -82,7 +88,7 @@ def _build_outline(geometry: shapely.Geometry) -> _Outline:
     steps = np.zeros_like(vertices)
     is_continued = part_indexes[1:] == part_indexes[:-1]
     steps[:-1] = (vertices[1:] - vertices[:-1]) * is_continued[:, np.newaxis]
-    return _Outline(vertices, steps)
+    return _Outline(geometry, vertices, steps)
 
 
 def _find_nearest_pair(vertices: _Vectors, outline: _Outline) -> _Pair:
@@ -99,7 +105,7 @@ def _find_nearest_pair(vertices: _Vectors, outline: _Outline) -> _Pair:
 
 
 def _find_nearest_point(point: _Vectors, outline: _Outline) -> _Pair:
-    vertices, steps = outline
+    _, vertices, steps = outline
     squared_lengths = np.maximum((steps * steps).sum(axis=1), np.finfo(float).tiny)
     fractions = (((point - vertices) * steps).sum(axis=1) / squared_lengths).clip(0, 1)
     candidates = vertices + fractions[:, np.newaxis] * steps
