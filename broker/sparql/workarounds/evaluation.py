@@ -20,7 +20,7 @@ from .extensions import EXTENSION_FUNCTIONS
 from .functions import COUNT_DISTINCT_AGGREGATE, SOLUTION_KEY_FUNCTION, DistinctCounter, compute_solution_key
 from .geometries import GEOMETRY_FUNCTION, GeometryFallback
 from .jena import JENA_FUNCTIONS
-from .mathematics import MATH_FUNCTIONS
+from .mathematics import MATH_FUNCTIONS, MATH_NAMESPACE
 from .products import PRODUCT_FUNCTION, compute_product
 from .regex import (
     REGEX_FUNCTION,
@@ -40,7 +40,6 @@ WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     **CHOICE_FUNCTIONS,
     **EXTENSION_FUNCTIONS,
     **JENA_FUNCTIONS,
-    **MATH_FUNCTIONS,
     PRODUCT_FUNCTION: compute_product,
     REGEX_FUNCTION: compute_regex,
     REPLACE_FUNCTION: compute_replace,
@@ -72,6 +71,8 @@ def add_workaround_functions(text: str, options: Mapping[str, Any] | None = None
         registers = create_register_functions() if STORE_FUNCTION.value in text else {}
         options["custom_functions"] = WORKAROUND_FUNCTIONS | registers | options.get("custom_functions", {})
         options["custom_aggregate_functions"] = _AGGREGATES
+        if MATH_NAMESPACE in text:  # each function that Oxigraph is given costs time
+            options["custom_functions"] |= MATH_FUNCTIONS
         if GEOMETRY_FUNCTION.value in text:
             options["custom_functions"][GEOMETRY_FUNCTION] = GeometryFallback()
     return options

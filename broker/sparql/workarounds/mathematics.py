@@ -19,6 +19,8 @@ from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES, FLOAT_DATATYPES
 
 from .copies import OperandCopier
 
+MATH_NAMESPACE = "urn:x-triplewire:math:"  # of the functions in a translation
+
 _NUMBER_DATATYPES = EXACT_NUMBER_DATATYPES | FLOAT_DATATYPES
 
 
@@ -54,7 +56,7 @@ _DEFINITIONS: dict[str, tuple[int, Callable[..., float]]] = {
     "atan2": (2, math.atan2),
 }
 _NAMES_BY_IRI = {f"<http://www.w3.org/2005/xpath-functions/math#{name}>": name for name in _DEFINITIONS}
-_INTERNAL_IRIS = {name: NamedNode(f"urn:x-triplewire:math:{name}") for name in _DEFINITIONS}
+_INTERNAL_IRIS = {name: NamedNode(MATH_NAMESPACE + name) for name in _DEFINITIONS}
 MATH_IRIS = frozenset(_NAMES_BY_IRI)
 
 
