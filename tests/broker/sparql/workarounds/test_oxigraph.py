@@ -21,6 +21,11 @@ DATA = """
     :a :n 1 ; :at '2020-01-01'^^xsd:date
     GRAPH :g { :a :n 1 } GRAPH :h { :a :n 1 . :b :n 2 . :x :to :y, :z . :y :to :z }
 """
+GEOF = "http://www.opengis.net/def/function/geosparql/"
+WKT = "<http://www.opengis.net/ont/geosparql#wktLiteral>"
+METRE = "<http://www.opengis.net/def/uom/OGC/1.0/metre>"
+EPSG_4326 = "<http://www.opengis.net/def/crs/EPSG/0/4326>"
+LINE = f"'LINESTRING(0 0, 2 0)'^^{WKT}"
 # A module, a query that Oxigraph gets wrong, and the right rows.
 FAULTS = [
     ("blank_nodes", "SELECT (COUNT(DISTINCT BNODE('x')) AS ?n) { VALUES ?v { 1 2 } }", ["2"]),
@@ -39,6 +44,8 @@ FAULTS = [
     ("functions", "SELECT (GROUP_CONCAT(DISTINCT ?v) AS ?text) { VALUES ?v { 1 1 } }", ["1"]),
     ("functions", "SELECT (LANG(GROUP_CONCAT('a'@en)) AS ?language) {}", [""]),
     ("functions", "SELECT (GROUP_CONCAT(1) AS ?text) {}", ["1"]),
+    ("geometries", f"SELECT (<{GEOF}sfWithin>('{EPSG_4326} POINT(0 1)'^^{WKT}, {LINE}) AS ?in) {{}}", ["true"]),
+    ("geometries", f"SELECT (<{GEOF}distance>('POINT(1 0)'^^{WKT}, {LINE}, {METRE}) AS ?n) {{}}", ["0"]),
     ("graphs", "SELECT ?n { GRAPH ?g { SELECT (COUNT(*) AS ?n) { ?s :n ?o } } }", ["1", "2"]),
     ("graphs", "SELECT ?g { GRAPH ?g { VALUES ?n { 1 } } }", [f"{EX}g", f"{EX}h"]),
     ("minus", "SELECT ?n { GRAPH ?g { :b :n ?n MINUS { :a :n ?m } } }", ["2"]),
@@ -64,6 +71,7 @@ HELPER_MODULES = {
     "time_types",
     "choices",
     "jena",
+    "mathematics",
     "copies",
     "evaluation",
     "patterns",
