@@ -14,9 +14,9 @@ from triplewire.broker.model import Term
 from triplewire.broker.sparql.sort_keys import encode_term
 from triplewire.broker.values.long_numbers import is_long_number, round_long_number
 from triplewire.broker.values.namespaces import XSD, XSD_STRING
-from triplewire.broker.values.xsd import BASE_BY_DERIVED_DATATYPE, get_base_datatype, is_well_formed
+from triplewire.broker.values.xsd import get_base_datatype, is_well_formed
 
-from .literals import WRAPPER_PREFIX, convert_innermost_object, find_innermost_object, wrap_term
+from .literals import convert_innermost_object, find_innermost_object, is_wrapped_datatype, wrap_term
 
 _NAMESPACE = "urn:x-triplewire:literal:"
 BASE_FUNCTION = NamedNode(f"{_NAMESPACE}base")
@@ -90,10 +90,9 @@ def _read_exact_number(term: Term) -> Decimal | None:
 
 def _restore_datatype(term: Term, datatype: Term) -> Literal | None:
     """Return a value of a SERVICE with the datatype that the endpoint has reported, or None if it has not lost that."""
-    if not isinstance(term, Literal) or not isinstance(datatype, NamedNode):
-        return None
-    needs_wrapping = datatype.value in BASE_BY_DERIVED_DATATYPE or datatype.value.startswith(WRAPPER_PREFIX)
-    return Literal(term.value, datatype=datatype) if needs_wrapping else None
+    if isinstance(term, Literal) and isinstance(datatype, NamedNode) and is_wrapped_datatype(datatype.value):
+        return Literal(term.value, datatype=datatype)
+    return None
 
 
 def format_sum(name: str, value: str) -> str:

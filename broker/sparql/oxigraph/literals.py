@@ -39,6 +39,11 @@ class LiteralKinds(IntFlag):
     LONG = 2
 
 
+def is_wrapped_datatype(iri: str) -> bool:
+    """Check whether Oxigraph gets the literals of a datatype wrapped."""
+    return iri in _WRAPPERS or iri.startswith(WRAPPER_PREFIX)
+
+
 def wrap_term(term: Any) -> Any:
     """Return a term as Oxigraph must get it. That is the same object unless it has a literal to wrap."""
     if type(term) is Literal:
@@ -91,7 +96,7 @@ def find_literal_kinds(term: object) -> LiteralKinds | None:
             return None
         if datatype in EXACT_NUMBER_DATATYPES and len(term.value) >= MIN_LONG_NUMBER_CHARS and is_long_number(term):
             return LiteralKinds.LONG
-        return LiteralKinds.WRAPPED if datatype in _WRAPPERS or datatype.startswith(WRAPPER_PREFIX) else None
+        return LiteralKinds.WRAPPED if is_wrapped_datatype(datatype) else None
     return find_literal_kinds(find_innermost_object(term)) if type(term) is Triple else None
 
 

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.oxigraph.expressions import Recipe
-from triplewire.broker.sparql.oxigraph.literals import WRAPPER_PREFIX
+from triplewire.broker.sparql.oxigraph.literals import WRAPPER_PREFIX, is_wrapped_datatype
 from triplewire.broker.sparql.oxigraph.marks import END_MARK, NEXT_PART, format_start_mark, mark, split_at_marks
 from triplewire.broker.sparql.parser import SparqlTextRewriter
 from triplewire.broker.values.long_numbers import MIN_LONG_NUMBER_CHARS
@@ -92,7 +92,7 @@ class OperandMarker:
                     self._mark_call(expression, Recipe.CALL if distinct else Recipe.SUM)
             case tree.FunctionCall("STRDT", [_, datatype]):
                 iri = _get_iri(datatype)
-                if iri is None or iri in BASE_BY_DERIVED_DATATYPE or iri.startswith(WRAPPER_PREFIX):
+                if iri is None or is_wrapped_datatype(iri):
                     self._mark_call(expression, Recipe.STRDT)
                 elif iri in EXACT_NUMBER_DATATYPES:
                     self._mark_call(expression, Recipe.LONG_RESULT)
@@ -110,7 +110,7 @@ class OperandMarker:
         rewriter = self._rewriter
         start, end = expression.start_offset, expression.end_offset
         text = rewriter.text_of(expression)
-        if isinstance(expression, tree.Term) and not _LONG_DIGITS_PATTERN.search(expression.constant.text):
+        if isinstance(expression, tree.Term) and _is_short_derived_literal(expression.constant):
             rewriter.replace_expression(expression, _format_base_constant(expression.constant))
         elif not isinstance(expression, tree.Variable):
             rewriter.replace(start, end, mark(conversion, text))
@@ -211,7 +211,7 @@ def _is_unusual_source(source: tree.Expression) -> bool:
     match source:
         case tree.Term(constant) if constant.kind is not tree.TermKind.IRI:
             is_long = constant.placeholder_index is None and _LONG_DIGITS_PATTERN.search(constant.text)
-            return bool(is_long) or _get_datatype(constant) in BASE_BY_DERIVED_DATATYPE
+            return bool(is_long) or is_wrapped_datatype(_get_datatype(constant))
         case tree.FunctionCall(name) if name not in _VALUE_FUNCTIONS:
             return name in _TERM_RETURNING_FUNCTIONS or source.is_extension_function or is_integer_cast(source)
     return isinstance(source, tree.Variable)
@@ -220,6 +220,10 @@ def _is_unusual_source(source: tree.Expression) -> bool:
 def _can_copy(expression: tree.Expression) -> bool:
     """Check whether a recipe may repeat an operand. Repeats of equalities within equalities would multiply."""
     return not any(forbids_copies(part) or _list_equality_operands(part) for part in expression.subexpressions())
+
+
+def _is_short_derived_literal(constant: tree.Constant) -> bool:
+    return _get_datatype(constant) in BASE_BY_DERIVED_DATATYPE and not _LONG_DIGITS_PATTERN.search(constant.text)
 
 
 def _format_base_constant(constant: tree.Constant) -> str:

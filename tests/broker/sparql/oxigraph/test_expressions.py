@@ -86,6 +86,7 @@ def test_derived_literals_compute_like_their_base(expression, has_long_number):
         ('"5"^^xsd:int', 'sameTerm(?v, "05"^^xsd:int)', "true"),
         ("5", '?v = "5"^^xsd:short', "true"),
         ("5", 'DATATYPE("5"^^xsd:short)', "xsd:short"),
+        ("5", 'DATATYPE("5"^^<urn:x-triplewire:wrapped:urn:x>)', "<urn:x-triplewire:wrapped:urn:x>"),
         ("5", 'STRDT("07", xsd:byte)', '"7"^^xsd:byte'),
         ("xsd:byte", 'STRDT("7", ?v) + 1', "8"),
         ("5.5", "xsd:int(?v)", '"5"^^xsd:int'),
