@@ -255,3 +255,15 @@ def test_retention_catches_up_once_a_step_of_the_clock_is_accepted():
         assert broker.quads
         broker.advance(11)
         assert not broker.quads
+
+
+@pytest.mark.parametrize(
+    ("time", "hours"), [('"2027-01-15T08:00:00"^^xsd:dateTime', 14), ('"2027-01-15"^^xsd:date', 16 + 14)]
+)
+def test_value_without_a_zone_expires_once_it_is_too_old_in_every_zone(time, hours):
+    with AutomatedBroker(retention=retention()) as broker:
+        broker.update(f"INSERT DATA {{ :a :at {time} }}")
+        broker.advance(hours * 3600)
+        assert broker.select("SELECT ?s { ?s :at ?t }") == ["a"]
+        broker.advance(60)
+        assert broker.select("SELECT ?s { ?s :at ?t }") == []
