@@ -272,12 +272,11 @@ class ClosureComputation:
             for join in self._index.stored.full_joins:
                 if any(self._has_no_match(atom.to_lookup()) for atom in join.clause.atoms):
                     self._schedule_full_join(join)
-        groups = group_by_predicate(facts)
-        for predicate, group in groups.items():
+        for predicate, group in group_by_predicate(facts).items():
             for batch in split_into_batches(group):
                 self._budget.count_steps(len(batch))
                 self._add(predicate, batch, 0)
-        self._watch_negations(groups)
+        self._watch_negations(facts)
 
     def _has_no_match(self, lookup: Lookup) -> bool:
         facts = self.graph.find(lookup, 1)
@@ -292,20 +291,22 @@ class ClosureComputation:
         self._ranks.update(ranks)
         if self._missing:
             self._missing.difference_update(ranks)
-        if self._dependencies.negating_clauses:
-            self._watch_negations(group_by_predicate(ranks))
+        self._watch_negations(ranks)
 
     def _add(self, predicate: str, facts: list[Fact], rank: int) -> None:
         self.graph.add(predicate, facts)
         self._index.add(predicate, facts)
-        self._get_tasks(rank + 1).new_facts.setdefault(predicate, []).extend(facts)
+        if self._index.find_joins(predicate).forward:  # a schema that comes later finds these facts in the graph
+            self._get_tasks(rank + 1).new_facts.setdefault(predicate, []).extend(facts)
         for pattern in self._dependencies.schema_patterns:
             if pattern[1] == predicate and any(can_unify(pattern, fact) for fact in facts):
                 self._has_new_schema = True
 
-    def _watch_negations(self, groups: dict[str, list[Fact]]) -> None:
+    def _watch_negations(self, changed: Iterable[Fact]) -> None:
         """Schedule the keys for facts that have just been added or are about to be removed."""
-        for predicate, facts in groups.items():
+        if not self._dependencies.negating_clauses:
+            return
+        for predicate, facts in group_by_predicate(changed).items():
             for watch in self._index.find_joins(predicate).watches:
                 join = watch.join
                 if join.clause not in self._waiting_clauses and (keys := set(watch.find_keys(facts, self._search))):
@@ -316,12 +317,12 @@ class ClosureComputation:
         for predicate, facts in groups.items():
             group = [fact for fact in facts if fact not in self._missing] if self._missing else facts
             for join in self._index.find_joins(predicate).forward:
-                if join.clause in self._waiting_clauses:
+                if not (starts := join.select_starts(group)) or join.clause in self._waiting_clauses:
                     continue
                 if join.min_rank > rank:
-                    self._get_tasks(join.min_rank).starts.setdefault(join, []).extend(group)
+                    self._get_tasks(join.min_rank).starts.setdefault(join, []).extend(starts)
                 else:
-                    self._add_results(join, group, rank)
+                    self._add_results(join, starts, rank)
 
     def _add_results(self, join: ClauseJoin, starts: Iterable[tuple[str, ...]], current_rank: int) -> None:
         """Add the missing results of a join, or make them candidates if their premises may still be removed."""
@@ -393,10 +394,11 @@ class ClosureComputation:
         groups = group_by_predicate(facts)
         for predicate, group in groups.items():
             for join in self._index.find_joins(predicate).forward:
-                self._suspect_results(join, group, rank if rank == UNKNOWN_RANK else rank + 1)
+                if starts := join.select_starts(group):
+                    self._suspect_results(join, starts, rank if rank == UNKNOWN_RANK else rank + 1)
             if is_auxiliary(predicate):
                 self._budget.pair_count -= len(group)
-        self._watch_negations(groups)
+        self._watch_negations(facts)
         # Only now, because a derivation can have several of these facts as its premises.
         for predicate, group in groups.items():
             self.graph.remove(predicate, group)

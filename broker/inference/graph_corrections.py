@@ -71,17 +71,22 @@ def correct_delta(delta: QuadDelta, corrections: Sequence[GraphCorrection]) -> Q
 
 
 def _build_quad_set(facts_by_graph: Sequence[tuple[SourceGraph, list[Fact]]]) -> AbstractSet[Quad]:
-    if sum(len(facts) for _, facts in facts_by_graph) > _MAX_FACTS_AS_QUADS:
-        quads = QuadLines()
-        for graph, facts in facts_by_graph:
-            if facts:
-                quads.add_lines(graph, (" ".join(fact).encode() for fact in facts))
-        return quads
-    lines = []
+    lines: list[str] = []
     for graph, facts in facts_by_graph:
-        end = f" {graph} .\n" if facts and isinstance(graph, NamedNode) else " .\n"
-        lines += [" ".join(fact) + end for fact in facts]
+        if len(lines) + len(facts) > _MAX_FACTS_AS_QUADS:
+            return _build_quad_lines(facts_by_graph)
+        if facts:
+            end = f" {graph} .\n" if isinstance(graph, NamedNode) else " .\n"
+            lines += [" ".join(fact) + end for fact in facts]
     return set(parse_quads("".join(lines).encode())) if lines else frozenset()
+
+
+def _build_quad_lines(facts_by_graph: Sequence[tuple[SourceGraph, list[Fact]]]) -> QuadLines:
+    quads = QuadLines()
+    for graph, facts in facts_by_graph:
+        if facts:
+            quads.add_lines(graph, (" ".join(fact).encode() for fact in facts))
+    return quads
 
 
 def _encode_corrections(corrections: Iterable[GraphCorrection]) -> bytes:

@@ -53,6 +53,11 @@ class ClauseJoin:
         self.exact = Join(start, items, head, clause.inferable_atoms)
         has_tests = any(isinstance(item, Exists) for item in items)
         self.relaxed = Join(start, items, head, is_relaxed=True) if has_tests else self.exact
+        self._start_object = start.object_ if isinstance(start, Atom) and not is_variable(start.object_) else None
+
+    def select_starts(self, facts: list[Fact]) -> list[Fact]:
+        """Leave out the facts that have another object than the start. This is far cheaper than to begin the join."""
+        return facts if self._start_object is None else [fact for fact in facts if fact[2] == self._start_object]
 
 
 class NegationWatch:

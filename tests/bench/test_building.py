@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from functools import partial
 from http.client import HTTPConnection
-from itertools import count
+from itertools import count, product
 from statistics import median
 
 import httpx
 import psutil
 import pytest
 from bench.fanout.processes import cpu_s
+from bench.measured_broker import MeasuredBroker, list_executables
 from support.benchmarks import BenchmarkTable, quantile
-from support.building import SODA, find_soda_hall_files
+from support.building import SODA, copy_soda_hall_files, find_soda_hall_files
 from support.following import rows
 from support.running import RunningBroker
 from support.subscriber import Subscriber
@@ -97,6 +99,40 @@ def load_files(broker, paths):
         url, headers = f"{broker.http}/rdf-graph-store?default", {"Content-Type": "text/turtle"}
         httpx.post(url, content=path.read_bytes(), headers=headers, timeout=120).raise_for_status()
     return time.perf_counter() - started_at
+
+
+def toggle_superclass(number):
+    triple = "brick:Zone_Air_Temperature_Sensor <http://www.w3.org/2000/01/rdf-schema#subClassOf> b:Watched"
+    return f"{'DELETE' if number % 2 else 'INSERT'} DATA {{ {triple} }}"
+
+
+def test_rdfs_plus_beside_the_baseline(tmp_path):
+    documents = [path.read_bytes() for path in copy_soda_hall_files(tmp_path)]
+    with contextlib.ExitStack() as stack:
+        brokers = []
+        for name, executable in list_executables().items():
+            arguments = [PREFIXES, "--set=inference.rules=rdfs-plus", f"--data={tmp_path / name}"]
+            brokers.append(stack.enter_context(contextlib.closing(MeasuredBroker(name, executable, arguments))))
+            for document in documents:
+                brokers[-1].load_turtle(document)
+        results = json.loads(brokers[0].query("SELECT ?s { ?s a brick:Zone_Air_Temperature_Sensor }"))
+        sensors = [row["s"]["value"] for row in results["results"]["bindings"]]
+        table = BenchmarkTable("CPU ms per update under rdfs-plus", "update", *list_executables(), "ratio")
+        for title, build_update, size in (
+            ("replace a reading", partial(replace_reading, sensors, "b:value"), 100),
+            ("the same, with a superproperty", partial(replace_reading, sensors, "brick:value"), 100),
+            ("add a sensor", add_sensor, 20),
+            ("add or remove a superclass", toggle_superclass, 4),
+        ):
+            samples = {broker: [] for broker in brokers}
+            for first, broker in product(range(0, 15 * size, size), brokers):
+                before_ms = broker.read_cpu_ms_when_idle()
+                for number in range(first, first + size):
+                    broker.update(build_update(number))
+                samples[broker].append((broker.read_cpu_ms_when_idle() - before_ms) / size)
+            costs_ms = list(map(median, samples.values()))
+            table.add(title, *costs_ms, costs_ms[0] / costs_ms[-1])
+    table.print()
 
 
 @pytest.mark.parametrize("storage", ["memory", "persistent"])
