@@ -202,7 +202,11 @@ def _serialize_quads(quads: Iterable[Quad]) -> str:
     if isinstance(quads, QuadLines):  # its lines are already valid in SPARQL
         blocks = ((graph, b" .\n".join(quads.get_lines(graph)).decode()) for graph in quads.count_by_graph())
         return " ".join([_format_quad_pattern(text, graph, str(graph)) for graph, text in blocks])
-    return " ".join([_format_quad_pattern(str(quad.triple), quad.graph_name, str(quad.graph_name)) for quad in quads])
+    triples_by_graph: dict[object, list[str]] = {}
+    for quad in quads:
+        triples_by_graph.setdefault(quad.graph_name, []).append(str(quad.triple))
+    groups = triples_by_graph.items()
+    return " ".join([_format_quad_pattern(" . ".join(triples), graph, str(graph)) for graph, triples in groups])
 
 
 def _format_quad_pattern(triple: str, graph: object, graph_text: str) -> str:

@@ -252,13 +252,14 @@ class ClosureComputation:
                 later.append((rank, fact, premises))
             return rank <= max_rank
 
+        facts_by_join: dict[ClauseJoin, list[Fact]] = {}
         for predicate, group in group_by_predicate(facts).items():
-            remaining = group
             for join in self._index.find_joins(predicate).backward:
+                facts_by_join.setdefault(join, []).extend(join.select_starts(group))
+        for join, group in facts_by_join.items():
+            if remaining := list(filterfalse(ranks.__contains__, group)):
                 self._budget.clause = join.clause
-                remaining = join.exact.select_unsolved(remaining, self._search, partial(accept, join.min_rank))
-                if not remaining:
-                    break
+                join.exact.select_unsolved(remaining, self._search, partial(accept, join.min_rank))
         for rank, fact, premises in later:
             if fact not in ranks:
                 self._get_tasks(rank).candidates.append((fact, premises))

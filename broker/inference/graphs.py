@@ -6,6 +6,7 @@ tells the join that a pattern is a bad choice. `iter_pages` reads any result, as
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from itertools import chain, islice
@@ -23,7 +24,6 @@ from .facts import (
     Lookup,
     Relation,
     format_term,
-    group_by_predicate,
     is_auxiliary,
     is_resource,
     is_storable,
@@ -93,23 +93,30 @@ class InferredState:
         self.ranks: dict[Fact, int] = {}
         self.unstored = FactSet(cells)
 
-    def set_ranks(self, facts: Iterable[Fact], ranks: Iterable[int]) -> None:
-        """Give distinct facts their ranks. With the rank 0, a fact is no longer inferred."""
-        added: list[Fact] = []
-        removed: list[Fact] = []
+    def set_ranks(self, facts: Iterable[Fact], ranks: Iterable[int]) -> int:
+        """Give distinct facts their ranks, and return by how much `count_pairs` grows.
+
+        With the rank 0, a fact is no longer inferred.
+        """
+        added: defaultdict[str, list[Fact]] = defaultdict(list)
+        removed: defaultdict[str, list[Fact]] = defaultdict(list)
         for fact, rank in zip(facts, ranks, strict=True):
             if not is_storable(fact[1]) and bool(rank) != (fact in self.ranks):
-                (added if rank else removed).append(fact)
+                (added if rank else removed)[fact[1]].append(fact)
             if rank:
                 self.ranks[fact] = rank
             else:
                 self.ranks.pop(fact, None)
-        for predicate, group in group_by_predicate(removed).items():
+        growth = 0
+        for predicate, group in removed.items():
             self.unstored.discard(predicate, group)
-        for predicate, group in group_by_predicate(added).items():
+            growth -= len(group) if is_auxiliary(predicate) else 0
+        for predicate, group in added.items():
             self.unstored.add(predicate, group)
+            growth += len(group) if is_auxiliary(predicate) else 0
             for position in (0, 2):  # otherwise the first update after a start would have to build the indexes
                 self.unstored.relations[predicate].get_index(position)
+        return growth
 
     def list_unstored_inferences(self) -> dict[str, Relation]:
         """Return the relations of `unstored`, without the cells of VALUES."""
@@ -196,9 +203,7 @@ class StoredGraphs:
     def set_ranks(self, name: SourceGraph, facts: Iterable[Fact], ranks: Iterable[int]) -> None:
         """Give facts of a graph their ranks. With the rank 0, a fact is no longer inferred."""
         state = self.states.get(name) or self.states.setdefault(name, InferredState())
-        self.pair_count -= state.count_pairs()
-        state.set_ranks(facts, ranks)
-        self.pair_count += state.count_pairs()
+        self.pair_count += state.set_ranks(facts, ranks)
         if not state.ranks and name != DEFAULT_GRAPH:
             del self.states[name]
 
