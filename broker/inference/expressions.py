@@ -7,12 +7,12 @@ leaves all other rows to Oxigraph, in one query for a whole batch.
 from __future__ import annotations
 
 import contextlib
+import logging
 from collections.abc import Callable, Collection, Sequence
 from typing import TypeAlias
 
 from pyoxigraph import Literal, NamedNode, Quad
 
-from triplewire.broker.errors import Conflict
 from triplewire.broker.model import Term
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.parser import parse_group_pattern, unused_variable_names
@@ -25,6 +25,8 @@ from triplewire.spu.row_queries import RowQuery
 from .facts import UNBOUND, format_term, parse_term
 
 Arguments: TypeAlias = tuple[str, ...]
+
+_log = logging.getLogger(__name__)
 
 TRUE, FALSE = str(Literal(True)), str(Literal(False))
 _ANY_IRI = NamedNode("urn:any")
@@ -59,6 +61,7 @@ class RuleExpression:
         column = f"IF({text}, true, false)" if is_condition else text
         self._query = RowQuery(f"{base_declaration} SELECT {number} ({column} AS {value}) {{}}", [number[1:], *names])
         self._cached_values: dict[Arguments, str] = {}
+        self._last_failure = ""
 
     def _compile(self, text: str, *, is_condition: bool) -> Callable[[Slots], str] | None:
         (element,) = parse_group_pattern(f"{{ FILTER({text}) }}").syntax_tree.elements
@@ -84,7 +87,6 @@ class RuleExpression:
 
         Raises:
             TermTooLong: A value is too long for the store.
-            Conflict: A function fails the request, as for an unsupported geometry.
         """
         values = {}
         remaining = []
@@ -96,10 +98,23 @@ class RuleExpression:
                 remaining.append(row)
             else:
                 values[row] = value
+        return values | self._evaluate_despite_failures(remaining) if remaining else values
+
+    def _evaluate_despite_failures(self, rows: Sequence[Arguments]) -> dict[Arguments, str]:
+        """Give no value to the rows that would fail a query, as an unsupported geometry does.
+
+        The order of a join decides which rows an expression sees, so that order would decide which updates are refused.
+        """
         try:
-            return values | self.evaluate_in_oxigraph(remaining) if remaining else values
+            return self.evaluate_in_oxigraph(rows)
         except RuntimeError as error:
-            raise Conflict(f"an inference rule failed: {error}") from error
+            reason = str(error)
+        if middle := len(rows) // 2:
+            return self._evaluate_despite_failures(rows[:middle]) | self._evaluate_despite_failures(rows[middle:])
+        if reason != self._last_failure:
+            self._last_failure = reason
+            _log.warning("an expression of an inference rule has no value: %s", reason)
+        return {rows[0]: UNBOUND}
 
     def evaluate_in_oxigraph(self, rows: Sequence[Arguments]) -> dict[Arguments, str]:
         """Return the same as `evaluate`, by a query. Raise Oxigraph's errors, as for an unknown function."""

@@ -10,7 +10,7 @@ a value that the other patterns allow for one end of the path. Those patterns ar
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import chain, pairwise, product
 from typing import TypeAlias
@@ -56,13 +56,21 @@ class PathTranslator:
         location: The rule's file and line.
         new_variables: Variables that the rule does not use.
         new_predicates: Auxiliary predicates that no rule uses.
+        may_select: Returns whether a pattern outside an EXISTS or a MINUS may select the roots of a path within it.
 
     Attributes:
         clauses: The clauses of the auxiliary predicates.
     """
 
-    def __init__(self, location: str, new_variables: Iterator[str], new_predicates: Iterator[str]) -> None:
+    def __init__(
+        self,
+        location: str,
+        new_variables: Iterator[str],
+        new_predicates: Iterator[str],
+        may_select: Callable[[Atom], bool],
+    ) -> None:
         self.clauses: list[Clause] = []
+        self._may_select = may_select
         self._location = location
         self._new_variables = new_variables
         self._new_predicates = new_predicates
@@ -103,13 +111,19 @@ class PathTranslator:
 
     def complete(self, draft: Draft, context: Sequence[DraftItem] = ()) -> list[tuple[Item, ...]]:
         """Turn a whole branch into items. `context` has items that hold wherever the branch is evaluated."""
-        choices = [self._require_node(item, draft, context) if isinstance(item, _Node) else [(item,)] for item in draft]
-        return [self._choose_roots(list(each), context) for each in combine(choices)]
+        choices = [
+            self._require_node(item, draft, (*context, *draft[:index])) if isinstance(item, _Node) else [(item,)]
+            for index, item in enumerate(draft)
+        ]
+        selectors = [item for item in context if not isinstance(item, Atom) or self._may_select(item)]
+        return [self._choose_roots(list(each), selectors) for each in combine(choices)]
 
     def _require_node(self, node: _Node, draft: Draft, context: Sequence[DraftItem]) -> list[Draft]:
         """Return patterns that make a variable a node of the graph, unless other patterns do so already."""
         equalities = [item for item in draft if isinstance(item, Same)]
         aliases = {term for item in select_connected(equalities, {node.variable}) for term in item.terms}
+        if any(isinstance(item, _Node) and item.variable in aliases for item in context):
+            return [()]
         for item in chain(draft, context):
             is_path = isinstance(item, _Repetition) or (isinstance(item, Atom) and not is_auxiliary(item.predicate))
             if is_path and not aliases.isdisjoint((item.subject, item.object_)):  # type: ignore[union-attr]
@@ -157,7 +171,9 @@ class PathTranslator:
         end = next(self._new_variables)
         head = (pair._replace(object_=end),)
         for draft in self.translate(pair.object_, step, end):
-            for branch in self.complete(items + draft):
+            # What a path has reached is a node of the graph.
+            context = () if items != (pair,) else (_Repetition(pair.subject, step, pair.object_),)
+            for branch in self.complete(items + draft, context):
                 self.clauses.append(Clause(self._location, head, branch, selection_size))
 
 

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from importlib.resources import files
 from itertools import count
 from pathlib import Path
@@ -86,13 +87,18 @@ def load_rules(sources: Iterable[str], sparql: SparqlConfig, limits: LimitsConfi
     Raises:
         ConfigError: A file cannot be read, or the rules are invalid.
     """
-    new_predicates = (f"{AUXILIARY_PREFIX}{number}" for number in count())
-    return RuleSet(
-        {
-            source: list(_parse_rules(source, _read_rule_source(source), sparql, limits, new_predicates))
-            for source in dict.fromkeys(sources)
-        }
-    )
+    texts = {source: _read_rule_source(source) for source in sources}
+
+    def translate(*, has_outer_roots: bool) -> dict[str, list[Rule]]:
+        new_predicates = (f"{AUXILIARY_PREFIX}{number}" for number in count())
+        build = partial(_build_rule, new_predicates=new_predicates, has_outer_roots=has_outer_roots)
+        return {source: list(_parse_rules(source, text, sparql, limits, build)) for source, text in texts.items()}
+
+    rules_by_source = translate(has_outer_roots=True)
+    try:
+        return RuleSet(rules_by_source)
+    except ConfigError:  # the cycle may only pass through the patterns that select the roots of a negated path
+        return RuleSet(translate(has_outer_roots=False))
 
 
 def _read_rule_source(source: str) -> str:
@@ -108,7 +114,11 @@ def _read_rule_source(source: str) -> str:
 
 
 def _parse_rules(
-    source: str, text: str, sparql: SparqlConfig, limits: LimitsConfig, new_predicates: Iterator[str]
+    source: str,
+    text: str,
+    sparql: SparqlConfig,
+    limits: LimitsConfig,
+    build_rule: Callable[[str, ParsedSparql[tree.Select]], Rule],
 ) -> Iterator[Rule]:
     def locate(offset: int) -> str:
         line = text.count("\n", 0, offset) + 1
@@ -128,7 +138,7 @@ def _parse_rules(
             _check_keywords(query)
             check_syntax(query, prologue, update=False)
             _check_meaning(parsed)
-            yield _build_rule(location, parsed, new_predicates)
+            yield build_rule(location, parsed)
         except InvalidRuleError as error:
             offset, reason = error.args
             raise ConfigError(f"{locate(start + offset)}: {reason}") from None
@@ -191,8 +201,10 @@ def _check_meaning(parsed: ParsedSparql[tree.Select]) -> None:
         raise InvalidRuleError(query.where_body_start_offset, message)
 
 
-def _build_rule(location: str, parsed: ParsedSparql[tree.Select], new_predicates: Iterator[str]) -> Rule:
-    translator = RuleTranslator(location, parsed, new_predicates)
+def _build_rule(
+    location: str, parsed: ParsedSparql[tree.Select], new_predicates: Iterator[str], *, has_outer_roots: bool
+) -> Rule:
+    translator = RuleTranslator(location, parsed, new_predicates, has_outer_roots=has_outer_roots)
     clauses = translator.translate()
     match clauses:
         case [Clause(items=items) as clause] if all(_is_plain_pattern(item) for item in items):

@@ -13,16 +13,21 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
+from importlib.util import find_spec
 from itertools import count
 from typing import NamedTuple
 
+from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.geometry.functions import NAMESPACE as GEOSPARQL_FUNCTIONS
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
 
 from .clauses import Atom, Clause, Compute, Exists, Item, Same, can_unify, is_variable, list_variables
 from .expressions import FALSE, TRUE, RuleExpression, read_constant
-from .facts import UNBOUND, Fact
+from .facts import UNBOUND, Fact, is_auxiliary
 from .paths import Draft, PathTranslator, check_branch_count
+
+_DISTANCE = f"<{GEOSPARQL_FUNCTIONS}distance>"
 
 
 class InvalidRuleError(Exception):
@@ -61,18 +66,23 @@ _WHOLE_RULE = _Scope("", {}, frozenset(), ())
 class RuleTranslator:
     """The translation of one rule, which `rules` has checked. `new_predicates` are unused auxiliary predicates.
 
+    With `has_outer_roots`, the patterns around a negation can select the roots of its paths, which saves pairs.
+
     Attributes:
         head: The rule's template.
         cells: The auxiliary facts for its VALUES blocks, once `translate` has returned.
     """
 
-    def __init__(self, location: str, parsed: ParsedSparql[tree.Select], new_predicates: Iterator[str]) -> None:
+    def __init__(
+        self, location: str, parsed: ParsedSparql[tree.Select], new_predicates: Iterator[str], *, has_outer_roots: bool
+    ) -> None:
         self.cells: list[Fact] = []
+        self._has_outer_roots = has_outer_roots
         self._location = location
         self._parsed = parsed
         self._new_predicates = new_predicates
         self._new_variables = (f"?/{number}" for number in count())
-        self._paths = PathTranslator(location, self._new_variables, new_predicates)
+        self._paths = PathTranslator(location, self._new_variables, new_predicates, self._may_select_roots)
         self._expressions: dict[tree.Expression, RuleExpression] = {}
         self._tables: dict[int, list[tuple[Mapping[str, str], frozenset[str]]]] = {}
         query = parsed.syntax_tree
@@ -220,6 +230,8 @@ class RuleTranslator:
                 arguments.append(next(self._new_variables))
                 tests.append(self._translate_exists(part.group_pattern, branch, scope, arguments[-1]))
                 rewriter.replace_expression(part, f"!?{names[-1]}" if part.is_negated else f"?{names[-1]}")
+            elif isinstance(part, tree.FunctionCall) and part.name == _DISTANCE and find_spec("shapely") is None:
+                raise InvalidRuleError(part.start_offset, describe_missing_extra("a distance in a rule", "geo"))
         if expression not in self._expressions:
             base_declaration = f"BASE <{self._parsed.prologue.base_iri}>"
             function = RuleExpression(rewriter.text_of(expression), names, base_declaration, is_condition=is_condition)
@@ -237,14 +249,19 @@ class RuleTranslator:
     def _enter(self, group: tree.GroupGraphPattern, branch: _Branch, scope: _Scope) -> _Scope:
         """Return the scope of an EXISTS that is evaluated for the solutions of a branch."""
         visible = branch.names | scope.substituted
-        # A negated path must not select its roots by the rule's own results, which would be a cycle through a negation.
-        results = [atom.to_lookup() for atom in self.head]
-        context = tuple(
-            item
-            for item in scope.context + branch.items
-            if not (isinstance(item, Atom) and any(can_unify(item.to_lookup(), result) for result in results))
-        )
+        context = scope.context + branch.items
         return _Scope(f"/{group.start_offset}", {name: scope.get_variable(name) for name in visible}, visible, context)
+
+    def _may_select_roots(self, atom: Atom) -> bool:
+        """Check that an outer pattern is unlikely to follow from the rule's results, as it must to select roots.
+
+        Otherwise the roots of a negated path would close a cycle through the negation, which the rule itself lacks.
+        """
+        # With the same subject and predicate, a schema can make the one a superclass of the other.
+        return is_auxiliary(atom.predicate) or (
+            self._has_outer_roots
+            and not any(atom[:2] == each[:2] or can_unify(atom.to_lookup(), each.to_lookup()) for each in self.head)
+        )
 
     def _complete(self, branches: Sequence[_Branch], scope: _Scope) -> list[tuple[Item, ...]]:
         return [items for branch in branches for items in self._paths.complete(branch.items, scope.context)]

@@ -97,6 +97,7 @@ def test_triple_that_is_not_inferred_has_no_steps(brokers):
         {"triple": "other:a ex:fedBy ex:s"},
         {"triple": "ex:a ex:fedBy ex:s, ex:t"},
         {"triple": "ex:a ex:fedBy ex:s", "graph": "no IRI"},
+        {"triple": "ex:a ex:fedBy ex:s", "graph": "urn:triplewire:inferred"},
         {"triple": "ex:a ex:fedBy ex:s", "grahp": "urn:g"},
     ],
 )

@@ -11,7 +11,7 @@ from pyoxigraph import DefaultGraph, Quad
 
 from triplewire.broker.errors import DeadlineExceeded, Forbidden, MalformedRequest, UnsupportedOperation
 from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
-from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, parse_derived_graph
 from triplewire.broker.rights import DEFAULT_GRAPH, Rights, graph_name_for_rights
 from triplewire.broker.server.parts.part import PartContext
 from triplewire.broker.update.canonical import canonicalize_quads
@@ -44,6 +44,8 @@ class ProofGate:
         if text is None:
             raise MalformedRequest("the parameter triple is missing")
         graph = parse_absolute_iri(graph_iri) if graph_iri else DefaultGraph()
+        if parse_derived_graph(graph) is not None:
+            raise MalformedRequest(f"the broker derives {graph_iri:.200}; name the graph whose triple it has, or none")
         _check_rights(request.client_access.rights, graph_name_for_rights(graph))
         config = self._context.engine.store.sparql_config
         with request.reserve_client_quota("queries"):

@@ -67,6 +67,7 @@ WHERE_CLAUSES = [
     ":nowhere :p* ?x BIND(1 AS ?y)",
     "VALUES ?x { :a :nowhere } ?x :p? ?y FILTER(?x != ?y)",
     "?x :p+ ?x ; :q ?y",
+    "?x :q [] ; (:p*/:q?)+ ?y",
     "?y ^(:p/:q*)+ ?x",
     "?x :q ?y FILTER NOT EXISTS { :a :p+ ?x }",
     "?x :q ?y FILTER NOT EXISTS { ?x :p+ ?y }",
@@ -149,6 +150,22 @@ def test_rules_that_have_no_meaning_with_the_stored_schema_stop_the_start(tmp_pa
         broker.update("INSERT DATA { :Fine rdfs:subClassOf :Problem }")
     with pytest.raises(ConfigError, match=r"inference\.rules.*site\.rq, line 2"):
         start(tmp_path, "\n".join(DARK_AND_FINE), schema=True, store=store)
+
+
+def test_negated_path_allows_a_schema_that_derives_its_outer_pattern(tmp_path):
+    rule = "CONSTRUCT { ?x a :Safe } WHERE { ?x a :Task FILTER NOT EXISTS { ?x :needs+ ?x } }"
+    with start(tmp_path, rule, schema=True) as broker:
+        broker.update("INSERT DATA { :Safe rdfs:subClassOf :Task . :a a :Task ; :needs :b . :b a :Task ; :needs :b }")
+        assert broker.select("SELECT ?x { ?x a :Safe }") == ["a"]
+
+
+@pytest.mark.parametrize("path", [":conflicts+", ":conflicts*"])
+def test_negated_path_allows_a_recursion_through_its_outer_pattern(tmp_path, path):
+    rules = f"""CONSTRUCT {{ ?b :ok true }} WHERE {{ ?a a :Reached ; :next ?b FILTER NOT EXISTS {{ ?a {path} ?b }} }}
+        CONSTRUCT {{ ?b a :Reached }} WHERE {{ ?b :ok true }}"""
+    with start(tmp_path, rules) as broker:
+        broker.update("INSERT DATA { :a a :Reached ; :next :b . :b :next :c ; :conflicts [ :conflicts :c ] }")
+        assert broker.select("SELECT ?x { ?x :ok true }") == ["b"]
 
 
 def test_negation_is_possible_beside_own_rules_that_read_a_schema(tmp_path):

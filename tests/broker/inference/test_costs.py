@@ -68,6 +68,13 @@ def test_changes_that_leave_a_derivation_visit_nothing_behind_it(tmp_path):
         assert len(broker.select("SELECT ?x { ?x a :Live }")) == 401
 
 
+def test_path_whose_steps_can_be_empty_does_not_multiply_the_triples_of_a_node(tmp_path):
+    others = " ".join(f":a :other {number} ." for number in range(100))
+    with start(tmp_path, "CONSTRUCT { ?s :reaches ?o } WHERE { ?s a :Root ; (:p*/:q?)+ ?o }") as broker:
+        broker.update(f"INSERT DATA {{ :a a :Root ; :p :b . :b :q :a . {others} }}")
+        assert count_steps(broker, "DELETE DATA { :a :p :b }") < MAX_STEPS_FOR_FEW_TRIPLES
+
+
 def test_triple_with_very_many_derivations_needs_only_one_of_them(tmp_path):
     readings = " ".join(f":sensor :reads {number} ." for number in range(20_000))
     with start(tmp_path, "", "rdfs-plus") as broker:

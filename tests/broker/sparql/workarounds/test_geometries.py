@@ -257,16 +257,14 @@ def test_unsupported_geometry_ends_only_the_subscription_that_meets_it(is_consta
     assert len(good.bag) == 2
 
 
-def test_inference_rule_reads_epsg_4326_and_refuses_an_unsupported_geometry(start_broker, tmp_path):
+def test_inference_rule_reads_epsg_4326_and_infers_nothing_from_an_unsupported_geometry(start_broker, tmp_path):
     where = f"?s gsp:asWKT ?point FILTER(geof:distance(?point, {YARD}, uom:metre) < 100)"
     (tmp_path / "near.rq").write_text(f"{GEO} CONSTRUCT {{ ?s a <urn:Near> }} WHERE {{ {where} }}")
     (tmp_path / "broker.toml").write_text('inference.rules = ["near.rq"]')
     broker = start_broker(f"--config={tmp_path}/broker.toml")
-    response = httpx.post(
-        f"{broker.http}/update", data={"update": f"{GEO} INSERT DATA {{ <urn:b> gsp:asWKT {PROJECTED} }}"}
-    )
-    assert (response.status_code, "25832" in response.text) == (409, True)
     with connect(broker.http) as client:
-        client.update(f"{GEO} INSERT DATA {{ <urn:a> gsp:asWKT {wkt('POINT(58.9992 10.5)', 4326)} }}")
+        unsupported = f"<urn:b> gsp:asWKT {PROJECTED}"
+        client.update(f"{GEO} INSERT DATA {{ {unsupported} . <urn:a> gsp:asWKT {wkt('POINT(58.9992 10.5)', 4326)} }}")
+        client.update(f"{GEO} DELETE DATA {{ {unsupported} }}")
         assert len(list(client.query("SELECT * { ?s a <urn:Near> }"))) == 1
         assert len(list(client.query(f"{GEO} SELECT * {{ ?s gsp:asWKT ?point }}"))) == 1
