@@ -35,7 +35,12 @@ from pathlib import Path, PurePath
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.epochs import read_epochs
 from triplewire.broker.dataset.opening import describe_missing_journal
-from triplewire.broker.dataset.protection_file import PROTECTION_FILE_NAME, Protection, write_protections
+from triplewire.broker.dataset.protection_file import (
+    PROTECTION_FILE_NAME,
+    Protection,
+    find_protections,
+    write_protections,
+)
 from triplewire.broker.errors import ConfigError, StoreError
 from triplewire.broker.history.storage.backup import copy_history
 from triplewire.broker.journal.backup import BackupResult, back_up, copy_data_directory, create_backup_directory
@@ -123,13 +128,16 @@ class BrokerFileCopier:
             lambda file: file.kind not in {FileKind.HISTORY, FileKind.RECEIPTS} and not _belongs_to_input(file)
         )
         self._copy_files(sorted(files, key=lambda file: file.kind is FileKind.OUTPUT), out)
-        if self._directory is not None and not (out / PROTECTION_FILE_NAME).exists():
-            self._record_earlier_logins(self._directory, out)
+        if not (out / PROTECTION_FILE_NAME).exists():
+            self._record_protections(out)
 
-    def _record_earlier_logins(self, directory: Path, out: Path) -> None:
-        """Record the logins of a directory from 2.0 or earlier, because a backup without secrets does not show them."""
-        if (directory / "clients.db").exists() or (self._config is not None and self._config.security.enabled):
-            write_protections(out, {Protection.LOGINS: True})
+    def _record_protections(self, out: Path) -> None:
+        """Record what is known about a site without that file, which a backup without secrets would not show."""
+        protections = {} if self._config is None else find_protections(self._config)
+        if self._directory is not None and (self._directory / "clients.db").exists():
+            protections[Protection.LOGINS] = True
+        if needed := {protection: True for protection, is_needed in protections.items() if is_needed}:
+            write_protections(out, needed)
 
     def copy_after_cut(self, out: Path) -> None:
         """Copy the files of inputs."""

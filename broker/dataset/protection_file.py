@@ -16,6 +16,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Final
 
+from triplewire.broker.config import Config
 from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.files import write_atomically
 
@@ -31,10 +32,21 @@ class Protection(StrEnum):
 
 
 _DESCRIPTIONS: Final = {
-    Protection.LOGINS: "logins (security.enabled, --secure)",
+    Protection.LOGINS: "logins (security.enabled)",
     Protection.PERMISSIONS: "a permissions file (security.permissions)",
     Protection.SHAPES: "shapes that refuse invalid data (validation.refuse)",
 }
+
+
+def find_protections(config: Config, *, has_authorize_function: bool = False) -> dict[Protection, bool]:
+    """Return whether some settings have each protection."""
+    security, validation = config.security, config.validation
+    return {
+        Protection.LOGINS: security.enabled or has_authorize_function,
+        Protection.PERMISSIONS: security.enabled and bool(security.permissions),
+        # A follower's leader checks the updates.
+        Protection.SHAPES: bool(validation.shapes) and validation.refuse and not config.follow.url,
+    }
 
 
 def read_protections(directory: Path) -> dict[Protection, bool]:

@@ -11,6 +11,7 @@ from triplewire.broker.dataset.protection_file import (
     PROTECTION_FILE_NAME,
     Protection,
     build_protection_error,
+    find_protections,
     read_protections,
     write_protections,
 )
@@ -32,7 +33,7 @@ def check_protection(config: Config, *, has_authorize_function: bool = False) ->
         InvalidSetting: The settings prepare logins, but do not turn them on.
         StoreError: The data directory needs a protection that the settings lack.
     """
-    protections = _find_protections(config, has_authorize_function=has_authorize_function)
+    protections = find_protections(config, has_authorize_function=has_authorize_function)
     if config.store.data:
         directory = Path(config.store.data)
         needed = read_protections(directory)
@@ -45,16 +46,6 @@ def check_protection(config: Config, *, has_authorize_function: bool = False) ->
         if getattr(config.security, name):
             reason = "protects nothing without logins: add --secure, set security.enabled, or remove this setting"
             raise InvalidSetting(f"security.{name}", reason)
-
-
-def _find_protections(config: Config, *, has_authorize_function: bool) -> dict[Protection, bool]:
-    security, validation = config.security, config.validation
-    return {
-        Protection.LOGINS: security.enabled or has_authorize_function,
-        Protection.PERMISSIONS: security.enabled and bool(security.permissions),
-        # A follower's leader checks the updates.
-        Protection.SHAPES: bool(validation.shapes) and validation.refuse and not config.follow.url,
-    }
 
 
 class ProtectionKeeper:
@@ -79,7 +70,7 @@ class ProtectionKeeper:
 
     def record(self, config: Config) -> None:
         """Persist the protections of the settings in force. A reload may drop the shapes, as its owner has asked."""
-        protections = _find_protections(config, has_authorize_function=self._has_authorize_function)
+        protections = find_protections(config, has_authorize_function=self._has_authorize_function)
         with self._lock:
             if protections == self._protections:
                 return

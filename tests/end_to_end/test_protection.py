@@ -88,6 +88,18 @@ def test_logins_survive_a_deleted_record_a_backup_and_a_restore():
                 check_start(data=data)
 
 
+def test_backup_of_an_earlier_release_gets_the_protections_of_its_settings(capsys):
+    Path("secure.toml").write_text('[security]\nenabled = true\npermissions = "permissions.toml"\n')
+    with serve("--config=secure.toml"):
+        assert load_bad_file() == 0
+    RECORD.unlink()
+    assert cli.run(["backup", "--without-secrets", "--data=triplewire-data", "--config=secure.toml", "copy"]) == 0
+    with pytest.raises(StoreError, match="unprotect permissions"):
+        check_start("security.enabled=true", data="copy")
+    assert cli.run(["check", "broker.toml", "--data=triplewire-data"]) == 0
+    assert "unprotect logins" in capsys.readouterr().err
+
+
 @pytest.mark.parametrize("is_from_earlier_release", [False, True])
 def test_neither_a_start_nor_a_load_gets_past_the_shapes(is_from_earlier_release, capsys):
     with serve("--config=broker.toml"):

@@ -126,6 +126,7 @@ def check(
     if topic or key:
         raise click.UsageError("--topic and --key need --input")
     loaded = _load_and_check(file, overrides)
+    _warn_of_missing_protection(loaded)
     if data is not None:
         from triplewire.broker.server.settings.stored_datatypes import describe_outdated_datatypes
 
@@ -170,3 +171,14 @@ def _load_and_check(
     for warning in warnings:
         click.echo(f"warning: {warning}", err=True)
     return loaded
+
+
+def _warn_of_missing_protection(config: Config) -> None:
+    """Print why a start would refuse the settings. That is no error, because `serve` may get further options."""
+    from triplewire.broker.errors import InvalidSetting, StoreError
+    from triplewire.broker.server.protection import check_protection
+
+    try:
+        check_protection(config)
+    except (InvalidSetting, StoreError) as error:
+        click.echo(f"warning: a start would be refused: {error}", err=True)
