@@ -16,6 +16,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Collection, Iterable
+from functools import partial
 from typing import NamedTuple, TypeVar
 
 from triplewire.broker.model import SubscriberId, Subscription
@@ -55,12 +56,21 @@ class AwaitedQueries:
         budget = self._budget
         charged_s = budget.charged_s
         previous = budget.begin_own_pool(_BUDGET_FACTOR * budget.limit_s)
+        budget.on_long_turn = partial(self._let_queries_start, group)
         try:
             return compute()
         finally:
+            budget.on_long_turn = self._current_wait = None
             budget.end_own_pool(previous)
             if budget.charged_s > charged_s:
                 self._record_delay(_list_subscribers(group.subscriptions), budget.charged_s - charged_s)
+
+    def _let_queries_start(self, group: QueryGroup) -> None:
+        """Show that the core is waiting for a group, and let a waiting thread fork a reader process."""
+        if self._current_wait is None:
+            self._current_wait = _list_subscribers(group.subscriptions), time.monotonic()
+        with self._store_lock.pause():
+            pass
 
     def finish_evaluations(self) -> None:
         """Run background evaluations until the awaited subscriptions are current. The caller holds the store's lock."""
@@ -89,7 +99,7 @@ class AwaitedQueries:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether the core is waiting for a background evaluation, which ends within `limits.query_s`."""
+        """Whether the core is waiting for a slow query, which ends within its budget and `limits.query_s`."""
         return self._current_wait is not None
 
     def find_delay_s(self, subscriber: SubscriberId) -> float:

@@ -39,11 +39,13 @@ class WriteBudget:
 
     Attributes:
         charged_s: The time that all turns so far have been charged.
+        on_long_turn: If set, it is called at each check of a turn that has used up its free time.
     """
 
     def __init__(self, limit_s: float = math.inf, clock: Callable[[], float] = time.thread_time) -> None:
         self.limit_s = limit_s
         self.charged_s = 0.0
+        self.on_long_turn: Callable[[], None] | None = None
         self._clock = clock
         self._pool_s = math.inf
         self.start_turn()
@@ -106,6 +108,8 @@ class WriteBudget:
         if self._share_s < 0:
             others = "" if self._has_whole_limit else " together with the update's other queries"
             raise EvaluationTooSlow(f"finding the changed rows takes too long{others} (scheduler.evaluation_s)")
+        if charged_s and self.on_long_turn is not None:
+            self.on_long_turn()
 
     def grant_reader_time(self) -> float:
         """Return the seconds of processor time that the turn's next query may take in a reader process.

@@ -139,6 +139,19 @@ def test_runs_that_never_get_fewer_end_the_hold_and_are_reported():
         assert "step" in broker.core.status().problems["triggers"]
 
 
+def test_queries_can_start_while_the_core_follows_a_slow_trigger(monkeypatch):
+    join = "INSERT { ?a :near ?b } WHERE { :gate :opens ?g . ?g :has ?a, ?b FILTER(STR(?a) = CONCAT(STR(?b), 'x')) }"
+    with AutomatedBroker(scheduler=READER_PROCESSES, triggers=triggers(join=join)) as broker:
+        broker.update(f"INSERT DATA {{ :g :has {', '.join(f':s{number}' for number in range(100))} }}")
+        lock, awaited_queries = broker.store.store_lock, broker.core._core.awaited_queries
+        pause, waits = lock.pause, []
+        monkeypatch.setattr("triplewire.broker.runtime.write_budget._FREE_TURN", 0)
+        monkeypatch.setattr(lock, "pause", lambda: waits.append(awaited_queries.is_waiting) or pause())
+        broker.update("INSERT DATA { :gate :opens :g }")
+        assert True in waits
+        assert not awaited_queries.is_waiting
+
+
 def test_failed_runs_hold_no_updates():
     with AutomatedBroker(triggers=triggers(ticket=TICKET)) as broker:
         broker.update(BREAK_ALL)
