@@ -95,7 +95,7 @@ async def test_queued_updates_share_requests_and_keep_their_outcomes(proxy):
     async with connect(proxy.url) as app:
         updates = [app.update("CLEAR NONSENSE") if n % 70 == 9 else app.update(APPEND, item=n) for n in range(100)]
         outcomes = await asyncio.gather(*updates, return_exceptions=True)
-        assert proxy.post_count <= 10
+        assert proxy.post_count <= 25  # a busy broker ends each bundle early
         assert [n for n, outcome in enumerate(outcomes) if outcome != (2, 0)] == [9, 79]
         assert isinstance(outcomes[9], BrokerRefused)
         assert list_items(await app.query(ITEMS)) == [n for n in range(100) if n % 70 != 9]

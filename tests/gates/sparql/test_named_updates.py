@@ -51,7 +51,7 @@ RUNNERS = """
 run = ["add", "move"]
 [groups.board]
 scopes = ["query"]
-read = ["urn:x:board"]
+read = ["urn:x:board", "default"]
 run = ["add", "move"]
 [clients.ann]
 groups = ["board"]
