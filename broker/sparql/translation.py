@@ -310,7 +310,7 @@ def _rewrite(
         if isinstance(node, Expression):
             expressions.rewrite(node)
         elif isinstance(node, Service):
-            rewrite_service(node, rewriter, service_names)
+            rewrite_service(node, contexts[node.group_pattern.start_offset], rewriter, service_names)
         elif isinstance(node, GroupGraphPattern) and node.end_offset:  # else it only joins a trailing VALUES
             patterns.rewrite_group(node)
             rewrite_group_in_graph(node, contexts[node.start_offset], rewriter)

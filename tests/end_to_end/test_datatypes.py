@@ -117,6 +117,25 @@ def test_a_literal_of_a_service_equals_itself():
         assert rows(local, "SELECT (COUNT(*) AS ?count) { ?a <urn:n> ?n }") == ["7"]
 
 
+def test_a_service_in_a_lateral_shares_variables_with_the_left_side():
+    with ExitStack() as stack:
+        remote = RunningBroker.start()
+        stack.callback(remote.kill)
+        local = RunningBroker.start('--set=sparql.service_hosts=["*"]')  # a variable can name any host
+        stack.callback(local.kill)
+        update(remote, 'INSERT DATA { <urn:x> <urn:g> 1 ; <urn:n> "7"^^xsd:int . <urn:y> <urn:g> 2 ; <urn:n> 8 }')
+        update(local, "INSERT DATA { <urn:a> <urn:g> 1 }")
+        endpoint, pattern = f"<{remote.http}/query>", "{ ?x <urn:g> ?g ; <urn:n> ?n }"
+        service = f"SERVICE {endpoint} {pattern}"
+        for right in (service, f"OPTIONAL {{ {service} }}", f"SELECT ?g ?n {{ {service} }}", f"SERVICE ?e {pattern}"):
+            where = f"<urn:a> <urn:g> ?g BIND({endpoint} AS ?e) LATERAL {{ {right} }}"
+            assert rows(local, f"SELECT ?n {{ {where} }}") == ["7"]
+            if "?e" not in right:
+                update(local, "CLEAR SILENT GRAPH <urn:c>")
+                update(local, f"INSERT {{ GRAPH <urn:c> {{ <urn:a> <urn:n> ?n }} }} WHERE {{ {where} }}")
+                assert rows(local, 'SELECT (COUNT(*) AS ?c) { GRAPH <urn:c> { ?s ?p "7"^^xsd:int } }') == ["1"]
+
+
 @pytest.mark.parametrize("engine", ["memory", "disk", "served"])
 def test_loaded_and_served_files_keep_their_datatypes(engine, tmp_path):
     file = tmp_path / "readings.ttl"

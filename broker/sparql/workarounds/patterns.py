@@ -53,7 +53,7 @@ class GroupContext(NamedTuple):
 
 
 def find_group_contexts(query: Select) -> dict[int, GroupContext]:
-    """Return the context of each group outside SERVICE, by the group's offset."""
+    """Return the context of each group, by the group's offset. Of a SERVICE, only the outermost group is listed."""
     contexts: dict[int, GroupContext] = {}
     pending: list[tuple[TreeNode, GroupContext]] = [(query, GroupContext())]
     while pending:
@@ -62,7 +62,9 @@ def find_group_contexts(query: Select) -> dict[int, GroupContext]:
             context = context._replace(graph_nodes=context.graph_nodes.union(find_nodes_of_group(node)))
             contexts[node.start_offset] = context
             pending += _enter_elements(node, context)
-        elif not isinstance(node, Service):
+        elif isinstance(node, Service):
+            contexts[node.group_pattern.start_offset] = context
+        else:
             if isinstance(node, NamedGraphPattern):
                 has_outer_row = context.has_outer_row or isinstance(node.graph_name, str)
                 context = context._replace(graph_name=node.graph_name, has_outer_row=has_outer_row)

@@ -18,8 +18,12 @@ from triplewire.broker.sparql.oxigraph.functions import RESTORE_FUNCTION
 from triplewire.broker.sparql.oxigraph.marks import mark
 from triplewire.broker.sparql.parser import SparqlTextRewriter
 
+from .patterns import GroupContext
 
-def rewrite_service(service: tree.Service, rewriter: SparqlTextRewriter, new_names: Iterator[str]) -> None:
+
+def rewrite_service(
+    service: tree.Service, context: GroupContext, rewriter: SparqlTextRewriter, new_names: Iterator[str]
+) -> None:
     """Make a SERVICE send and return literals with their datatypes. `new_names` yields unused names of variables."""
     group = service.group_pattern
     match group.elements:
@@ -27,7 +31,8 @@ def rewrite_service(service: tree.Service, rewriter: SparqlTextRewriter, new_nam
             return
     head, pattern = rewriter.text_between(service.start_offset, group.start_offset), rewriter.text_of(group)
     names = {name for name in tree.variables_in_scope(group) if not name.startswith("_:")}
-    restored_names = sorted(names - _find_resource_variables(group))
+    # Oxigraph refuses AS for a variable of the left side of a LATERAL.
+    restored_names = sorted(names - _find_resource_variables(group) - context.lateral_variables)
     if not service.endpoint.startswith("<"):
         names.add(service.endpoint)
     inner_columns = [f"?{name}" for name in sorted(names.difference(restored_names))]
