@@ -60,7 +60,7 @@ from .workarounds.graphs import rename_shadowing_variables, rewrite_group_in_gra
 from .workarounds.jena import FUNCTIONS_BY_JENA_IRI, JenaExtensionRewriter
 from .workarounds.long_lists import rewrite_long_in_list
 from .workarounds.minus import MinusRewriter
-from .workarounds.now_comparisons import INSTANT_FUNCTION, find_instant_operands, rewrite_instant
+from .workarounds.now_comparisons import INSTANT_FUNCTION, InstantRewriter
 from .workarounds.operands import OperandMarker, affects_operands, hide_marker_graphs
 from .workarounds.products import rewrite_product
 from .workarounds.regex import ConstantPattern, list_pattern_placeholders, rewrite_regex, translate_pattern_constants
@@ -345,13 +345,19 @@ class _ExpressionRewriter:
         self._blank_nodes = blank_nodes
         self._copier = OperandCopier(rewriter)
         self._operands = OperandMarker(nodes, rewriter)
-        self._instant_operands = find_instant_operands(nodes)
+        self._instants = InstantRewriter(nodes, rewriter, self._copier)
+        self._rewritten: set[Expression] = set()
         self._columns = SelectAliasInliner(parsed, rewriter, self._copier)
         self._extensions = JenaExtensionRewriter(nodes, self._copier)
         self._sums = DateTimeSumRewriter(nodes, self._copier, self._extensions.string_sums)
 
     def rewrite(self, node: Expression) -> None:
         """Rewrite an expression whose operands are rewritten already."""
+        if node in self._rewritten:
+            return
+        self._rewritten.add(node)
+        for prerequisite in self._instants.list_prerequisites(node):
+            self.rewrite(prerequisite)
         rewriter, copier = self._rewriter, self._copier
         copier.visit(node)
         self._columns.replace_alias_with_expression(node)
@@ -369,7 +375,7 @@ class _ExpressionRewriter:
         rewrite_group_concat(node, copier)
         rewrite_empty_in_list(node, rewriter)
         self._operands.mark_operand(node)
-        rewrite_instant(node, self._instant_operands, copier)
+        self._instants.rewrite(node)
 
 
 def _list_large_parts(

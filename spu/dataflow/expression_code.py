@@ -14,7 +14,7 @@ from .functions import ACCESSORS, ARITHMETIC_OPERATORS, TYPE_TESTS, StoreFunctio
 from .rules import IN_LIST, Call, Expression, Slot, walk_expression
 
 _CONDITIONS = frozenset({"BOUND", "!", "&&", "||", "IN", "NOT IN", IN_LIST, "SAMETERM", *COMPARISONS, *TYPE_TESTS})
-_PYTHON_FUNCTIONS = _CONDITIONS | {"IF", "COALESCE", INSTANT_FUNCTION, *ARITHMETIC_OPERATORS, *ACCESSORS}
+_PYTHON_FUNCTIONS = _CONDITIONS | {"IF", "COALESCE", *ARITHMETIC_OPERATORS, *ACCESSORS}
 _INFIX_OPERATORS = frozenset({"&&", "||", *COMPARISONS, *ARITHMETIC_OPERATORS})
 
 
@@ -24,6 +24,8 @@ def is_computed_in_python(expression: Expression) -> bool:
 
 
 def _is_python_call(call: Call) -> bool:
+    if call.name == INSTANT_FUNCTION:
+        return len(call.arguments) == 1
     is_sign = call.name in ARITHMETIC_OPERATORS and len(call.arguments) == 1
     return call.name in _PYTHON_FUNCTIONS and not is_sign
 

@@ -14,7 +14,7 @@ from __future__ import annotations
 import math
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from itertools import count
 
 from triplewire.broker.sparql.parser import SparqlTextRewriter
@@ -64,7 +64,13 @@ class OperandCopier:
         return f"( {format_load(register)} )"
 
     def rewrite(
-        self, expression: Expression, template: str, operands: Sequence[Expression], *, without_copies: str = ""
+        self,
+        expression: Expression,
+        template: str,
+        operands: Sequence[Expression],
+        *,
+        without_copies: str = "",
+        saved: Mapping[Expression, str] | None = None,
     ) -> None:
         """Replace an expression with a template in which `{0}`, `{1}` and so on stand for its `operands`.
 
@@ -74,8 +80,10 @@ class OperandCopier:
             operands: Parts of the expression, or the expression itself.
             without_copies: An equivalent template that uses each operand once, to take the place of registers. It is
                 required if `template` uses an operand in two aggregates, since those cannot share a register.
+            saved: The texts of operands from outside the expression, which another rewrite may have replaced since.
         """
-        texts = [self._rewriter.text_of(operand) for operand in operands]
+        saved = saved or {}
+        texts = [saved.get(operand) or self._rewriter.text_of(operand) for operand in operands]
         counts = [self._count_copies(operand) for operand in operands]
         uses = Counter(map(int, _FIELD_PATTERN.findall(template)))
         excessive = [index for index in uses if uses[index] > 1 and uses[index] * counts[index] > MAX_COPIES]

@@ -8,23 +8,27 @@ those. Both sides are read as sums, and each summand that may be a time becomes 
 means the same as `?due < NOW() - :hour`. The summands beside NOW() are also converted outside comparisons, because
 `NOW() - ?due` is often bound to a variable first.
 
+Today's date, `xsd:date(ADJUST(NOW(), "Europe/Rome"))`, begins at midnight in its own zone. Beside such a *day*, a value
+without a zone gets the day's zone instead of UTC, so that two dates compare by their calendar days.
+
 `find_instant_operands` decides that for translations and for the plans of subscriptions.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.parser import SparqlTextRewriter
 from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, Variable
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import get_base_datatype, is_well_formed
 
-from .copies import OperandCopier
+from .copies import OperandCopier, forbids_copies
 from .time_types import may_be_time
 
 INSTANT_FUNCTION = "<urn:x-triplewire:instant>"  # how the queries of a subscription's plan ask for the conversion
@@ -35,11 +39,16 @@ INSTANT_TEMPLATE = (
     f'COALESCE( IF( TZ( {{0}} ) = "" , {_DATE_TIME} ( CONCAT( STR( {_DATE_TIME} ( {{0}} ) ) , "Z" ) ) , '
     f"{_DATE_TIME} ( {{0}} ) ) , {{0}} )"
 )
+# The same, with the zone of a second operand if that has one.
+_LOCAL_INSTANT_TEMPLATE = INSTANT_TEMPLATE.replace('"Z"', 'COALESCE( IF( TZ( {1} ) = "" , "Z" , TZ( {1} ) ) , "Z" )')
 _TIME_PATTERN = re.compile(r"(?P<date>-?\d++-\d\d-\d\d)(?P<time>T[\d:.]++)?(?P<zone>.*)")
 
 
 def convert_to_instant(term: Term | None) -> Term | None:
-    """Compute `INSTANT_FUNCTION`. Return a date or a timestamp as a timestamp with a zone, and any other term as is."""
+    """Return a date or a timestamp as a timestamp with a zone, and any other term as is.
+
+    This computes `INSTANT_FUNCTION` for one argument. With a day as the second argument, the store computes it.
+    """
     if not isinstance(term, Literal) or (datatype := get_base_datatype(term)) not in {_DATE.value, _DATE_TIME.value}:
         return term
     match = _TIME_PATTERN.fullmatch(term.value)
@@ -48,33 +57,81 @@ def convert_to_instant(term: Term | None) -> Term | None:
     return Literal(f"{match['date']}{match['time'] or 'T00:00:00'}{match['zone'] or 'Z'}", datatype=_DATE_TIME)
 
 
-def find_instant_operands(nodes: Sequence[tree.TreeNode]) -> set[Expression]:
-    """Return the expressions that must become instants. `nodes` are those of a whole query, in the order of `walk`."""
+def find_instant_operands(nodes: Sequence[tree.TreeNode]) -> dict[Expression, Expression | None]:
+    """Return the expressions that must become instants, each with the day whose zone it gets, or None for UTC.
+
+    `nodes` are those of a whole query, in the order of `walk`.
+    """
     if not any(isinstance(node, FunctionCall) and node.name == "NOW" for node in nodes):
-        return set()
+        return {}
     made_from_now = _find_results_of_now(nodes, only_instants=False)
     instants = _find_results_of_now(nodes, only_instants=True)
-    operands: set[Expression] = set()
+    days = _find_days(nodes, made_from_now)
+    operands: dict[Expression, Expression | None] = {}
+
+    def may_copy(day: Expression) -> bool:
+        # Copies of a day that itself contains copies would grow exponentially.
+        return not any(forbids_copies(part) or operands.get(part) for part in day.subexpressions())
+
+    def add_summands(sides: Iterable[Expression]) -> None:
+        summands = [each for each in _list_summands(sides) if each not in instants and may_be_time(each)]
+        day = next((each for each in summands if each in days and may_copy(each)), None)
+        operands.update({each: None if each is day else day for each in summands})
+
     for node in nodes:
         match node:
             case BinaryOperationChain(["+" | "-", *_]) if node in instants:
-                operands.update(_list_summands([node]))
+                add_summands([node])
             case BinaryOperationChain([operator], sides) | FunctionCall(operator, sides):
                 if operator in {*tree.COMPARISONS, "IN", "NOT IN"} and not made_from_now.isdisjoint(sides):
-                    operands.update(_list_summands(sides))
-    return {operand for operand in operands - instants if may_be_time(operand)}
+                    add_summands(sides)
+    return operands
 
 
-def rewrite_instant(expression: Expression, operands: set[Expression], copier: OperandCopier) -> None:
-    """Convert an expression if it is among the `find_instant_operands`, or a call of `INSTANT_FUNCTION`."""
-    if isinstance(expression, FunctionCall) and expression.name == INSTANT_FUNCTION and len(expression.arguments) == 1:
-        copier.rewrite(expression, INSTANT_TEMPLATE, expression.arguments)
-    elif expression in operands:
-        copier.rewrite(expression, INSTANT_TEMPLATE, [expression])
+class InstantRewriter:
+    """A rewriter of the `find_instant_operands` among `nodes`, and of the calls of `INSTANT_FUNCTION`."""
+
+    def __init__(self, nodes: Sequence[tree.TreeNode], rewriter: SparqlTextRewriter, copier: OperandCopier) -> None:
+        self._rewriter = rewriter
+        self._copier = copier
+        self._operands = find_instant_operands(nodes)
+        self._days = set(self._operands.values())
+        self._day_texts: dict[Expression, str] = {}  # the rewrite of a sum replaces the texts of its operands
+
+    def list_prerequisites(self, expression: Expression) -> Iterable[Expression]:
+        """Return the expressions beside an expression that must be rewritten before it."""
+        day = self._operands.get(expression)
+        return () if day is None or day in self._day_texts else day.subexpressions()
+
+    def rewrite(self, expression: Expression) -> None:
+        """Convert an expression if it must become an instant."""
+        if expression in self._days:
+            self._day_texts[expression] = self._rewriter.text_of(expression)
+        match expression:
+            case FunctionCall(name, [_] | [_, _] as arguments) if name == INSTANT_FUNCTION:
+                template = INSTANT_TEMPLATE if len(arguments) == 1 else _LOCAL_INSTANT_TEMPLATE
+                self._copier.rewrite(expression, template, arguments)
+            case _ if (day := self._operands.get(expression)) is not None:
+                self._copier.rewrite(expression, _LOCAL_INSTANT_TEMPLATE, [expression, day], saved=self._day_texts)
+            case _ if expression in self._operands:
+                self._copier.rewrite(expression, INSTANT_TEMPLATE, [expression])
 
 
 def _find_results_of_now(nodes: Sequence[tree.TreeNode], *, only_instants: bool) -> set[Expression]:
     """Return the expressions that are made from NOW(), or only those of them that cannot be a date or lack a zone."""
+    return _find_results(nodes, lambda call: call.name == "NOW", only_instants=only_instants)
+
+
+def _find_days(nodes: Sequence[tree.TreeNode], made_from_now: set[Expression]) -> set[Expression]:
+    """Return the expressions that are made from the date of an adjusted NOW(). Any other date of NOW() is in UTC."""
+    adjusted = _find_results(nodes, lambda call: call.name == "ADJUST" and call in made_from_now, only_instants=False)
+    return _find_results(nodes, lambda call: call.name == str(_DATE) and call in adjusted, only_instants=False)
+
+
+def _find_results(
+    nodes: Sequence[tree.TreeNode], is_source: Callable[[FunctionCall], bool], *, only_instants: bool
+) -> set[Expression]:
+    """Return the calls that are a source, and the expressions that pass on their times."""
     definitions: dict[str, list[Expression]] = {}
     for name, definition in _list_definitions(nodes):
         definitions.setdefault(name, []).append(definition)
@@ -84,7 +141,7 @@ def _find_results_of_now(nodes: Sequence[tree.TreeNode], *, only_instants: bool)
     while True:
         for node in nodes:
             is_root = isinstance(node, Variable | FunctionCall) and (
-                node.name in names if isinstance(node, Variable) else node.name == "NOW"
+                node.name in names if isinstance(node, Variable) else is_source(node)
             )
             if isinstance(node, Expression) and (is_root or not results.isdisjoint(_list_origins(node, only_instants))):
                 results.add(node)

@@ -127,7 +127,10 @@ class ExpressionPlanner(TriplePlanner, ABC):
     def _convert(self, expression: tree.Expression, fragment: Fragment, context: Context, depth: int = 0) -> Expression:
         """Convert an expression of the syntax tree. Each EXISTS and each comparison with NOW() becomes an item."""
         if expression in self._instant_operands:
-            return Call(INSTANT_FUNCTION, (self._convert_as_written(expression, fragment, context, depth + 1),))
+            day = self._instant_operands[expression]
+            parts = [expression] if day is None else [expression, day]
+            arguments = [self._convert_as_written(part, fragment, context, depth + 1) for part in parts]
+            return Call(INSTANT_FUNCTION, tuple(arguments))
         return self._convert_as_written(expression, fragment, context, depth)
 
     def _convert_as_written(

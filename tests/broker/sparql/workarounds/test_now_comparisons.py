@@ -57,6 +57,43 @@ def test_results_change_at_the_moment(condition, hours, is_stored_first):
         assert subscription.bag == clocked.fresh(subscription.query)
 
 
+def follow(pattern, data, every_s=10**6):
+    """Subscribe to `?v`, and return a function that gives its values at an hour, as a query has them too."""
+    clocked = ManualClockCore(every_s=every_s)
+    subscription = clocked.subscribe(f"SELECT ?v {{ {pattern} }}")
+    clocked.update(f"INSERT DATA {{ {data} }}")
+
+    def read_values(hours):
+        clocked.pass_to(MIDNIGHT + hours * 3600 * SECOND)
+        assert subscription.bag == clocked.fresh(subscription.query)
+        return sorted(term.value for (term,) in subscription.bag.elements() if term is not None)
+
+    return read_values
+
+
+@pytest.mark.parametrize(
+    ("zone", "offset", "hours"), [("Europe/Rome", "+01:00", -1), ("America/New_York", "-05:00", 5)]
+)
+@pytest.mark.parametrize(
+    ("condition", "expected"),
+    [
+        ("FILTER(?d < TODAY)", [0, 0, 1]),
+        ("FILTER(?d = TODAY)", [0, 1, 0]),
+        ("FILTER(TODAY < ?d)", [1, 0, 0]),
+        ("BIND(TODAY AS ?today) FILTER(?d IN (?today))", [0, 1, 0]),
+        ("FILTER(?grace + TODAY = ?d)", [1, 0, 0]),
+        ("FILTER(?d + ?grace = TODAY)", [0, 0, 1]),
+    ],
+)
+def test_a_value_without_a_zone_is_local_beside_a_local_date(zone, offset, hours, condition, expected):
+    values = ['"2027-01-16"^^xsd:date', f'"2027-01-16{offset}"^^xsd:date', '"2027-01-16T00:00:00"^^xsd:dateTime']
+    values.append(f'"2027-01-16T00:00:00{offset}"^^xsd:dateTime')
+    condition = condition.replace("TODAY", f'xsd:date(ADJUST(NOW(), "{zone}"))')
+    data = f':s :due {", ".join(values)} ; :grace "P1D"^^xsd:duration'
+    read_values = follow(f"?v :due ?d ; :grace ?grace {condition}", data)
+    assert [len(read_values(hours + delay)) / len(values) for delay in (-1, 0, 24)] == expected
+
+
 def test_an_update_finds_an_old_date():
     with AutomatedBroker() as broker:
         broker.update('INSERT DATA { :a :due "2020-01-01"^^xsd:date . :b :due "2999-01-01"^^xsd:date }')
