@@ -135,6 +135,11 @@ def _find_results(
     definitions: dict[str, list[Expression]] = {}
     for name, definition in _list_definitions(nodes):
         definitions.setdefault(name, []).append(definition)
+    if only_instants:  # a pattern can bind its variables to anything
+        for node in nodes:
+            if isinstance(node, tree.TriplesBlock | tree.Values | tree.Service):
+                for name in tree.variables_in_scope(node):
+                    definitions.pop(name, None)
     combine = all if only_instants else any
     results: set[Expression] = set()
     names: set[str] = set()

@@ -94,6 +94,14 @@ def test_a_value_without_a_zone_is_local_beside_a_local_date(zone, offset, hours
     assert [len(read_values(hours + delay)) / len(values) for delay in (-1, 0, 24)] == expected
 
 
+@pytest.mark.parametrize("pattern", ["?s :due ?v", 'VALUES ?v { "2027-01-16"^^xsd:date }'])
+def test_a_variable_of_now_can_also_be_bound_to_a_date(pattern):
+    union = f"{{ BIND(NOW() AS ?v) }} UNION {{ {pattern} }} FILTER(?v < NOW())"
+    read_values = follow(union, ':s :due "2027-01-16"^^xsd:date', every_s=10)
+    assert read_values(-1) == []
+    assert read_values(1) == ["2027-01-16"]
+
+
 def test_an_update_finds_an_old_date():
     with AutomatedBroker() as broker:
         broker.update('INSERT DATA { :a :due "2020-01-01"^^xsd:date . :b :due "2999-01-01"^^xsd:date }')
