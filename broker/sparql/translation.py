@@ -363,7 +363,7 @@ class _ExpressionRewriter:
         self._columns.replace_alias_with_expression(node)
         if not rewrite_long_in_list(node, rewriter):
             self._operands.mark_operation(node)
-        self._sums.rewrite_if_time_sum(node)
+        self._sums.rewrite_if_time_sum(node, self._instants.list_conversions(node))
         self._extensions.rewrite(node)
         rewrite_extension_call(node, copier)
         rewrite_product(node, copier)

@@ -8,16 +8,19 @@ those. Both sides are read as sums, and each summand that may be a time becomes 
 means the same as `?due < NOW() - :hour`. The summands beside NOW() are also converted outside comparisons, because
 `NOW() - ?due` is often bound to a variable first.
 
+In `xsd:date(NOW()) - ?x`, only the data tells whether ?x is a time, or a duration with which the result must stay a
+date. Outside a comparison, such a *difference* is computed as written, and from instants if that gives no value.
+
 Today's date, `xsd:date(ADJUST(NOW(), "Europe/Rome"))`, begins at midnight in its own zone. Beside such a *day*, a value
 without a zone gets the day's zone instead of UTC, so that two dates compare by their calendar days.
 
-`find_instant_operands` decides that for translations and for the plans of subscriptions.
+`find_instant_operands` and `find_differences` decide that for translations and for the plans of subscriptions.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
 from pyoxigraph import Literal, NamedNode
 
@@ -29,6 +32,7 @@ from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import get_base_datatype, is_well_formed
 
 from .copies import OperandCopier, forbids_copies
+from .time_arithmetic import flatten_sum
 from .time_types import may_be_time
 
 INSTANT_FUNCTION = "<urn:x-triplewire:instant>"  # how the queries of a subscription's plan ask for the conversion
@@ -62,7 +66,7 @@ def find_instant_operands(nodes: Sequence[tree.TreeNode]) -> dict[Expression, Ex
 
     `nodes` are those of a whole query, in the order of `walk`.
     """
-    if not any(isinstance(node, FunctionCall) and node.name == "NOW" for node in nodes):
+    if not _calls_now(nodes):
         return {}
     made_from_now = _find_results_of_now(nodes, only_instants=False)
     instants = _find_results_of_now(nodes, only_instants=True)
@@ -88,6 +92,30 @@ def find_instant_operands(nodes: Sequence[tree.TreeNode]) -> dict[Expression, Ex
     return operands
 
 
+def find_differences(
+    nodes: Sequence[tree.TreeNode], operands: Collection[Expression]
+) -> dict[Expression, Expression | None]:
+    """Return the sums that are tried again with instants, each with its operand that is a day, if there is one.
+
+    `operands` are the `find_instant_operands`, whose sums need no second try.
+    """
+    if not _calls_now(nodes):
+        return {}
+    made_from_now = _find_results_of_now(nodes, only_instants=False)
+    days = _find_days(nodes, made_from_now)
+    differences: dict[Expression, Expression | None] = {}
+    for node in made_from_now - _find_results_of_now(nodes, only_instants=True):
+        operators, summands = flatten_sum(node)
+        subtrahends = (summand for operator, summand in zip(operators, summands[1:], strict=True) if operator == "-")
+        if any(map(may_be_time, subtrahends)) and not any(each in operands for each in _list_summands([node])):
+            differences[node] = next((summand for summand in summands if summand in days), None)
+    return differences
+
+
+def _calls_now(nodes: Iterable[tree.TreeNode]) -> bool:
+    return any(isinstance(node, FunctionCall) and node.name == "NOW" for node in nodes)
+
+
 class InstantRewriter:
     """A rewriter of the `find_instant_operands` among `nodes`, and of the calls of `INSTANT_FUNCTION`."""
 
@@ -95,6 +123,7 @@ class InstantRewriter:
         self._rewriter = rewriter
         self._copier = copier
         self._operands = find_instant_operands(nodes)
+        self._differences = find_differences(nodes, self._operands)
         self._days = set(self._operands.values())
         self._day_texts: dict[Expression, str] = {}  # the rewrite of a sum replaces the texts of its operands
 
@@ -102,6 +131,17 @@ class InstantRewriter:
         """Return the expressions beside an expression that must be rewritten before it."""
         day = self._operands.get(expression)
         return () if day is None or day in self._day_texts else day.subexpressions()
+
+    def list_conversions(self, expression: Expression) -> list[str]:
+        """Return the templates that make instants of the operands of a difference. Other expressions have none."""
+        if expression not in self._differences:
+            return []
+        day = self._differences[expression]
+        _, summands = flatten_sum(expression)
+        fields = {summand: f"{{{index}}}" for index, summand in enumerate(summands)}
+        if day is None:
+            return [INSTANT_TEMPLATE.format(field) for field in fields.values()]
+        return [_LOCAL_INSTANT_TEMPLATE.format(field, fields[day]) for field in fields.values()]
 
     def rewrite(self, expression: Expression) -> None:
         """Convert an expression if it must become an instant."""

@@ -39,22 +39,26 @@ class DateTimeSumRewriter:
                 self._skipped.add(node.operands[0])  # `(a + b) + c` is rewritten as a whole
             elif is_product(node):
                 # A time would be an error there anyway, and only a subtraction turns a time into a duration.
-                self._skipped.update(operand for operand in node.operands if "-" not in _flatten_sum(operand)[0])
+                self._skipped.update(operand for operand in node.operands if "-" not in flatten_sum(operand)[0])
 
-    def rewrite_if_time_sum(self, expression: Expression) -> None:
-        """Rewrite an expression if it may add a time to a duration. Its operands must be rewritten already."""
+    def rewrite_if_time_sum(self, expression: Expression, conversions: Sequence[str] = ()) -> None:
+        """Rewrite an expression if it may add a time to a duration. Its operands must be rewritten already.
+
+        `conversions` has a template for each operand of `flatten_sum`, with which a sum without a value is tried again.
+        """
         if not _is_sum(expression) or expression in self._skipped:
             return
-        operators, operands = _flatten_sum(expression)
-        if positions := _find_positions_of_late_time(operators, operands):
-            self._copier.rewrite(expression, _build_template(operators, positions), operands)
+        operators, operands = flatten_sum(expression)
+        positions = _find_positions_of_late_time(operators, operands)
+        if positions or conversions:
+            self._copier.rewrite(expression, _build_template(operators, positions, conversions), operands)
 
 
 def _is_sum(node: TreeNode) -> TypeGuard[BinaryOperationChain]:
     return isinstance(node, BinaryOperationChain) and node.operators[0] in "+-"
 
 
-def _flatten_sum(sum_: Expression) -> tuple[str, list[Expression]]:
+def flatten_sum(sum_: Expression) -> tuple[str, list[Expression]]:
     """Return the operators and the operands of a sum, in which `(a + b) + c` counts as `a + b + c`."""
     operators = ""
     operands: list[Expression] = []
@@ -79,7 +83,7 @@ def _find_positions_of_late_time(operators: str, operands: Sequence[Expression])
     return positions
 
 
-def _build_template(operators: str, positions: Sequence[int]) -> str:
+def _build_template(operators: str, positions: Sequence[int], conversions: Sequence[str]) -> str:
     fields = [f"{{{index}}}" for index in range(len(operators) + 1)]
     steps = [fields[0], *(f"{operator} {field}" for operator, field in zip(operators, fields[1:], strict=True))]
     sums = [" ".join(steps)]
@@ -87,8 +91,10 @@ def _build_template(operators: str, positions: Sequence[int]) -> str:
         earlier, later = " ".join(steps[:position]), " ".join(steps[position + 1 :])
         sums.append(f"{fields[position]} + ( {earlier} ) {later}")
     # After a subtraction of two times, another time can be added to a duration.
-    if len(positions) > _MAX_INLINE_POSITIONS or "-" in operators[positions[0] : positions[-1]]:
+    if len(positions) > _MAX_INLINE_POSITIONS or (positions and "-" in operators[positions[0] : positions[-1]]):
         sums.append(f'{TIME_SUM_FUNCTION} ( "{operators}" , {" , ".join(fields)} )')
+    if conversions:
+        sums += [sum_.format(*conversions) for sum_ in sums]
     # Oxigraph does not look inside COALESCE when it checks that a query with aggregates selects only grouped variables.
     return f"IF( ISNUMERIC( {fields[0]} ) , {sums[0]} , COALESCE( {' , '.join(sums)} ) )"
 

@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 
 from triplewire.broker.model import Query
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.workarounds.jena import XSD_STRING, find_concatenated_operands
-from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_FUNCTION, find_instant_operands
+from triplewire.broker.sparql.workarounds.now_comparisons import (
+    INSTANT_FUNCTION,
+    find_differences,
+    find_instant_operands,
+)
+from triplewire.broker.sparql.workarounds.time_arithmetic import flatten_sum
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.clock import (
@@ -64,7 +70,9 @@ class ExpressionPlanner(TriplePlanner, ABC):
         self._alias_sums: dict[Slot, LinearTimeExpression] = {}
         self._timing = analysis.time_dependence
         self._calendar_constants: set[tree.Constant] = set()
-        self._instant_operands = find_instant_operands(list(tree.walk(self.parsed.syntax_tree)))
+        nodes = list(tree.walk(self.parsed.syntax_tree))
+        self._instant_operands = find_instant_operands(nodes)
+        self._differences = find_differences(nodes, self._instant_operands)
 
     @abstractmethod
     def plan_group(self, group: tree.GroupGraphPattern, context: Context) -> Fragment:
@@ -158,7 +166,22 @@ class ExpressionPlanner(TriplePlanner, ABC):
             datatype = self.add_constant(XSD_STRING)
             strings = [self._convert(operand, fragment, context, depth + 2) for operand in operands]
             return Call("CONCAT", tuple(Call("STRDT", (string, datatype)) for string in strings))
+        if expression in self._differences:
+            return self._convert_difference(expression, fragment, context, depth)
         return self._convert_call(expression, fragment, context, depth)
+
+    def _convert_difference(
+        self, expression: tree.Expression, fragment: Fragment, context: Context, depth: int
+    ) -> Call:
+        """Convert one of the `find_differences`, which is computed from instants if it has no value as written."""
+        operators, summands = flatten_sum(expression)
+        depth += len(operators) + 2
+        values = [_refuse_now(self._convert(summand, fragment, context, depth)) for summand in summands]
+        slots = [self._bind_to_slot(value, fragment).slot for value in values]
+        day = self._differences[expression]
+        day_slots = () if day is None else (slots[summands.index(day)],)
+        instants = [Call(INSTANT_FUNCTION, (slot, *day_slots)) for slot in slots]
+        return Call("COALESCE", (_build_chain(operators, slots), _build_chain(operators, instants)))
 
     def _convert_call(
         self, expression: tree.Expression, fragment: Fragment, context: Context, depth: int
@@ -274,8 +297,12 @@ def _build_call(expression: tree.Expression, operands: list[Expression]) -> Call
         case tree.UnaryOperation(name) | tree.FunctionCall(name) | tree.BinaryOperationChain(["&&" | "||" as name, *_]):
             return Call(name, tuple(operands))
     assert isinstance(expression, tree.BinaryOperationChain), "the other expressions have no operands"
-    call = Call(expression.operators[0], tuple(operands[:2]))
-    for symbol, operand in zip(expression.operators[1:], operands[2:], strict=True):
+    return _build_chain(expression.operators, operands)
+
+
+def _build_chain(operators: Sequence[str], operands: Sequence[Expression]) -> Call:
+    call = Call(operators[0], tuple(operands[:2]))
+    for symbol, operand in zip(operators[1:], operands[2:], strict=True):
         call = Call(symbol, (call, operand))
     return call
 

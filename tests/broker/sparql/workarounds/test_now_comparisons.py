@@ -102,6 +102,29 @@ def test_a_variable_of_now_can_also_be_bound_to_a_date(pattern):
     assert read_values(1) == ["2027-01-16"]
 
 
+@pytest.mark.parametrize(
+    ("expression", "expected"),
+    [
+        ("xsd:date(NOW()) - ?d", "P2D"),
+        ("?d - xsd:date(NOW())", "-P2D"),
+        ("xsd:date(NOW()) - ?time", "PT12H"),
+        ('xsd:date(ADJUST(NOW(), "Europe/Rome")) - ?d', "P2D"),
+        ('xsd:date(ADJUST(NOW(), "Europe/Rome")) - ?time', "PT11H"),
+        ("(xsd:date(NOW()) - ?d) + ?grace", "P3D"),
+        ("?grace + xsd:date(NOW()) - ?d", "P3D"),
+        ('(xsd:date(NOW()) - ?d) / "P1D"^^xsd:duration', "2"),
+        ("COALESCE(?done, NOW()) - ?d", "P2DT6H"),
+        ("COALESCE(?time, NOW()) - ?d", "P1DT12H"),
+        ("xsd:date(NOW()) - ?grace", "2027-01-15Z"),
+        ("xsd:date(NOW()) + ?grace", "2027-01-17Z"),
+    ],
+)
+def test_a_difference_with_now_has_a_value_outside_a_comparison(expression, expected):
+    data = ':s :due "2027-01-14"^^xsd:date ; :at "2027-01-15T12:00:00Z"^^xsd:dateTime ; :grace "P1D"^^xsd:duration'
+    read_values = follow(f"?s :due ?d ; :at ?time ; :grace ?grace BIND({expression} AS ?v)", data, every_s=10)
+    assert read_values(6) == [expected]
+
+
 def test_an_update_finds_an_old_date():
     with AutomatedBroker() as broker:
         broker.update('INSERT DATA { :a :due "2020-01-01"^^xsd:date . :b :due "2999-01-01"^^xsd:date }')
