@@ -194,6 +194,29 @@ def test_read_values_are_accepted_where_only_their_text_or_their_number_counts(r
     """)
 
 
+def test_read_values_are_refused_where_a_call_passes_on_what_they_have_lost(run):
+    run("""
+      await broker.update(`INSERT DATA { <urn:s> <urn:name> "b"@en ; <urn:v> 0.123456789012345678 ; <urn:t> 21.5 }`);
+      const pattern = sparql.fragment`?s <urn:name> ?name ; <urn:v> ?v ; <urn:t> ?t`;
+      const [{ s, name, v, t }] = await broker.query(sparql`SELECT * { ${pattern} }`);
+      const build = condition => XSD + sparql`ASK { ${pattern} FILTER(${condition}) }`;
+      for (const condition of [
+        sparql.fragment`LCASE(?name) = LCASE(${name})`,
+        sparql.fragment`LCASE(SUBSTR(${name}, STRLEN("a"))) = ?name`,
+        sparql.fragment`?name IN (LCASE(${name}))`,
+        sparql.fragment`?v = xsd:decimal(${v})`,
+      ]) {
+        assert.throws(() => build(condition), /ambiguous/);
+      }
+      for (const condition of [
+        sparql.fragment`LCASE(STR(?name)) = LCASE(${name}) && LCASE(SUBSTR(${name}, 1)) = STR(?name)`,
+        sparql.fragment`?t = xsd:decimal(${t}) && LCASE(${s}) = "urn:s"`,
+      ]) {
+        assert(await broker.ask(build(condition)));
+      }
+    """)
+
+
 def test_value_stays_refused_and_new_ones_accepted_after_many_rows():
     source = """
       const { ROW_FORMATS } = await import(rowsUrl);

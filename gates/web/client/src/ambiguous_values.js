@@ -8,6 +8,7 @@ import { XSD, bindingToValue } from "./terms.js";
 import { TextFilter } from "./text_filter.js";
 
 const MAX_EXACT_DIGITS = 15; // of a decimal that a JavaScript number holds without rounding
+const TEXT_WITH_LANGUAGE = "a text with a language";
 
 // A program can keep a value for as long as it runs, while a subscription brings new ones without end.
 const readValues = new TextFilter();
@@ -31,7 +32,7 @@ const formatEntry = (term, value) => `${typeof value} ${value} ${term}`;
 function describeLostTerm({ type, datatype = `${XSD}string`, "xml:lang": language }, value) {
   if (type === "uri") return "an IRI";
   if (type === "bnode") return "a blank node";
-  if (language) return "a text with a language";
+  if (language) return TEXT_WITH_LANGUAGE;
   if (typeof value === "object" || datatype === XSD + getWrittenDatatype(value)) return undefined;
   return `a literal of the datatype ${datatype}`;
 }
@@ -46,11 +47,18 @@ function getWrittenDatatype(value) {
   return typeof value === "number" ? "double" : typeof value;
 }
 
+/** Return whether a plain value gives the same result in this use as the term that it has lost. */
+function canReplace(value, term, isEqual, use) {
+  if (use === "language") return term !== TEXT_WITH_LANGUAGE;
+  if (use === "cast") return isEqual || typeof value === "string";
+  return use === "value" && isEqual;
+}
+
 /** Throw a TypeError if a row has had a plain value for a term that it cannot replace in this use (`classifyUse`). */
 export function refuseAmbiguousValue(value, use) {
   if (use === "text") return;
   for (const [term, isEqual] of lostTerms[typeof value] ?? []) {
-    if ((use === "value" && isEqual) || !readValues.has(formatEntry(term, value))) continue;
+    if (canReplace(value, term, isEqual, use) || !readValues.has(formatEntry(term, value))) continue;
     const datatype = typeof value === "string" ? "" : `, { datatype: "xsd:${getWrittenDatatype(value)}" }`;
     throw new TypeError(
       `${String(value).slice(0, 100)} is ambiguous, because a row has had this plain value for ${term}: ` +

@@ -147,7 +147,8 @@ function classifyPositions(texts) {
       const bracket = brackets.at(-1);
       const position = classifyPosition(tokens, index, bracket?.kind);
       const isMatched = position === "iri" || position === "object" || brackets.some(({ kind }) => kind === "data");
-      positions.push({ position, use: isMatched ? "term" : classifyUse(tokens, index, bracket?.index, isQuery) });
+      const openIndexes = brackets.map(each => each.index);
+      positions.push({ position, use: isMatched ? "term" : classifyUse(tokens, index, openIndexes, isQuery) });
     } else if (/^VALUES$/i.test(token)) isAfterValues = true;
     else if (token === "(" || token === "[") brackets.push({ kind: token, index });
     else if (token === ")" || token === "]" || token === "}") brackets.pop();
