@@ -19,7 +19,7 @@ from support.secured import SecuredBroker
 from triplewire.broker.readers.dump import write_dump
 
 STORE = "/rdf-graph-store"
-INFERENCE = ("inference.rules=rdfs-plus", "inference.graphs=*")
+INFERENCE = ("inference.rules=rdfs-plus", "inference.graphs=*", "inference.reveals=default")
 SELECTIONS = ("", "default", "urn:triplewire:inferred", *(graph[1:-1] for graph in GRAPHS[1:]))
 SCHEMA = b"<http://e/p> <http://www.w3.org/2000/01/rdf-schema#subPropertyOf> <http://e/inferred> .\n"
 
