@@ -15,6 +15,7 @@ from support.validation import PREFIXES, PROLOGUE, SENSOR_SHAPE, ValidatingBroke
 
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.offline import OfflineRdfLoader
+from triplewire.broker.dataset.protection_file import Protection, write_protections
 from triplewire.broker.journal.backup import back_up
 from triplewire.broker.model.derived_graphs import PENDING
 from triplewire.broker.server.parts.deriver_swap import DeriverSections, DeriverSwap
@@ -73,6 +74,7 @@ def test_each_start_has_the_reports_of_a_new_validation(seed, engine, tmp_path):
             if engine == "memory" and random.random() < 0.4:  # the copy is what a kill leaves
                 data = shutil.copytree(tmp_path / data, tmp_path / f"killed{number}").name
         if random.random() < 0.2:
+            write_protections(tmp_path / data, {Protection.SHAPES: False})  # as a broker without `refuse` records it
             with OfflineRdfLoader(tmp_path / data) as loader:
                 loader.load(BytesIO(f"{PROLOGUE} :new{number} a :Sensor .".encode()), RdfFormat.TURTLE, "urn:b", None)
 

@@ -109,6 +109,7 @@ def test_leader_and_follower_export_replication_metrics(persistent_broker):
 
 
 OPTIONAL_FEATURES = (
+    "--set=store.engine=disk",
     "--set=inference.rules=rdfs-plus",
     f"--set=validation.shapes={os.devnull}",
     "--set=validation.skip_unsupported=true",
