@@ -12,15 +12,16 @@ from collections.abc import Callable
 
 # A translation has no other comments. No string can contain this, because the quotation marks would end the string.
 _PREFIX = "#'''\"\"\"%"
-_MARK_PATTERN = re.compile(f"{_PREFIX}(\\S++)\n")
+# A mark has a space on both sides, because a keyword of a translation is recognized by the spaces around it.
+_MARK_PATTERN = re.compile(f"{_PREFIX}(\\S++)\n ")
 _NEXT, _END = ",", ")"
-NEXT_PART = f" {_PREFIX}{_NEXT}\n"
-END_MARK = f" {_PREFIX}{_END}\n"
+NEXT_PART = f" {_PREFIX}{_NEXT}\n "
+END_MARK = f" {_PREFIX}{_END}\n "
 
 
 def format_start_mark(recipe: str) -> str:
     """Return the mark before the first part of a recipe. `NEXT_PART` separates the parts, and `END_MARK` ends them."""
-    return f" {_PREFIX}{recipe}\n"
+    return f" {_PREFIX}{recipe}\n "
 
 
 def mark(recipe: str, *parts: str) -> str:
