@@ -116,7 +116,8 @@ async def stopped_site(request, serve, feed, pager):
     sections = build_settings(feed.url, pager)
     if request.param == "output":  # the output itself compares the times
         condition = sections.pop("alarms")["silent"]["when"]
-        query = f"SELECT ?sensor (COALESCE() AS ?name) (ex:silent AS ?rule) {{ ?sensor ex:reading [] FILTER({condition}) }}"
+        columns = "?sensor (COALESCE() AS ?name) (ex:silent AS ?rule)"
+        query = f"SELECT {columns} {{ ?sensor ex:reading [] FILTER({condition}) }}"
         sections["outputs"]["pager"]["query"] = query
     sections["inputs"]["sensors"] |= {"each": "$body"}
     feed.document = json.dumps(build_readings(STOP_S, ["working", "dying"])).encode()
