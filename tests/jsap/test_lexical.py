@@ -11,6 +11,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap.check_entries import is_valid_lexical_form
 from triplewire.jsap.lexical import to_lexical_form
@@ -141,5 +144,6 @@ def test_the_store_can_compute_with_every_decimal(value):
     cases = [(value, natural), (value, declared), (float(value), declared), (f"{value:f}", declared)]
     for given_value, binding in cases:
         query = f"SELECT (SUM(?v) AS ?sum) {{ VALUES ?v {{ {format_term(given_value, binding, {})} }} }}"
-        ((total,),) = list(OxigraphStore().query(query))
+        translation = translate_query_for_oxigraph(query, Prologue.get_cached()).build_text()
+        ((total,),) = list(run_translated_query(OxigraphStore(), translation))
         assert float(total.value) == pytest.approx(float(value), rel=1e-15, abs=1e-18)
