@@ -12,7 +12,10 @@ from support.examples import examples
 from support.stores import embedded
 
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
+from triplewire.broker.sparql.prologue import Prologue
+from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.tree import MIRRORED_OPERATORS
+from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.dataflow.functions import get_comparison
 from triplewire.spu.dataflow.run import Budget, Run
@@ -49,7 +52,8 @@ def compare_in_store(term, operator, text):
     store = OxigraphStore()
     node = NamedNode("urn:x")
     store.add(Quad(node, node, term))
-    return bool(store.query(f"ASK {{ ?s ?p ?o FILTER(?o {operator} {text}) }}"))
+    query = translate_query_for_oxigraph(f"ASK {{ ?s ?p ?o FILTER(?o {operator} {text}) }}", Prologue.get_cached())
+    return bool(run_translated_query(store, query.build_text()))
 
 
 def compare_number(term, operator, number):
