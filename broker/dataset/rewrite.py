@@ -33,6 +33,7 @@ from triplewire.broker.journal.recovery import NetDatasetChange
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers.store_copies import READER_STORE_COPIES_FOLDER
 from triplewire.broker.runtime.gc import release_free_memory
+from triplewire.broker.runtime.memory import has_memory
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .batch_writer import BatchWriter
@@ -49,6 +50,7 @@ _POLL_INTERVAL_S = 0.005
 _MAX_WAIT_FOR_READERS_S = 0.5
 _PAUSE_AFTER_READERS_S = 2.0
 _SPARE_DISK_BYTES = 8 * 1024 * 1024  # for the next chunk of the copy, and for updates
+_DRAFT_MEMORY_BYTES = 256 * 1024 * 1024  # for a second store, which ends the process if an allocation fails
 
 
 class StoreOwner(Protocol):
@@ -95,8 +97,10 @@ class DiskStoreRewriter:
             self._missed_deltas.append(delta)
 
     def is_due(self) -> bool:
-        """Return whether a rewrite is worthwhile, and the store is sound. This reads the sizes of its files."""
-        return not self._owner.needs_recovery() and self.dead_terms.outweighs_live_data()
+        """Return whether a rewrite is worthwhile and possible. This reads the sizes of the store's files."""
+        if self._owner.needs_recovery() or not self.dead_terms.outweighs_live_data():
+            return False
+        return has_memory(_DRAFT_MEMORY_BYTES)
 
     def rewrite(self, on_progress: Callable[[], None]) -> float:
         """Replace the store's files with new ones, and return for how many seconds that held up updates.
