@@ -47,7 +47,7 @@ def find_summed_variables(where: tree.GroupGraphPattern) -> set[str]:
         elif isinstance(node, tree.Select):
             assignments += node.columns
     names: set[str] = set()
-    for _ in assignments:  # so many rounds reach the end of any chain of assignments
+    for _ in assignments:  # no chain is longer than the number of assignments
         for each in assignments:
             if each.expression is not None and _depends_on_sum(each.expression, names):
                 names.add(each.variable)

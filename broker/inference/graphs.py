@@ -80,7 +80,7 @@ class MemoryGraph:
 
 
 class InferredState:
-    """What the reasoner knows about a graph beyond the store. A recomputation finds all of it again.
+    """The in-memory state of inference for one graph. A recomputation rebuilds it.
 
     Attributes:
         ranks: The rank of each inferred fact (`closure.py`), unless that is `UNKNOWN_RANK`.
@@ -250,7 +250,7 @@ class StoredGraph:
 
     @property
     def state(self) -> InferredState:
-        """What is inferred in this graph. Do not change it."""
+        """The state of inference for this graph. Callers must not modify it."""
         return self._graphs.states.get(self.name, _EMPTY_STATE)
 
     def __contains__(self, fact: Fact) -> bool:

@@ -23,7 +23,7 @@ _ATTEMPT_GROWTH_FACTOR = 2
 class PendingGraph:
     """The facts of `base`, with some added and removed. No lookup may be in progress while the graph changes.
 
-    `count_steps` is told how many facts are read at once, and may raise.
+    `count_steps` is called with the number of facts in each bulk read. It may raise to abort the computation.
 
     Attributes:
         added: Facts that `base` does not have.

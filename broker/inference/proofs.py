@@ -44,7 +44,7 @@ class _Derivation(NamedTuple):
 
 
 class Prover:
-    """The search for one proof in a graph. `count_steps` is told how much work has been done, and may raise."""
+    """The search for one proof in a graph. `count_steps` is called as work is done, and may raise to abort."""
 
     def __init__(
         self, index: RuleIndex, graphs: StoredGraphs, name: SourceGraph, count_steps: Callable[[int], None]

@@ -59,7 +59,7 @@ _PROOF_RETRY_DELAY_S = 0.01
 
 
 class _UnwrittenChange(NamedTuple):
-    """What the last computed delta changes in the reasoner's own state, once it is written.
+    """Changes to the reasoner's state that are applied once the last computed delta is written.
 
     Attributes:
         growth: By how much the number of inferred triples grows.

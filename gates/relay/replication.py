@@ -165,7 +165,7 @@ class ReplicatedStreamFeed(FeedWrapper):
         if self._is_closing:
             raise ShuttingDown(f"the stream {self.name} has left its overlay")
         self._raise_if_events_unsent()
-        # The stream may wait for its disk. If the request were canceled then, it would store events that nobody sends.
+        # Canceling the request during the stream's disk sync would store the events without forwarding them.
         storing = asyncio.ensure_future(self._store_for_sending(events, publisher))
         receipt, sent = await asyncio.shield(storing)
         if sent is not None and (error := await asyncio.shield(sent)) is not None:

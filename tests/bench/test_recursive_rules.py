@@ -1,4 +1,4 @@
-"""What a recursive rule costs: a switching beside SQLite's recursive query, and the first inference beside a load.
+"""Benchmarks of a recursive rule: a switching compared with SQLite, and the first inference compared with a load.
 
 The brokers have the default settings, so each update is synced. All figures are processor times.
 """

@@ -1,4 +1,4 @@
-"""What a rule's WHERE clause means: the same as in a query, with negation also beside a schema and in named graphs."""
+"""A rule's WHERE clause has the same results as in a query. Negation also works with a schema and in named graphs."""
 
 from __future__ import annotations
 
