@@ -29,6 +29,7 @@ BENCHMARKS = {
     "latency": ("test_round_trip.py", "latency and 0", {}),
     "rates": ("test_round_trip.py", "rates and memory", {"RUNS": "1"}),
     "durable": ("test_durable_updates.py", "", {}),
+    "clients": ("test_clients.py", "", {}),
     "networks": ("test_client_networks.py", "round_trips or silent", {}),
     "subscriptions": ("test_standing_queries.py", "SENT or few or shapes", {"STANDING": "100000"}),
     "fan-out": ("test_subscriber_cost.py", "", {}),

@@ -25,6 +25,7 @@ class Postgres:
     def __init__(self, programs, port):
         self._programs = programs
         self._port = port
+        self.url = f"postgresql://postgres@127.0.0.1:{port}/postgres"
 
     def execute(self, sql):
         self._run("psql", "--set=ON_ERROR_STOP=1", input=sql)
