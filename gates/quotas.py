@@ -72,6 +72,11 @@ class Quotas:
             for table, account in accounts:
                 table.charge_request(account, now)
 
+    def refund_requests(self, client: str, address: str | None, count: int) -> None:
+        """Take back `count` calls of `count_request`, for updates of a bundle that were not attempted."""
+        for table, account in self._find_client_and_address_accounts(client, address):
+            table.refund_requests(account, count)
+
     def count_received_bytes(self, client: str, address: str | None, size: int) -> None:
         """Count the received bytes of a body or message. Any excess makes the next `count_request` fail."""
         for table, account in self._find_client_and_address_accounts(client, address):
@@ -298,6 +303,9 @@ class _QuotaAccountTable:
             account.request_allowance_used_until = (
                 max(now, account.request_allowance_used_until) + self._seconds_per_allowed_request
             )
+
+    def refund_requests(self, account: _QuotaAccount, count: int) -> None:
+        account.request_allowance_used_until -= count * self._seconds_per_allowed_request
 
     def charge_bytes(self, account: _QuotaAccount, size: int, now: float) -> None:
         if self._limits.bytes_per_s:

@@ -238,15 +238,12 @@ class CoreThread:
             return self._create_timeout_error()
         if self._is_draining and isinstance(job.request, UPDATE_REQUESTS) and self.executor.holds_updates:
             return ShuttingDown("the broker is shutting down")
-        if isinstance(job.request, UpdateSeries):
-            return execute_series(job.request, self._execute_update, lambda: self.executor.holds_updates)
         execute = self.executor.execute_request
         if job.trace is not None:
             execute = partial(execute, trace=job.trace)
+        if isinstance(job.request, UpdateSeries):
+            return execute_series(job.request, partial(_execute_update, execute), lambda: self.executor.holds_updates)
         return call_core_catching_errors(f"{type(job.request).__name__} request", partial(execute, job.request))
-
-    def _execute_update(self, update: Update) -> CoreRequestOutcome | BrokerError:
-        return call_core_catching_errors("Update request", partial(self.executor.execute_request, update))
 
     # --- back to the event loop ---------------------------------------------------------------------------------
 
@@ -260,6 +257,12 @@ class CoreThread:
         # Reset the flag first. Otherwise a job that finishes during the delivery could be left in the deque.
         self._is_loop_wakeup_pending = False
         self._on_finished()
+
+
+def _execute_update(
+    execute: Callable[[Update], CoreRequestOutcome], update: Update
+) -> CoreRequestOutcome | BrokerError:
+    return call_core_catching_errors("Update request", partial(execute, update))
 
 
 def _is_from_subscriber(request: JobRequest) -> bool:

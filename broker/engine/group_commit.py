@@ -38,6 +38,7 @@ from .series import UpdateSeries
 log = logging.getLogger("triplewire.broker.scheduler")
 
 _MAX_GATHERING_S = 0.003
+_REPLACED_WRITER_MESSAGE = "this broker is no longer the writer; nothing has changed"
 
 
 class GroupCommit:
@@ -105,9 +106,11 @@ class GroupCommit:
         self._on_finished()
 
     def _withhold_until_rolled_back(self, job: CoreJob, outcome: CoreRequestOutcome | BrokerError) -> None:
+        # A refusal may rest on data that is out of date, so the next writer decides.
         if isinstance(outcome, RequestError) and isinstance(job.request, Update | GraphStoreWrite):
-            # The refusal may rest on data that is out of date, so the next writer decides.
-            outcome = NotTheJournalWriter("this broker is no longer the writer; nothing has changed")
+            outcome = NotTheJournalWriter(_REPLACED_WRITER_MESSAGE)
+        elif isinstance(job.request, UpdateSeries) and isinstance(job.request.failure, RequestError):
+            job.request.failure = NotTheJournalWriter(_REPLACED_WRITER_MESSAGE)
         self._jobs_awaiting_rollback.append((job, outcome))
         if not isinstance(job.request, CoreCall | UpdateSeries) and ends_rollback(job.request):
             self._finish_jobs_after_rollback()

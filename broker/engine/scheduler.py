@@ -13,7 +13,7 @@ it:
 - `write_admission.py` holds or refuses writes while the broker's triggers and outputs do not run.
 - `core_thread.py` runs those requests one at a time, and `group_commit.py` makes their writes durable.
 - `held_updates.py` lets updates wait on that thread until the triggers have caught up.
-- `series.py` lets several updates of one sender share a turn on that thread.
+- `series.py` lets several updates of one sender share a turn on that thread, as those of a bundle do (`bundles.py`).
 - `input_writes.py` applies a message of an input in portions.
 - `query_pool.py` runs queries on reader threads, independently of the write queue.
 - `inline.py` is the fast path that applies a short update on the event loop while the write queue is empty.
@@ -27,7 +27,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import partial
@@ -56,6 +56,7 @@ from triplewire.broker.sparql.network_access import may_read_history
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
 
+from .bundles import BundleOutcome, apply_bundle
 from .core import RequestExecutor
 from .core_job import CoreCall
 from .core_thread import call_core_catching_errors
@@ -108,6 +109,7 @@ class Scheduler:
     ) -> None:
         self._core = core
         self._store = store
+        self._is_remote = is_remote
         self.mistake_checker = MistakeChecker(limits, None if is_remote else lambda: store.sparql_config)
         self.run_history_query: Callable[[Query, QueryStarter], Awaitable[QueryResultStream]] | None = None
         self.statistics = SchedulerStatistics()
@@ -165,22 +167,38 @@ class Scheduler:
                 return result
         return await self._write_queue.enqueue(request, bulk=bulk)
 
+    async def submit_bundle(self, updates: Sequence[Update], *, bulk: bool = False) -> BundleOutcome:
+        """Apply the updates of a bundle in order, up to the first that fails. `bulk` is as for `submit`."""
+        if bulk:
+            updates = [replace(update, is_bulk=True) for update in updates]
+        return await apply_bundle(updates, partial(self._submit_bundle_series, bulk=bulk))
+
+    async def _submit_bundle_series(self, series: UpdateSeries, *, bulk: bool) -> None:
+        if self._is_remote:  # its writes can outlast their turn on the core thread
+            result = await self.submit(series.updates[0], bulk=bulk)
+            assert result is not None
+            series.results.append(result)
+        else:
+            await self._admit_write()
+            self._write_queue.check_capacity(series)
+            await self._write_queue.enqueue(series, bulk=bulk)
+
     async def submit_series(self, series: UpdateSeries) -> None:
         """Implement `SeriesExecutor`. The store must be the embedded one."""
         self._write_queue.check_capacity(series)
         await self._input_writer.write_series(series)
 
-    async def _admit_input(self) -> None:
+    async def _admit_write(self) -> None:
         if not self.write_admission.is_open:
             await self.write_admission.admit(is_internal=False)
         self._raise_if_closing()
 
     async def _submit_input_update(self, update: Update) -> UpdateResult | None:
-        await self._admit_input()
+        await self._admit_write()
         return self.try_update_inline(update) or await self._write_queue.enqueue(update)
 
     async def _submit_input_series(self, series: UpdateSeries) -> None:
-        await self._admit_input()
+        await self._admit_write()
         await self._write_queue.enqueue(series)
 
     def enqueue_update(self, update: Update) -> asyncio.Future[UpdateResult | None]:

@@ -3,11 +3,14 @@
 Each update of a series has its own journal record, triggers and notifications, as if it had been submitted alone. The
 updates share only the handover between the threads, and the wait for the disk or for Kafka.
 
-A series ends early in four cases, and its sender then submits the rest again:
+The updates of inputs and those of bundles (`bundles.py`) travel in series.
+
+A series ends early in five cases, and its sender then submits the rest again:
 
 - An update fails, is deferred, or has an element that must match and does not. The sender must handle that update
   first, because a later idempotency key would mark it as applied too.
 - The series has reached `MAX_SERIES_UPDATES`, or has run for `MAX_SERIES_S` and must let other clients have their turn.
+- One subscriber has so many notifications waiting that its send queue might coalesce further ones.
 - The triggers have yet to run for the last update (`held_updates.py`).
 - An update leaves follow-up work for the event loop: replies to subscribe requests, or tasks to start.
 """
@@ -15,8 +18,10 @@ A series ends early in four cases, and its sender then submits the rest again:
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from operator import itemgetter
 from typing import Protocol, runtime_checkable
 
 from triplewire.broker.errors import BrokerError
@@ -31,9 +36,8 @@ from triplewire.broker.model import (
 from triplewire.broker.wire.bundles import MAX_BUNDLE_UPDATES
 
 MAX_SERIES_S = 0.01
-# The store keeps as many receipts of a sender as a bundle has updates. If Kafka rolls a series back, the receipt of the
-# update before it must still be there.
-MAX_SERIES_UPDATES = MAX_BUNDLE_UPDATES - 1
+MAX_SERIES_UPDATES = MAX_BUNDLE_UPDATES  # the store's receipts allow for the rollback of so many updates
+_MAX_MESSAGES_PER_SUBSCRIBER = 250  # well below the default of `limits.send_queue_messages`
 
 
 @dataclass(slots=True)
@@ -69,6 +73,7 @@ def execute_series(
 ) -> CoreRequestOutcome:
     """Pass the updates of a series to `execute` until the series ends, and return their joint outcome."""
     messages: list[tuple[SubscriberId, CoreOutputMessage]] = []
+    message_counts: Counter[SubscriberId] = Counter()
     follow_up = None
     now = time.monotonic()
     deadline = now + MAX_SERIES_S
@@ -94,6 +99,10 @@ def execute_series(
             messages += outcome.follow_up.subscriber_messages
         if series.failure is not None or now >= deadline or must_hold():
             break
+        if len(messages) >= _MAX_MESSAGES_PER_SUBSCRIBER:
+            message_counts.update(map(itemgetter(0), messages[message_counts.total() :]))
+            if max(message_counts.values()) >= _MAX_MESSAGES_PER_SUBSCRIBER:
+                break
     last_result = series.results[-1] if series.results else None  # with a result, a failed sync fails the job
     return CoreRequestOutcome(last_result, tuple(messages), follow_up)
 

@@ -226,6 +226,8 @@ class WriteQueue:
             latency_s = time.monotonic() - job.enqueued_at
             for _ in range(update_count):
                 self.update_latency_histogram.observe(latency_s)
+        if isinstance(job.request, UpdateSeries) and isinstance(job.request.failure, BrokerError):
+            self._statistics.failed_request_count += 1
         if job.disk_sync_error is not None:
             self._fail_job_future(job, job.disk_sync_error)
         elif not job.result_future.cancelled():

@@ -5,35 +5,41 @@ from __future__ import annotations
 import asyncio
 import json
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import replace
 
 import httpx
 
 from triplewire.broker.config import FollowConfig, PathsConfig
+from triplewire.broker.engine.bundles import MAX_BUNDLE_S, BundleOutcome
 from triplewire.broker.errors import (
     BrokerError,
     ClientError,
     DeadlineExceeded,
     EndpointError,
-    GraphNotFound,
     NotFound,
-    Overloaded,
     ProtocolMismatch,
-    RequestError,
+    RequestTooLarge,
     UnsupportedOperation,
-    UpdateTimedOut,
-    ValidationFailed,
+    UpdateOutcomeUnknown,
 )
 from triplewire.broker.model import CoreRequest, GraphStoreWrite, HistoryEditRequest, QuadDelta, Update, UpdateResult
 from triplewire.broker.model.shared_state import StateChanges
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE, build_traceparent_headers
 from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.broker.wire.peers import PROTOCOL, PROTOCOL_HEADER, PROTOCOL_HEADERS, UPGRADE_STEP
-from triplewire.broker.wire.results import decode_named_terms
 
 from .leader import create_leader_client
 from .peer_gate import LAST_SEQUENCE_HEADER
-from .write_format import WRITE_SUBPATH, ForwardedWrite, decode_result, encode_write
+from .write_format import (
+    WRITE_SUBPATH,
+    ForwardedWrite,
+    decode_bundle_outcome,
+    decode_error,
+    decode_result,
+    encode_bundle,
+    encode_write,
+)
 
 STATE_SUBPATH = "/state"
 _STEP_TIMEOUT_S = 0.02
@@ -124,6 +130,27 @@ class UpdateForwarder:
         assert isinstance(request, Update | GraphStoreWrite | HistoryEditRequest)
         return await self._forward_write(request, bulk=bulk or isinstance(request, HistoryEditRequest))
 
+    async def submit_bundle(self, updates: Sequence[Update], *, bulk: bool = False) -> BundleOutcome:
+        """Send a bundle to the leader in one request, and wait like `submit`, whose errors are part of the outcome."""
+        try:
+            self.check_may_forward()
+            timeout_s = self._config.timeout_s + MAX_BUNDLE_S
+            response = await self._post(WRITE_SUBPATH, encode_bundle(updates), timeout_s, bulk=bulk)
+        except BrokerError as error:
+            if (
+                error.code == RequestTooLarge.code and len(updates) > 1
+            ):  # a part may fit the leader's `limits.body_bytes`
+                return await self.submit_bundle(updates[: len(updates) // 2], bulk=bulk)
+            return BundleOutcome([], error, len(updates) if leaves_outcome_unknown(error) else 0)
+        outcome = decode_bundle_outcome(response.content)
+        try:
+            results = [await self._wait_for_local_result(result) for result in outcome.results]
+            if results:
+                await self._wait_for_last_record(response)
+        except DeadlineExceeded as error:
+            return BundleOutcome([], error, len(outcome.results) + outcome.unconfirmed_count)
+        return replace(outcome, results=results)
+
     async def catch_up(self) -> None:
         """Wait until the leader's changes so far have reached this broker. The errors are those of `submit`."""
         await self._forward_write(Update("INSERT DATA {}"), bulk=False)
@@ -134,14 +161,22 @@ class UpdateForwarder:
         timeout_s = self._config.timeout_s + _STEP_TIMEOUT_S * step_count
         response = await self._post(WRITE_SUBPATH, encode_write(write), timeout_s, bulk=bulk)
         result = decode_result(response.content)
+        local_result: UpdateResult | None
+        if isinstance(write, HistoryEditRequest):
+            assert result.journal_sequence_number is not None, "every edit has a record"
+            local_result = await self._wait_until_record_replicated(result.journal_sequence_number)
+        elif elements is not None:  # they can have several records, and their outcomes take the place of a delta
+            local_result = replace(result, journal_sequence_number=None)
+        else:
+            local_result = await self._wait_for_local_result(result)
+        await self._wait_for_last_record(response)
+        return local_result
+
+    async def _wait_for_local_result(self, result: UpdateResult) -> UpdateResult:
+        """Wait for the record of a leader's result, and return that result with this broker's delta."""
         sequence = result.journal_sequence_number
         local_result = None if sequence is None else await self._wait_until_record_replicated(sequence)
-        await self._wait_for_last_record(response)
-        if isinstance(write, HistoryEditRequest):
-            return local_result
         result = replace(result, journal_sequence_number=None)  # this broker has no journal in which to find it
-        if elements is not None:  # they can have several records, and their outcomes take the place of a delta
-            return result
         if result.was_already_applied or sequence is None:  # only a write that changes nothing has no record
             return replace(result, delta=QuadDelta(frozenset(), frozenset()))
         if local_result is None:
@@ -216,22 +251,21 @@ class UpdateForwarder:
 
 def _error_from_response(response: httpx.Response) -> BrokerError:
     try:
-        document = json.loads(response.content)
-        code = str(document["error"])
-        description = str(document["error_description"])
+        error = decode_error(response.status_code, json.loads(response.content))
     except (ValueError, KeyError, TypeError):
         return EndpointError(f"the leader answered {response.status_code} {response.text[:200]}")
-    if code == GraphNotFound.code:  # the Graph Store hides this error from clients that may not read the graph
-        return GraphNotFound(description)
-    if code == NotFound.code and response.request.url.path.endswith(WRITE_SUBPATH):
+    if error.code == NotFound.code and response.request.url.path.endswith(WRITE_SUBPATH):
         return ProtocolMismatch(f"the leader takes no writes in the format of protocol {PROTOCOL}: {UPGRADE_STEP}")
-    if UpdateTimedOut.matches(code, description):
-        return UpdateTimedOut(description)
-    if code == ValidationFailed.code:
-        return ValidationFailed(description, decode_named_terms(document.get("results")))
-    if response.status_code == httpx.codes.UNAUTHORIZED:
-        description = f"the leader refuses this broker (follow.identity, security.cluster_key): {description}"
-    error_class: type[BrokerError] = Overloaded if response.status_code in {429, 503, 504} else RequestError
-    error = error_class(description, code=code)
-    error.status = response.status_code
     return error
+
+
+def leaves_outcome_unknown(error: BrokerError) -> bool:
+    """Return whether the request that failed with `error` may nevertheless have been applied."""
+    return error.code == UpdateOutcomeUnknown.code or (
+        isinstance(error, EndpointError) and not has_not_connected(error)
+    )
+
+
+def has_not_connected(error: BrokerError) -> bool:
+    """Return whether a request has failed because there was no connection to the leader."""
+    return isinstance(error.__cause__, httpx.ConnectError | httpx.ConnectTimeout)

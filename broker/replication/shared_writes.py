@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import secrets
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from typing import Protocol, TypeVar
 
-import httpx
-
+from triplewire.broker.engine.bundles import BundleOutcome
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
     BrokerError,
@@ -26,11 +26,12 @@ from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.gates.sparql.idempotency import BROKER_REQUEST_FINGERPRINT
 
 from .election import WriterElection
-from .forwarder import UpdateForwarder
+from .forwarder import UpdateForwarder, has_not_connected, leaves_outcome_unknown
 from .writer import JournalWriter
 from .writer_probe import WriterProbe
 
 _T = TypeVar("_T")
+_Write = TypeVar("_Write", bound=Update | GraphStoreWrite)
 
 _RETRY_DELAY_S = 0.1
 # Error codes with which the writer reports that it did not apply an update, and that another broker may.
@@ -53,7 +54,7 @@ class ClusterMember(Protocol):
 
 
 class ElectedWriterRouter:
-    """`WriteExecutor` that applies updates locally if this broker is the writer, and forwards them otherwise.
+    """`BundleExecutor` that applies updates locally if this broker is the writer, and forwards them otherwise.
 
     An update is retried if there is no writer or the writer is lost. Its idempotency key ensures it is applied once.
     """
@@ -74,14 +75,49 @@ class ElectedWriterRouter:
         assert isinstance(request, Update | GraphStoreWrite)
         if request.idempotency_key:
             return await self._submit_with_key(request, bulk=bulk)
+        with self._borrow_keys() as keys:
+            result = await self._submit_with_key(keys.attach_next_key(request), bulk=bulk)
+        return None if result is None else _hide_own_retry(result)
+
+    async def submit_bundle(self, updates: Sequence[Update], *, bulk: bool = False) -> BundleOutcome:
+        """Submit a bundle like `submit`. A retry has only the updates that are still without a result."""
+        with self._borrow_keys() as keys:
+            keyed = [update if update.idempotency_key else keys.attach_next_key(update) for update in updates]
+            outcome = await self._submit_bundle_with_keys(keyed, bulk=bulk)
+        for index, update in enumerate(updates[: len(outcome.results)]):
+            if not update.idempotency_key:
+                outcome.results[index] = _hide_own_retry(outcome.results[index])
+        return outcome
+
+    async def _submit_bundle_with_keys(self, updates: Sequence[Update], *, bulk: bool) -> BundleOutcome:
+        results: list[UpdateResult] = []
+        reach = 0  # the number of updates that any attempt may have applied
+
+        async def attempt(executor: Scheduler | UpdateForwarder) -> None:
+            nonlocal reach
+            earlier_reach, reach = reach, len(updates)  # a change of the writer can cancel the attempt
+            outcome = await executor.submit_bundle(updates[len(results) :], bulk=bulk)
+            results.extend(outcome.results)
+            reach = max(earlier_reach, len(results) + outcome.unconfirmed_count)
+            if outcome.error is not None:
+                raise outcome.error
+
+        outcome = BundleOutcome(results)
+        try:
+            # A bundle may end early, but not before an update that an earlier attempt may have applied.
+            while len(results) < max(reach, 1):
+                await self.call_writer(lambda _: attempt(self._scheduler), attempt)
+        except BrokerError as error:
+            outcome = BundleOutcome(results, error, reach - len(results))
+        if any(result.was_already_applied for result in results):  # as in `_submit_with_key`
+            await self._member.wait_until_caught_up(self._timeout_s)
+        return outcome
+
+    @contextmanager
+    def _borrow_keys(self) -> Iterator[_IdempotencyKeyGenerator]:
         keys = self._idle_key_generators.pop() if self._idle_key_generators else _IdempotencyKeyGenerator()
         try:
-            request = replace(request, idempotency_key=keys.next_key(), request_digest=BROKER_REQUEST_FINGERPRINT)
-            result = await self._submit_with_key(request, bulk=bulk)
-            if result is None or not result.was_already_applied:
-                return result
-            # The client sent its request only once. What this broker's first attempt changed is no longer known.
-            return replace(result, was_already_applied=False, delta=None)
+            yield keys
         finally:
             self._idle_key_generators.append(keys)
 
@@ -176,21 +212,20 @@ class _IdempotencyKeyGenerator:
         self._key_prefix = secrets.token_hex(8)
         self._last_number = 0
 
-    def next_key(self) -> str:
+    def attach_next_key(self, write: _Write) -> _Write:
         self._last_number += 1
-        return f"{self._key_prefix}:{self._last_number}"
+        key = f"{self._key_prefix}:{self._last_number}"
+        return replace(write, idempotency_key=key, request_digest=BROKER_REQUEST_FINGERPRINT)
 
 
-def leaves_outcome_unknown(error: BrokerError) -> bool:
-    """Return whether the request that failed with `error` may nevertheless have been applied."""
-    return error.code == UpdateOutcomeUnknown.code or (
-        isinstance(error, EndpointError) and not _has_missed_the_writer(error)
-    )
+def _hide_own_retry(result: UpdateResult) -> UpdateResult:
+    """Return the result for a client that sent its request only once, whether or not this broker repeated it."""
+    if not result.was_already_applied:
+        return result
+    return replace(result, was_already_applied=False, delta=None)  # what the first attempt changed is no longer known
 
 
 def _has_missed_the_writer(error: BrokerError) -> bool:
     if isinstance(error, ShuttingDown):  # this broker itself, which cannot wait
         return False
-    return error.code in _NOT_APPLIED_ERROR_CODES or isinstance(
-        error.__cause__, httpx.ConnectError | httpx.ConnectTimeout
-    )
+    return error.code in _NOT_APPLIED_ERROR_CODES or has_not_connected(error)

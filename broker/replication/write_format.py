@@ -3,19 +3,33 @@
 A request is one line of JSON, the *head*, followed by a text: the update, the triples or the posted message. The head
 has whatever the leader cannot tell from the forwarding broker's login, such as the rights and the idempotency key of
 the original client. Every member is required, because both brokers have the same protocol (`broker/wire/peers.py`).
+
+A bundle is the request for its first update, whose head also has the `following` ones. Likewise, its response extends
+the first update's result, if there is one. Version 2.0 has the same protocol, and ignores that member. To the
+forwarding broker, that is a bundle which has ended after one update.
 """
 
 from __future__ import annotations
 
 import contextlib
 import json
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from http import HTTPStatus
 from typing import Any, TypeAlias, TypeVar
 
 from pyoxigraph import NamedNode
 
-from triplewire.broker.errors import MalformedRequest
+from triplewire.broker.engine.bundles import BundleOutcome
+from triplewire.broker.errors import (
+    BrokerError,
+    GraphNotFound,
+    MalformedRequest,
+    Overloaded,
+    RequestError,
+    UpdateTimedOut,
+    ValidationFailed,
+)
 from triplewire.broker.journal.record import RECEIPT_CLIENT_SEPARATOR
 from triplewire.broker.model import (
     HISTORY_EDIT_PREFIX,
@@ -39,6 +53,8 @@ from triplewire.broker.readings.late_readings import list_late_readings
 from triplewire.broker.rights import Rights
 from triplewire.broker.update.combined import build_element_update
 from triplewire.broker.values.times import parse_xsd_datetime
+from triplewire.broker.wire.results import decode_named_terms
+from triplewire.gates.http.response import build_error_reply
 
 WRITE_SUBPATH = "/write"
 
@@ -110,22 +126,34 @@ def encode_write(write: ForwardedWrite) -> bytes:
         return encode_message(head, write.triples.encode())
     if write.elements is not None:  # the leader joins their texts again
         return encode_message(head | {"kind": "elements"} | _encode_elements(write.elements), b"")
-    head |= {
+    return encode_message(_encode_update(write), write.sparql.encode())
+
+
+def encode_bundle(updates: Sequence[Update]) -> bytes:
+    """Encode the updates of a bundle as the body of a request."""
+    following = [[_encode_update(update), update.sparql] for update in updates[1:]]
+    return encode_message(_encode_update(updates[0]) | {"following": following}, updates[0].sparql.encode())
+
+
+def _encode_update(update: Update) -> Head:
+    return encode_sender(update) | {
         "kind": "update",
-        "using": write.using_graphs,
-        "using_named": write.using_named_graphs,
-        "trusted": write.is_trusted,
-        "refusals": write.refusals,
+        "using": update.using_graphs,
+        "using_named": update.using_named_graphs,
+        "trusted": update.is_trusted,
+        "refusals": update.refusals,
     }
-    return encode_message(head, write.sparql.encode())
 
 
-def decode_write(body: bytes) -> ForwardedWrite:
-    """Decode the result of `encode_write`. Raise `MalformedRequest` for any other body."""
+def decode_write(body: bytes) -> ForwardedWrite | list[Update]:
+    """Decode the result of `encode_write` or `encode_bundle`. Raise `MalformedRequest` for any other body."""
     with decode_message(body) as (head, text):
         match head["kind"]:
+            case "update" if "following" in head:
+                following = [_decode_update(each, str(sparql)) for each, sparql in head["following"]]
+                return [_decode_update(head, text.decode()), *following]
             case "update":
-                return attach_sender(_decode_update(head, text.decode()), head)
+                return _decode_update(head, text.decode())
             case "elements":
                 return attach_sender(build_element_update(_decode_elements(head)), head)
             case "graph":
@@ -140,7 +168,8 @@ def _decode_update(head: Head, sparql: str) -> Update:
     refusals = tuple(Refusal(str(reason), str(trial)) for reason, trial in head["refusals"])
     using = tuple(map(str, head["using"]))
     using_named = tuple(map(str, head["using_named"]))
-    return Update(sparql, using, using_named, is_trusted=bool(head["trusted"]), refusals=refusals)
+    update = Update(sparql, using, using_named, is_trusted=bool(head["trusted"]), refusals=refusals)
+    return attach_sender(update, head)
 
 
 def _decode_graph_write(head: Head, triples: str) -> GraphStoreWrite:
@@ -215,10 +244,25 @@ def _decode_feed_graph(fields: Any) -> FeedGraph:
 
 def encode_result(result: UpdateResult) -> bytes:
     """Encode a result without its delta, which the forwarding broker gets from the journal."""
+    return json.dumps(_encode_result(result)).encode()
+
+
+def encode_bundle_outcome(outcome: BundleOutcome) -> bytes:
+    """Encode the outcome of a bundle like `encode_result`."""
+    document = _encode_result(outcome.results[0]) if outcome.results else {}
+    document |= {
+        "following": [_encode_result(result) for result in outcome.results[1:]],
+        "failure": None if outcome.error is None else json.loads(build_error_reply(outcome.error).body),
+        "unconfirmed": outcome.unconfirmed_count,
+    }
+    return json.dumps(document).encode()
+
+
+def _encode_result(result: UpdateResult) -> dict[str, Any]:
     late_readings = []
     if result.delta is not None and result.delta.displaced:
         late_readings = [_encode_late_reading(reading) for reading in list_late_readings(result.delta)]
-    document = {
+    return {
         "record": result.journal_sequence_number,
         "created": result.was_graph_created,
         "created_graph": result.created_graph_iri,
@@ -229,12 +273,41 @@ def encode_result(result: UpdateResult) -> bytes:
         "late_readings": late_readings,
         "batch_cuts": result.deferral if isinstance(result.deferral, BatchCuts) else None,
     }
-    return json.dumps(document).encode()
 
 
 def decode_result(body: bytes) -> UpdateResult:
     """Decode the result of `encode_result`."""
+    return _decode_result(json.loads(body))
+
+
+def decode_bundle_outcome(body: bytes) -> BundleOutcome:
+    """Decode the result of `encode_bundle_outcome`, or that of `encode_result` for the first update."""
     document = json.loads(body)
+    results = [document, *document.get("following", ())] if "record" in document else []
+    failure = document.get("failure")
+    error = None if failure is None else decode_error(failure["status_code"], failure)
+    return BundleOutcome(list(map(_decode_result, results)), error, document.get("unconfirmed", 0))
+
+
+def decode_error(status: int, document: Any) -> BrokerError:
+    """Return the error that a leader has sent as JSON. Raise `KeyError` or `TypeError` for any other document."""
+    code = str(document["error"])
+    description = str(document["error_description"])
+    if code == GraphNotFound.code:  # the Graph Store hides this error from clients that may not read the graph
+        return GraphNotFound(description)
+    if UpdateTimedOut.matches(code, description):
+        return UpdateTimedOut(description)
+    if code == ValidationFailed.code:
+        return ValidationFailed(description, decode_named_terms(document.get("results")))
+    if status == HTTPStatus.UNAUTHORIZED:
+        description = f"the leader refuses this broker (follow.identity, security.cluster_key): {description}"
+    error_class: type[BrokerError] = Overloaded if status in {429, 503, 504} else RequestError
+    error = error_class(description, code=code)
+    error.status = status
+    return error
+
+
+def _decode_result(document: dict[str, Any]) -> UpdateResult:
     counts = document["earlier_counts"]
     outcomes = document["outcomes"]
     cuts = document["batch_cuts"]

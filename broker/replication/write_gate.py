@@ -11,16 +11,17 @@ from pyoxigraph import RdfFormat
 
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.journal.line_sets import QuadLines
-from triplewire.broker.model import GraphStoreWrite, HistoryEditRequest, UpdateResult
+from triplewire.broker.model import GraphStoreWrite, HistoryEditRequest, Update, UpdateResult
 from triplewire.broker.rdf_files.documents import RdfDocument, to_asserted_nquads, to_ntriples
 from triplewire.broker.update.document_lines import can_skip_parsing, read_document_lines
+from triplewire.gates.http.error_replies import log_and_build_error_reply
 from triplewire.gates.http.request import HttpRequest
 from triplewire.gates.http.response import JSON_CONTENT_TYPE, HttpResponse
 from triplewire.gates.sparql.conditional import DigestReader
 from triplewire.gates.sparql.request_log import log_request
 
 from .peer_gate import require_forwarder
-from .write_format import decode_write, encode_result
+from .write_format import decode_write, encode_bundle_outcome, encode_result
 
 _MAX_EVENT_LOOP_DECODE_BYTES = 256 * 1024
 _UNUSED_BASE = "urn:triplewire:"  # N-Triples and N-Quads have no relative IRIs
@@ -51,6 +52,9 @@ class ForwardedWriteGate:
         else:
             write = decode_write(body)
         del body
+        if isinstance(write, list):
+            await response.send(200, JSON_CONTENT_TYPE, await self._apply_bundle(write, request))
+            return
         started_at = time.perf_counter()
         if isinstance(write, GraphStoreWrite):
             result = await self._apply_graph_write(write, request)
@@ -59,9 +63,21 @@ class ForwardedWriteGate:
                 self._check_edit(write.text)
             result = await self._scheduler.submit(write, bulk=request.is_low_priority)
         assert result is not None
-        took_ms = (time.perf_counter() - started_at) * 1e3
-        log_request("forwarded write ok %.1fms, %d notifications", took_ms, result.notification_count)
+        log_request("forwarded write", started_at, ", %d notifications", result.notification_count)
         await response.send(200, JSON_CONTENT_TYPE, encode_result(result))
+
+    async def _apply_bundle(self, updates: list[Update], request: HttpRequest) -> bytes:
+        started_at = time.perf_counter()
+        outcome = await self._scheduler.submit_bundle(updates, bulk=request.is_low_priority)
+        log_request("forwarded bundle", started_at, ", %d updates", len(outcome.results))
+        if outcome.error is not None:
+            log_and_build_error_reply(outcome.error, request, request.client_access.client_id or request.client_address)
+        # The forwarding broker needs the counts for the receipts, and may have dropped a delta by the time of the last.
+        for index, (result, update) in enumerate(zip(outcome.results, updates, strict=False)):
+            if result.delta is not None and not result.was_already_applied:
+                counts = result.delta.count_quads(update.rights.readable_graphs)
+                outcome.results[index] = replace(result, earlier_quad_counts=counts)
+        return encode_bundle_outcome(outcome)
 
     async def _apply_graph_write(self, write: GraphStoreWrite, request: HttpRequest) -> UpdateResult | None:
         write, quads = await asyncio.to_thread(_read_document, write, request.limits.nesting)

@@ -98,7 +98,7 @@ class Replication:
         )
 
     @property
-    def write_executor(self) -> update.WriteExecutor:
+    def write_executor(self) -> update.BundleExecutor:
         """The component that applies writes: the local scheduler, or the forwarder to another broker."""
         return self._scheduler if self.forwarder is None else self.forwarder
 

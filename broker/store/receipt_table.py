@@ -32,7 +32,9 @@ from triplewire.broker.wire.bundles import MAX_BUNDLE_UPDATES
 
 MAX_NUMBERED_KEY_PREFIXES = 10_000
 MAX_RECEIPTS_PER_KEY_PREFIX = 10
-MAX_BUSY_KEY_PREFIXES = 1000  # these keep `MAX_BUNDLE_UPDATES` receipts instead
+MAX_BUSY_KEY_PREFIXES = 1000
+# If Kafka rolls a whole bundle back, the receipt of the update before it must still be there.
+MAX_RECEIPTS_PER_BUSY_KEY_PREFIX = MAX_BUNDLE_UPDATES + 1
 _MAX_FINISHED_PORTION_NAMES = 200
 _EXPIRED_RECEIPT_PURGE_INTERVAL_MS = 60_000
 
@@ -212,7 +214,7 @@ class IdempotencyReceiptTable:
         if numbered := _parse_numbered_key(receipt.key):
             receipts = self._receipts_by_key_prefix.get(receipt.sender_client_id, numbered.name) or {}
             receipts[numbered.number] = receipt
-            if len(receipts) > MAX_BUNDLE_UPDATES:
+            if len(receipts) > MAX_RECEIPTS_PER_BUSY_KEY_PREFIX:
                 del receipts[min(receipts)]
             self._receipts_by_key_prefix.put(receipt.sender_client_id, numbered.name, receipts)
             if len(receipts) > MAX_RECEIPTS_PER_KEY_PREFIX:

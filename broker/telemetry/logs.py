@@ -7,16 +7,11 @@ control a terminal.
 from __future__ import annotations
 
 import atexit
-import contextlib
 import json
 import logging
-import os
 import sys
-import time
-from collections import deque
 from collections.abc import Callable
 from datetime import UTC, datetime
-from functools import lru_cache
 
 from triplewire.broker.values.control_characters import escape_control_characters
 from triplewire.broker.values.redaction import redact_url_credentials
@@ -29,8 +24,6 @@ FAILED_REQUEST_LOG_EXTRA = {"is_failure": True}
 
 _TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s %(message)s"
 _TRACEBACK_MARGIN = "  | "
-_write_log_text: Callable[[str], object] | None = None  # writes text lines; set by `configure_logging`
-_buffered_lines: deque[tuple[float, str, str, tuple[object, ...]]] = deque()
 _steps_to_finish: list[Callable[[], object]] = []
 
 
@@ -40,61 +33,22 @@ def configure_logging(level: str, log_format: str) -> None:
     for name in ("logThreads", "logProcesses", "logMultiprocessing", "logAsyncioTasks"):
         setattr(logging, name, False)
     setattr(logging, "_srcfile", None)  # noqa: B010 - skips the lookup of the caller's source line
-    global _write_log_text  # noqa: PLW0603 - logging is process-wide anyway
     stream = open_nonblocking(sys.stderr)
-    _write_log_text = None if log_format == "json" else stream.write
     handler = logging.StreamHandler(stream)
     handler.setFormatter(JsonLinesFormatter() if log_format == "json" else TextFormatter(_TEXT_FORMAT))
     repetition_filter = RepetitionFilter()
-    handler.addFilter(flush_buffered_log_lines)
     handler.addFilter(repetition_filter)
-    _steps_to_finish[:] = [flush_buffered_log_lines, repetition_filter.report_omitted_lines]
+    _steps_to_finish[:] = [repetition_filter.report_omitted_lines]
     if isinstance(stream, QueuedWriter):
         _steps_to_finish.append(stream.wait_until_written)
     atexit.register(finish_log)
-    os.register_at_fork(after_in_child=_buffered_lines.clear)
     logging.basicConfig(level=level.upper(), handlers=[handler])
 
 
 def finish_log() -> None:
-    """Write the lines that are buffered, counted or queued. Wait only briefly if the output is blocked."""
+    """Write the lines that are counted or queued. Wait only briefly if the output is blocked."""
     for step in _steps_to_finish:
         step()
-
-
-def log_buffered(logger: logging.Logger, message: str, arguments: tuple[object, ...]) -> bool:
-    """Log like `logger.info`, but cheaply: buffer lines until `flush_buffered_log_lines` or another log line.
-
-    Return whether the line is the first in the buffer.
-    """
-    if not logger.isEnabledFor(logging.INFO):
-        return False
-    if _write_log_text is None:
-        logger.info(message, *arguments)
-        return False
-    _buffered_lines.append((time.time(), logger.name, message, arguments))
-    return len(_buffered_lines) == 1
-
-
-def flush_buffered_log_lines(_: logging.LogRecord | None = None) -> bool:
-    """Write the buffered log lines, from any thread. Always return True, so that it can serve as a logging filter."""
-    lines = []
-    with contextlib.suppress(IndexError):
-        while True:
-            timestamp, name, message, arguments = _buffered_lines.popleft()
-            lines.append(
-                f"{_format_timestamp_to_second(int(timestamp))},{int(timestamp % 1 * 1000):03d} INFO {name} "
-                f"{escape_control_characters(message % arguments)}\n"
-            )
-    if lines and _write_log_text is not None:
-        with contextlib.suppress(OSError, ValueError):  # standard error is closed
-            _write_log_text("".join(lines))
-    return True
-
-
-@lru_cache(maxsize=1)
-def _format_timestamp_to_second(timestamp: int) -> str:
-    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(timestamp))
 
 
 class TextFormatter(logging.Formatter):

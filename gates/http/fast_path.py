@@ -13,8 +13,8 @@ bodies, so everything that follows from the head is computed once. The applicati
 which then only has to check the token and the quotas and execute the body (see `prepared.py`). A request takes one
 of three routes:
 
-1. Cached head. The received bytes are exactly one request, and its head is in the cache, byte for byte. The HTTP
-   parser does not run.
+1. Cached head. The received bytes are exactly one request, and its head is in the cache, byte for byte. Only the value
+   of its Idempotency-Key may differ, which is passed to the handler. The HTTP parser does not run.
 2. New head. The parser runs, but the ASGI call is held back. If the complete body is short and arrived with the
    head, the application prepares a handler, which is called and cached.
 3. Fallback. Anything else goes to the ASGI application: a head for which there is no handler, a body that is long
@@ -39,7 +39,7 @@ import asyncio
 import re
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import Any, TypeAlias
 
 from .connection import ConnectionLimits, HttpConnection
 from .prepared import FastPathApplication, FastPathRefusal, FastPathRequestHandler, PendingHttpResponse
@@ -56,6 +56,19 @@ _SHORT_POST_HEADERS_PATTERN = re.compile(
     rb"POST (?=(?:[^\r]++\r\n)+?content-length: *+[1-9][0-9]{0,3}\r\n)(?>(?!expect:)[^\r]++\r\n)++\r\n",
     re.IGNORECASE,
 )
+# A header line that is valid whatever its value is, and that the parser would read in the same way.
+_PLAIN_KEY_HEADER_PATTERN = re.compile(rb'\r\n(?i:idempotency-key): ([\w.:~"-]{1,255})(?=\r\n[^ \t]|\Z)')
+
+# A request's head, or its parts before and after the line with its idempotency key.
+_CacheKey: TypeAlias = bytes | tuple[bytes, bytes]
+
+
+def _split_off_idempotency_key(head: bytes) -> tuple[_CacheKey, str | None]:
+    """Return what a head shares with those of its client's other requests, and the value of its Idempotency-Key."""
+    match = _PLAIN_KEY_HEADER_PATTERN.search(head)
+    if match is None:
+        return head, None
+    return (head[: match.start()], head[match.end() :]), match[1].decode()
 
 
 @dataclass(slots=True)
@@ -69,7 +82,7 @@ class HttpFastPathState:
     """
 
     asgi_application: FastPathApplication
-    handlers_by_request_head: dict[bytes, tuple[FastPathRequestHandler, int]] = field(default_factory=dict)
+    handlers_by_request_head: dict[_CacheKey, tuple[FastPathRequestHandler, int]] = field(default_factory=dict)
     last_connection_id: int = 0
 
 
@@ -148,11 +161,15 @@ class FastPathConnection(HttpConnection):
         fast_path = self._shared_state
         head, _, body = data.partition(_END_OF_HEADERS)
         handler, body_length = fast_path.handlers_by_request_head.get(head, _HANDLER_CACHE_MISS)
+        key_header = None
+        if handler is None and len(head) <= _MAX_CACHED_HEAD_BYTES:
+            cache_key, key_header = _split_off_idempotency_key(head)
+            handler, body_length = fast_path.handlers_by_request_head.get(cache_key, _HANDLER_CACHE_MISS)
         if handler is None or len(body) != body_length or self._is_still_responding():
             return False
         is_only_client = fast_path.last_connection_id == id(self)
         fast_path.last_connection_id = id(self)
-        response = handler(body, self._client_address, True)
+        response = handler(body, self._client_address, True, key_header)
         if isinstance(response, FastPathRefusal):
             self._cached_handler_refusal = response
             return False
@@ -238,7 +255,7 @@ class FastPathConnection(HttpConnection):
         if handler is None:
             return FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
         self._cache_handler_for_request_head(handler, len(body))
-        response = handler(body, self._client_address, False)
+        response = handler(body, self._client_address, False, None)
         assert not isinstance(response, PendingHttpResponse), "the parser may have read the next request"
         return response
 
@@ -253,7 +270,8 @@ class FastPathConnection(HttpConnection):
         cached_heads = self._shared_state.handlers_by_request_head
         if len(cached_heads) >= _MAX_CACHED_REQUEST_HEADS:
             cached_heads.clear()
-        cached_heads[head] = handler, body_length
+        cache_key, _ = _split_off_idempotency_key(head)
+        cached_heads[cache_key] = handler, body_length
 
     # Route 3: the fallback
 

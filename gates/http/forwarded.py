@@ -116,10 +116,10 @@ class ProxyHeadersMiddleware:
         if "client" not in forwarded_scope:
             return handler
         forwarded_address = forwarded_scope["client"][0]
-        return lambda body, address, wait_policy: handler(
+        return lambda body, address, *arguments: handler(
             body,
             forwarded_address if address is not None and self._proxies.includes(address) else address,
-            wait_policy,
+            *arguments,
         )
 
 

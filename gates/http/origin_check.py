@@ -47,10 +47,10 @@ class OriginCheckMiddleware:
         if handler is None or self._policy.allows_host(headers, is_on_loopback=True):
             return handler
         # All connections share the handler, and only those from other machines may use this host name.
-        return lambda body, address, may_wait: (
+        return lambda body, address, *arguments: (
             FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
             if address is None or is_loopback(address)
-            else handler(body, address, may_wait)
+            else handler(body, address, *arguments)
         )
 
 

@@ -52,21 +52,22 @@ class FastPathOperation(NamedTuple):
 
     Attributes:
         required_token_scope: The scope that the client needs, or None if the function checks that.
-        execute_request_body: Takes the request body, the client's access, and whether the request may be queued for the
-            core thread. Returns the reply, or None, without having changed any data, if the request needs the general
-            path. Exceptions become error responses.
+        execute_request_body: Takes the request body, the client's access, whether the request may be queued for the
+            core thread, and the value that replaces that of the head's Idempotency-Key, if any. Returns the reply, or
+            None, without having changed any data, if the request needs the general path. Exceptions become error
+            responses.
     """
 
     required_token_scope: Scope | None
     execute_request_body: Callable[
-        [bytes, Access, bool], UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None
+        [bytes, Access, bool, str | None], UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None
     ]
 
 
-# Takes the request body, the client's address, and whether the request may be queued for the core thread.
-FastPathRequestHandler: TypeAlias = (
-    "Callable[[bytes, str | None, bool], EncodedResponse | PendingHttpResponse[EncodedResponse] | FastPathRefusal]"
-)
+# Takes the arguments of `FastPathOperation.execute_request_body`, with the client's address in place of its access.
+FastPathRequestHandler: TypeAlias = Callable[
+    [bytes, str | None, bool, str | None], EncodedResponse | PendingHttpResponse[EncodedResponse] | FastPathRefusal
+]
 
 
 class FastPathApplication(Protocol):
@@ -104,7 +105,7 @@ class AuthorizingFastPathHandler:
         self._quotas = quotas
 
     def serve_request(
-        self, body: bytes, address: str | None, may_queue: bool
+        self, body: bytes, address: str | None, may_queue: bool, key_header: str | None
     ) -> EncodedResponse | PendingHttpResponse[EncodedResponse] | FastPathRefusal:
         """Authorize and execute one request body, or decline so that the ASGI application serves the request."""
         # Only cached logins are accepted here, because verifying a new one may take time.
@@ -116,9 +117,9 @@ class AuthorizingFastPathHandler:
             return FastPathRefusal.NOT_COUNTED_AGAINST_RATE_LIMIT
         try:
             if access.client_id or self._quotas.has_ip_address_limits:
-                reply = self._execute_within_quotas(body, access, address, may_queue)
+                reply = self._execute_within_quotas(body, access, address, may_queue, key_header)
             else:
-                reply = self._execute_request_body(body, access, may_queue)
+                reply = self._execute_request_body(body, access, may_queue, key_header)
         except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
             reply = log_and_build_error_reply(error, self._request, access.client_id or address)
         if reply is None:
@@ -130,7 +131,7 @@ class AuthorizingFastPathHandler:
         return encode_response(self._request, reply)
 
     def _execute_within_quotas(
-        self, body: bytes, access: Access, address: str | None, may_queue: bool
+        self, body: bytes, access: Access, address: str | None, may_queue: bool, key_header: str | None
     ) -> UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None:
         quotas = self._quotas
         client = access.client_id
@@ -140,9 +141,9 @@ class AuthorizingFastPathHandler:
             quotas.count_request(client, None)
             if self._is_sparql_query:
                 with quotas.hold_resource("queries", client, address):
-                    reply = self._execute_request_body(body, access, may_queue)
+                    reply = self._execute_request_body(body, access, may_queue, key_header)
             else:
-                reply = self._execute_request_body(body, access, may_queue)
+                reply = self._execute_request_body(body, access, may_queue, key_header)
             is_declined = reply is None
             return reply
         finally:

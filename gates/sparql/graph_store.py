@@ -12,7 +12,6 @@ A GET of one graph leaves out its inferred triples, because a PUT of that docume
 from __future__ import annotations
 
 import asyncio
-import logging
 import re
 import time
 from collections.abc import AsyncIterator, Callable
@@ -54,9 +53,8 @@ from .conditional import ConditionalRead, DigestReader, read_write_precondition
 from .idempotency import attach_idempotency_key, compute_request_fingerprint, read_idempotency_key
 from .linked_contexts import UploadContexts, may_need_contexts
 from .query import QueryGate, QueryResponseBody
+from .request_log import log_request
 from .update import WriteExecutor, build_write_response_headers, get_journal_sequence_if_permitted
-
-log = logging.getLogger("triplewire.gates.sparql")
 
 METHODS = ("GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS")
 _DATASET_FORMATS = (N_QUADS, TRIG)
@@ -375,13 +373,7 @@ class GraphStoreGate:
         started_at = time.perf_counter()
         updated = await self._write_executor.submit(write, bulk=request.is_low_priority)
         assert updated is not None
-        milliseconds = (time.perf_counter() - started_at) * 1e3
-        log.info(
-            "graph %s ok %.1fms, %d notifications",
-            write.operation.value,
-            milliseconds,
-            updated.notification_count,
-        )
+        log_request(f"graph {write.operation.value}", started_at, ", %d notifications", updated.notification_count)
         if updated.was_already_applied and location:
             location = updated.created_graph_iri  # the name that the first request generated
         headers = build_write_response_headers(updated) + ([("Location", location)] if location else [])

@@ -55,7 +55,7 @@ class NamedUpdateGate:
         request.url_parameters().refuse_unknown(*_PARAMETERS)
         name = _read_name(request)
         return FastPathOperation(
-            None, lambda body, access, may_queue: apply(NamedCall(name, request.decode_body(body)), access, may_queue)
+            None, lambda body, *arguments: apply(NamedCall(name, request.decode_body(body)), *arguments)
         )
 
 

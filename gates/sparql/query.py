@@ -53,7 +53,6 @@ SPARQL_QUERY_MEDIA_TYPE = "application/sparql-query"
 METHODS = ("GET", "HEAD", "POST", "OPTIONS")
 _GRAPH_PARAMETERS = ("default-graph-uri", "named-graph-uri")
 _DISCONNECT_CHECK_DELAY_S = 0.05
-_SUCCESS_LOG_FORMAT = "query ok %.1fms"
 _VARY_ACCEPT_HEADERS = (("Vary", "Accept"),)
 
 
@@ -115,14 +114,14 @@ class QueryGate:
         check = self._scheduler.mistake_checker.try_check_inline
         content_type = JSON_RESULTS_FORMAT.content_type
 
-        def execute(body: bytes, access: Access, _may_queue: bool) -> UnencodedHttpReply | None:
+        def execute(body: bytes, access: Access, _may_queue: bool, _key: str | None) -> UnencodedHttpReply | None:
             if (query := parse_query(body, access)) is None:
                 return None
             started_at = time.perf_counter()
             results = look_up(query)
             if results is None or (warning := check(query.sparql, update=False)) is None:
                 return None
-            log_request(_SUCCESS_LOG_FORMAT, (time.perf_counter() - started_at) * 1e3)
+            log_request("query", started_at)
             headers = (*_VARY_ACCEPT_HEADERS, *build_warning_headers(warning)) if warning else _VARY_ACCEPT_HEADERS
             return UnencodedHttpReply(200, content_type, encode_rows(results.vars, results.rows).encode(), headers)
 
@@ -203,7 +202,7 @@ class QueryGate:
             await self._send_results(request, response, body, headers)
         finally:
             results.close()
-        log_request(_SUCCESS_LOG_FORMAT, (time.perf_counter() - started_at) * 1e3)
+        log_request("query", started_at)
 
     async def _send_results(
         self, request: HttpRequest, response: HttpResponse, results: QueryResponseBody, headers: list[tuple[str, str]]

@@ -1,22 +1,18 @@
-"""The log line of each query and update.
-
-Lines are buffered briefly and written together, which saves processor time.
-"""
+"""The log line of a successful query or write."""
 
 from __future__ import annotations
 
-import asyncio
 import logging
-
-from triplewire.broker.telemetry.logs import flush_buffered_log_lines, log_buffered
+import time
 
 log = logging.getLogger("triplewire.gates.sparql")
 
-# Each flush wakes the log's thread, which costs about as much as a small update.
-_LOG_FLUSH_DELAY_S = 0.2
+_MIN_SLOW_REQUEST_S = 1.0
 
 
-def log_request(message: str, *args: object) -> None:
-    """Log a message like `log.info`, but buffered. Call this only on the event loop."""
-    if log_buffered(log, message, args):
-        asyncio.get_running_loop().call_later(_LOG_FLUSH_DELAY_S, flush_buffered_log_lines)
+def log_request(kind: str, started_at: float, details: str = "", *args: object) -> None:
+    """Log a request that began at `time.perf_counter()` `started_at`: a slow one as INFO, and any other as DEBUG."""
+    duration_s = time.perf_counter() - started_at
+    level = logging.INFO if duration_s >= _MIN_SLOW_REQUEST_S else logging.DEBUG
+    if log.isEnabledFor(level):
+        log.log(level, "%s ok %.1fms%s", kind, duration_s * 1e3, details % args)

@@ -9,9 +9,10 @@ from __future__ import annotations
 import asyncio
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple, Protocol, TypeAlias
 
+from triplewire.broker.engine.bundles import BundleOutcome
 from triplewire.broker.engine.mistake_checker import MistakeChecker
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
@@ -58,8 +59,7 @@ from .request_log import log_request
 
 SPARQL_UPDATE = "application/sparql-update"
 _MAX_EVENT_LOOP_HASH_CHARS = 256 * 1024
-# No further update of a bundle starts after this time, so that slow updates do not add up to a client's time limit.
-_MAX_BUNDLE_S = 1.0
+_MAX_EVENT_LOOP_TURN_S = 0.005
 _RECEIPT_PREFERENCE = re.compile(r"(?:^|,)\s*receipt\s*(?:$|[,;])", re.IGNORECASE)
 METHODS = ("POST", "OPTIONS")
 # Clients detect a silent connection with this update, so it needs no more than the right to run any named update.
@@ -78,6 +78,20 @@ class WriteExecutor(Protocol):
         """Apply a write and return its result. A rejected write raises `BrokerError`, as does a failed fsync."""
 
 
+class BundleExecutor(WriteExecutor, Protocol):
+    """A `WriteExecutor` that also takes the updates of a bundle together."""
+
+    async def submit_bundle(self, updates: Sequence[Update], *, bulk: bool = False) -> BundleOutcome:
+        """Apply updates in order, up to the first that fails. An error is part of the outcome."""
+
+
+class _CheckedUpdate(NamedTuple):
+    """An update that is ready for the executor, and the warning about its mistakes."""
+
+    update: Update
+    warning: str
+
+
 class _ResponseOptions(NamedTuple):
     """The optional parts of a response: the changed quads, and a receipt with this position. None omits either."""
 
@@ -85,9 +99,9 @@ class _ResponseOptions(NamedTuple):
     receipt_position: str | None
 
 
-# Takes an update or a call, the sender's access, and whether the update may be queued for the core thread.
+# Takes an update or a call, and otherwise the arguments of `FastPathOperation.execute_request_body`.
 FastPathApplier: TypeAlias = Callable[
-    [Update | NamedCall, Access, bool], UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None
+    [Update | NamedCall, Access, bool, str | None], UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None
 ]
 
 
@@ -96,7 +110,7 @@ class UpdateGate:
 
     def __init__(
         self,
-        write_executor: WriteExecutor,
+        write_executor: BundleExecutor,
         position: str,
         named_updates: NamedUpdates,
         mistake_checker: MistakeChecker,
@@ -126,8 +140,16 @@ class UpdateGate:
 
     async def serve_update(self, write: Update | NamedCall, request: HttpRequest, response: HttpResponse) -> None:
         """Apply an update or a call that has already been read, and respond like `serve`."""
-        reply, _ = await self._apply_update(write, read_idempotency_key(request), request)
-        await response.send(*reply)
+        update, warning = await self._check_update(write, read_idempotency_key(request), request.client_access)
+        options = self._read_response_options(request)
+        started_at = time.perf_counter()
+        try:
+            updated = await self._write_executor.submit(update, bulk=_is_bulk(request))
+        except BrokerError as error:
+            raise_redacted_if_sensitive(error, update)
+            raise
+        readable_graphs = request.client_access.rights.readable_graphs
+        await response.send(*_build_response(updated, readable_graphs, options, started_at, warning))
 
     def create_fast_path_operation(self, request: HttpRequest) -> FastPathOperation | None:
         """Return an operation that applies updates without ASGI, or None if the request needs `serve`."""
@@ -141,14 +163,14 @@ class UpdateGate:
         using_graphs, using_named_graphs = _get_using_graphs(url_graphs)
 
         def execute(
-            body: bytes, access: Access, may_queue: bool
+            body: bytes, access: Access, may_queue: bool, key_header: str | None
         ) -> UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None:
             if is_form:
                 access.require_any_update()
-                return apply(_read_form(request.parse_form(body) + url_graphs, access), access, may_queue)
+                return apply(_read_form(request.parse_form(body) + url_graphs, access), access, may_queue, key_header)
             sparql = request.decode_body(body).removeprefix(BOM)
             update = Update(sparql, using_graphs, using_named_graphs, access.rights, author=access.author)
-            return apply(update, access, may_queue)
+            return apply(update, access, may_queue, key_header)
 
         return FastPathOperation(None if is_form else Scope.UPDATE, execute)
 
@@ -160,17 +182,18 @@ class UpdateGate:
         scheduler = self._write_executor
         if request.method != "POST" or request.is_low_priority or not isinstance(scheduler, Scheduler):
             return None
-        key = read_idempotency_key(request)
+        first_key = read_idempotency_key(request)
         options = self._read_response_options(request)
         check = self._mistake_checker.try_check_inline
 
         def apply(
-            write: Update | NamedCall, access: Access, may_queue: bool
+            write: Update | NamedCall, access: Access, may_queue: bool, key_header: str | None
         ) -> UnencodedHttpReply | PendingHttpResponse[UnencodedHttpReply] | None:
             update = self._authorize(write, access)
             warning = check(write.sparql, update=True) if isinstance(write, Update) else ""
             if warning is None:
                 return None
+            key = first_key if key_header is None else parse_idempotency_key(key_header)
             if key is not None:
                 update = attach_idempotency_key(update, key, access, _fingerprint(write))
             started_at = time.perf_counter()
@@ -196,53 +219,62 @@ class UpdateGate:
 
     async def _serve_bundle(self, request: HttpRequest, response: HttpResponse) -> None:
         writes = await _read_bundle(request)
-        deadline = time.monotonic() + _MAX_BUNDLE_S
-        outcomes: list[bytes] = []
+        options = self._read_response_options(request)
+        access = request.client_access
+        checked, refusal = await self._check_bundle(writes, request)
+        updates = [update for update, _ in checked]
+        started_at = time.perf_counter()
+        outcome = BundleOutcome()
+        if updates:
+            outcome = await self._write_executor.submit_bundle(updates, bulk=_is_bulk(request))
+        bodies = []
         warnings: list[str] = []
+        turn = _EventLoopTurn()
+        for result, (_, warning) in zip(outcome.results, checked, strict=False):
+            bodies.append(_build_response(result, access.rights.readable_graphs, options, started_at, "").body)
+            warnings += warning.splitlines()
+            await turn.yield_if_over()
+        remaining = updates[len(bodies) :]
+        if outcome.error is not None:
+            bodies += _encode_bundle_error(outcome.error, remaining[: outcome.unconfirmed_count or 1], request)
+        elif refusal is not None and not remaining:
+            bodies.append(_encode_error(refusal, request))
+        if request.quotas is not None and len(updates) > len(bodies):
+            request.quotas.refund_requests(access.client_id, request.client_address, len(updates) - len(bodies))
+        headers = build_warning_headers(join_warnings(warnings))
+        await response.send(200, JSON_CONTENT_TYPE, encode_outcomes(bodies), headers)
+
+    async def _check_bundle(
+        self, writes: Sequence[tuple[Update | NamedCall, str | None]], request: HttpRequest
+    ) -> tuple[list[_CheckedUpdate], Exception | None]:
+        """Check the updates of a bundle and count them against the quotas, up to the first that is refused."""
+        access = request.client_access
+        checked: list[_CheckedUpdate] = []
+        turn = _EventLoopTurn()
         for write, key in writes:
             try:
-                if outcomes and request.quotas is not None:  # the router has counted the first update
-                    request.quotas.count_request(request.client_access.client_id, request.client_address)
-                reply, warning = await self._apply_update(write, key, request)
-                outcomes.append(reply.body)
-                warnings += warning.splitlines()
+                if checked and request.quotas is not None:  # the router has counted the first update
+                    request.quotas.count_request(access.client_id, request.client_address)
+                checked.append(await self._check_update(write, key, access))
             except Exception as error:  # noqa: BLE001 - the error is logged and sent to the client
-                sender = request.client_access.client_id or request.client_address
-                outcomes.append(log_and_build_error_reply(error, request, sender).body)
-                break
-            await asyncio.sleep(0)  # inline updates must not hold up other clients
-            if time.monotonic() >= deadline:
-                break
-        await response.send(
-            200, JSON_CONTENT_TYPE, encode_outcomes(outcomes), build_warning_headers(join_warnings(warnings))
-        )
+                return checked, error
+            await turn.yield_if_over()
+        return checked, None
 
-    async def _apply_update(
-        self, write: Update | NamedCall, key: str | None, request: HttpRequest
-    ) -> tuple[UnencodedHttpReply, str]:
-        """Apply an update, and return the response and the warning that is among its headers."""
-        update = self._authorize(write, request.client_access)
+    async def _check_update(self, write: Update | NamedCall, key: str | None, access: Access) -> _CheckedUpdate:
+        """Give an update its rights and its key, and look for its mistakes. Raise `RequestError` to refuse it."""
+        update = self._authorize(write, access)
         warning = ""  # the mistakes of a named update are not the caller's
         if isinstance(write, Update):
-            await refuse_anonymous_remote_access(write.sparql, request.client_access)
+            await refuse_anonymous_remote_access(write.sparql, access)
             warning = await self._mistake_checker.check(write.sparql, update=True)
-        options = self._read_response_options(request)
         if key is not None:
             if len(update.sparql) > _MAX_EVENT_LOOP_HASH_CHARS:
                 fingerprint = await asyncio.to_thread(_fingerprint, write)
             else:
                 fingerprint = _fingerprint(write)
-            update = attach_idempotency_key(update, key, request.client_access, fingerprint)
-        started_at = time.perf_counter()
-        # The right to run an update is no right to start a load, for which retention waits.
-        is_bulk = request.is_low_priority and Scope.UPDATE in request.client_access.scopes
-        try:
-            updated = await self._write_executor.submit(update, bulk=is_bulk)
-        except BrokerError as error:
-            raise_redacted_if_sensitive(error, update)
-            raise
-        readable_graphs = request.client_access.rights.readable_graphs
-        return _build_response(updated, readable_graphs, options, started_at, warning), warning
+            update = attach_idempotency_key(update, key, access, fingerprint)
+        return _CheckedUpdate(update, warning)
 
     def _authorize(self, write: Update | NamedCall, access: Access) -> Update:
         """Return the update to apply, with the rights that it has. Raise `RequestError` if the client may send none."""
@@ -268,6 +300,39 @@ class UpdateGate:
         return _ResponseOptions(_choose_changed_quads_encoder(request), self._position if wants_receipt else None)
 
 
+class _EventLoopTurn:
+    """The time for which a bundle may keep the event loop from other clients."""
+
+    def __init__(self) -> None:
+        self._ends_at = time.monotonic() + _MAX_EVENT_LOOP_TURN_S
+
+    async def yield_if_over(self) -> None:
+        """Let other tasks run if the turn is over, and then start the next turn."""
+        if time.monotonic() >= self._ends_at:
+            await asyncio.sleep(0)
+            self._ends_at = time.monotonic() + _MAX_EVENT_LOOP_TURN_S
+
+
+def _encode_bundle_error(error: BrokerError, updates: Sequence[Update], request: HttpRequest) -> list[bytes]:
+    """Return the outcomes of the updates that an error concerns: the one that failed, and any that are unconfirmed."""
+    try:
+        raise_redacted_if_sensitive(error, updates[0])
+    except BrokerError as redacted:
+        error = redacted
+    # The client sends an update without an outcome again, which would apply it twice unless it has a key.
+    keyless_positions = [position for position, update in enumerate(updates, 1) if not update.idempotency_key]
+    return [_encode_error(error, request)] * max(keyless_positions, default=1)
+
+
+def _encode_error(error: Exception, request: HttpRequest) -> bytes:
+    return log_and_build_error_reply(error, request, request.client_access.client_id or request.client_address).body
+
+
+def _is_bulk(request: HttpRequest) -> bool:
+    # The right to run an update is no right to start a load, for which retention waits.
+    return request.is_low_priority and Scope.UPDATE in request.client_access.scopes
+
+
 def _fingerprint(write: Update | NamedCall) -> str:
     # A retry of a call is the same request, even if a reload has changed the update's text meanwhile.
     return compute_request_fingerprint(("run", *write)) if isinstance(write, NamedCall) else fingerprint_update(write)
@@ -284,12 +349,11 @@ def _build_response(
     assert updated is not None, "an update has a reply"
     delta = updated.delta
     notification_count = updated.notification_count
-    took_ms = (time.perf_counter() - started_at) * 1e3
     if delta is None:
-        log_request("update ok %.1fms quads unknown, %d notifications", took_ms, notification_count)
+        log_request("update", started_at, " quads unknown, %d notifications", notification_count)
     else:
         sizes = len(delta.inserted), len(delta.deleted)
-        log_request("update ok %.1fms +%d -%d quads, %d notifications", took_ms, *sizes, notification_count)
+        log_request("update", started_at, " +%d -%d quads, %d notifications", *sizes, notification_count)
     # The number of notifications would reveal changes that the client may not read
     body = (
         _SUCCESS_RESPONSE_BODY

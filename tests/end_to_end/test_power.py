@@ -22,11 +22,13 @@ from data_paths.rows.streams import create_event, read_replay_buffer
 from data_paths.rows.streams import publish as publish_events
 from data_paths.site import Site
 from paho.mqtt import publish
+from support.bundles import COUNTER, count_up, post_bundle, send_all, summarize
 from support.faults import SingleConnectionClient
 from support.following import rows
 from support.power import PowerFailureSimulator
 from support.requirements import not_permitted, program
 from support.running import RunningBroker
+from support.subscriber import Subscriber
 from support.value_histories import HTTP, get_history, parse_rows, update
 from support.waiting import wait_until
 
@@ -243,6 +245,37 @@ def test_followers_and_histories_get_no_record_that_a_power_loss_takes_back(site
     assert [value for *_, value in parse_rows(get_history(leader, "a"))] == ["1"]
 
 
+def test_bundle_is_neither_answered_nor_notified_before_its_sync(site, pool):
+    broker = site.start_broker()
+    post_bundle(f"{broker.http}/update", "first", [count_up("a")])
+    with Subscriber(broker.ws) as subscriber:
+        subscriber.subscribe(COUNTER)
+        with site.disk.stall("*.twj"):
+            response = pool.submit(post_bundle, f"{broker.http}/update", "b", [count_up("a"), count_up("a"), "wrong"])
+            site.disk.wait_until_stalled()
+            with pytest.raises(TimeoutError):
+                subscriber.hear(0.2)
+            assert not response.done()
+        assert summarize(response.result())[0] == 1
+        assert subscriber.notification()["sequence"] == 1
+
+
+def test_bundle_that_fails_in_the_middle_is_applied_once_across_a_kill_and_a_power_loss(site):
+    texts = [count_up("a")] * 20 + ["wrong"] + [count_up("a")] * 9
+    broker = site.start_broker()
+    post_bundle(f"{broker.http}/update", "first", [count_up("a")])
+    site.disk.kill_before_sync("*.twj")
+    with pytest.raises(httpx.TransportError):
+        post_bundle(f"{broker.http}/update", "b", texts)
+    wait_until(lambda: not broker.alive)
+    broker = site.start_broker()
+    outcomes = send_all(f"{broker.http}/update", "b", texts)
+    assert outcomes[0]["replayed"]
+    assert summarize(outcomes) == [1] * 20 + [400] + [1] * 9
+    site.lose_power([broker], ["data"])
+    assert rows(site.start_broker(), COUNTER) == ["30"]
+
+
 def test_transaction_whose_sync_a_kill_has_prevented_is_synced_when_its_file_is_opened(site):
     """The broker may confirm a retry because of what it reads there."""
     path = site.folder / "data" / "state.db"
@@ -266,7 +299,7 @@ def test_stream_shows_and_confirms_an_event_only_after_its_sync(site, pool):
 
 
 def test_log_file_on_a_stalling_disk_holds_up_no_client(site):
-    broker = site.start_broker("log.level=INFO")
+    broker = site.start_broker("log.level=DEBUG")
     with site.disk.stall("stderr"):
         update(broker, "INSERT DATA { <urn:a> <urn:n> 1 }")
         site.disk.wait_until_stalled()

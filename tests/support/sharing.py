@@ -12,6 +12,7 @@ import httpx
 from triplewire.clients.settings import ClientSettings
 from triplewire.clients.subscriber import Subscriber
 
+from .bundles import post_bundle
 from .disk_copies import list_disk_options
 from .following import PREFIX, dataset
 from .running import RunningBroker
@@ -139,6 +140,32 @@ class CountingClient(threading.Thread):
             self.refused[response.status_code] += 1
             assert response.status_code in {502, 503, 504}, response.text
             time.sleep(0.05)
+
+
+class BundlingClient(CountingClient):
+    """Client that increments its counter in bundles, in which every seventh update fails."""
+
+    def run(self):
+        number = 1
+        with httpx.Client(headers=self.sharing.headers) as http:
+            is_in_doubt = False
+            while (is_in_doubt or not self.done.is_set()) and not self.sharing.is_over:
+                texts = [PREFIX + COUNT.format(self.called) if n % 7 else "wrong" for n in range(number, number + 10)]
+                url = f"{self.rng.choice(self.sharing.brokers).http}/update"
+                try:
+                    outcomes = post_bundle(url, self.called, texts, first_number=number, http=http)
+                except httpx.HTTPError:
+                    outcomes = [{"status_code": 502}]
+                for outcome in outcomes:
+                    status = outcome.get("status_code", 200)
+                    if status in {502, 503, 504}:
+                        is_in_doubt = True
+                        time.sleep(0.05)
+                        break
+                    assert status == (200 if number % 7 else 400), outcome
+                    is_in_doubt &= status == 200  # no update after a refused one can have been applied
+                    self.made += status == 200
+                    number += 1
 
 
 class FailoverSubscription:

@@ -14,10 +14,12 @@ import httpx
 import pytest
 from aiokafka import AIOKafkaConsumer, TopicPartition
 from pyoxigraph import Literal, NamedNode, Quad
+from support.bundles import post_keyless_bundle, summarize
 from support.following import PREFIX, dataset, following, rows, update
 from support.idempotency import assert_replayed, send_keyed_requests
 from support.kafka_topics import create_journal_topics, produce, replay_recorded_messages
 from support.sharing import (
+    BundlingClient,
     CountingClient,
     FailoverSubscription,
     SharedDatasetCluster,
@@ -64,7 +66,8 @@ def test_updates_apply_exactly_once_while_writers_are_killed_or_paused(sharing, 
     names = [f"c{number}" for number in range(8)]
     update(sharing.brokers[0], f"INSERT DATA {{ {' '.join(f':{name} :n 0 .' for name in names)} }}")
     done = threading.Event()
-    clients = [CountingClient(sharing, name, random.Random(rng.random()), done) for name in names]
+    clients = [CountingClient(sharing, name, random.Random(rng.random()), done) for name in names[:5]]
+    clients += [BundlingClient(sharing, name, random.Random(rng.random()), done) for name in names[5:]]
     for client in clients:
         client.start()
     first, second, third = sharing.brokers
@@ -216,7 +219,8 @@ def test_unconfirmed_update_is_rolled_back_unseen_and_reported_as_unknown(sharin
 
 
 @pytest.mark.parametrize("text", ["INSERT DATA { :door :is 'closed' }", "DROP GRAPH :new"])
-def test_replaced_writer_does_not_answer_from_its_outdated_copy(sharing, kafka, text):
+@pytest.mark.parametrize("is_bundle", [False, True])
+def test_replaced_writer_does_not_answer_from_its_outdated_copy(sharing, kafka, text, is_bundle):
     """In the outdated copy, the first update changes nothing, and the second fails."""
     writer = sharing.start()
     update(writer, "INSERT DATA { :door :is 'closed' }")
@@ -225,8 +229,16 @@ def test_replaced_writer_does_not_answer_from_its_outdated_copy(sharing, kafka, 
     change = QuadDelta(frozenset([Quad(door, is_, door, new)]), frozenset([Quad(door, is_, Literal("closed"))]))
     record = encode_record(JournalRecord.from_delta(change, 2, int(time.time() * 1000), ""))
     produce(kafka, sharing.topic, [{"value": record}], transactional_id=sharing.topic)  # as a new writer would
-    quads = update(writer, text, quads="").json()["quads"]
-    assert len(quads["added"] + quads["removed"]) == 1
+    if is_bundle:
+        texts = [PREFIX + text, "INSERT DATA { [] <urn:p> 1 }", "wrong", "CLEAR ALL"]
+        outcomes = []
+        while len(outcomes) < 3:  # a slow broker ends a bundle early
+            outcomes += post_keyless_bundle(f"{writer.http}/update", texts[len(outcomes) :])
+        assert summarize(outcomes) == [int(text.startswith("INSERT")), 1, 400]
+        assert len(rows(writer, "SELECT ?s { ?s <urn:p> 1 }")) == 1
+    else:
+        quads = update(writer, text, quads="").json()["quads"]
+        assert len(quads["added"] + quads["removed"]) == 1
 
 
 def test_topics_of_release_7e43873_are_read_whole(sharing, kafka):

@@ -12,7 +12,7 @@ from triplewire.broker.errors import (
     TooManyRequests,
     UpdateOutcomeUnknown,
 )
-from triplewire.broker.replication.shared_writes import leaves_outcome_unknown
+from triplewire.broker.replication.forwarder import leaves_outcome_unknown
 
 
 def endpoint_error_from(cause):

@@ -91,7 +91,7 @@ def test_numbered_idempotency_key_older_than_those_retained_is_refused_as_out_of
     for number in range(100):
         table.add(IdempotencyReceipt("", f"name:{number}"))
     assert table.find("", f"name:{100 - MAX_BUNDLE_UPDATES}", "fingerprint")
-    assert len(table.list_receipts()) == MAX_BUNDLE_UPDATES
+    assert len(table.list_receipts()) == MAX_BUNDLE_UPDATES + 1
     for other in range(MAX_BUSY_KEY_PREFIXES):
         for number in range(MAX_RECEIPTS_PER_KEY_PREFIX + 1):
             table.add(IdempotencyReceipt("", f"other{other}:{number}"))

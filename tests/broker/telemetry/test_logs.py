@@ -7,6 +7,7 @@ import logging
 import re
 import subprocess
 import sys
+import time
 from contextvars import copy_context
 
 import httpx
@@ -16,6 +17,7 @@ from support.waiting import wait_until
 
 from triplewire.broker.telemetry.logs import JsonLinesFormatter
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE, Trace
+from triplewire.gates.sparql.request_log import log_request
 
 
 def format_as_json(message, *arguments, exc_info=None):
@@ -70,32 +72,35 @@ def test_broker_and_stream_workers_log_only_json(workers):
     assert all(entry["time"].endswith("Z") for entry in lines)
 
 
-def test_text_log_lines_have_timestamp_level_and_message_and_stay_in_order_when_buffered():
+def test_default_log_has_a_line_for_a_failed_request_and_none_for_a_quick_one():
     broker = RunningBroker.start()
     try:
         with httpx.Client(timeout=60, base_url=broker.http) as http:
-            http.post("/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}).raise_for_status()
-            wait_until(lambda: " INFO triplewire.gates.sparql update ok " in broker.log)
-            http.post("/update", data={"update": "INSERT DATA { <a:a> <a:b> 2, 3 }"}).raise_for_status()
+            for _ in range(20):
+                http.post("/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}).raise_for_status()
             assert http.post("/update", data={"update": "wrong"}).status_code == 400
         wait_until(lambda: " POST /update " in broker.log)
-        *_, update_line, error_line = broker.log.splitlines()
+        log = broker.log
     finally:
         broker.stop()
-    assert re.fullmatch(
-        r"[\d-]{10} [\d:]{8},\d{3} INFO \S+ update ok [\d.]+ms \+2 -0 quads, 0 notifications", update_line
-    )
-    assert " POST /update " in error_line
+    assert log.count("update ok") < 20  # a busy machine can make a request slow
+    assert re.match(r"[\d-]{10} [\d:]{8},\d{3} INFO \S+ POST /update ", log.splitlines()[-1])
+
+
+@pytest.mark.parametrize(("duration_s", "level"), [(-60, "DEBUG"), (60, "INFO")])
+def test_level_of_a_successful_request_depends_on_its_duration(caplog, duration_s, level):
+    with caplog.at_level(logging.DEBUG):
+        log_request("update", time.perf_counter() - duration_s, ", %d notifications", 3)
+    assert [record.levelname for record in caplog.records] == [level]
 
 
 FORGERY = "a\n2027-01-01 ERROR forged\r\x1b[2J\x9b\x7f\x85\u2028\udc9b"
 LOG_FORGERY = f"""
 import logging, sys
-from triplewire.broker.telemetry.logs import configure_logging, log_buffered
+from triplewire.broker.telemetry.logs import configure_logging
 
 configure_logging("INFO", sys.argv[1])
 log, text = logging.getLogger("test"), {FORGERY!r}
-log_buffered(log, "buffered %s", (text,))
 log.warning("direct %s", text)
 try:
     raise ValueError(text + " http://user:secret@localhost/")
@@ -110,6 +115,6 @@ def test_quoted_text_cannot_begin_a_line_or_control_the_terminal(log_format):
     lines = subprocess.run(command, capture_output=True, check=True).stderr.decode().splitlines()
 
     assert all(line.isprintable() and "secret" not in line for line in lines)
-    assert all("forged" in line for line in lines[:3])
-    assert all(line.startswith("  | ") for line in lines[3:])
+    assert all("forged" in line for line in lines[:2])
+    assert all(line.startswith("  | ") for line in lines[2:])
     assert ("  | Traceback (most recent call last):" in lines) == (log_format == "text")

@@ -39,6 +39,14 @@ UPDATES = [
     "INSERT DATA { <urn:s#> }",
 ]
 RARE_HEADERS = ["Origin: http://page.localhost", "Accept: image/png", "Authorization: Bearer", "Priority: u=6"]
+KEY_HEADERS = [
+    "idempotency-key: key-#",
+    'idempotency-key: "key-#"',
+    "idempotency-key: name:#",
+    "idempotency-key: key #",
+    "idempotency-key: ",
+    "idempotency-key: key-#\r\nidempotency-key: key-#",
+]
 
 
 def generate_request(rng: Random) -> bytes:
@@ -59,6 +67,8 @@ def generate_request(rng: Random) -> bytes:
     path = "/sparql" if rng.random() < 0.1 else f"/{operation}"
     lines = [f"{method} {path}{query_string} HTTP/1.1", "Host: x", f"Content-Type: {media_type}"]
     lines += [header for header in RARE_HEADERS if rng.random() < 0.05]
+    if rng.random() < 0.5:
+        lines.append(rng.choices(KEY_HEADERS, weights=[20, 2, 1, 1, 1, 1])[0].replace("#", str(rng.randrange(10, 99))))
     return "\r\n".join([*lines, f"Content-Length: {len(body)}", "", body]).encode()
 
 
@@ -132,3 +142,16 @@ async def test_fast_path_responds_like_the_general_path(seed):
     assert actual == expected
     assert general_asgi_calls == len(expected)
     assert 0 < fast_asgi_calls < 0.9 * len(expected)
+
+
+async def test_updates_that_differ_in_their_keys_share_a_handler():
+    body = "INSERT DATA { [] <urn:p> 1 }"
+    replays = []
+    async with serve_empty_broker(has_fast_path=True) as ([(reader, writer), _], asgi_paths):
+        for number in (1, 2, 3, 2, 1, 4):
+            head = f"POST /update HTTP/1.1\r\nHost: x\r\nIdempotency-Key: a:{number}\r\nContent-Length: {len(body)}"
+            writer.write(f"{head}\r\nContent-Type: application/sparql-update\r\n\r\n{body}".encode())
+            _, _, response = await asyncio.wait_for(read_response(reader), 30)
+            replays.append("replayed" in response)
+    assert replays == [False, False, False, True, True, False]
+    assert len(asgi_paths) == 1

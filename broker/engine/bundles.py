@@ -1,0 +1,55 @@
+"""Applying the updates of a bundle (`broker/wire/bundles.py`) as a few series (`series.py`).
+
+Other clients have their turn between two series, and each series is durable before the next one starts.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field
+
+from triplewire.broker.errors import BrokerError
+from triplewire.broker.model import Update, UpdateResult
+
+from .series import UpdateSeries
+
+# No further series starts after this time, so that slow updates do not add up to a client's time limit.
+MAX_BUNDLE_S = 1.0
+
+
+@dataclass(slots=True)
+class BundleOutcome:
+    """The outcome of a bundle, which can end early even without an error.
+
+    Attributes:
+        results: The results of the first updates, all of which were applied now or earlier.
+        error: The error of the next update, if it has failed.
+        unconfirmed_count: The number of updates after `results` that may have been applied despite `error`, as when a
+            sync has failed. No later update has had any effect.
+    """
+
+    results: list[UpdateResult] = field(default_factory=list)
+    error: BrokerError | None = None
+    unconfirmed_count: int = 0
+
+
+async def apply_bundle(
+    updates: Sequence[Update], submit_series: Callable[[UpdateSeries], Awaitable[None]]
+) -> BundleOutcome:
+    """Pass updates to `submit_series` until all are applied, one fails, or `MAX_BUNDLE_S` is over."""
+    results: list[UpdateResult] = []
+    deadline = time.monotonic() + MAX_BUNDLE_S
+    while len(results) < len(updates):
+        series = UpdateSeries(updates[len(results) :])
+        try:
+            await submit_series(series)
+        except BrokerError as error:
+            return BundleOutcome(results, error, len(series.results))
+        results += series.results
+        if series.failure is not None:
+            assert isinstance(series.failure, BrokerError), "only the update of an input can be deferred"
+            return BundleOutcome(results, series.failure)
+        if time.monotonic() >= deadline:
+            break
+    return BundleOutcome(results)
