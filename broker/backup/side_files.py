@@ -145,7 +145,7 @@ class SideFile:
     def _check_content(self) -> None:  # noqa: C901 - one case for each kind
         match self.kind:
             case FileKind.HISTORY | FileKind.INPUT | FileKind.OUTPUT | FileKind.CLIENTS:
-                with self._open_database() as connection:
+                with self.open_database() as connection:
                     check_database(connection)
             case FileKind.SIGNING_KEY:
                 from triplewire.broker.security.keys import SigningKey
@@ -176,7 +176,7 @@ class SideFile:
                 self.path.open("rb").close()
 
     @contextlib.contextmanager
-    def _open_database(self) -> Iterator[sqlite3.Connection]:
+    def open_database(self) -> Iterator[sqlite3.Connection]:
         """Open the database without holding up a broker, and without changing a backup."""
         with contextlib.ExitStack() as stack:
             if not list_database_files(self.path)[1].exists():

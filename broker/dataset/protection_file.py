@@ -4,7 +4,8 @@ The protections are settings, which a command can forget. So a broker records th
 that lacks one of them is refused until the owner gives it up with `triplewire unprotect`. Every backup has the file.
 
 Releases up to 2.0 did not write the file. For a protection that it does not mention, the directory's contents decide:
-`clients.db` shows logins, and a validation report shows shapes, which may have refused updates.
+`clients.db` shows logins, and a validation report shows shapes, which may have refused updates. Nothing shows a
+permissions file, so the owner must decide if its absence could give someone access (`broker/server/protection.py`).
 """
 
 from __future__ import annotations
@@ -85,8 +86,21 @@ def write_protections(directory: Path, protections: Mapping[Protection, bool]) -
 def build_protection_error(directory: Path, missing: Collection[Protection], remedy: str) -> StoreError:
     """Return the error for a command that lacks protections which a directory needs."""
     descriptions = " and ".join(_DESCRIPTIONS[protection] for protection in missing)
-    command = shlex.join(["triplewire", "unprotect", *missing, "--data", str(directory)])
     return StoreError(
         f"the data in {directory} was protected by {descriptions}, which this command lacks: {remedy}. "
-        f"To give up that protection, run `{command}`"
+        f"To give up that protection, run `{_format_command(directory, missing)}`"
     )
+
+
+def build_unknown_permissions_error(directory: Path, beneficiaries: str) -> StoreError:
+    """Return the error for a start without a permissions file, which a directory of an earlier release may have had."""
+    return StoreError(
+        f"an earlier version has protected the data in {directory} by logins, and has not recorded whether it also had "
+        f"{_DESCRIPTIONS[Protection.PERMISSIONS]}. Without one, {beneficiaries} could read every graph. If the site "
+        "has such a file, start the broker with the site's settings, as with --config FILE. If it has none, run "
+        f"`{_format_command(directory, [Protection.PERMISSIONS])}` once"
+    )
+
+
+def _format_command(directory: Path, protections: Collection[Protection]) -> str:
+    return shlex.join(["triplewire", "unprotect", *protections, "--data", str(directory)])

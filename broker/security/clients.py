@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
+from itertools import starmap
 from pathlib import Path
 from typing import Protocol
 
@@ -334,6 +335,11 @@ def _check_schema_version(path: Path, version: int) -> None:
 def _select_client(database: sqlite3.Connection, client_id: str) -> RegisteredClient | None:
     row = database.execute(f"{_SELECT_CLIENTS} WHERE client_id = ?", (client_id,)).fetchone()
     return None if row is None else RegisteredClient(*row)
+
+
+def select_active_clients(database: sqlite3.Connection) -> list[RegisteredClient]:
+    """Return the clients of an open `clients.db` that are not revoked. Raise `sqlite3.Error` if it is unreadable."""
+    return list(starmap(RegisteredClient, database.execute(f"{_SELECT_CLIENTS} WHERE revoked_at IS NULL")))
 
 
 def _select_cutoffs(database: sqlite3.Connection) -> dict[str, tuple[float, float]]:

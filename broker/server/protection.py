@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import sqlite3
 import threading
-from pathlib import Path
+import time
+from pathlib import Path, PurePath
 
 from triplewire.broker.config import Config
 from triplewire.broker.dataset.protection_file import (
     PROTECTION_FILE_NAME,
     Protection,
     build_protection_error,
+    build_unknown_permissions_error,
     find_protections,
     read_protections,
     write_protections,
@@ -31,7 +34,7 @@ def check_protection(config: Config, *, has_authorize_function: bool = False) ->
 
     Raises:
         InvalidSetting: The settings prepare logins, but do not turn them on.
-        StoreError: The data directory needs a protection that the settings lack.
+        StoreError: The data directory needs a protection that the settings lack, or may need a permissions file.
     """
     protections = find_protections(config, has_authorize_function=has_authorize_function)
     if config.store.data:
@@ -39,6 +42,12 @@ def check_protection(config: Config, *, has_authorize_function: bool = False) ->
         needed = read_protections(directory)
         if missing := [each for each in Protection if needed.get(each) and not protections[each]]:
             raise build_protection_error(directory, missing, _REMEDY)
+        if (
+            Protection.PERMISSIONS not in needed
+            and protections[Protection.LOGINS]
+            and not protections[Protection.PERMISSIONS]
+        ):
+            _check_unknown_permissions(config, had_logins=needed.get(Protection.LOGINS))
     if protections[Protection.LOGINS]:
         return
     # A follower, a broker on Kafka or one with a remote store may have no directory that could remember its logins.
@@ -46,6 +55,50 @@ def check_protection(config: Config, *, has_authorize_function: bool = False) ->
         if getattr(config.security, name):
             reason = "protects nothing without logins: add --secure, set security.enabled, or remove this setting"
             raise InvalidSetting(f"security.{name}", reason)
+
+
+def _check_unknown_permissions(config: Config, *, had_logins: bool | None) -> None:
+    """Raise `StoreError` if a site may have had a permissions file, and someone would gain access without that file."""
+    from triplewire.broker.backup.directory import is_data_directory
+    from triplewire.broker.journal.copy_folder import is_copy
+    from triplewire.broker.security.clients import DATABASE_FILE_NAME
+
+    security = config.security
+    directory = Path(config.store.data)
+    clients_path = Path(security.directory or directory, DATABASE_FILE_NAME)
+    if had_logins is None:
+        had_logins = clients_path.exists() and (is_data_directory(directory) or is_copy(directory))
+    if not had_logins:
+        return
+    if security.registration in {"open", "pattern"} or security.test_identity:
+        raise build_unknown_permissions_error(directory, "whoever registers")
+    if security.cluster_key:  # the clients are in Kafka
+        raise build_unknown_permissions_error(directory, "the clients of the cluster")
+    if clients_path.exists() and _may_have_ordinary_users(clients_path):
+        raise build_unknown_permissions_error(directory, "its registered clients and invited people")
+
+
+def _may_have_ordinary_users(clients_path: Path) -> bool:
+    """Return False if a `clients.db` shows that nobody but an invited administrator can log in."""
+    from triplewire.broker.backup.side_files import SideFile
+    from triplewire.broker.security.clients import select_active_clients
+    from triplewire.broker.security.invitations import Invitation
+    from triplewire.broker.security.roles import Role
+
+    try:
+        with SideFile(clients_path, PurePath(clients_path.name)).open_database() as database:
+            clients = select_active_clients(database)
+    except (OSError, sqlite3.Error):
+        return True
+    for client in clients:
+        invitation = Invitation.parse(client.secret_hash)
+        if invitation is None:  # only the permissions file could make this client an administrator
+            return True
+        if invitation.role is not Role.ADMIN and (
+            invitation.accepted_at is not None or time.time() < invitation.expires_at
+        ):
+            return True
+    return False
 
 
 class ProtectionKeeper:

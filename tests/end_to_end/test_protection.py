@@ -14,6 +14,9 @@ from support.waiting import wait_until
 from triplewire.broker.asgi import create_app
 from triplewire.broker.config import load
 from triplewire.broker.errors import ConfigError, StoreError
+from triplewire.broker.security.clients import OAuthClientDatabase
+from triplewire.broker.security.invitations import Invitation
+from triplewire.broker.security.roles import Role
 from triplewire.broker.server.protection import check_protection
 from triplewire.clients import cli
 
@@ -86,6 +89,62 @@ def test_logins_survive_a_deleted_record_a_backup_and_a_restore():
         for data in ("triplewire-data", name, f"{name}-restored"):
             with pytest.raises(StoreError, match="unprotect logins"):
                 check_start(data=data)
+
+
+def create_earlier_site(secret_hash=None, *, is_revoked=False, directory="triplewire-data"):
+    """Write a data directory with logins and without a record, whose only client has this hash."""
+    assert load_bad_file() == 0
+    RECORD.unlink()
+    with contextlib.closing(OAuthClientDatabase(Path(directory))) as clients:
+        if secret_hash is not None:
+            clients.register_client("someone", secret_hash)
+        if is_revoked:
+            clients.revoke_client("someone")
+
+
+def invite(role, expires_at=2**40, accepted_at=None):
+    return Invitation(role, expires_at, "00", accepted_at).format()
+
+
+@pytest.mark.parametrize(
+    ("site_options", "settings", "is_refused"),
+    [
+        ({}, [], False),
+        ({"secret_hash": invite(Role.ADMIN, accepted_at=1)}, [], False),
+        ({"secret_hash": invite(Role.VIEWER, expires_at=1)}, [], False),
+        ({"secret_hash": "hash", "is_revoked": True}, [], False),
+        ({"secret_hash": "hash"}, ["security.permissions=permissions.toml"], False),
+        ({"secret_hash": "hash"}, ["security.directory=other"], False),
+        ({"secret_hash": "hash"}, [], True),
+        ({"secret_hash": "hash", "directory": "keys"}, ["security.directory=keys"], True),
+        ({"secret_hash": invite(Role.VIEWER)}, [], True),
+        ({"secret_hash": invite(Role.EDITOR, expires_at=2, accepted_at=1)}, [], True),
+        ({}, ["security.registration=open"], True),
+        ({}, ["security.test_identity=true"], True),
+    ],
+)
+def test_earlier_site_needs_a_decision_if_someone_could_gain_access(site_options, settings, is_refused):
+    create_earlier_site(**site_options)
+    if is_refused:
+        with pytest.raises(StoreError, match="unprotect permissions"):
+            check_start("security.enabled=true", *settings)
+        assert not RECORD.exists()
+        assert cli.run(["unprotect", "permissions"]) == 0
+    check_start("security.enabled=true", *settings)
+
+
+def test_new_site_needs_no_decision():
+    with contextlib.closing(OAuthClientDatabase(Path("keys"))) as clients:
+        clients.register_client("someone", "hash")
+    check_start("security.enabled=true", "security.directory=keys", "security.registration=open")
+
+
+def test_latest_client_of_a_killed_earlier_site_counts():
+    with serve("--secure"):
+        assert cli.run(["register", "--data=triplewire-data", "--identity=sensor"]) == 0
+    RECORD.unlink()
+    with pytest.raises(StoreError, match="unprotect permissions"):
+        check_start("security.enabled=true")
 
 
 def test_backup_of_an_earlier_release_gets_the_protections_of_its_settings(capsys):

@@ -53,6 +53,7 @@ from .writers import (
 pytestmark = pytest.mark.promise
 
 NEW_LINES = ['<urn:later> <urn:is> "there" <urn:later> .', "# graph <urn:later>"]
+FREE_PORTS = [f"--set={section}.port=0" for section in ("http", "websocket", "stream")]
 
 
 def insert_new_quad(client):
@@ -281,6 +282,8 @@ def test_inferred_triples_stay_inferred_and_triggers_do_not_repeat(stored):
 
 @with_stored("team")
 def test_histories_violations_dashboards_and_invitations_remain(stored):
+    if not Path("data/protection.json").exists():  # the changelog's step for a site without a permissions file
+        run("unprotect", "permissions", "--data", "data")
     with serve("--config", "broker.toml") as broker:
         relocation.redirect_file(CREDENTIALS_FILE, broker.http)
         client = log_in(broker.http, "writer")
@@ -357,6 +360,12 @@ def test_records_keep_their_authors_and_waiting_calls_are_delivered(stored):
             assert app.run("leave", desk="urn:desk1").removed == 1
         run("undo", "2", "--yes", *as_owner)
         stored.check("dataset after undo", anonymous.read_dataset())
+
+
+@with_stored("authored")
+def test_start_without_the_settings_does_not_open_private_graphs(stored):
+    result = run("serve", "--secure", "--data", "data", *FREE_PORTS, status=1)
+    assert "unprotect permissions" in result.stderr
 
 
 @with_stored("alarmed")
