@@ -33,16 +33,18 @@ FormFields: TypeAlias = tuple[tuple[str, str], ...]
 
 def encode_bundle(updates: Iterable[Update]) -> bytes:
     """Encode updates with their keys and graphs as the body of a request."""
-    entries = [
-        {
-            **encode_operation(update),
-            "idempotency-key": update.idempotency_key,
-            "using-graph-uri": update.using_graphs,
-            "using-named-graph-uri": update.using_named_graphs,
-        }
-        for update in updates
-    ]
+    entries = list(map(_encode_entry, updates))
     return json.dumps({"updates": entries}, ensure_ascii=False, separators=(",", ":")).encode()
+
+
+def _encode_entry(update: Update) -> dict[str, Any]:
+    entry: dict[str, Any] = {**encode_operation(update), "idempotency-key": update.idempotency_key}
+    # With empty arrays, a full bundle would have so many brackets that the broker must check its depth.
+    if update.using_graphs:
+        entry["using-graph-uri"] = update.using_graphs
+    if update.using_named_graphs:
+        entry["using-named-graph-uri"] = update.using_named_graphs
+    return entry
 
 
 def decode_bundle(text: str) -> list[FormFields]:

@@ -70,6 +70,17 @@ async def test_series_ends_at_a_backlog():
             assert len(series.results) == 1
 
 
+async def test_triggers_catch_up_between_the_updates_of_a_bundle(monkeypatch):
+    monkeypatch.setattr("triplewire.broker.engine.bundles.MAX_BUNDLE_S", 1000)
+    with AutomatedBroker(triggers=triggers(ticket=TICKET)) as broker:
+        async with scheduling(broker) as scheduler:
+            updates = [Update(text) for text in (BREAK_ALL, REPAIR_ALL) * 2]
+            bundle = asyncio.ensure_future(scheduler.submit_bundle(updates))
+            await tick_until_done(scheduler, bundle)
+            assert len(bundle.result().results) == 4
+        assert len(broker.select(TICKETS)) == 2 * MACHINE_COUNT
+
+
 async def test_held_update_times_out_and_leaves_the_queue():
     with AutomatedBroker(triggers=triggers(ticket=TICKET)) as broker:
         broker.update(BREAK_ALL)

@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from dataclasses import replace
 from random import Random
 
 import pytest
 from support.cores import ALL, insert
 from support.scheduling import SchedulerHarness, let_tasks_start
+from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.engine import bundles, series
-from triplewire.broker.errors import BrokerError, SparqlSyntaxError, StoreError, TooManyRequests
+from triplewire.broker.errors import (
+    BrokerError,
+    NotTheJournalWriter,
+    SparqlSyntaxError,
+    StoreError,
+    TooManyRequests,
+    UpdateOutcomeUnknown,
+)
 from triplewire.broker.model import SubscribeRequest, Update
 from triplewire.broker.rights import NO_RIGHTS
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -127,6 +136,22 @@ async def test_failed_sync_leaves_the_updates_before_a_refusal_unconfirmed(start
     assert (outcome.results, type(outcome.error), outcome.unconfirmed_count) == ([], StoreError, 2)
     outcome = await engine.scheduler.submit_bundle([Update("wrong"), insert(3)])
     assert (type(outcome.error), outcome.unconfirmed_count) == (SparqlSyntaxError, 0)
+
+
+async def test_replaced_writer_leaves_a_refusal_to_the_next_one(start):
+    rollback = threading.Event()
+
+    def fail_once():
+        if not rollback.is_set():
+            rollback.set()
+            raise UpdateOutcomeUnknown("the writer has changed")
+
+    engine = start()
+    engine.store.sync = fail_once
+    bundle = asyncio.create_task(engine.scheduler.submit_bundle([Update("DROP GRAPH <urn:new>"), insert(1)]))
+    await until(rollback.is_set)
+    await engine.scheduler.call_on_core()  # a successful sync ends the rollback
+    assert isinstance((await bundle).error, NotTheJournalWriter)
 
 
 async def test_bundle_is_refused_by_a_full_queue(start):

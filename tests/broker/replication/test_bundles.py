@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from types import SimpleNamespace
 from urllib.parse import urlsplit
 
 import httpx
@@ -14,10 +15,12 @@ from support.checkout import ROOT, extract_source
 from support.cutting_proxy import CuttingProxy
 from support.following import rows
 from support.running import RunningBroker
+from support.scheduling import SchedulerHarness
 
 from triplewire.broker.engine.bundles import BundleOutcome
 from triplewire.broker.errors import UpdateOutcomeUnknown
 from triplewire.broker.model import QuadCounts, Refusal, Update, UpdateResult
+from triplewire.broker.replication.shared_writes import ElectedWriterRouter
 from triplewire.broker.replication.write_format import (
     decode_bundle_outcome,
     decode_write,
@@ -41,6 +44,26 @@ def test_bundle_and_its_outcome_survive_encoding():
         outcome = decode_bundle_outcome(encode_bundle_outcome(BundleOutcome(results, UpdateOutcomeUnknown("why"), 3)))
         assert (outcome.results, outcome.unconfirmed_count) == (results, 3)
         assert (outcome.error.code, outcome.error.status) == (UpdateOutcomeUnknown.code, 503)
+
+
+async def test_retry_at_the_writer_covers_all_that_a_lost_attempt_has_applied(monkeypatch):
+    engine = SchedulerHarness()
+    submit_bundle = engine.scheduler.submit_bundle
+
+    async def lose_outcome(updates, **options):
+        monkeypatch.undo()
+        await submit_bundle(updates, **options)
+        monkeypatch.setattr("triplewire.broker.engine.series.MAX_SERIES_S", 0)  # each retry ends after one update
+        monkeypatch.setattr("triplewire.broker.engine.bundles.MAX_BUNDLE_S", 0)
+        return BundleOutcome([], UpdateOutcomeUnknown("the writer has changed"), len(updates))
+
+    monkeypatch.setattr(engine.scheduler, "submit_bundle", lose_outcome)
+    writer = SimpleNamespace(writer=True, election=None, damage="", wait_until_caught_up=lambda _: asyncio.sleep(0))
+    router = ElectedWriterRouter(writer, engine.scheduler, None, 60)
+    outcome = await router.submit_bundle([Update("INSERT DATA { [] <urn:p> 1 }")] * 3)
+    assert [result.was_already_applied for result in outcome.results] == [False] * 3
+    assert len(await engine.whole("SELECT * { ?s ?p ?o }")) == 3
+    await engine.scheduler.close()
 
 
 @pytest.mark.slow

@@ -8,8 +8,9 @@ from urllib.parse import urlsplit
 
 import httpx
 import pytest
-from support.bundles import post_bundle, summarize
+from support.bundles import post_bundle, post_keyless_bundle, summarize
 from support.cutting_proxy import CuttingProxy
+from support.following import rows
 from support.running import RunningBroker
 from support.subscriber import Subscriber
 
@@ -155,3 +156,16 @@ def test_remote_store_gives_no_counts_even_for_an_empty_update(oxigraph):
         broker.stop()
     assert "quads" not in response
     assert response["receipt"]["added"] is response["receipt"]["removed"] is None
+
+
+@pytest.mark.slow
+def test_remote_store_takes_the_updates_of_a_bundle_up_to_a_failure(oxigraph, request):
+    endpoints = f"--set=store.query_endpoint={oxigraph.query}", f"--set=store.update_endpoint={oxigraph.update}"
+    broker = RunningBroker.start(*endpoints, memory=False)
+    request.addfinalizer(broker.stop)
+    texts = ["INSERT DATA { [] <urn:bundled> 1 }", "INSERT DATA { [] <urn:bundled> 2 }", "nonsense", "CLEAR ALL"]
+    outcomes = []
+    while len(outcomes) < 3:  # a slow broker ends a bundle early
+        outcomes += post_keyless_bundle(f"{broker.http}/update", texts[len(outcomes) :])
+    assert summarize(outcomes) == [None, None, 400]
+    assert rows(broker, "SELECT ?n { ?s <urn:bundled> ?n }") == ["1", "2"]

@@ -9,13 +9,22 @@ from support.following import rows
 from support.secured import SecuredBroker
 from support.subscriber import Subscriber, values
 
-from triplewire.broker.wire.bundles import MAX_BUNDLE_BYTES, MAX_BUNDLE_UPDATES
+from triplewire.broker.model import Update
+from triplewire.broker.wire.bundles import MAX_BUNDLE_BYTES, MAX_BUNDLE_UPDATES, decode_bundle, encode_bundle
 
 REFUSED = {"update": "INSERT DATA { <urn:s> <urn:refused> 1 }"}
 
 
 def insert(name, number=1):
     return f"INSERT DATA {{ [] <urn:{name}> {number} }}"
+
+
+def test_graphs_survive_the_encoding_of_a_bundle():
+    updates = [Update("a", ("urn:g",), idempotency_key="1"), Update("b", (), ("urn:h",), idempotency_key="2")]
+    assert list(map(dict, decode_bundle(encode_bundle(updates).decode()))) == [
+        {"update": "a", "idempotency-key": "1", "using-graph-uri": "urn:g"},
+        {"update": "b", "idempotency-key": "2", "using-named-graph-uri": "urn:h"},
+    ]
 
 
 @pytest.mark.parametrize("path", ["update", "sparql"])
