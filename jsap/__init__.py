@@ -5,10 +5,10 @@ with an application's values; JSAP calls these variables forced bindings.
 """
 
 from .check import check
-from .check_entries import Problem
 from .endpoints import Endpoint
 from .entries import Entry, OAuth
 from .forced_bindings import bind
+from .problems import Problem
 from .profile import Profile
 from .terms import UNDEF, ForcedBinding
 

@@ -16,7 +16,6 @@ from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 
 from . import entries as parts
-from .check_entries import Problem, check_query_or_update, line_and_column, make_error, make_warning
 from .documents import GRAPH_URI_KEYS, MalformedProfile, load_document_with_includes
 from .endpoints import (
     HTTP_METHODS_BY_OPERATION,
@@ -28,6 +27,7 @@ from .endpoints import (
 )
 from .forced_bindings import format_did_you_mean_hint
 from .json_members import JsonMembers, get_boolean, get_object, get_string, get_strings, join_dotted_path
+from .problems import Problem, line_and_column, make_error, make_warning
 from .terms import expand_iri, validate_iri
 
 # Each checker yields problems, and may raise ProfileError for a member of the wrong type, which `check` reports
@@ -254,6 +254,9 @@ def _check_query_or_update_json(
         yield from warn_about_unknown_keys(binding, _KNOWN_FORCED_BINDING_KEYS, binding_path)
         if "type" not in binding:
             yield make_warning(join_dotted_path(binding_path, "type"), "missing; assumed to be literal")
+    # This needs the broker's whole analysis of SPARQL, whose import would double the start of every client.
+    from .check_entries import check_query_or_update
+
     is_update = kind == "updates"
     yield from check_query_or_update(entry, namespaces, is_update=is_update)
     yield from _check_graphs_outside_dataset(entry, profile_graphs, namespaces, is_update=is_update)

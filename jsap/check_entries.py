@@ -7,8 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
-from typing import Literal, NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from pyoxigraph import Store
 
@@ -32,9 +31,8 @@ from .entries import Entry
 from .forced_bindings import TextEdit, compute_binding_edits, format_did_you_mean_hint
 from .json_members import join_dotted_path
 from .lexical import to_lexical_form
+from .problems import Problem, line_and_column, make_error, make_warning
 from .terms import FORCED_BINDING_TYPE_NAMES, ForcedBinding, expand_iri, format_term
-
-Severity: TypeAlias = Literal["error", "warning"]
 
 # Common URI schemes, which must not be reported as undeclared prefixes.
 _COMMON_URI_SCHEME_PATTERN = re.compile(
@@ -55,40 +53,6 @@ _DUMMY_BASE_IRI = "http://localhost/"
 _EMPTY_STORE = Store()
 # A text that exceeds the broker's default limits could crash this process too.
 _DEFAULT_BROKER_LIMITS = LimitsConfig()
-
-
-@dataclass(frozen=True, slots=True)
-class Problem:
-    """An error or a warning that `check` reports for a profile.
-
-    Attributes:
-        path: Dotted path of the member in the document, or an empty string for the whole file.
-        severity: "error" if a part of the profile is unusable, otherwise "warning".
-        message: Description of the problem.
-        line: Line number from 1, in the text at `path`, or in the file if `path` is empty.
-        column: Column number from 1.
-    """
-
-    path: str
-    severity: Severity
-    message: str
-    line: int | None = None
-    column: int | None = None
-
-    def __str__(self) -> str:
-        position = "" if self.line is None else f"line {self.line}, column {self.column}"
-        where = ", ".join(part for part in (self.path, position) if part)
-        return f"{self.severity}: {where}: {self.message}" if where else f"{self.severity}: {self.message}"
-
-
-def make_error(path: str, message: str, line: int | None = None, column: int | None = None) -> Problem:
-    """Create a problem that makes a part of the profile unusable."""
-    return Problem(path, "error", message, line, column)
-
-
-def make_warning(path: str, message: str, line: int | None = None, column: int | None = None) -> Problem:
-    """Create a problem for something that is suspicious but may be intended."""
-    return Problem(path, "warning", message, line, column)
 
 
 def check_query_or_update(entry: Entry, namespaces: Mapping[str, str], *, is_update: bool) -> Iterator[Problem]:
@@ -336,9 +300,3 @@ def is_valid_lexical_form(lexical: str, datatype: str) -> bool:
     except (SyntaxError, RuntimeError):
         return True
     return bool(can_cast)
-
-
-def line_and_column(text: str, offset: int) -> tuple[int, int]:
-    """Return the line and column of an offset in a text, counted from 1."""
-    before = text[:offset]
-    return before.count("\n") + 1, offset - (before.rfind("\n") + 1) + 1

@@ -67,10 +67,10 @@ def bind(
     return replace_text_spans(sparql, compute_binding_edits(sparql, forced_bindings, values, namespaces, path=path))
 
 
-def check_variable_names(sparql: str, values: Mapping[str, object]) -> None:
-    """Raise ProfileError if a key of `values` is not a variable of the SPARQL text, instead of ignoring the value."""
-    variable_names = scan_variables(sparql).variable_names()
-    for name in values:
+def check_variable_names(sparql: str, names: Iterable[str]) -> None:
+    """Raise ProfileError if the name of a value is not a variable of the SPARQL text, instead of ignoring the value."""
+    for name in names:
+        variable_names = scan_variables(sparql).variable_names()
         if name.startswith(("?", "$")):
             raise ProfileError(name, f"write the name of the variable without {name[0]}, as {name[1:]!r}")
         if name not in variable_names:
@@ -166,10 +166,10 @@ def _reject_relative_iris(
     scan: VariableScanResult, terms: Mapping[str, str], caller_values: Mapping[str, object], path: str
 ) -> None:
     """Raise ProfileError if the caller gave a relative IRI, such as `room1`, and the text has no BASE to resolve it."""
-    if any(token.is_keyword("BASE") for token in scan.tokens):
-        return
     for name, term_text in terms.items():
         if term_text.startswith("<") and caller_values.get(name) is not None and not has_scheme(term_text):
+            if any(token.is_keyword("BASE") for token in scan.tokens):
+                return
             raise ProfileError(
                 join_dotted_path(path, name),
                 f"{term_text} is not an absolute IRI, and the SPARQL text has no BASE to resolve it against",

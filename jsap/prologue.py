@@ -46,6 +46,8 @@ def build_missing_prefix_declarations(text: str, namespaces: Mapping[str, str]) 
     Raises:
         ProfileError: A required namespace is not a valid IRI.
     """
+    if not any(f"{prefix}:" in text for prefix in namespaces):
+        return ""  # without splitting the text into tokens, which is slow for a text that is used only once
     prefixes = _undeclared_prefixes(text)
     return "".join(
         f"PREFIX {prefix}: <{_validate_namespace(prefix, namespace)}> "

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from enum import Enum
 from functools import lru_cache
@@ -144,7 +143,8 @@ def _format_python_value(value: object, binding: ForcedBinding, namespaces: Mapp
     text, datatype = (
         value.lexical(datatype) if isinstance(value, ValueWithOriginalLiteral) else to_lexical_form(value, datatype)
     )
-    return _format_literal_of_declared_type(value, text, replace(binding, datatype=datatype), {})
+    typed_binding = ForcedBinding(binding.type, binding.value, datatype, binding.language)
+    return _format_literal_of_declared_type(value, text, typed_binding, {})
 
 
 def _format_oxigraph_literal(value: Literal) -> str:
@@ -231,9 +231,10 @@ def validate_iri(reference: str) -> str:
     if forbidden:
         raise ValueError(f"{reference!r} is not an IRI: it has {forbidden.group()!r}; write it percent-encoded")
     reference.encode()
-    with suppress(ValueError):
+    try:
         return NamedNode(reference).value
-    return _validate_relative_iri(reference)
+    except ValueError:
+        return _validate_relative_iri(reference)
 
 
 @lru_cache(maxsize=1024)

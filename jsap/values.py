@@ -86,11 +86,11 @@ def to_python_value(term: NamedNode | BlankNode | Literal | Triple) -> Value:
         return Iri(term.value)
     if not isinstance(term, Literal):
         return term
-    if term.language is not None:
-        return term if term.direction is not None else Text(term.value, term.language)
     datatype = term.datatype.value
     if datatype == XSD_STRING:
         return term.value
+    if term.language is not None:
+        return term if term.direction is not None else Text(term.value, term.language)
     reader = _LITERAL_PARSER_BY_DATATYPE.get(datatype)
     if reader is None:
         return term
