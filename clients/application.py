@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import lru_cache, partial
 from os import PathLike
 from pathlib import Path
 from typing import Generic, TypeAlias, TypedDict, TypeVar
@@ -28,6 +29,9 @@ from .settings import ClientSettings
 VariableValues: TypeAlias = Mapping[str, object]
 
 logger = logging.getLogger("triplewire.clients")
+
+_MAX_CACHED_OPERATIONS = 256
+_MAX_CACHED_TEXT_CHARS = 20_000
 
 QueryOrUpdateT = TypeVar("QueryOrUpdateT", Query, Update)
 
@@ -57,20 +61,22 @@ class JsapRequestBuilder:
 
     def __init__(self, profile: Profile | str | PathLike[str]) -> None:
         self.profile = profile if isinstance(profile, Profile) else Profile.load(Path(profile))
+        # A program repeats its operations with other values, and finding an entry's endpoint is slow.
+        self._find_query = lru_cache(_MAX_CACHED_OPERATIONS)(partial(_find_query, self.profile))
+        self._find_update = lru_cache(_MAX_CACHED_OPERATIONS)(partial(_find_update, self.profile))
 
     def build_query(self, name: str, values: VariableValues) -> OperationWithEndpoint[Query]:
         """Return the query `name` with `values` in place of its variables, and its endpoint. Raises `ProfileError`."""
-        profile = self._profile_including_query(name, values)
-        endpoint = profile.query_endpoint(name)
-        query = self._bind_values(profile.query, profile.queries[name], name, values)
-        return OperationWithEndpoint(query, endpoint.url, Method(endpoint.method))
+        find = self._find_query if len(name) <= _MAX_CACHED_TEXT_CHARS else self._find_query.__wrapped__
+        profile, url, method = find(name, tuple(values))
+        return OperationWithEndpoint(self._bind_values(profile.query, profile.queries[name], name, values), url, method)
 
     def build_update(self, name: str, values: VariableValues) -> OperationWithEndpoint[Update]:
         """Return the update `name` with `values` in place of its variables, and its endpoint. Raises `ProfileError`."""
-        profile = self._profile_including_update(name, values)
-        endpoint = profile.update_endpoint(name)
+        find = self._find_update if len(name) <= _MAX_CACHED_TEXT_CHARS else self._find_update.__wrapped__
+        profile, url, method = find(name, tuple(values))
         update = self._bind_values(profile.update, profile.updates[name], name, values)
-        return OperationWithEndpoint(update, endpoint.url, Method(endpoint.method))
+        return OperationWithEndpoint(update, url, method)
 
     def bind_query(self, name: str, values: VariableValues) -> Query:
         """Return the query of `build_query` for one of the profile's names. The profile needs no host for that."""
@@ -83,7 +89,7 @@ class JsapRequestBuilder:
     def build_call(self, name: str, values: VariableValues) -> OperationWithEndpoint[Update]:
         """Return the request to run the broker's update `name` with `values`. Raises `ProfileError`."""
         key = name if name in self.profile.updates else "INSERT DATA {}"  # any text has the default endpoint
-        url = self._profile_including_update(key, {}).update_endpoint(key).url
+        _, url, _ = self._find_update(key, ())
         return OperationWithEndpoint(build_call(name, values), url)
 
     def build_bulk_update(self, name: str, rows: Iterable[VariableValues]) -> OperationWithEndpoint[Update]:
@@ -101,7 +107,7 @@ class JsapRequestBuilder:
 
         Raises `ProfileError` if the name is unknown, or a value is missing or invalid.
         """
-        profile = self._profile_including_query(name, values)
+        profile = _include_query(self.profile, name, tuple(values))
         url = profile.subscribe_url(name)
         return OperationWithEndpoint(self._bind_values(profile.query, profile.queries[name], name, values), url)
 
@@ -185,15 +191,26 @@ class JsapRequestBuilder:
         refuse_prefixed_values(entry.sparql, operation.sparql, namespaces)
         return operation
 
-    def _profile_including_query(self, name: str, values: VariableValues) -> Profile:
-        if name in self.profile.queries or not _is_sparql_text(name):
-            return self.profile
-        return replace(self.profile, queries={name: _create_jsap_entry_for_sparql(name, values)})
 
-    def _profile_including_update(self, name: str, values: VariableValues) -> Profile:
-        if name in self.profile.updates or not _is_sparql_text(name):
-            return self.profile
-        return replace(self.profile, updates={name: _create_jsap_entry_for_sparql(name, values)})
+def _find_query(profile: Profile, name: str, variable_names: tuple[str, ...]) -> tuple[Profile, str, Method]:
+    """Return a profile that has the query, with the query's URL and method."""
+    profile = _include_query(profile, name, variable_names)
+    endpoint = profile.query_endpoint(name)
+    return profile, endpoint.url, Method(endpoint.method)
+
+
+def _find_update(profile: Profile, name: str, variable_names: tuple[str, ...]) -> tuple[Profile, str, Method]:
+    """Return a profile that has the update, with the update's URL and method."""
+    if name not in profile.updates and _is_sparql_text(name):
+        profile = replace(profile, updates={name: _create_jsap_entry_for_sparql(name, variable_names)})
+    endpoint = profile.update_endpoint(name)
+    return profile, endpoint.url, Method(endpoint.method)
+
+
+def _include_query(profile: Profile, name: str, variable_names: tuple[str, ...]) -> Profile:
+    if name in profile.queries or not _is_sparql_text(name):
+        return profile
+    return replace(profile, queries={name: _create_jsap_entry_for_sparql(name, variable_names)})
 
 
 def build_call(name: str, values: VariableValues) -> Update:
@@ -213,6 +230,7 @@ def _is_sparql_text(name: str) -> bool:
     return "{" in name or len(name.split()) > 1
 
 
-def _create_jsap_entry_for_sparql(sparql: str, values: VariableValues) -> Entry:
-    check_variable_names(sparql, values)
-    return read_query_or_update("text", {"sparql": sparql, "forcedBindings": {name: {} for name in values}}, "")
+def _create_jsap_entry_for_sparql(sparql: str, variable_names: tuple[str, ...]) -> Entry:
+    check_variable_names(sparql, variable_names)
+    bindings: dict[str, object] = {name: {} for name in variable_names}
+    return read_query_or_update("text", {"sparql": sparql, "forcedBindings": bindings}, "")

@@ -173,6 +173,10 @@ class AsyncSubscriber(AsyncClosing):
         if isinstance(self._session_runner.socket, ClientWebSocket):
             self._session_runner.socket.check()
 
+    @property
+    def _is_connected(self) -> bool:
+        return self._protocol_session.is_connected
+
     def _reconnect_soon(self) -> None:
         """Shorten the delay before the next attempt to connect, because another connection has reached the broker."""
         self._reconnect_delay.interrupt()
@@ -279,7 +283,7 @@ class AsyncSubscriber(AsyncClosing):
     async def _call_callback(self, callback: Callback, argument: Any) -> None:
         try:
             result = callback(argument)
-            if inspect.isawaitable(result):
+            if result is not None and inspect.isawaitable(result):
                 await result
         except asyncio.CancelledError as error:
             task = asyncio.current_task()

@@ -9,10 +9,13 @@ the size of the results.
 from __future__ import annotations
 
 import asyncio
+import threading
 from collections import deque
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from queue import SimpleQueue
 
+from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import BindingsDelta
 from triplewire.broker.model.coalescing import CoalescedDelta
 from triplewire.jsap.forced_bindings import format_similar_or_all_names_hint
@@ -75,7 +78,7 @@ class Change:
         """
         if self._current_results is None:
             raise RuntimeError("the results have changed since; read `rows` before requesting the next change")
-        return rows(self._current_results.vars, self._current_results.list_rows())
+        return self._current_results.list_value_rows()
 
     def mark_superseded(self) -> None:
         """Mark this change as superseded by the next one, so that reading `rows` raises `RuntimeError` from now on."""
@@ -100,11 +103,14 @@ class Change:
 
 
 def _get_key_variable_terms(row: Row, names: tuple[str, ...]) -> tuple[object, ...]:
-    return tuple(row.terms.get(name) for name in names)
+    return tuple(map(row.terms.get, names))
 
 
 class SubscriptionChangeQueue(Callbacks):
-    """The changes of one subscription that the program has not read yet. A queue belongs to one event loop."""
+    """The changes of one subscription that the program has not read yet.
+
+    The events arrive on an event loop. The only reader is a task of that loop, or another thread.
+    """
 
     def __init__(self, row_key_variables: tuple[str, ...]) -> None:
         super().__init__()
@@ -114,6 +120,9 @@ class SubscriptionChangeQueue(Callbacks):
         self._current_results = CurrentResults()
         self._last_returned_change: Change | None = None
         self._reader_wakeup_event = asyncio.Event()
+        self._thread_wakeups: SimpleQueue[None] = SimpleQueue()
+        self._is_thread_waiting = False
+        self._lock = threading.RLock()  # for the unread changes, and so that a waiting thread misses no event
         self.is_ended = False
         self._subscription_error: Exception | None = None
 
@@ -132,17 +141,44 @@ class SubscriptionChangeQueue(Callbacks):
             while self._unread_changes:
                 if (change := self._pop_change()) is not None:
                     return change
-            if self._subscription_error is not None:
-                raise self._subscription_error
-            if self.is_ended:
+            if self._has_finished():
                 return None
             self._reader_wakeup_event.clear()
             await self._reader_wakeup_event.wait()
 
+    def next_change_blocking(self) -> Change | None:
+        """Wait for the next change on another thread than the event loop's. See `next_change`."""
+        while True:
+            with self._lock:
+                is_empty = not self._unread_changes
+                if is_empty and self._has_finished():
+                    return None
+                self._is_thread_waiting = is_empty
+            if is_empty:
+                self._thread_wakeups.get()
+            if (change := self._pop_change()) is not None:
+                return change
+
+    def _has_finished(self) -> bool:
+        error = self._subscription_error
+        if error is not None and not (self.is_ended and isinstance(error, ConnectionLost)):  # not by closing
+            raise error
+        return self.is_ended
+
+    def _wake_reader(self) -> None:
+        self._reader_wakeup_event.set()
+        with self._lock:
+            if self._is_thread_waiting:
+                self._is_thread_waiting = False
+                self._thread_wakeups.put(None)
+
     def _pop_change(self) -> Change | None:
-        """Apply the oldest unread delta, and return it as a change. Return None if it leaves the rows as they were."""
-        coalesced, time = self._unread_changes.popleft()
-        self._queued_row_count -= len(coalesced)
+        """Apply the oldest unread delta, and return it as a change. Return None if the rows stay as they were."""
+        with self._lock:
+            if not self._unread_changes:
+                return None
+            coalesced, time = self._unread_changes.popleft()
+            self._queued_row_count -= len(coalesced)
         delta = remove_keys(self._current_results.apply_delta(coalesced.net_delta()))
         if self._last_returned_change is not None:
             if not delta and not self._current_results.has_order_changed:
@@ -166,19 +202,21 @@ class SubscriptionChangeQueue(Callbacks):
     def mark_ended(self) -> None:
         """Mark the subscription as ended, so that `next_change` returns None once the queued changes have been read."""
         self.is_ended = True
-        self._reader_wakeup_event.set()
+        self._wake_reader()
 
     def _handle_subscription_event(self, event: SubscriptionEvent) -> None:
         match event:
             case InitialResultsReceived(_, notification, keyed_delta) | ResultsChanged(_, notification, keyed_delta):
-                self._enqueue_delta(keyed_delta or notification.delta)
+                with self._lock:
+                    self._enqueue_delta(keyed_delta or notification.delta)
             case SortKeysChanged(_, keyed_delta):
-                self._enqueue_delta(keyed_delta)
+                with self._lock:
+                    self._enqueue_delta(keyed_delta)
             case SubscriptionFailed(_, error):
                 self._subscription_error = error
             case SubscriptionEnded():
                 self.is_ended = True
-        self._reader_wakeup_event.set()
+        self._wake_reader()
 
     def _enqueue_delta(self, delta: BindingsDelta) -> None:
         now = datetime.now(UTC)

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections import Counter
+from itertools import chain, repeat
 
 from triplewire.broker.model import BindingsDelta, Row
 from triplewire.broker.wire.results import SORT_KEY_COLUMN
 
 from .row_order import OrderedRows, list_visible_variables
+from .rows import Row as ValueRow
 
 
 class CurrentResults:
@@ -38,6 +40,11 @@ class CurrentResults:
         """Return the rows in the query's order or, if it has none, in the order of their arrival."""
         with self._lock:
             return list(self._bag.rows.elements()) if self._order is None else self._order.list_rows()
+
+    def list_value_rows(self) -> list[ValueRow]:
+        """Return the rows of `list_rows` as programs see them. An unchanged row keeps its object, which saves time."""
+        with self._lock:
+            return self._bag.list_value_rows() if self._order is None else self._order.list_value_rows()
 
     def apply_delta(self, delta: BindingsDelta) -> BindingsDelta:
         """Add and remove the rows of `delta`, and return `delta` with its columns in the order of `vars`."""
@@ -70,6 +77,14 @@ class _RowBag:
     def __init__(self) -> None:
         self.vars: tuple[str, ...] = ()
         self.rows: Counter[Row] = Counter()
+        self._value_rows: dict[Row, ValueRow] | None = None  # once they have been read; in the order of `rows`
+
+    def list_value_rows(self) -> list[ValueRow]:
+        if self._value_rows is None:
+            self._value_rows = {row: ValueRow(self.vars, row) for row in self.rows}
+        if self.rows.total() == len(self.rows):
+            return list(self._value_rows.values())
+        return list(chain.from_iterable(map(repeat, self._value_rows.values(), self.rows.values())))
 
     def apply_delta(self, delta: BindingsDelta) -> BindingsDelta:
         """Add and remove the rows of `delta`, and return `delta` with its columns in the order of `vars`.
@@ -84,6 +99,12 @@ class _RowBag:
                 self.rows[row] = remaining
             else:
                 del self.rows[row]
+        if self._value_rows is not None:
+            for row in change.added:
+                self._value_rows.setdefault(row, ValueRow(self.vars, row))
+            for row in change.removed:
+                if row not in self.rows:
+                    self._value_rows.pop(row, None)
         return change
 
     def replace_all_rows(self, initial_results: BindingsDelta) -> BindingsDelta:
@@ -92,6 +113,7 @@ class _RowBag:
         difference = BindingsDelta.between(self.vars, self.rows, new_results.added)
         # Copy the rows, because the delta belongs to the receiver of the notification.
         self.rows = Counter(new_results.added)
+        self._value_rows = None
         return difference
 
     def _match_delta_column_order(self, delta: BindingsDelta) -> BindingsDelta:
@@ -113,6 +135,7 @@ class _RowBag:
             self.vars += names
             unbound = (None,) * len(names)
             self.rows = Counter({row + unbound: count for row, count in self.rows.items()})
+            self._value_rows = None
 
 
 def _reorder_row_columns(rows: Counter[Row], source_indexes: list[int | None]) -> Counter[Row]:

@@ -12,7 +12,7 @@ from triplewire.broker.errors import ConnectionLost
 from triplewire.broker.model import Query, SubscriptionResumePoint
 
 from .current_results import CurrentResults
-from .rows import Row, rows
+from .rows import Row
 from .solutions import Solution, rows_to_solutions
 
 
@@ -146,8 +146,7 @@ class LiveQuery:
     @property
     def rows(self) -> list[Row]:
         """The current results with Python values, in the order of the query's ORDER BY."""
-        current_rows = self.results.list_rows()
-        return rows(self.vars, current_rows)
+        return self.results.list_value_rows()
 
     def settle(self, error: Exception | None = None) -> bool:
         """Wake the caller that awaits the response to a subscribe or unsubscribe. Return whether one was waiting.

@@ -6,7 +6,7 @@ and compared like any others. Applications never see that column.
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable
 from typing import TypeAlias
@@ -15,6 +15,8 @@ from pyoxigraph import Literal, Triple
 
 from triplewire.broker.model import BindingsDelta, Row, Term
 from triplewire.broker.wire.results import SORT_KEY_COLUMN
+
+from .rows import Row as ValueRow
 
 # The key, the texts that break ties, and the row. Entries with equal texts have equal rows, so no terms are compared.
 _Entry: TypeAlias = tuple[str, list[str], Row]
@@ -29,6 +31,14 @@ class OrderedRows:
         self.vars = variables
         self._key_index = variables.index(SORT_KEY_COLUMN)
         self._entries = self._sort(keyed_rows)
+        self._visible_variables = list_visible_variables(variables)
+        self._value_rows: list[ValueRow] | None = None  # once they have been read; one for each entry
+
+    def list_value_rows(self) -> list[ValueRow]:
+        """Return the rows in order, as programs see them."""
+        if self._value_rows is None:
+            self._value_rows = [ValueRow(self._visible_variables, row) for _, _, row in self._entries]
+        return self._value_rows.copy()
 
     def list_rows(self) -> list[Row]:
         """Return the rows in order, without their keys."""
@@ -39,6 +49,7 @@ class OrderedRows:
         if delta.added.total() + delta.removed.total() > _MAX_ROWS_MOVED_SINGLY:
             previous_rows = self.list_rows()
             self._entries = self._sort(keyed_rows)
+            self._value_rows = None
             return previous_rows != self.list_rows()
         removed = self._sort(delta.removed)
         added = self._sort(delta.added)
@@ -47,8 +58,13 @@ class OrderedRows:
             index = bisect_left(self._entries, entry)
             if self._entries[index : index + 1] == [entry]:
                 del self._entries[index]
+                if self._value_rows is not None:
+                    del self._value_rows[index]
         for entry in added:
-            insort(self._entries, entry)
+            index = bisect_left(self._entries, entry)
+            self._entries.insert(index, entry)
+            if self._value_rows is not None:
+                self._value_rows.insert(index, ValueRow(self._visible_variables, entry[2]))
         return old_positions != self._locate(added)
 
     def _locate(self, entries: list[_Entry]) -> list[tuple[int, Row]]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from pyoxigraph import Triple
@@ -33,25 +33,27 @@ class Row(Mapping[str, Any]):
     @property
     def terms(self) -> Solution:
         """The RDF terms of the bound variables, exactly as the broker sent them."""
-        return row_to_solution(self._names, self._terms)
+        return row_to_solution(_get_names(self), _get_terms(self))
 
     def __getitem__(self, name: str) -> Any:
         try:
-            term = self._terms[self._names.index(name)]
+            term = _get_terms(self)[_get_names(self).index(name)]
         except ValueError:
             raise KeyError(name) from None
+        return None if term is None else to_python_value(term)
+
+    def __getattribute__(self, name: str) -> Any:
+        # Python calls `__getattr__` only after it has built an `AttributeError`, which takes longer than all the rest.
+        if name in _MEMBER_NAMES or name not in (names := _get_names(self)):
+            return object.__getattribute__(self, name)
+        term = _get_terms(self)[names.index(name)]
         return None if term is None else to_python_value(term)
 
     def __getattr__(self, name: str) -> Any:
         # `copy` and `pickle` look these names up before the slots are set.
         if name.startswith("__") or name in Row.__slots__:
             raise AttributeError(name)
-        try:
-            return self[name]
-        except KeyError:
-            raise AttributeError(
-                f"there is no ?{name} in the results{format_similar_or_all_names_hint(name, self._names)}"
-            ) from None
+        raise AttributeError(f"there is no ?{name} in the results{format_similar_or_all_names_hint(name, self._names)}")
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._names)
@@ -61,17 +63,23 @@ class Row(Mapping[str, Any]):
 
     def __eq__(self, other: object) -> bool:
         if isinstance(other, Row):
-            return (self._names, self._terms) == (other._names, other._terms)
+            return (_get_names(self), _get_terms(self)) == (_get_names(other), _get_terms(other))
         return super().__eq__(other)
 
     def __hash__(self) -> int:
-        return hash((self._names, self._terms))
+        return hash((_get_names(self), _get_terms(self)))
 
     def __dir__(self) -> list[str]:
         return [*super().__dir__(), *self._names]
 
     def __repr__(self) -> str:
         return f"Row({', '.join(f'{name}={value!r}' for name, value in self.items())})"
+
+
+_MEMBER_NAMES = frozenset(dir(Row))
+# These read the slots without a call of `__getattribute__`.
+_get_names: Callable[[Row], tuple[str, ...]] = vars(Row)["_names"].__get__
+_get_terms: Callable[[Row], Terms] = vars(Row)["_terms"].__get__
 
 
 def results_to_rows(results: Bindings | list[Triple]) -> list[Row]:

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from random import Random
+from random import Random, SystemRandom
 
 from triplewire.broker.runtime.backoff import Backoff
+
+_SYSTEM_RANDOM = SystemRandom()  # each request has a backoff, and seeding a generator for it would be slow
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,4 +55,5 @@ class ClientSettings:
 
 def create_reconnect_backoff(settings: ClientSettings, rng: Random | None = None) -> Backoff:
     """Create the growing delays between attempts to connect, from the `backoff_*` settings."""
+    rng = rng or _SYSTEM_RANDOM
     return Backoff(settings.backoff_first_s, settings.backoff_longest_s, factor=settings.backoff_factor, rng=rng)

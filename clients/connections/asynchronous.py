@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import os
 import re
-import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from functools import partial
+from http.cookiejar import CookieJar
 from os import PathLike
 from pathlib import Path
 from typing import Any, Self, TypedDict, TypeVar, Unpack
@@ -33,9 +33,10 @@ from triplewire.clients.protocol.history_edits import HistoryEditFlows
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
 from triplewire.clients.protocol.identity import Identity, fetch_identity
 from triplewire.clients.protocol.in_process import InProcessTransport
+from triplewire.clients.protocol.retried_reads import read_with_retries
 from triplewire.clients.protocol.websocket import MessageSocket
 from triplewire.clients.rows import Row, results_to_rows
-from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
+from triplewire.clients.settings import ClientSettings
 from triplewire.clients.sparql import expect_boolean
 from triplewire.jsap.profile import Profile
 
@@ -146,7 +147,8 @@ class AsyncConnection(AsyncClosing):
         self._settings = self._request_builder.resolve_settings(settings)
         self._authorization = self._request_builder.resolve_authorization(authorization, identity, self._settings)
         self._flows = SparqlRequestFlows(self._settings, self._authorization, fails_over=True)
-        self._driver = AsyncHttpDriver(self._settings, transport=in_process)
+        self._cookies = CookieJar()
+        self._driver = AsyncHttpDriver(self._settings, transport=in_process, cookies=self._cookies)
         self._create_subscriber = partial(_ConnectionSubscriber, in_process, self._flows.warning_log)
         self._subscribers_by_url: dict[str, AsyncSubscriber] = {}
         self._liveness = LivenessMonitor(self._settings.check_after_s, self._subscribers_by_url.values())
@@ -199,10 +201,11 @@ class AsyncConnection(AsyncClosing):
 
     async def _fetch_results(self, query: str, values: Mapping[str, object]) -> QueryResults:
         self._check_process()
-        request = self._request_builder.build_query(query, values)
-        return await self._read_with_retries(
-            request.url, lambda url: self._flows.query(url, request.operation, request.http_method)
-        )
+        return await self._run_read(self._create_query_flow(self._request_builder.build_query(query, values)))
+
+    def _create_query_flow(self, request: OperationWithEndpoint[Query]) -> HttpFlow[QueryResults]:
+        create_flow = partial(self._flows.query, query=request.operation, method=request.http_method)
+        return read_with_retries(self._settings, self._failover, request.url, create_flow)
 
     async def whoami(self) -> Identity:
         """Return the client's own name and IRI. See `Connection.whoami`."""
@@ -246,11 +249,16 @@ class AsyncConnection(AsyncClosing):
         **bindings: object,
     ) -> AsyncGenerator[Change]:
         """Subscribe to a query, and yield each change of its results. See `Connection.follow`."""
+        return self._iter_subscription_changes(*self._prepare_follow(query, {**(values or {}), **bindings}, key))
+
+    def _prepare_follow(
+        self, query: str, values: Mapping[str, object], key: str | Iterable[str]
+    ) -> tuple[OperationWithEndpoint[Query], SubscriptionChangeQueue]:
         self._check_process()
         if not isinstance(key, Iterable):
             raise TypeError(f"key names the variables that identify a row; to bind ?key, pass {{'key': {key!r}}}")
-        request = self._request_builder.build_subscription(query, {**(values or {}), **bindings})
-        return self._iter_subscription_changes(request, (key,) if isinstance(key, str) else tuple(key))
+        request = self._request_builder.build_subscription(query, values)
+        return request, SubscriptionChangeQueue((key,) if isinstance(key, str) else tuple(key))
 
     def live(self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> AsyncLiveBlock:
         """Keep the results of a query current during an `async with` block or `async for`. See `Connection.live`."""
@@ -302,16 +310,8 @@ class AsyncConnection(AsyncClosing):
     @asynccontextmanager
     async def batch(self) -> AsyncIterator[Batch]:
         """Collect updates, and apply them atomically at the end of the block. See `Connection.batch`."""
-        batch = self._new_batch()
+        batch = Batch(self._request_builder)
         yield batch
-        await self._apply_batch(batch)
-
-    def _new_batch(self) -> Batch:
-        """Return an empty `Batch` for collecting updates, which `_apply_batch` then sends as one request."""
-        return Batch(self._request_builder)
-
-    async def _apply_batch(self, batch: Batch) -> None:
-        """Send the updates of a batch as one request, and wait until the broker has applied them."""
         self._check_process()
         if (combined := batch.whole()) is not None:
             batch.counts = await self._apply_update(combined)
@@ -371,24 +371,10 @@ class AsyncConnection(AsyncClosing):
         return _TIMEOUT_VARIABLE.search(update if entry is None else entry.sparql) is not None
 
     async def _read_with_retries(self, url: str, create_flow: Callable[[str], HttpFlow[T]]) -> T:
-        """Run a flow that changes nothing. While the broker is unreachable, start it again for up to `timeout_s`."""
-        deadline = time.monotonic() + self._settings.timeout_s
-        backoff = create_reconnect_backoff(self._settings)
-        while True:
-            current_url = self._failover.url_at_current_broker(url)
-            try:
-                return await self._liveness.watch_read(self._driver.run_flow(create_flow(current_url)))
-            except ClientError as error:
-                if not classify_failure(error).is_unreachable:
-                    raise
-                # If several requests fail together, only the first switches brokers. A second switch could return to
-                # the failed broker.
-                if current_url == self._failover.url_at_current_broker(url):
-                    self._failover.switch_to_next_broker()
-                delay_s = backoff.next_delay_s()
-                if time.monotonic() + delay_s >= deadline:
-                    raise
-            await asyncio.sleep(delay_s)
+        return await self._run_read(read_with_retries(self._settings, self._failover, url, create_flow))
+
+    async def _run_read(self, flow: HttpFlow[T]) -> T:
+        return await self._driver.run_flow(flow, self._liveness.watch_read)
 
     async def _apply_update(
         self, update: OperationWithEndpoint[Update], timeout_s: float | None = None
@@ -425,25 +411,45 @@ class AsyncConnection(AsyncClosing):
         return self._subscribers_by_url[url]
 
     async def _iter_subscription_changes(
-        self, request: OperationWithEndpoint[Query], key: tuple[str, ...]
+        self, request: OperationWithEndpoint[Query], change_queue: SubscriptionChangeQueue
     ) -> AsyncGenerator[Change]:
         subscriber = self._get_or_create_subscriber(request.url)
-        change_queue = SubscriptionChangeQueue(key)
-        self._subscription_change_queues.add(change_queue)
         subscription = None
         try:
-            subscription = await subscriber.follow(request.operation, None, change_queue)
+            subscription = await self._subscribe(subscriber, request.operation, change_queue)
             while (change := await change_queue.next_change()) is not None:
                 yield change
                 self._check_process()
+        finally:
+            await self._unsubscribe(subscriber, subscription, change_queue)
+
+    async def _hold_subscription(
+        self, request: OperationWithEndpoint[Query], change_queue: SubscriptionChangeQueue
+    ) -> AsyncGenerator[SubscriptionChangeQueue]:
+        """Yield a queue once, for another thread to read. The queue is subscribed until the generator is closed."""
+        subscriber = self._get_or_create_subscriber(request.url)
+        subscription = None
+        try:
+            subscription = await self._subscribe(subscriber, request.operation, change_queue)
+            yield change_queue
+        finally:
+            await self._unsubscribe(subscriber, subscription, change_queue)
+
+    async def _subscribe(
+        self, subscriber: AsyncSubscriber, query: Query, change_queue: SubscriptionChangeQueue
+    ) -> LiveQuery | None:
+        self._subscription_change_queues.add(change_queue)
+        try:
+            return await subscriber.follow(query, None, change_queue)
         except ConnectionLost:
             if not change_queue.is_ended:  # otherwise the program itself closed the connection
                 raise
-        finally:
-            self._subscription_change_queues.discard(change_queue)
-            await self._unsubscribe(subscriber, subscription)
+            return None
 
-    async def _unsubscribe(self, subscriber: AsyncSubscriber, subscription: LiveQuery | None) -> None:
+    async def _unsubscribe(
+        self, subscriber: AsyncSubscriber, subscription: LiveQuery | None, change_queue: SubscriptionChangeQueue
+    ) -> None:
+        self._subscription_change_queues.discard(change_queue)
         if subscription is not None and not self._is_inherited:
             with suppress(ConnectionLost):
                 await subscriber.unsubscribe(subscription, wait=False)

@@ -1,4 +1,8 @@
-"""`connect`, and the blocking `Connection`, which runs an `AsyncConnection` on the shared event loop."""
+"""`connect`, and the blocking `Connection`, which runs an `AsyncConnection` on the shared event loop.
+
+The most frequent calls avoid the passage to that loop, if their broker needs no proxy: a query, and the first attempt
+at an update (`direct_attempt.py`), run on the calling thread. The loop still watches them for silence.
+"""
 
 # ruff: noqa: SLF001 - `Connection` is the blocking side of `AsyncConnection`, and shares its private members
 
@@ -9,26 +13,35 @@ import atexit
 import logging
 import weakref
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from os import PathLike
 from typing import TYPE_CHECKING, Any, NoReturn, Self, Unpack
 
 from triplewire.broker.errors import ClientError
-from triplewire.broker.model import QuadCounts
-from triplewire.clients.changes import Change
+from triplewire.broker.model import QuadCounts, Query, Update
+from triplewire.clients.application import OperationWithEndpoint
+from triplewire.clients.changes import Change, SubscriptionChangeQueue
 from triplewire.clients.history_editor import HistoryEditor
 from triplewire.clients.protocol.closing import Closing
+from triplewire.clients.protocol.direct.interrupter import RequestInterrupter
+from triplewire.clients.protocol.direct.routes import MAX_DIRECT_BODY_BYTES
+from triplewire.clients.protocol.flows import QueryResults
 from triplewire.clients.protocol.histories import History, Period, PointOptions
+from triplewire.clients.protocol.http_drivers import HttpDriver
 from triplewire.clients.protocol.identity import Identity
 from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
-from triplewire.clients.rows import Row
+from triplewire.clients.rows import Row, results_to_rows
+from triplewire.clients.sparql import expect_boolean
 from triplewire.jsap.profile import Profile
 
 from .asynchronous import AsyncConnection, Batch, ConnectionOptions
 from .live_queries import LiveBlock
+from .queued_update import get_update_text
 
 # These callbacks may block and may use the connection, so they must not run on the event loop.
 _CALLBACK_OPTION_NAMES = {"on_disconnect", "on_reconnect", "on_refused"}
+# In a form, a character can take 12 bytes. The rest of the body is left for the graphs.
+_MAX_DIRECT_TEXT_CHARS = MAX_DIRECT_BODY_BYTES // 16
 
 logger = logging.getLogger("triplewire.clients")
 _connections_without_outbox_file: weakref.WeakSet[AsyncConnection] = weakref.WeakSet()
@@ -55,6 +68,8 @@ class Connection(Closing):
         for name in async_options.keys() & _CALLBACK_OPTION_NAMES:
             async_options[name] = _wrap_to_run_on_thread(async_options[name])
         self._async_connection = AsyncConnection(broker, **async_options)
+        self._is_in_process = transport is not None
+        self._driver = HttpDriver(self._async_connection._settings, cookies=self._async_connection._cookies)
         if "outbox" not in async_options:
             _connections_without_outbox_file.add(self._async_connection)
 
@@ -84,11 +99,11 @@ class Connection(Closing):
             BrokerRefused: The broker refused the query.
             ConnectionLost: The broker was unreachable for longer than `timeout_s`.
         """
-        return SHARED_EVENT_LOOP_THREAD.run(self._async_connection.query(query, values, **bindings))
+        return results_to_rows(self._fetch_results(query, {**(values or {}), **bindings}))
 
     def ask(self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> bool:
         """Run an ASK query, and return its answer. The arguments and exceptions are those of `query`."""
-        return SHARED_EVENT_LOOP_THREAD.run(self._async_connection.ask(query, values, **bindings))
+        return expect_boolean(self._fetch_results(query, {**(values or {}), **bindings}))
 
     def whoami(self) -> Identity:
         """Return the name and the IRI under which the broker knows this client. Raises like `query`."""
@@ -147,8 +162,7 @@ class Connection(Closing):
             ProfileError: A value is missing or invalid.
             BrokerRefused: The broker refused or ended the subscription.
         """
-        changes = self._async_connection.follow(query, values, key=key, **bindings)
-        return SHARED_EVENT_LOOP_THREAD.iterate(changes, self._async_connection._check_process)
+        return self._iter_changes(*self._async_connection._prepare_follow(query, {**(values or {}), **bindings}, key))
 
     def live(self, query: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> LiveBlock:
         """Keep the results of a query current during a `with` block or a `for` loop. Waits and raises like `follow`.
@@ -194,14 +208,15 @@ class Connection(Closing):
             OutboxFull: The waiting updates would exceed `outbox_bytes`.
             UpdateUnconfirmed: `timeout_s` has passed.
         """
-        return SHARED_EVENT_LOOP_THREAD.run(
-            self._async_connection.update(update, values, timeout_s=timeout_s, **bindings)
-        )
+        connection = self._async_connection
+        if timeout_s is not None:
+            return SHARED_EVENT_LOOP_THREAD.run(connection.update(update, values, timeout_s=timeout_s, **bindings))
+        return self._apply_update(connection._request_builder.build_update(update, {**(values or {}), **bindings}))
 
     def send(self, update: str, values: Mapping[str, object] | None = None, /, **bindings: object) -> None:
-        """Queue an update in the outbox, to be sent in the background, and return immediately.
+        """Queue an update in the outbox, to be sent in the background, and return without waiting for the broker.
 
-        The update is applied in order, as with `update`.
+        The update is applied in order, as with `update`. An outbox file has the update on the disk when this returns.
 
         If the broker refuses the update, the error is logged and passed to `on_refused`. After any other
         failure, such as the error page of a proxy or an expired token, the update stays in the outbox and is
@@ -211,7 +226,8 @@ class Connection(Closing):
             ProfileError: A value is missing or invalid.
             OutboxFull: The waiting updates would exceed `outbox_bytes`.
         """
-        SHARED_EVENT_LOOP_THREAD.run(_enqueue_update(self._async_connection, update, {**(values or {}), **bindings}))
+        builder = self._async_connection._request_builder
+        self._enqueue_update(builder.build_update(update, {**(values or {}), **bindings}))
 
     def run(
         self,
@@ -235,9 +251,11 @@ class Connection(Closing):
             timeout_s: The longest time to wait.
             **bindings: More values, which override those in `values`.
         """
-        return SHARED_EVENT_LOOP_THREAD.run(
-            self._async_connection.run(name, values, wait=wait, timeout_s=timeout_s, **bindings)
-        )
+        request = self._async_connection._request_builder.build_call(name, {**(values or {}), **bindings})
+        if wait:
+            return self._apply_update(request, timeout_s)
+        self._enqueue_update(request)
+        return None
 
     @contextmanager
     def batch(self) -> Iterator[Batch]:
@@ -249,9 +267,10 @@ class Connection(Closing):
         Raises:
             BrokerRefused: The broker refused the batch, and nothing has changed.
         """
-        batch = self._async_connection._new_batch()
+        batch = Batch(self._async_connection._request_builder)
         yield batch
-        SHARED_EVENT_LOOP_THREAD.run(self._async_connection._apply_batch(batch))
+        if (combined := batch.whole()) is not None:
+            batch.counts = self._apply_update(combined)
 
     def flush(self) -> None:
         """Wait until no queued update is left to send to the broker."""
@@ -266,11 +285,62 @@ class Connection(Closing):
             UpdateUnconfirmed: The outbox has no file, and updates from `send` are left in it.
         """
         _connections_without_outbox_file.discard(self._async_connection)
-        SHARED_EVENT_LOOP_THREAD.run(self._async_connection.close())
+        try:
+            SHARED_EVENT_LOOP_THREAD.run(self._async_connection.close())
+        finally:
+            if not self._async_connection._is_inherited:
+                self._driver.close()
 
     def __enter__(self) -> Self:
         SHARED_EVENT_LOOP_THREAD.run(self._async_connection.__aenter__())
         return self
+
+    def _iter_changes(
+        self, request: OperationWithEndpoint[Query], change_queue: SubscriptionChangeQueue
+    ) -> Generator[Change]:
+        connection = self._async_connection
+        subscription = connection._hold_subscription(request, change_queue)
+        with closing(SHARED_EVENT_LOOP_THREAD.iterate(subscription, connection._check_process)) as queues:
+            next(queues)
+            while (change := change_queue.next_change_blocking()) is not None:
+                yield change
+                connection._check_process()
+
+    def _can_send_directly(self, url: str, text: str) -> bool:
+        if self._is_in_process or len(text) > _MAX_DIRECT_TEXT_CHARS:
+            return False
+        return self._driver.is_direct(self._async_connection._failover.url_at_current_broker(url))
+
+    def _fetch_results(self, query: str, values: Mapping[str, object]) -> QueryResults:
+        connection = self._async_connection
+        connection._check_process()
+        request = connection._request_builder.build_query(query, values)
+        flow = connection._create_query_flow(request)
+        if not self._can_send_directly(request.url, request.operation.sparql):
+            return SHARED_EVENT_LOOP_THREAD.run(connection._run_read(flow))
+        interrupter = RequestInterrupter()
+        try:
+            connection._liveness.blocking_reads.add(interrupter)
+            return self._driver.run_flow(flow, interrupter)
+        finally:
+            connection._liveness.blocking_reads.discard(interrupter)
+
+    def _enqueue_update(self, update: OperationWithEndpoint[Update]) -> None:
+        self._async_connection._check_process()
+        self._async_connection._update_sender.enqueue_update_from_thread(update)
+
+    def _apply_update(self, update: OperationWithEndpoint[Update], timeout_s: float | None = None) -> QuadCounts | None:
+        connection = self._async_connection
+        connection._check_process()
+        receipt = None
+        # A deadline could not end the calling thread's wait for a token or a connection.
+        if timeout_s is None and self._can_send_directly(update.url, get_update_text(update.operation)):
+            receipt = connection._update_sender.send_update_from_thread(update, self._driver)
+        if receipt is None:
+            return SHARED_EVENT_LOOP_THREAD.run(connection._apply_update(update, timeout_s))
+        if receipt.position is not None and connection._live_queries.record_update(receipt.position):
+            SHARED_EVENT_LOOP_THREAD.run(connection._live_queries.wait_for_update(receipt.position, None))
+        return receipt.counts
 
 
 @atexit.register
@@ -282,10 +352,6 @@ def _send_queued_updates() -> None:
                 SHARED_EVENT_LOOP_THREAD.run(connection.close())
             except ClientError as error:
                 logger.error("%s", error)  # noqa: TRY400 - the message says it all
-
-
-async def _enqueue_update(connection: AsyncConnection, update: str, values: Mapping[str, object]) -> None:
-    connection.send(update, values)
 
 
 def _wrap_to_run_on_thread(function: Callable[..., object]) -> Callable[..., object]:

@@ -9,13 +9,14 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterable, Sequence
+from typing import Any
 
 from triplewire.broker.wire.bundles import BUNDLE_MEDIA_TYPE, MAX_BUNDLE_UPDATES, encode_bundle
-from triplewire.clients.protocol.delivery import UpdateDeliveryOutcome
+from triplewire.clients.protocol.delivery import UpdateDeliveryOutcome, read_confirmation
 from triplewire.clients.protocol.failures import classify_status
 from triplewire.clients.protocol.flows import HttpReply, HttpRequestAction, UpdateReceipt
 
-from .outbox import QueuedUpdate, get_update_text
+from .queued_update import QueuedUpdate, get_update_text
 
 _MAX_BUNDLE_CHARS = 200_000
 _PAUSE_AFTER_REFUSAL_S = 60.0
@@ -30,7 +31,7 @@ class UpdateBundler:
         self._capable_url: str | None = None
         self._paused_until = 0.0
         self._max_count = MAX_BUNDLE_UPDATES
-        self._replies_by_number: dict[int, HttpReply] = {}
+        self._replies_by_number: dict[int, UpdateReceipt | HttpReply] = {}
 
     def record_attempt(self, url: str, verdict: UpdateDeliveryOutcome, outcome: UpdateReceipt | Exception) -> None:
         """Note how the last attempt at an update has ended. A refusal says nothing about the other updates."""
@@ -38,10 +39,14 @@ class UpdateBundler:
             has_counts = isinstance(outcome, UpdateReceipt) and outcome.counts is not None
             self._capable_url = url if has_counts else None
 
+    def recognizes_retries(self, url: str) -> bool:
+        """Return whether the last attempt has shown that a broker which recognizes retries answers at `url`."""
+        return url == self._capable_url
+
     def choose_bundle(self, oldest: QueuedUpdate, queue: Iterable[QueuedUpdate]) -> list[QueuedUpdate]:
         """Return the updates at the start of `queue` that can share a request with the oldest one."""
         url = oldest.update.url
-        if url != self._capable_url or time.monotonic() < self._paused_until:
+        if not self.recognizes_retries(url) or time.monotonic() < self._paused_until:
             return [oldest]
         bundle: list[QueuedUpdate] = []
         char_count = 0
@@ -67,8 +72,8 @@ class UpdateBundler:
         if is_refused and reply.status != 401:  # an older broker, or a proxy's rule
             self._paused_until = time.monotonic() + _PAUSE_AFTER_REFUSAL_S
 
-    def pop_reply(self, queued: QueuedUpdate) -> HttpReply | None:
-        """Remove and return the response that an update has received in a bundle, if any."""
+    def pop_reply(self, queued: QueuedUpdate) -> UpdateReceipt | HttpReply | None:
+        """Remove and return the confirmation or the other response that an update has received in a bundle, if any."""
         return self._replies_by_number.pop(queued.sequence_number, None)
 
 
@@ -78,9 +83,14 @@ def build_bundle_request(url: str, bundle: Sequence[QueuedUpdate]) -> HttpReques
     return HttpRequestAction("POST", url, (), {"content-type": BUNDLE_MEDIA_TYPE, "prefer": "receipt"}, body)
 
 
-def _parse_outcomes(reply: HttpReply) -> list[HttpReply]:
+def _parse_outcomes(reply: HttpReply) -> list[UpdateReceipt | HttpReply]:
     try:
         outcomes = json.loads(reply.body)["outcomes"] if reply.status == 200 else []
-        return [HttpReply(int(item.get("status_code", 200)), body=json.dumps(item).encode()) for item in outcomes]
+        return [_parse_outcome(item) for item in outcomes]
     except (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError):
         return []
+
+
+def _parse_outcome(document: dict[str, Any]) -> UpdateReceipt | HttpReply:
+    status = int(document.get("status_code", 200))
+    return read_confirmation(status, document) or HttpReply(status, body=json.dumps(document).encode())

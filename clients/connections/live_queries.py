@@ -73,9 +73,10 @@ class LiveQueries:
     async def use(self, subscriber: AsyncSubscriber, query: Query) -> AsyncIterator[LiveQuery]:
         """Yield a subscription that has its initial results. The last user's exit ends it."""
         is_first = subscriber not in self._shared_by_subscriber
+        # This precedes the reading of the position, because `record_update` does the opposite on another thread.
+        shared_by_query = self._shared_by_subscriber.setdefault(subscriber, {})
         if is_first and self._last_position is not None:  # the subscriber may have reached another broker
             subscriber.require_update(self._last_position)
-        shared_by_query = self._shared_by_subscriber.setdefault(subscriber, {})
         shared = shared_by_query.setdefault(query, _SharedSubscription())
         shared.user_count += 1
         try:
@@ -94,6 +95,11 @@ class LiveQueries:
                     with suppress(ConnectionLost):
                         await subscriber.unsubscribe(shared.subscription, wait=False)
 
+    def record_update(self, position: str) -> bool:
+        """Note an applied update on any thread, and return whether there are queries for `wait_for_update`."""
+        self._last_position = position
+        return bool(self._shared_by_subscriber)
+
     async def wait_for_update(self, position: str, deadline: float | None) -> None:
         """Wait until each query includes an applied update, or no longer has the status `LIVE`.
 
@@ -101,6 +107,6 @@ class LiveQueries:
             position: The position in the update's receipt.
             deadline: The event loop's time at which to stop waiting, if any.
         """
-        self._last_position = position
+        self.record_update(position)
         for subscriber in list(self._shared_by_subscriber):
             await subscriber.wait_for_update(position, deadline)

@@ -19,6 +19,7 @@ from typing import TypeVar
 
 from triplewire.broker.errors import ConnectionLost
 from triplewire.clients.async_subscriber import AsyncSubscriber
+from triplewire.clients.protocol.direct.interrupter import RequestInterrupter
 from triplewire.clients.protocol.flows import ConnectionSilent
 from triplewire.clients.protocol.interruptible_sleep import InterruptibleSleep
 
@@ -37,6 +38,7 @@ class LivenessMonitor:
 
     Attributes:
         retry_delay: The delay before an update is retried, which ends when a WebSocket reaches the broker.
+        blocking_reads: The reads that other threads are running. Each thread adds and removes its own.
     """
 
     def __init__(self, check_after_s: float, subscribers: Collection[AsyncSubscriber]) -> None:
@@ -44,6 +46,7 @@ class LivenessMonitor:
         self._subscribers = subscribers
         self._start_probing: Callable[[], None] | None = None  # while an update waits
         self._read_waits: set[asyncio.Timeout] = set()
+        self.blocking_reads: set[RequestInterrupter] = set()
         self.retry_delay = InterruptibleSleep()
 
     async def watch_read(self, response: Awaitable[T]) -> T:
@@ -55,10 +58,13 @@ class LivenessMonitor:
         finally:
             self._read_waits.discard(wait)
 
-    async def watch_update(self, response: Awaitable[T], size: int, probe: Callable[[], Awaitable[bool]]) -> T:
+    async def watch_update(
+        self, response: Awaitable[T], size: int, probe: Callable[[], Awaitable[bool]], waited_s: float = 0.0
+    ) -> T:
         """Wait for the response to an update request of `size` bytes. One such request may wait at a time.
 
-        `probe` sends the empty update, and returns whether the server recognizes idempotency keys.
+        `probe` sends the empty update, and returns whether the server recognizes idempotency keys. `waited_s` is
+        the age of a request that has left already.
 
         Raises:
             ConnectionSilent: The response will not come. The request is cancelled, and can be repeated.
@@ -72,7 +78,7 @@ class LivenessMonitor:
             probing = probing or loop.create_task(self._end_wait_if_silent(wait, probe))
 
         # Most responses come before the timer, and so cost no task.
-        timer = loop.call_later(self._check_after_s + size / _SLOW_UPLOAD_BYTES_PER_S, start_probing)
+        timer = loop.call_later(self._check_after_s + size / _SLOW_UPLOAD_BYTES_PER_S - waited_s, start_probing)
         self._start_probing = start_probing
         try:
             return await _await_unless_silent(response, wait)
@@ -84,6 +90,11 @@ class LivenessMonitor:
             timer.cancel()
             if probing is not None:
                 probing.cancel()
+
+    @property
+    def has_offline_subscriber(self) -> bool:
+        """Whether `handle_update_applied` has anything to do. Any thread may read this."""
+        return not all(subscriber._is_connected for subscriber in list(self._subscribers))  # noqa: SLF001 - not for programs
 
     def handle_update_applied(self) -> None:
         """Make the subscribers that are offline reconnect soon, because the broker is evidently back."""
@@ -100,6 +111,8 @@ class LivenessMonitor:
     def _abandon_reads(self) -> None:
         while self._read_waits:
             self._read_waits.pop().reschedule(0)
+        for interrupter in self.blocking_reads.copy():
+            interrupter.interrupt()
 
     async def _end_wait_if_silent(self, wait: asyncio.Timeout, probe: Callable[[], Awaitable[bool]]) -> None:
         loop = asyncio.get_running_loop()

@@ -7,6 +7,9 @@ the client is a guest whose other updates the broker would accept.
 
 The sender always deals with the oldest update. That update's request may also carry the following ones (`bundling.py`),
 whose responses then wait for their turn. A request whose connection has fallen silent is repeated (`liveness.py`).
+
+The sender runs on an event loop. The threads of a blocking connection can queue updates, and while the sender is idle,
+make the first attempt themselves (`direct_attempt.py`). The outbox's lock guards what they share with the sender.
 """
 
 from __future__ import annotations
@@ -14,7 +17,8 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
-from collections.abc import Callable
+import time
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -36,23 +40,29 @@ from triplewire.clients.protocol.delivery import (
     classify_update_response,
     classify_update_send_error,
     detect_third_party_sparql_server,
+    read_confirmation,
 )
 from triplewire.clients.protocol.flows import (
     ConnectionSilent,
     HttpReply,
     HttpRequestAction,
+    Method,
     SparqlRequestFlows,
     UpdateReceipt,
     build_update_request,
     parse_error_response,
+    parse_json_object,
     parse_update_receipt,
 )
-from triplewire.clients.protocol.http_drivers import AsyncHttpDriver
+from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
+from triplewire.clients.protocol.loop_thread import SHARED_EVENT_LOOP_THREAD
 from triplewire.clients.settings import ClientSettings, create_reconnect_backoff
 
 from .bundling import UpdateBundler, build_bundle_request
+from .direct_attempt import DirectAttempt
 from .liveness import LivenessMonitor
-from .outbox import QueuedUpdate, UpdateOutbox
+from .outbox import UpdateOutbox
+from .queued_update import QueuedUpdate
 
 logger = logging.getLogger("triplewire.clients")
 
@@ -105,22 +115,41 @@ class UpdateOutboxSender:
         self._refusal_callback_tasks: set[asyncio.Task[None]] = set()
         self._is_triplewire_broker_by_url: dict[str, bool] = {}  # by update URL, once it is known
         self._is_closed = False
+        self._is_idle = True  # until `start`, the task looks for no further update
+        self._direct_attempt: DirectAttempt | None = None  # exists only while the sender is idle
+        self._adopted_attempt: DirectAttempt | None = None
+        self._is_attempt_timer_set = False
 
     @property
     def unsaved_count(self) -> int:
         """The number of updates that the broker has neither confirmed nor refused."""
         return len(self._outbox)
 
-    def enqueue_update(self, update: OperationWithEndpoint[Update]) -> int:
-        """Queue an update, start sending, and return the update's sequence number. Raises like `UpdateOutbox.put`."""
-        if self._is_closed:
-            raise ConnectionLost("this connection is closed")
-        number = self._outbox.put(update)
-        self.start()
+    def enqueue_update(self, update: OperationWithEndpoint[Update], *, sync: bool = True) -> int:
+        """Queue an update, start sending, and return the update's sequence number. See `UpdateOutbox.put`."""
+        self._raise_if_closed()
+        number = self._outbox.put(update, sync=sync).sequence_number
+        self._start_if_idle()
         return number
+
+    def enqueue_update_from_thread(self, update: OperationWithEndpoint[Update]) -> None:
+        """Queue an update as `enqueue_update` does, for a sender on the shared event loop."""
+        with self._outbox.lock:
+            self._raise_if_closed()
+            if self._is_idle:  # The task waits for the lock, and so finds the update.
+                SHARED_EVENT_LOOP_THREAD.call_soon(self._start_if_idle)
+            self._outbox.put(update)
 
     def start(self) -> None:
         """Start sending the updates in the outbox."""
+        with self._outbox.lock:
+            self._is_idle = False
+            attempt = self._direct_attempt
+            self._direct_attempt = None
+        if attempt is not None:
+            attempt.response = asyncio.get_running_loop().create_future()
+            attempt.result = self._add_waiting_caller(attempt.number, attempt.url)
+            self._adopted_attempt = attempt
         self._outbox_empty_event.clear()
         self._safe_to_close_event.clear()
         self._updates_queued_event.set()
@@ -140,29 +169,47 @@ class UpdateOutboxSender:
             OutboxFull: The outbox has no room for the update.
             UpdateUnconfirmed: The deadline has passed.
         """
-        number = self.enqueue_update(update)
-        result: asyncio.Future[UpdateReceipt] = asyncio.get_running_loop().create_future()
-        self._waiting_callers_by_update_number[number] = update.url, result
+        number = self.enqueue_update(update, sync=False)
+        result = self._add_waiting_caller(number, update.url)
         try:
             if deadline is not None:
                 await asyncio.wait({result}, timeout=deadline - asyncio.get_running_loop().time())
                 if not result.done():
                     raise _build_timeout_error(was_sent=number in self._sent_numbers)
             return await result
-        except (asyncio.CancelledError, UpdateUnconfirmed):
-            if number not in self._sent_numbers and not self._is_closed:
-                self._withdraw(number)
-            elif not result.done() or result.cancelled():
-                self._abandoned_numbers.add(number)
-            raise
         finally:
-            del self._waiting_callers_by_update_number[number]
+            self._remove_waiting_caller(number)
+
+    def send_update_from_thread(
+        self, update: OperationWithEndpoint[Update], driver: HttpDriver
+    ) -> UpdateReceipt | None:
+        """Apply an update as `send_update_and_wait` does, but make the first attempt on the calling thread.
+
+        The sender must be on the shared event loop, and `driver` must send the request directly.
+
+        Returns:
+            The receipt, or None if nothing was done, because the update has to wait for its turn.
+        """
+        attempt = DirectAttempt()
+        try:
+            if (call := self._begin_attempt(attempt, update)) is None:
+                return None
+            response: HttpReply | Exception
+            try:
+                response = driver.run_flow(self._flows.request(call, "application/json"), attempt.interrupter)
+            except Exception as error:  # noqa: BLE001 - the sender judges it
+                response = error
+            return self._complete_attempt(attempt, response) or SHARED_EVENT_LOOP_THREAD.run(
+                self._hand_over_attempt(attempt, response)
+            )
+        except BaseException:  # such as Ctrl+C, at any of these lines
+            SHARED_EVENT_LOOP_THREAD.call_soon(partial(self._abandon_attempt, attempt))
+            raise
 
     async def wait_until_empty(self) -> None:
         """Wait until the outbox is empty."""
         if len(self._outbox):
-            if self._sending_task is None and not self._is_closed:
-                self.start()
+            self._start_if_idle()
             await self._outbox_empty_event.wait()
 
     async def close(self) -> None:
@@ -174,7 +221,10 @@ class UpdateOutboxSender:
             UpdateUnconfirmed: The outbox is in memory, and still has updates that no caller is waiting for.
         """
         was_closed = self._is_closed
-        self._is_closed = True
+        with self._outbox.lock:
+            if len(self._outbox):
+                self._start_if_idle()
+            self._is_closed = True
         if self._sending_task is not None:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._settings.timeout_s):
@@ -183,6 +233,8 @@ class UpdateOutboxSender:
                         await asyncio.wait(callbacks)
             self._sending_task.cancel()
             await asyncio.wait({self._sending_task})
+        if self._adopted_attempt is not None:
+            self._adopted_attempt.cancel()
         informed_numbers = set(self._abandoned_numbers)  # Their callers get an error of their own.
         for number, (_, result) in self._waiting_callers_by_update_number.items():
             if not result.done():
@@ -195,6 +247,97 @@ class UpdateOutboxSender:
         elif (lost_count := unsent_count - len(informed_numbers)) > 0:
             raise _build_loss_error(lost_count, was_sent=bool(self._sent_numbers - informed_numbers))
 
+    def _raise_if_closed(self) -> None:
+        if self._is_closed:
+            raise ConnectionLost("this connection is closed")
+
+    def _start_if_idle(self) -> None:
+        if self._is_idle and not self._is_closed:
+            self.start()
+
+    def _add_waiting_caller(self, number: int, url: str) -> asyncio.Future[UpdateReceipt]:
+        result: asyncio.Future[UpdateReceipt] = asyncio.get_running_loop().create_future()
+        self._waiting_callers_by_update_number[number] = url, result
+        return result
+
+    def _remove_waiting_caller(self, number: int) -> None:
+        """Forget a caller. If it has no outcome yet, withdraw its update unless that may have reached the broker."""
+        _, result = self._waiting_callers_by_update_number.pop(number, ("", None))
+        if result is None or (result.done() and not result.cancelled()):
+            return
+        if number not in self._sent_numbers and not self._is_closed:
+            self._withdraw(number)
+        else:
+            self._abandoned_numbers.add(number)
+
+    def _begin_attempt(self, attempt: DirectAttempt, update: OperationWithEndpoint[Update]) -> HttpRequestAction | None:
+        """Queue an update for the calling thread, and return its request. Return None if that thread must not send."""
+        with self._outbox.lock:
+            is_free = self._is_idle and not self._is_closed and not len(self._outbox)
+            # Ctrl+C ends the request, which is then repeated. So the server must recognize that.
+            if not is_free or not self._bundler.recognizes_retries(update.url):
+                return None
+            if not self._is_attempt_timer_set:
+                SHARED_EVENT_LOOP_THREAD.call_soon(partial(self._set_attempt_timer, self._settings.check_after_s))
+                self._is_attempt_timer_set = True
+            queued = self._outbox.put(update, sync=False)
+            attempt.number = queued.sequence_number
+            attempt.url = update.url
+            self._direct_attempt = attempt
+        return self._build_request(queued, partial(self._mark_attempt_sent, attempt))
+
+    def _mark_attempt_sent(self, attempt: DirectAttempt) -> None:
+        with self._outbox.lock:
+            if attempt.is_cancelled:
+                raise ConnectionSilent("the request was given up")
+            self._sent_numbers.add(attempt.number)
+
+    def _complete_attempt(self, attempt: DirectAttempt, response: HttpReply | Exception) -> UpdateReceipt | None:
+        """Remove a confirmed update and return its receipt, unless the sender has to deal with the attempt."""
+        if isinstance(response, Exception):
+            return None
+        receipt = read_confirmation(response.status, parse_json_object(response.body))
+        if receipt is None or receipt.counts is None or self._liveness.has_offline_subscriber:
+            return None
+        with self._outbox.lock, suppress(ClientError):  # the sender reports a failure of the file
+            if self._direct_attempt is attempt:
+                self._outbox.remove(attempt.number)
+                self._direct_attempt = None
+                self._sent_numbers.discard(attempt.number)
+                return receipt
+        return None
+
+    async def _hand_over_attempt(self, attempt: DirectAttempt, response: HttpReply | Exception) -> UpdateReceipt:
+        if attempt is self._direct_attempt:
+            self.start()
+        assert attempt.result is not None
+        attempt.set_response(response)
+        try:
+            return await attempt.result
+        finally:
+            self._remove_waiting_caller(attempt.number)
+
+    def _abandon_attempt(self, attempt: DirectAttempt) -> None:
+        if attempt is self._direct_attempt:
+            self.start()
+        attempt.set_response(ConnectionSilent("its caller was interrupted"))
+        self._remove_waiting_caller(attempt.number)
+
+    def _set_attempt_timer(self, delay_s: float) -> None:
+        asyncio.get_running_loop().call_later(delay_s, self._adopt_attempt_if_late)
+
+    def _adopt_attempt_if_late(self) -> None:
+        """Watch the direct attempts with one timer, because a timer for each would wake the event loop each time."""
+        with self._outbox.lock:
+            attempt = self._direct_attempt
+            if attempt is not None:
+                remaining_s = attempt.started_at + self._settings.check_after_s - time.monotonic()
+                if remaining_s > 0:
+                    self._set_attempt_timer(remaining_s)
+                    return
+                self.start()
+            self._is_attempt_timer_set = False
+
     async def _send_updates_forever(self) -> None:
         while True:
             try:
@@ -206,7 +349,9 @@ class UpdateOutboxSender:
 
     async def _send_next_update(self) -> None:
         self._withdrawn_numbers.clear()
-        queued = self._outbox.peek_oldest_update()
+        with self._outbox.lock:
+            queued = self._outbox.peek_oldest_update()
+            self._is_idle = queued is None
         if queued is None:
             self._outbox_empty_event.set()
             self._safe_to_close_event.set()
@@ -262,6 +407,8 @@ class UpdateOutboxSender:
         url = self._failover.url_at_current_broker(queued.update.url)
         try:
             reply = self._bundler.pop_reply(queued) or await self._post(queued, url, detects_silence=detects_silence)
+            if isinstance(reply, UpdateReceipt):
+                return UpdateDeliveryOutcome.APPLIED, reply
             verdict = await self._classify_response(queued.update.url, reply)
         except _UpdateWithdrawn:
             raise
@@ -294,31 +441,47 @@ class UpdateOutboxSender:
             return False
         return True
 
-    async def _post(self, queued: QueuedUpdate, url: str, *, detects_silence: bool) -> HttpReply:
+    async def _post(self, queued: QueuedUpdate, url: str, *, detects_silence: bool) -> UpdateReceipt | HttpReply:
         """Send the oldest update, if possible in a bundle with the following ones, and return its own response."""
         self._raise_if_withdrawn([queued])
-        update = queued.update
-        bundle = self._bundler.choose_bundle(queued, self._outbox) if len(self._outbox) > 1 else [queued]
+        attempt = self._adopted_attempt
+        self._adopted_attempt = None
+        if attempt is not None and attempt.number == queued.sequence_number:
+            waited_s = time.monotonic() - attempt.started_at
+            size = len(self._build_request(queued).body)
+            return await self._watch(attempt.wait_for_response(), url, queued.update.http_method, size, waited_s)
+        with self._outbox.lock:
+            bundle = self._bundler.choose_bundle(queued, self._outbox) if len(self._outbox) > 1 else [queued]
         if len(bundle) > 1:
-            call = build_bundle_request(url, bundle)
-            self._bundler.split_response(bundle, await self._request(call, bundle, detects_silence=detects_silence))
+            call = replace(
+                build_bundle_request(url, bundle),
+                before_body=partial(self._mark_sent, bundle),
+                response_timeout_s=self._flows.update_timeout_s,
+            )
+            self._bundler.split_response(bundle, await self._request(call, queued, detects_silence=detects_silence))
             if (reply := self._bundler.pop_reply(queued)) is not None:
                 return reply
-        call = build_update_request(url, update.operation, update.http_method)
-        return await self._request(call, [queued], detects_silence=detects_silence)
+        call = self._build_request(queued, partial(self._mark_sent, [queued]))
+        return await self._request(call, queued, detects_silence=detects_silence)
 
-    async def _request(
-        self, call: HttpRequestAction, bundle: list[QueuedUpdate], *, detects_silence: bool
-    ) -> HttpReply:
-        call = replace(
-            call, before_body=partial(self._mark_sent, bundle), response_timeout_s=self._flows.update_timeout_s
+    def _build_request(self, queued: QueuedUpdate, before_body: Callable[[], None] | None = None) -> HttpRequestAction:
+        update = queued.update
+        url = self._failover.url_at_current_broker(update.url)
+        return build_update_request(
+            url, update.operation, update.http_method, self._flows.update_timeout_s, before_body
         )
+
+    async def _request(self, call: HttpRequestAction, oldest: QueuedUpdate, *, detects_silence: bool) -> HttpReply:
         response = self._driver.run_flow(self._flows.request(call, "application/json"))
         if not detects_silence:
             return await response
-        method = bundle[0].update.http_method
-        return await self._liveness.watch_update(
-            response, len(call.body), lambda: self._driver.run_flow(self._flows.probe_keys(call.url, method))
+        return await self._watch(response, call.url, oldest.update.http_method, len(call.body))
+
+    def _watch(
+        self, response: Awaitable[HttpReply], url: str, method: Method, size: int, waited_s: float = 0.0
+    ) -> Awaitable[HttpReply]:
+        return self._liveness.watch_update(
+            response, size, lambda: self._driver.run_flow(self._flows.probe_keys(url, method)), waited_s
         )
 
     def _mark_sent(self, bundle: list[QueuedUpdate]) -> None:

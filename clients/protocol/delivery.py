@@ -10,7 +10,6 @@ that has never seen a response of the broker checks whether such a server answer
 
 from __future__ import annotations
 
-import json
 from enum import Enum, auto
 from typing import Any
 
@@ -32,8 +31,11 @@ from .flows import (
     HttpReply,
     Method,
     SparqlRequestFlows,
+    UpdateReceipt,
     build_query_request,
+    parse_json_object,
     parse_query_response,
+    read_update_receipt,
 )
 
 # Errors of the broker that any other update of this client would get as well
@@ -56,14 +58,19 @@ class UpdateDeliveryOutcome(Enum):
 
 def is_update_confirmation(status: int, body: bytes) -> bool:
     """Return whether a response is the broker's confirmation of an update."""
-    return status == 200 and isinstance(_parse_json_object(body).get("response"), dict)
+    return read_confirmation(status, parse_json_object(body)) is not None
+
+
+def read_confirmation(status: int, document: dict[str, Any]) -> UpdateReceipt | None:
+    """Return the receipt if a response with this parsed body is the broker's confirmation of an update."""
+    return read_update_receipt(document) if status == 200 and isinstance(document.get("response"), dict) else None
 
 
 def classify_update_response(reply: HttpReply) -> UpdateDeliveryOutcome:
     """Return what an HTTP response says about an update: applied, refused, worth retrying, or not from the broker."""
     if is_update_confirmation(reply.status, reply.body):
         return UpdateDeliveryOutcome.APPLIED
-    error = _parse_json_object(reply.body)
+    error = parse_json_object(reply.body)
     code = error.get("error")
     is_brokers_error = (
         isinstance(code, str) and "error_description" in error and error.get("status_code") == reply.status
@@ -129,11 +136,3 @@ def detect_third_party_sparql_server(flows: SparqlRequestFlows, query_url: str) 
     except ClientError:
         return False
     return True
-
-
-def _parse_json_object(body: bytes) -> dict[str, Any]:
-    try:
-        document = json.loads(body)
-    except (ValueError, RecursionError):
-        return {}
-    return document if isinstance(document, dict) else {}

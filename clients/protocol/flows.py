@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Generator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from enum import Enum
 from functools import partial
 from typing import Any, NamedTuple, TypeAlias, TypeVar
@@ -35,6 +35,7 @@ from triplewire.clients.settings import ClientSettings
 from .authorization import Authorization, BearerToken, FetchTokenAction, as_token_source, obtain_token
 from .broker_warnings import WarningLog
 from .failures import FOREIGN_ERROR_CODE, classify_failure
+from .native_results import parse_results_natively
 
 T = TypeVar("T")
 QueryResults: TypeAlias = Bindings | list[Triple]
@@ -89,7 +90,8 @@ class HttpRequestAction:
         is_response_streamed: Whether the response body is read in chunks.
         response_timeout_s: The time limit for connecting and for the headers of a streamed response. None
             means the driver's limit.
-        before_body: Called by the asyncio driver right before it sends the body. An exception keeps the body back.
+        before_body: Called right before the body is sent. An exception keeps the body back. The blocking driver
+            supports this only for a direct request.
     """
 
     method: str
@@ -182,7 +184,8 @@ class HttpRequestFlows:
                 break
             yield SleepAction(retry_delay_s(reply, backoff.next_delay_s(), self._settings))
             retries += 1
-        self.warning_log.report(unquote(reply.headers.get("triplewire-warning", "")))
+        if warnings := reply.headers.get("triplewire-warning"):
+            self.warning_log.report(unquote(warnings))
         return reply
 
     def _may_retry(self, call: HttpRequestAction, reply: HttpReply) -> bool:
@@ -237,8 +240,7 @@ class SparqlRequestFlows(HttpRequestFlows):
         self, url: str, update: Update, method: Method = Method.POST, timeout_s: float | None = None
     ) -> HttpFlow[QuadCounts | None]:
         """Send an update, and return its counts, if the server tells them, when it has been applied."""
-        call = build_update_request(url, update, method)
-        reply = yield from self.write(replace(call, response_timeout_s=timeout_s or self.update_timeout_s))
+        reply = yield from self.write(build_update_request(url, update, method, timeout_s or self.update_timeout_s))
         return parse_update_receipt(reply).counts
 
     def probe_keys(self, url: str, method: Method) -> HttpFlow[bool]:
@@ -294,8 +296,14 @@ def build_query_request(url: str, query: Query, method: Method, *, streamed: boo
     return build_request("POST", url, graphs, headers, query.sparql.encode())
 
 
-def build_update_request(url: str, update: Update, method: Method) -> HttpRequestAction:
-    """Build the HTTP request for an update (SPARQL 1.1 Protocol, 2.2).
+def build_update_request(
+    url: str,
+    update: Update,
+    method: Method,
+    response_timeout_s: float | None = None,
+    before_body: Callable[[], None] | None = None,
+) -> HttpRequestAction:
+    """Build the HTTP request for an update (SPARQL 1.1 Protocol, 2.2). The last arguments become its attributes.
 
     Raises:
         ValueError: The method is GET, which must not change anything.
@@ -311,19 +319,38 @@ def build_update_request(url: str, update: Update, method: Method) -> HttpReques
         headers["idempotency-key"] = update.idempotency_key
     if update.call is not None or method is Method.URL_ENCODED_POST:
         body = urlencode((*encode_operation(update).items(), *graphs)).encode()
-        return HttpRequestAction("POST", url, (), {"content-type": _FORM_MEDIA_TYPE} | headers, body)
-    headers |= {"content-type": "application/sparql-update"}
-    return HttpRequestAction("POST", url, graphs, headers, update.sparql.encode())
+        headers["content-type"] = _FORM_MEDIA_TYPE
+        graphs = ()
+    else:
+        body = update.sparql.encode()
+        headers["content-type"] = "application/sparql-update"
+    return HttpRequestAction(
+        "POST", url, graphs, headers, body, response_timeout_s=response_timeout_s, before_body=before_body
+    )
 
 
 def parse_update_receipt(reply: HttpReply) -> UpdateReceipt:
     """Return the receipt in the response to an update. It is empty for older brokers and other servers."""
+    return read_update_receipt(parse_json_object(reply.body))
+
+
+def read_update_receipt(document: Mapping[str, Any]) -> UpdateReceipt:
+    """Return the receipt in the parsed body of a response, as `parse_update_receipt` does."""
     try:
-        receipt = json.loads(reply.body)["receipt"]
+        receipt = document["receipt"]
         counts = None if receipt["added"] is None else QuadCounts(int(receipt["added"]), int(receipt["removed"]))
         return UpdateReceipt(counts, str(receipt["position"]))
-    except (ValueError, KeyError, TypeError, OverflowError, RecursionError):
+    except (ValueError, KeyError, TypeError, OverflowError):
         return UpdateReceipt()
+
+
+def parse_json_object(body: bytes) -> dict[str, Any]:
+    """Parse a body as a JSON object. Any other body counts as an empty object."""
+    try:
+        document = json.loads(body)
+    except (ValueError, RecursionError):
+        return {}
+    return document if isinstance(document, dict) else {}
 
 
 def parse_query_response(reply: HttpReply) -> QueryResults:
@@ -337,7 +364,7 @@ def parse_query_response(reply: HttpReply) -> QueryResults:
         if media_type == N_TRIPLES.media_type:
             return [quad.triple for quad in parse(reply.body, RdfFormat.N_TRIPLES)]
         if media_type == JSON_RESULTS_FORMAT.media_type or media_type in JSON_RESULTS_FORMAT.media_type_aliases:
-            return parse_results(reply.body)
+            return parse_results_natively(reply.body) or parse_results(reply.body)
     except (ProtocolError, SyntaxError) as error:
         raise BrokerMisbehaved(f"the response is not valid {media_type}: {error}") from error
     raise BrokerMisbehaved(f"the response is neither Results JSON nor N-Triples, but {media_type or 'untyped'}")

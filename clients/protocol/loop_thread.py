@@ -60,13 +60,19 @@ class EventLoopThread:
 
     def submit(self, coroutine: Coroutine[Any, Any, T]) -> Future[T]:
         """Schedule a coroutine on the loop from any thread, and return a future for its result."""
+        return asyncio.run_coroutine_threadsafe(coroutine, self._get_or_start_loop())
+
+    def call_soon(self, callback: Callable[[], object]) -> None:
+        """Schedule a call on the loop from any thread."""
+        self._get_or_start_loop().call_soon_threadsafe(callback)
+
+    def _get_or_start_loop(self) -> asyncio.AbstractEventLoop:
         with self._lock:
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
                 self._loop.set_default_executor(_ShutdownTolerantExecutor(thread_name_prefix="triplewire-worker"))
                 threading.Thread(target=self._loop.run_forever, name="triplewire-loop", daemon=True).start()
-            loop = self._loop
-        return asyncio.run_coroutine_threadsafe(coroutine, loop)
+            return self._loop
 
 
 async def _await_next_item(items: AsyncGenerator[T]) -> T | None:

@@ -21,7 +21,7 @@ import math
 import re
 import time
 from collections.abc import Awaitable, Callable, Iterable
-from enum import Enum, auto
+from enum import IntEnum, auto
 from typing import Any, TypeAlias
 
 from triplewire.broker.errors import ClientError, ConnectionLost, format_reason
@@ -49,7 +49,7 @@ _TOKEN_REDACTION_PATTERN = re.compile(r'("authorization"\s*:\s*")[^"]*')
 _NO_OP_DEFAULT_CALLBACKS = {method for name, method in vars(Callbacks).items() if name.startswith("on_")}
 
 
-class _SessionTimerKind(Enum):
+class _SessionTimerKind(IntEnum):  # hashed several times for each message, which is slow for a plain `Enum`
     """The purpose of a timer that runs while the WebSocket is open, such as renewing the token or retrying."""
 
     RETRY_SUBSCRIBES = auto()  # those that have had a passing error

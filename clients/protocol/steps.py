@@ -15,7 +15,6 @@ subscriptions are `BEHIND`. So are they while the broker says that it lags.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from dataclasses import replace
 
 from triplewire.broker.model import Notification, SubscriptionResumePoint
 from triplewire.broker.wire.subscribe import StepMessage, SyncMessage
@@ -188,7 +187,9 @@ def _apply_notification(subscription: LiveQuery, message: Notification) -> list[
     is_first = not subscription.has_initial_results
     # A later sequence 0 means new initial results: the broker could not resume the subscription.
     delta = (results.apply_delta if is_first or message.sequence else results.replace_all_rows)(message.delta)
-    notification = replace(message, alias=subscription.alias, delta=remove_keys(delta))
+    notification = Notification(
+        message.spuid, subscription.alias, message.sequence, remove_keys(delta), message.warning
+    )
     subscription.rows_version += bool(notification.delta or (delta and results.has_order_changed))
     if is_first:
         subscription.has_initial_results = True

@@ -107,8 +107,11 @@ class ClientWebSocket:
         if self._waiting_since is None:
             self._waiting_since = time.monotonic()
         try:
-            async with asyncio.timeout(timeout_s):
+            if timeout_s is None:  # the usual case, in which even an unused time limit would be a notable cost
                 message = await self._connection.recv()
+            else:
+                async with asyncio.timeout(timeout_s):
+                    message = await self._connection.recv()
         except TimeoutError:
             return None
         except ConnectionClosed as error:

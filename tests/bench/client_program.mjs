@@ -41,12 +41,12 @@ const repeat = operation => async count => {
 
 // For each case: the number of operations in a round, and the function that performs them.
 const CASES = {
-  bare_update: [300, repeat(bareUpdate)],
-  update: [300, repeat(update)],
+  bare_update: [200, repeat(bareUpdate)],
+  update: [200, repeat(update)],
   send: [1000, count => Promise.all(Array.from({ length: count }, update))],
-  bare_query: [300, repeat(() => bareQuery(`SELECT ?value { <${chooseSensor()}> <http://e/value> ?value }`))],
+  bare_query: [200, repeat(() => bareQuery(`SELECT ?value { <${chooseSensor()}> <http://e/value> ?value }`))],
   query: [
-    300,
+    200,
     repeat(() => broker.query(sparql`SELECT ?value { ${new Iri(chooseSensor())} <http://e/value> ?value }`)),
   ],
   bare_row: [

@@ -110,19 +110,19 @@ class BareClient:
         self._connection.close()
 
 
-@case(400)
+@case(250)
 def bare_update():
     with closing(BareClient()) as client:
         yield repeat(lambda: client.update(SET, choose_sensor()))
 
 
-@case(400)
+@case(250)
 def update():
     with connect(targets["http"]) as app:
         yield repeat(lambda: app.update(SET, s=choose_sensor(), new=next(new_values)))
 
 
-@case(400)
+@case(250)
 def async_update():
     async def run(count):
         for _ in range(count):
@@ -134,7 +134,7 @@ def async_update():
         runner.run(app.close())
 
 
-@case(2000)
+@case(1500)
 def send():
     def run(count):
         for _ in range(count):
@@ -145,19 +145,19 @@ def send():
         yield run
 
 
-@case(400)
+@case(250)
 def producer():
     with Producer(create_profile(), "SET") as client:
         yield repeat(lambda: client.update(s=choose_sensor(), new=next(new_values)))
 
 
-@case(400)
+@case(250)
 def aggregator():
     with Aggregator(create_profile(), "VALUES", "SET") as client:
         yield repeat(lambda: client.update(s=choose_sensor(), new=next(new_values)))
 
 
-@case(1000)
+@case(500)
 def psycopg_execute():
     import psycopg
 
@@ -165,7 +165,7 @@ def psycopg_execute():
         yield repeat(lambda: connection.execute(UPDATE_SQL, (next(new_values) % 10**9, random.randrange(SENSOR_COUNT))))
 
 
-@case(2000)
+@case(1500)
 def psycopg_pipeline():
     import psycopg
 
@@ -180,19 +180,19 @@ def psycopg_pipeline():
         yield run
 
 
-@case(400)
+@case(250)
 def bare_query():
     with closing(BareClient()) as client:
         yield repeat(lambda: int(client.query(GET.replace("?s ", f"<{choose_sensor()}> "))[0]["value"]["value"]))
 
 
-@case(400)
+@case(250)
 def query():
     with connect(targets["http"]) as app:
         yield repeat(lambda: app.query(GET, s=choose_sensor())[0].value)
 
 
-@case(400)
+@case(250)
 def async_query():
     async def run(count):
         for _ in range(count):
@@ -254,7 +254,7 @@ def receive_written(write, receive):
     return run
 
 
-@case(200)
+@case(150)
 def bare_notification():
     sensor, text = select_sensor(0)
     with start_writer(sensor) as write, connect_websocket(targets["ws"], proxy=None) as socket:
@@ -263,7 +263,7 @@ def bare_notification():
         yield receive_written(write, lambda: json.loads(socket.recv()))
 
 
-@case(200)
+@case(150)
 def follow():
     sensor, text = select_sensor(1)
     with start_writer(sensor) as write, connect(targets["http"]) as app:
@@ -272,7 +272,7 @@ def follow():
         yield receive_written(write, lambda: next(changes).added[0].value)
 
 
-@case(200)
+@case(150)
 def async_follow():
     async def receive(count):
         for _ in range(count):
@@ -312,7 +312,7 @@ def count_callbacks(write):
     return callback, run
 
 
-@case(200)
+@case(150)
 def consumer():
     sensor, text = select_sensor(3)
     with start_writer(sensor) as write:
@@ -322,7 +322,7 @@ def consumer():
             yield run
 
 
-@case(200)
+@case(150)
 def live_graph():
     sensor, _ = select_sensor(4)
     text = f"CONSTRUCT WHERE {{ <{sensor}> <http://e/value> ?value }}"
@@ -339,7 +339,7 @@ def large_live():
         yield repeat(lambda: (write(1), next(states)))
 
 
-@case(400)
+@case(250)
 def bare_publish():
     def publish():
         head = f"Event-Id: {next(new_values)}\r\nSource-Id: cellar\r\nSyntax: text/turtle\r\n"
@@ -350,13 +350,13 @@ def bare_publish():
         yield repeat(publish)
 
 
-@case(400)
+@case(250)
 def publish():
     with StreamPublisher(targets["stream"]) as publisher:
         yield repeat(lambda: publisher.publish(new_item("cellar", "text/turtle", EVENT)))
 
 
-@case(200)
+@case(150)
 def consume():
     with start_writer("", "") as write, StreamConsumer(targets["stream"], last_seen="none") as client:
         events = iter(client)

@@ -7,7 +7,9 @@ from hypothesis import strategies as st
 from pyoxigraph import BlankNode, Literal
 
 from triplewire.broker.model import Bindings, BindingsDelta
+from triplewire.broker.wire.results import SORT_KEY_COLUMN
 from triplewire.clients.current_results import CurrentResults
+from triplewire.clients.rows import Row
 
 terms = st.one_of(st.none(), st.integers(0, 3).map(Literal), st.sampled_from("ab").map(BlankNode))
 rows = st.tuples(terms, terms)
@@ -114,3 +116,17 @@ def test_removing_unknown_row_leaves_no_negative_count():
     results.apply_delta(BindingsDelta(("x",), Counter(), Counter([(ONE,)])))
 
     assert results.rows == Counter()
+
+
+@given(st.sampled_from(["b", SORT_KEY_COLUMN]), st.lists(st.tuples(bags, st.booleans()), max_size=6))
+def test_cached_value_rows_equal_new_ones(second_column, steps):
+    variables = ("a", second_column)
+    results, previous = CurrentResults(), Counter()
+    for bag, starts_over in steps:
+        if starts_over:
+            results.replace_all_rows(BindingsDelta(variables, bag, Counter()))
+        else:
+            results.apply_delta(BindingsDelta.between(variables, previous, bag))
+        previous = bag
+        assert results.list_value_rows() == [Row(results.vars, terms) for terms in results.list_rows()]
+        results.list_value_rows().clear()  # the list belongs to the program

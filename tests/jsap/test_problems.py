@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from triplewire.jsap.check_entries import make_error, make_warning
+from triplewire.jsap.problems import make_error, make_warning
 
 
 def test_problem_string_has_severity_path_position_and_message():

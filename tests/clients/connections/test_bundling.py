@@ -3,7 +3,7 @@
 from triplewire.broker.model import QuadCounts, Update
 from triplewire.clients.application import OperationWithEndpoint
 from triplewire.clients.connections.bundling import UpdateBundler
-from triplewire.clients.connections.outbox import QueuedUpdate
+from triplewire.clients.connections.queued_update import QueuedUpdate
 from triplewire.clients.protocol.delivery import UpdateDeliveryOutcome
 from triplewire.clients.protocol.flows import UpdateReceipt
 

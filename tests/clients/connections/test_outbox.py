@@ -19,9 +19,9 @@ def update(text, **graphs):
 def test_queued_updates_come_out_in_order_with_ascending_idempotency_keys(tmp_path, is_file):
     outbox = UpdateOutbox(tmp_path / "out" if is_file else None, 100)
     updates = [update("a", using_graphs=("urn:g",)), update("b"), update("c")]
-    update_numbers = [outbox.put(request) for request in updates]
+    update_numbers = [outbox.put(request).sequence_number for request in updates]
     outbox.remove(update_numbers[1])
-    update_numbers.append(outbox.put(updates[1]))
+    update_numbers.append(outbox.put(updates[1]).sequence_number)
     queued_updates = []
     while (queued := outbox.peek_oldest_update()) is not None:
         queued_updates.append(queued)
