@@ -111,6 +111,7 @@ class UpdateOutboxSender:
         self._outbox_empty_event = asyncio.Event()
         # Set while closing would lose nothing: the outbox is empty, or is a file and can't be delivered
         self._safe_to_close_event = asyncio.Event()
+        self._is_waiting_with_file = False  # an attempt has failed since the last update entered the outbox file
         self._sending_task: asyncio.Task[None] | None = None
         self._refusal_callback_tasks: set[asyncio.Task[None]] = set()
         self._is_triplewire_broker_by_url: dict[str, bool] = {}  # by update URL, once it is known
@@ -129,6 +130,7 @@ class UpdateOutboxSender:
         """Queue an update, start sending, and return the update's sequence number. See `UpdateOutbox.put`."""
         self._raise_if_closed()
         number = self._outbox.put(update, sync=sync).sequence_number
+        self._is_waiting_with_file = False
         self._start_if_idle()
         return number
 
@@ -139,6 +141,7 @@ class UpdateOutboxSender:
             if self._is_idle:  # The task waits for the lock, and so finds the update.
                 SHARED_EVENT_LOOP_THREAD.call_soon(self._start_if_idle)
             self._outbox.put(update)
+            self._is_waiting_with_file = False
 
     def start(self) -> None:
         """Start sending the updates in the outbox."""
@@ -210,6 +213,7 @@ class UpdateOutboxSender:
         """Wait until the outbox is empty."""
         if len(self._outbox):
             self._start_if_idle()
+            self._outbox_empty_event.clear()  # queuing does not clear it while the sender is busy
             await self._outbox_empty_event.wait()
 
     async def close(self) -> None:
@@ -224,6 +228,8 @@ class UpdateOutboxSender:
         with self._outbox.lock:
             if len(self._outbox):
                 self._start_if_idle()
+                if not self._is_waiting_with_file and not was_closed:
+                    self._safe_to_close_event.clear()  # as in `wait_until_empty`
             self._is_closed = True
         if self._sending_task is not None:
             with suppress(TimeoutError):
@@ -349,6 +355,7 @@ class UpdateOutboxSender:
 
     async def _send_next_update(self) -> None:
         self._withdrawn_numbers.clear()
+        self._is_waiting_with_file = False
         with self._outbox.lock:
             queued = self._outbox.peek_oldest_update()
             self._is_idle = queued is None
@@ -398,6 +405,7 @@ class UpdateOutboxSender:
                 logged_verdict = verdict
             self._failover.switch_to_next_broker()
             if self._outbox.is_stored_in_file:
+                self._is_waiting_with_file = True
                 self._safe_to_close_event.set()
             await self._liveness.retry_delay.sleep(backoff.next_delay_s())
 

@@ -155,3 +155,18 @@ def test_variable_that_is_named_like_the_time_limit_gets_its_value(empty_broker)
     with connect(empty_broker.http) as app:
         app.update("INSERT DATA { <urn:s> <urn:p> ?timeout_s }", timeout_s=0)
         assert app.query("SELECT ?o { ?s ?p ?o }") == [{"o": 0}]
+
+
+@pytest.mark.parametrize("finish", ["flush", "close"])
+async def test_update_that_follows_a_withdrawn_one_is_waited_for(proxy, finish):
+    def cancel_first_update():
+        first.cancel()
+
+    async with connect(proxy.url) as other, connect(proxy.url, authorization=cancel_first_update) as app:
+        first = asyncio.create_task(app.update(APPEND, item=0))
+        with pytest.raises(asyncio.CancelledError):
+            await first
+        app.send(APPEND, item=1)  # while the sender is still busy with the first
+        await getattr(app, finish)()
+        assert app.unsaved_count == 0
+        assert list_items(await other.query(ITEMS)) == [1]
