@@ -7,6 +7,7 @@ apart, or is a contradiction between a file and its mapping. Doubts arise in thr
   removing the mark, or by drafting again with an option.
 - Both engines compare the start of each CSV file with the mapping (`sources/file_doubts.py`).
 - The result can contradict itself, which this module checks.
+- A sensor whose name a draft has guessed can already have the readings of another file.
 
 Each message names the doubt, shows both readings, and says what settles it.
 """
@@ -23,6 +24,8 @@ from .errors import HistoryError
 from .plan import MappingPlan, TimeFormat
 
 DOUBT_MARK: Final = "# doubt:"
+GUESSED_SENSOR_REASON: Final = "the file has no column for the sensor, and another device can get the same name"
+_GUESSED_SENSOR_REGEX: Final = re.compile(rf'(?m)^sensor = "(sensor/[^"]*)"\s+# guess: {GUESSED_SENSOR_REASON}')
 # Releases before 2.0 marked the same doubts as guesses, and their drafts are still in use. They always guessed UTC, so
 # any other zone was stated by the user.
 _MARKED_LINE_REGEX: Final = re.compile(
@@ -49,6 +52,21 @@ def find_marked_doubts(mapping_text: str, file_name: str) -> tuple[str, ...]:
         f"it is wrong, and remove its mark `{match['mark']}`"
         for number, line in enumerate(mapping_text.split("\n"), start=1)
         if (match := _MARKED_LINE_REGEX.fullmatch(line.strip()))
+    )
+
+
+def find_guessed_sensor(mapping_text: str, base_iri: str) -> str:
+    """Return the IRI of a short mapping's sensor if its name is still marked as a guess, or else an empty string."""
+    match = _GUESSED_SENSOR_REGEX.search(mapping_text)
+    return base_iri + match[1] if match else ""
+
+
+def describe_shared_sensor(sensor: str) -> str:
+    """Return the doubt about a guessed sensor that has readings from elsewhere."""
+    return (
+        f"the name of the sensor <{sensor}> is a guess, and it already has readings that are not from this file. If "
+        "the file is from another device, give `sensor` another name. If it is from the same, remove that line's mark "
+        "`# guess:`"
     )
 
 

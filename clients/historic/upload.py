@@ -31,7 +31,7 @@ from .errors import HistoryError
 from .reading_table import build_reading_table, describe_reading_count
 from .register import Register
 from .upload_form import describe_draft
-from .upload_updates import build_insertion, build_replacement_queries, split_into_batches
+from .upload_updates import build_insertion, build_replacement_queries, build_sensor_queries, split_into_batches
 
 MAX_IMPORTED_READINGS: Final = 50_000
 _MAX_CHECKED_VALUES: Final = 2 * MAX_IMPORTED_READINGS  # Some cells are empty.
@@ -77,16 +77,20 @@ def preview_upload(path: Path, corrections: DraftCorrections, *, with_updates: b
     if is_too_large:
         return response
     queries = build_replacement_queries(preview.quads)
-    if sum(map(len, queries)) > _MAX_UPDATES_CHARS:
+    sensor_queries = []
+    if draft.guessed_sensor and preview.readings:
+        observations = [reading.observation for reading in preview.readings]
+        sensor_queries = build_sensor_queries(preview.readings[0].sensor, observations)
+    if sum(map(len, queries + sensor_queries)) > _MAX_UPDATES_CHARS:
         return response | {"is_too_large": True}
     if with_updates and not draft.doubts:
         batches = list(split_into_batches(preview.quads))
         updates = list(map(build_insertion, batches))
         removals = list(map(build_removal, batches))
-        if sum(map(len, updates + removals + queries)) > _MAX_UPDATES_CHARS:
+        if sum(map(len, updates + removals + queries + sensor_queries)) > _MAX_UPDATES_CHARS:
             return response | {"is_too_large": True}
         response |= {"updates": updates, "removals": removals}
-    return response | {"replacement_queries": queries}
+    return response | {"replacement_queries": queries, "sensor_queries": sensor_queries}
 
 
 def _preview_register(

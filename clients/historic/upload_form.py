@@ -23,7 +23,6 @@ _LABEL_BY_KEY: Final = {
     "zone": "Time zone",
     "sensor": "Sensor",
     "thing": "ID",
-    "value": "Values",
     "unit": "Unit",
     "decimal": "Number format",
     "nulls": "Missing values",
@@ -61,6 +60,7 @@ def describe_draft(draft: MappingDraft | RegisterDraft, corrections: DraftCorrec
                 "subject": doubt.subject,
                 "question": doubt.question,
                 "answers": [{"meaning": each.meaning, "corrections": each.corrections} for each in doubt.answers],
+                "columns": [column._asdict() for column in doubt.columns],
             }
             for doubt in draft.doubts
         ],
@@ -112,7 +112,7 @@ def _describe_reading_settings(draft: MappingDraft, values: dict[str, Any]) -> d
         "has_offsets": times is not None and times.values_include_time_zone,
         "sensor_columns": [names[index] for index in roles.sensor_columns],
         "sensor_name": sensor.removeprefix("sensor/") if isinstance(sensor, str) else "",
-        "value_columns": [names[index] for index in roles.measurement_columns],
+        "value_columns": [names[index] for index in roles.value_columns],
         "units": {name: unit for name, unit in units.items() if isinstance(unit, str)},
         "series_names": draft.series_names,
         "known_units": list(SYMBOL_BY_UNIT_IRI.values()),

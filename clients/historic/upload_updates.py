@@ -8,7 +8,7 @@ from typing import Final
 from triplewire.broker.values.units import QUDT
 from triplewire.clients.historic.plain.evaluation import Quad
 
-from .lexical import RDF_TYPE, SOSA_RESULT, SOSA_SIMPLE_RESULT
+from .lexical import RDF_TYPE, SOSA, SOSA_RESULT, SOSA_SIMPLE_RESULT
 
 _SUBJECTS_PER_UPDATE: Final = 1000  # Other clients' updates can run between the batches.
 _READINGS_PER_QUERY: Final = 1000
@@ -47,14 +47,25 @@ def build_replacement_queries(quads: Sequence[Quad]) -> list[str]:
         for observation, value in value_by_observation.items()
     ]
     has_other_unit = (
-        f"EXISTS {{ ?o {SOSA_RESULT}/{_UNIT} ?oldUnit }} && NOT EXISTS {{ ?o {SOSA_RESULT}/{_UNIT} ?unit }}"
+        f"EXISTS {{ ?o {SOSA_RESULT}/{_UNIT} ?oldUnit }} "
+        f"&& (!BOUND(?unit) || NOT EXISTS {{ ?o {SOSA_RESULT}/{_UNIT} ?unit }})"
     )
     return [
         f"SELECT (COUNT(DISTINCT ?o) AS ?count) {{ "
         f"VALUES (?o ?new ?unit) {{ {' '.join(rows[start : start + _READINGS_PER_QUERY])} }} "
-        f"?o {SOSA_SIMPLE_RESULT} ?old FILTER (!sameTerm(?old, ?new) || (BOUND(?unit) && {has_other_unit})) }}"
+        f"?o {SOSA_SIMPLE_RESULT} ?old FILTER (!sameTerm(?old, ?new) || ({has_other_unit})) }}"
         for start in range(0, len(rows), _READINGS_PER_QUERY)
     ]
+
+
+def build_sensor_queries(sensor: str, observations: Sequence[str]) -> list[str]:
+    """Return queries whose values of ?count add up to the stored readings of a sensor, apart from `observations`."""
+    pattern = f"?o <{SOSA}madeBySensor> <{sensor}>"
+    queries = [f"SELECT (COUNT(*) AS ?count) {{ {pattern} }}"]
+    for start in range(0, len(observations), _READINGS_PER_QUERY):
+        iris = "> <".join(observations[start : start + _READINGS_PER_QUERY])
+        queries.append(f"SELECT (-COUNT(*) AS ?count) {{ VALUES ?o {{ <{iris}> }} {pattern} }}")
+    return queries
 
 
 def build_insertion(quads: Sequence[Quad]) -> str:

@@ -11,8 +11,8 @@ broker reads up to four files at a time, each for up to 90 seconds. A file witho
 - `corrections`: A JSON object whose `kind` is `readings` or `register`. Both kinds take `sheets` (a list of names, or
   of `*`), `sensor_columns`, `date_order` and `zone`. Readings also take `time_columns`, `time_format`, `sensor_name`,
   `sensor_per_column` (the quantity of all columns), `units` (by column), `series_units` (by property or entity),
-  `value_columns` (any columns, in place of the guessed ones) and `ignored_columns`. A register also takes
-  `register_name`, `class_name`, `iri_prefix` and `column_roles`. All members are optional.
+  `value_columns` (any columns, in place of the guessed ones), `quantity_columns`, `unit_columns` and `ignored_columns`.
+  A register also takes `register_name`, `class_name`, `iri_prefix` and `column_roles`. All members are optional.
 - `updates`: With `true`, the response includes the updates that import the file.
 
 The response has these members:
@@ -20,12 +20,16 @@ The response has these members:
 - `kind`: `readings` or `register`.
 - `sheets`: The names of a workbook's sheets.
 - `mapping`, `settings`, `guesses`: The draft as TOML, its choices, and the choices that are not certain.
+- `doubts`: The open questions, each with `answers` whose `corrections` settle it. Until then there are no updates. The
+  question about roles also has `columns`, each with its `name`, `examples` and `role`. It stays open while the
+  correction `asks_roles` is true.
 - `problem`: The reason why the draft cannot be used. There are then no readings and no updates.
 - `table`, `readings`: The sensor, property, time, value and unit of some readings, and the number of all.
 - `rejected`, `rejections`: The number of rows with invalid values, and the first explanations.
 - `warning`: A sentence if different rows give one observation different values or the draft merges sensors, or null.
 - `is_too_large`: Whether the file has over 50,000 readings, or over 100,000 cells for values. It then gets no updates.
 - `replacement_queries`: Queries whose values of `count` add up to the stored readings that would get another value.
+- `sensor_queries`: If the sensor's name is a guess, such queries for its stored readings that the file does not have.
 - `updates`: The requests to send to /update, in order. They only add triples.
 - `removals`: For each update of readings, an operation that deletes other results of its observations. A client that
   may delete sends it in the same request, before the update.

@@ -63,6 +63,8 @@ def test_import_creates_observations_and_skips_invalid_rows(page, encoding):
     expect(first_reading(form)).to_have_text(["K\u00fcche", "temp", "2026-05-01T06:00:00Z", "16.5", ""])
     expect(form).to_contain_text("rooms.csv:14: when: 'soon' is not a time")
     click_button(form, "06:00 UTC")
+    expect(form.get_by_label("Question")).to_have_count(1)
+    click_button(form, "These roles are right")
     expect(form.get_by_label("Question")).to_have_count(0)
     for effect in ("60 new triples", "no new triples"):
         click_button(form, "Import 12 readings anyway")
@@ -149,6 +151,66 @@ def test_nothing_is_imported_until_the_questions_are_answered(page, broker):
     assert [float(row["v"]["value"]) for row in rows] == [1012]
 
 
+def select_rows(broker, query):
+    query = f"PREFIX sosa: <http://www.w3.org/ns/sosa/> {query}"
+    rows = httpx.get(f"{broker.http}/query", params={"query": query}).json()["results"]["bindings"]
+    return sorted(tuple(cell["value"].rpartition("/")[2] for cell in row.values()) for row in rows)
+
+
+@pytest.mark.promise
+def test_roles_of_a_table_that_is_not_plain_are_changed_and_confirmed(page, broker):
+    text = "Appliance;Zeit;Temp\nfridge;2025-04-13T08:00:03Z;4,5\nfreezer;2025-04-13T08:00:17Z;-18,5\n"
+    form = open_file(page, "kitchen.csv", text)
+    expect(form.get_by_label("Role of Appliance")).to_have_value("ignored")
+    form.get_by_label("Role of Appliance").select_option("sensor")
+    expect(first_reading(form).first).to_have_text("fridge")
+    click_button(form, "Import 2 readings")
+    expect(form.locator("output")).to_contain_text("questions")
+    expect(form.get_by_label("Role of Appliance")).to_be_focused()  # so that Enter confirms nothing
+    click_button(form, "These roles are right")
+    expect(form.get_by_label("Question")).to_have_count(0)
+    click_button(form, "Import 2 readings")
+    expect(form.locator("output")).to_contain_text("2 readings imported")
+    assert select_rows(broker, "SELECT ?s { ?o sosa:madeBySensor ?s }") == [("freezer",), ("fridge",)]
+
+
+def test_guessed_sensor_joins_another_series_only_with_consent(page, broker):
+    for hour in (8, 9):
+        page.reload()
+        form = open_file(page, "export.csv", f"time,t\n2026-05-01T0{hour}:00:00Z,1.5\n")
+        if hour == 9:
+            click_button(form, "Import 1 reading")
+            expect(form.locator("output")).to_contain_text("questions")
+            click_button(form, "It is the same sensor")
+        click_button(form, "Import 1 reading")
+        expect(form.locator("output")).to_contain_text("1 reading imported")
+    assert select_rows(broker, "SELECT ?s { ?o sosa:madeBySensor ?s }") == [("export",), ("export",)]
+
+
+def test_import_without_the_wrong_unit_removes_it(page, broker):
+    form = open_file(page, "a.csv", "time,t (K)\n2026-05-01T08:00:00Z,1.5\n")
+    click_button(form, "Import 1 reading")
+    expect(form.locator("output")).to_contain_text("imported")
+    enter(form, "Unit of t (K)", "")
+    click_button(form, "Import 1 reading and replace 1")
+    expect(form.locator("output")).to_contain_text("which replace")
+    assert select_rows(broker, "SELECT ?r { ?o sosa:hasResult ?r }") == []
+    assert len(select_rows(broker, "SELECT ?v { ?o sosa:hasSimpleResult ?v }")) == 1
+
+
+def test_page_asks_before_it_is_left_during_an_import(page):
+    is_leaving_questioned = "!window.dispatchEvent(new Event('beforeunload', { cancelable: true }))"
+    form = open_file(page, "a.csv", "time,t\n2026-05-01T08:00:00Z,1.5\n")
+    updates = []
+    page.route("**/update*", lambda route: updates.append(route), times=1)  # noqa: PLW0108 - Playwright needs a function
+    with page.expect_request("**/update*"):
+        click_button(form, "Import 1 reading")
+    assert page.evaluate(is_leaving_questioned)
+    updates[0].continue_()
+    expect(form.locator("output")).to_contain_text("imported")
+    assert not page.evaluate(is_leaving_questioned)
+
+
 def test_form_sets_how_the_file_is_written(page):
     text = "time;Kan\u0105\ntime;W\n2026-05-01T06:00Z;9999\n2026-05-01T07:00Z;5\n"
     form = open_file(page, "a.csv", text.encode("cp1250"))
@@ -182,6 +244,7 @@ def test_any_column_can_be_chosen_as_the_value(page):
     expect(first_reading(form)).to_have_text(["gate", "in", "2026-05-01T06:00:00Z", "61", ""])
     enter(form, "Unit of in", "%")
     expect(first_reading(form).nth(4)).to_have_text("%")
+    click_button(form, "These roles are right")
     click_button(form, "Import 4 readings")
     expect(form.locator("output")).to_contain_text("4 readings imported")
 

@@ -21,6 +21,7 @@ from triplewire.clients.historic.loading.history_keys import (
     find_differently_padded_keys,
     find_disjoint_keys,
     has_known_sensor,
+    read_keys,
 )
 from triplewire.clients.historic.loading.history_units import (
     describe_mixed_units,
@@ -39,7 +40,7 @@ from triplewire.clients.historic.point_mapping import TIME_PREDICATE, VALUE_PRED
 from triplewire.clients.protocol.history_edits import HistoryEdit
 from triplewire.clients.sparql import SparqlClient
 
-from .doubts import print_doubts, require_consent_to_overwrite
+from .doubts import Consent
 from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
 from .preview import print_notes
 from .progress import progress_bar
@@ -91,11 +92,11 @@ class HistoryDestination:
         return f"{self.broker.url.rstrip('/')}/history/{self.name}"
 
     def load_part_files(
-        self, directory: str, pace: LoadPacingOptions, spark: SparkOptions, origin: ImportOrigin, *, force: bool
+        self, directory: str, pace: LoadPacingOptions, spark: SparkOptions, origin: ImportOrigin, consent: Consent
     ) -> None:
         """Send the points in `directory`, with a progress bar and a final summary on standard error.
 
-        Unless `force` is set, ask before overwriting points that did not come from the same files.
+        It takes `consent` to overwrite the points of other files, or to join their series by a guess.
 
         Raises:
             click.ClickException: The user has not consented to that. Nothing was loaded.
@@ -111,9 +112,14 @@ class HistoryDestination:
             self._warn_of_other_keys(client, files.read_lines, "run `triplewire import undo`, and correct the mapping")
             editor = client.edit_history(self.name)
             dataset_id = client.dataset_facts().id
-            if not force:
-                own_imports = recorder.list_own_imports(files.source_paths, self.name, dataset_id)
-                require_consent_to_overwrite(self._find_overwritten(client, files.read_lines(), own_imports).doubts)
+            paths, trusts_paths = files.source_paths, not consent.guessed_sensor
+            list_own_imports = partial(
+                recorder.list_own_imports, paths, self.name, dataset_id, trusts_paths=trusts_paths
+            )
+            consent.require_for_stored_readings(
+                self._find_overwritten(client, files.read_lines(), list_own_imports()).doubts,
+                shares_sensor=self._has_guessed_sensor(client, consent) and not any(list_own_imports()),
+            )
             recorder.start_backfill(files, self.name, editor, dataset_id)
             find_span = partial(self._find_next_span, client, files, progress_file)
             if pace.restart_from_beginning or not recorder.check_resumption(editor, find_span):
@@ -132,6 +138,15 @@ class HistoryDestination:
             finally:  # A user who interrupts a wrong import needs to know what it has replaced.
                 summary = self._summarize(uploader, time.monotonic() - started_at, recorder.undo_command)
                 print(*summary, sep="\n", file=sys.stderr)
+
+    def _has_guessed_sensor(self, client: SparqlClient, consent: Consent) -> bool:
+        if not consent.guessed_sensor:
+            return False
+        term = f"<{consent.guessed_sensor}>".encode()
+        try:
+            return any(term in key.split(b"\t") for key in read_keys(client, self.name))
+        except BrokerRefused:
+            return False  # `_find_overwritten` reports that the history cannot be read.
 
     def _find_overwritten(
         self, client: SparqlClient, lines: Iterable[bytes], own_imports: Iterable[ImportRecord]
@@ -158,7 +173,7 @@ class HistoryDestination:
             return None
         return Span(min(chunk).decode(), max(chunk).decode(), [edit.edit])
 
-    def check_preview(self, preview: ImportPreview, read_origin: Callable[[], ImportOrigin]) -> None:
+    def check_preview(self, preview: ImportPreview, read_origin: Callable[[], ImportOrigin], consent: Consent) -> None:
         """Warn if a dry run continues none of the history's series, and print how many points it would replace."""
         objects = {(quad[0], quad[1]): quad[2] for quad in preview.quads}
         predicates = (*self.points.key_predicates, TIME_PREDICATE)
@@ -172,15 +187,17 @@ class HistoryDestination:
 
         def list_own_imports() -> Iterator[ImportRecord]:  # a generator, so that the files are hashed only if needed
             recorder = self.broker.create_recorder(read_origin())
-            yield from recorder.list_own_imports((), self.name, client.dataset_facts().id)
+            trusts_paths = not consent.guessed_sensor
+            yield from recorder.list_own_imports((), self.name, client.dataset_facts().id, trusts_paths=trusts_paths)
 
         with self.broker.create_client() as client:
             self._warn_of_other_keys(client, lambda: iter(lines), "correct the mapping")
             count, doubts = self._find_overwritten(client, (line + b"\n" for line in lines), list_own_imports())
+            shares_sensor = self._has_guessed_sensor(client, consent) and not any(list_own_imports())
         if count:
             scope = "" if preview.is_complete else ", among the first readings alone"
             print(f"the import would replace the value of {format_count(count, 'point')}{scope}", file=sys.stderr)
-        print_doubts(doubts)
+        consent.print_effect_on_stored_readings(doubts, shares_sensor=shares_sensor)
 
     def _warn_of_other_keys(self, client: SparqlClient, read_lines: Callable[[], Iterator[bytes]], remedy: str) -> None:
         with suppress(BrokerRefused):  # A limit on reads must not stop an import.

@@ -35,7 +35,7 @@ from triplewire.clients.historic.plain.evaluation import format_quad
 from triplewire.clients.historic.plain.preview import ImportPreview
 from triplewire.clients.historic.plan import MappingPlan
 
-from .doubts import print_doubts, require_consent_to_overwrite
+from .doubts import Consent
 from .options import LoadDestination, LoadPacingOptions, SparkOptions
 from .progress import progress_bar
 from .recording import ImportRecorder
@@ -47,6 +47,7 @@ if TYPE_CHECKING:
 
 _MEMORY_BYTES_PER_QUAD: Final = 450
 _MIN_CHECKED_MEMORY_BYTES: Final = 50_000_000
+_NO_CONSENT: Final = Consent()
 
 
 def load_into_dataset(
@@ -56,12 +57,12 @@ def load_into_dataset(
     spark: SparkOptions,
     origin: ImportOrigin | None = None,
     *,
-    force: bool = False,
+    consent: Consent = _NO_CONSENT,
 ) -> None:
     """Load the parts in `directory`, with a progress bar and a final summary on standard error.
 
-    With an `origin`, the load is an import: it corrects the results of observations, and can be undone. Unless
-    `force` is set, it asks before it overwrites results that did not come from the same files.
+    With an `origin`, the load is an import: it corrects the results of observations, and can be undone. It needs
+    `consent` to overwrite results that did not come from the same files, or to join their series by a guess.
 
     Raises:
         click.ClickException: The user has not consented to that. Nothing was loaded.
@@ -73,7 +74,7 @@ def load_into_dataset(
     if origin is not None and not origin.mapping_hash:
         origin = replace(origin, mapping_hash=files.mapping_hash)
     with lock_target(None), destination.create_recorder(origin or ImportOrigin()) as recorder:
-        load = _DatasetLoad(files, destination, None if origin is None else recorder, force=force)
+        load = _DatasetLoad(files, destination, None if origin is None else recorder, consent)
         if destination.data is None:
             load.load_into_running_broker(pace)
         else:
@@ -84,9 +85,9 @@ class _DatasetLoad:
     """One run of a load. Without a `recorder`, it only adds quads."""
 
     def __init__(
-        self, files: NQuadsPartFiles, destination: LoadDestination, recorder: ImportRecorder | None, *, force: bool
+        self, files: NQuadsPartFiles, destination: LoadDestination, recorder: ImportRecorder | None, consent: Consent
     ) -> None:
-        self._force = force
+        self._consent = consent
         self._files = files
         self._destination = destination
         self._recorder = recorder
@@ -164,6 +165,7 @@ class _DatasetLoad:
         try:
             self._recorder.recognize_earlier_imports(lookup, dataset_id)
             overlap = _compare_and_warn(ImportedQuads(self._files.read_blocks, graph), lookup, earlier)
+            has_sensor = _has_guessed_sensor(lookup, self._consent)
         except ConnectionLost:
             raise
         except (ClientError, SyntaxError) as error:
@@ -174,9 +176,11 @@ class _DatasetLoad:
         else:
             self._overlap = overlap
             self._has_compared = True
-            if overlap.corrections and not self._force:
-                own_imports = self._recorder.list_own_imports(self._files.source_paths, None, dataset_id)
-                require_consent_to_overwrite(find_overwritten_results(overlap.corrections, own_imports).doubts)
+            if overlap.corrections or has_sensor:
+                paths, trusts_paths = self._files.source_paths, not self._consent.guessed_sensor
+                own_imports = list(self._recorder.list_own_imports(paths, None, dataset_id, trusts_paths=trusts_paths))
+                overwrites = find_overwritten_results(overlap.corrections, own_imports).doubts
+                self._consent.require_for_stored_readings(overwrites, shares_sensor=has_sensor and not own_imports)
         self._recorder.start_load(self._files, graph, lookup, dataset_id, overlap)
 
     def _has_first_readings(self, line_count: int) -> bool:
@@ -207,6 +211,10 @@ class _DatasetLoad:
                 _print_status(f"to undo this import: {self._recorder.undo_command}")
 
 
+def _has_guessed_sensor(lookup: QuadLookup, consent: Consent) -> bool:
+    return bool(consent.guessed_sensor) and lookup.has_readings_of(consent.guessed_sensor)
+
+
 def _compare_and_warn(quads: ImportedQuads, lookup: QuadLookup, earlier: Iterable[ImportedQuads]) -> Overlap:
     overlap = compare_with_dataset(quads, lookup, earlier)
     for text in describe_undecided(overlap, lookup):
@@ -217,7 +225,11 @@ def _compare_and_warn(quads: ImportedQuads, lookup: QuadLookup, earlier: Iterabl
 
 
 def print_expected_corrections(
-    preview: ImportPreview, mapping: MappingPlan, destination: LoadDestination, read_origin: Callable[[], ImportOrigin]
+    preview: ImportPreview,
+    mapping: MappingPlan,
+    destination: LoadDestination,
+    read_origin: Callable[[], ImportOrigin],
+    consent: Consent,
 ) -> None:
     """Print how many stored results an import of the previewed quads would replace, or why that is unknown.
 
@@ -235,14 +247,18 @@ def print_expected_corrections(
             recorder = destination.create_recorder(ImportOrigin(mapping_hash=hash_mapping_without_paths(mapping)))
             earlier = recorder.read_earlier_imports(destination.graph, dataset_id)
             corrections = _compare_and_warn(quads, lookup, earlier).corrections
+            has_sensor = _has_guessed_sensor(lookup, consent)
     except (ClientError, BrokerError) as error:
         _print_status(f"note: the results that the import would replace are not counted: {error}")
         return
     if corrections:
         scope = "" if preview.is_complete else ", among the first readings alone"
         _print_status(f"the import would replace the result of {format_count(len(corrections), 'observation')}{scope}")
-        own_imports = destination.create_recorder(read_origin()).list_own_imports((), None, dataset_id)
-        print_doubts(find_overwritten_results(corrections, own_imports).doubts)
+    if corrections or has_sensor:
+        recorder = destination.create_recorder(read_origin())
+        own_imports = list(recorder.list_own_imports((), None, dataset_id, trusts_paths=not consent.guessed_sensor))
+        overwrites = find_overwritten_results(corrections, own_imports).doubts
+        consent.print_effect_on_stored_readings(overwrites, shares_sensor=has_sensor and not own_imports)
 
 
 @contextmanager

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 import click
 
+from triplewire.clients.historic.doubts import describe_shared_sensor
 from triplewire.clients.prefixes import escape_control_characters
 
 from .terminal import is_interactive
@@ -25,31 +27,46 @@ def announce_doubts(doubts: Sequence[str]) -> None:
         print(f"an import loads nothing until {_name_doubts(doubts)} settled", file=sys.stderr)
 
 
-def require_consent(doubts: Sequence[str], *, force: bool) -> None:
-    """Print doubts, and return only if there are none, or if `force` or the user on a terminal accepts them.
+@dataclass(frozen=True, slots=True)
+class Consent:
+    """What the options of an import accept in advance. A user on a terminal is asked about the rest.
 
-    Raises:
-        click.ClickException: The doubts stay open.
+    Attributes:
+        guessed_sensor: The IRI of the mapping's sensor, if the user has not confirmed its name.
     """
-    print_doubts(doubts)
-    if not doubts or force:
-        return
-    if not is_interactive() or not click.confirm("Is the mapping right as it is?", err=True):
-        raise click.ClickException(
-            f"nothing was loaded, because {_name_doubts(doubts)} open. If the mapping is right as it is, add --force. "
-            "That also overwrites stored data without asking, so first see with --dry-run what would be replaced"
-        )
+
+    accepts_doubts: bool = False
+    overwrites: bool = False
+    guessed_sensor: str = ""
+
+    def require_for_doubts(self, doubts: Sequence[str]) -> None:
+        """Print doubts, and raise a `click.ClickException` unless the user accepts them."""
+        print_doubts(doubts)
+        self._ask_about_doubts(doubts)
+
+    def require_for_stored_readings(self, overwrites: Sequence[str], *, shares_sensor: bool) -> None:
+        """Print what an import does to other files' readings, and raise a `click.ClickException` without consent."""
+        doubts = self.print_effect_on_stored_readings(overwrites, shares_sensor=shares_sensor)
+        self._ask_about_doubts(doubts)
+        if overwrites and not self.overwrites and not _confirm("Overwrite the stored readings?"):
+            raise click.ClickException("nothing was loaded. To overwrite the stored readings, add --force")
+
+    def print_effect_on_stored_readings(self, overwrites: Sequence[str], *, shares_sensor: bool) -> list[str]:
+        """Print whether an import joins another file's series, and what it overwrites. Return the first, if it does."""
+        doubts = [describe_shared_sensor(self.guessed_sensor)] if shares_sensor else []
+        print_doubts([*doubts, *overwrites])
+        return doubts
+
+    def _ask_about_doubts(self, doubts: Sequence[str]) -> None:
+        if doubts and not self.accepts_doubts and not _confirm("Is the mapping right as it is?"):
+            raise click.ClickException(
+                f"nothing was loaded, because {_name_doubts(doubts)} open. If the mapping is right as it is, add "
+                "--accept-doubts"
+            )
 
 
-def require_consent_to_overwrite(doubts: Sequence[str]) -> None:
-    """Return only if an import overwrites no readings of others, or if the user on a terminal accepts that.
-
-    Raises:
-        click.ClickException: The user has not consented.
-    """
-    print_doubts(doubts)
-    if doubts and not (is_interactive() and click.confirm("Overwrite the stored readings?", err=True)):
-        raise click.ClickException("nothing was loaded. To overwrite the stored readings, add --force")
+def _confirm(question: str) -> bool:
+    return is_interactive() and click.confirm(question, err=True)
 
 
 def _name_doubts(doubts: Sequence[str]) -> str:

@@ -95,6 +95,12 @@ class _LocalSample(click.Path):
     help="Order of day, month and year in dates such as 03/04/2025.",
 )
 @click.option(
+    "--first-year",
+    type=click.IntRange(1901, 2000),
+    metavar="YEAR",
+    help="Earliest year that a two-digit year can mean.",
+)
+@click.option(
     "--decimal",
     type=click.Choice(["point", "comma"]),
     help="Decimal mark in numbers such as 1.012. The other mark separates thousands.",
@@ -120,7 +126,7 @@ class _LocalSample(click.Path):
     metavar="COLUMN",
     multiple=True,
     help="Column that names the sensor, or the thing of a register. Repeat it for several, which a slash then joins,"
-    " or give an input's template, such as '{model}-{id}'.",
+    " or give an input's template, such as '{model}-{id}'. '$file' is the name of each file.",
 )
 @click.option(
     "--sensor-per-column",
@@ -134,6 +140,21 @@ class _LocalSample(click.Path):
     multiple=True,
     help="Which of the detected columns of values to import. You can also name any other column, even one with text. "
     "Repeat the option for each column.  [all]",
+)
+@click.option(
+    "--quantity-column",
+    "quantity_columns",
+    metavar="COLUMN",
+    multiple=True,
+    help="Column that says what the one value of each row measures.",
+)
+@click.option("--unit-column", "unit_columns", metavar="COLUMN", multiple=True, help="Column with the unit of a value.")
+@click.option(
+    "--leave-out",
+    "ignored_columns",
+    metavar="COLUMN",
+    multiple=True,
+    help="Column of a file of readings that is not imported. Repeat it for several.",
 )
 @click.option(
     "--sheet",
@@ -159,6 +180,7 @@ def draft(
     time_format: str | None,
     zone: str | None,
     date_order: Literal["dmy", "mdy", "ymd"] | None,
+    first_year: int | None,
     decimal: str | None,
     missing_values: tuple[str, ...],
     encoding: str | None,
@@ -167,6 +189,9 @@ def draft(
     sensor_columns: tuple[str, ...],
     sensor_per_column: str | None,
     kept_columns: tuple[str, ...],
+    quantity_columns: tuple[str, ...],
+    unit_columns: tuple[str, ...],
+    ignored_columns: tuple[str, ...],
     sheets: tuple[str, ...],
     history: str | None,
     url: str,
@@ -179,10 +204,10 @@ def draft(
     FILE is CSV, XLSX, JSON, JSON Lines, GeoJSON or Parquet, or a folder or a quoted glob of similar files. A file of
     things without times is drafted as a register.
 
-    On a terminal, the command asks for the zone, the sensor and the columns of values, unless an option or the file
-    states them. If it asks any of these questions, it first asks for the time column. It also asks about each doubt,
-    such as a date that can be read in two ways. Without a terminal, it marks the doubts in the mapping, and an import
-    stops until they are settled. Check the lines that are marked as guesses too.
+    On a terminal, the command asks about each doubt, such as the zone or a date that can be read in two ways. Unless
+    the table is plain or the options state them, it also asks you to confirm the roles of the columns. Without a
+    terminal, it marks the doubts in the mapping, and an import stops until they are settled. Check the lines that are
+    marked as guesses too.
 
     In JSON, a column is named by its path, such as latest.value.
 
@@ -198,8 +223,12 @@ def draft(
             "--sensor-per-column takes a quantity, and cannot be combined with --sensor, --sensor-column "
             "or --as register"
         )
-    if (time_columns or time_format) and kind == "register":
-        raise click.UsageError("--time-column and --time-format cannot be combined with --as register")
+    has_options_for_readings = time_columns or time_format or quantity_columns or unit_columns or ignored_columns
+    if has_options_for_readings and kind == "register":
+        raise click.UsageError(
+            "--time-column, --time-format, --quantity-column, --unit-column and --leave-out cannot be combined with "
+            "--as register"
+        )
     if out is not None and out.exists():
         if _is_data_file(out, file):
             raise click.ClickException(f"{out} already exists, and has the data: name a new file")
@@ -207,7 +236,7 @@ def draft(
             raise click.ClickException(f"{out} already exists: name a new file, or replace it with --force")
     sensor_columns, separator = _split_sensor_template(sensor_columns)
     corrections = DraftCorrections(
-        kind="readings" if sensor or sensor_per_column or time_columns or time_format else kind or "",
+        kind="readings" if sensor or sensor_per_column or has_options_for_readings else kind or "",
         time_columns=time_columns,
         time_format=time_format or "",
         zone=zone or "",
@@ -219,6 +248,10 @@ def draft(
         sensor_name=sensor or "",
         sensor_columns=sensor_columns if sensor or sensor_columns or sensor_per_column else None,
         sensor_per_column=sensor_per_column or "",
+        quantity_columns=quantity_columns or None,
+        unit_columns=unit_columns or None,
+        ignored_columns=ignored_columns,
+        first_year=first_year or 0,
         sheets=sheets,
         sensor_separator=separator or "/",
         iri_prefix="sensor" if separator else "",

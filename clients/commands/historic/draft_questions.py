@@ -1,37 +1,48 @@
-"""The questions of `import draft`, for what only the user knows: the time, the sensor, the values and each doubt."""
+"""The questions of `import draft`, for what only the user knows: the roles of the columns, and each other doubt."""
 
 from __future__ import annotations
 
+import re
 import tomllib
 from collections.abc import Container, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeAlias
-from urllib.parse import unquote
 
 import click
 
 from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
-from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.plan import FILE_NAME_FIELD
 from triplewire.clients.historic.short_mapping.corrections import ColumnRole, DraftCorrections
-from triplewire.clients.historic.short_mapping.draft_doubts import ENCODING_SUBJECT, HEADER_SUBJECT, ZONE_SUBJECT
+from triplewire.clients.historic.short_mapping.draft_doubts import (
+    DATE_ORDER_SUBJECT,
+    ENCODING_SUBJECT,
+    HEADER_SUBJECT,
+    READING_ROLES,
+    ROLES_SUBJECT,
+    ZONE_SUBJECT,
+    Doubt,
+)
 from triplewire.clients.historic.short_mapping.drafting import (
     MappingDraft,
     draft_mapping,
-    has_guessed_values,
 )
 from triplewire.clients.historic.short_mapping.id_columns import has_iris
+from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft, draft_register
 from triplewire.clients.prefixes import escape_control_characters
 
-from .preview import print_notes
+from .preview import print_first_readings, print_notes
 from .terminal import is_interactive
 
 Draft: TypeAlias = MappingDraft | RegisterDraft
 
 _ALL: Final = "all"
-_NONE: Final = "none"
+_ROLE_BY_WORD: Final = {"out" if role == "ignored" else role: role for role in READING_ROLES}
+_ROLE_CHANGE_REGEX: Final = re.compile(rf"(.+)\s+({'|'.join(_ROLE_BY_WORD)})")
 
 
 class ZoneParam(click.ParamType):  # type: ignore[type-arg]  # generic from click 8.2 on
@@ -68,14 +79,18 @@ def draft_with_choices(file: Path, corrections: DraftCorrections, kept_columns: 
         return drafted
     # Each answer can change the guesses that the later questions offer. These two even change the columns' names.
     drafted, corrections = _settle_doubts(file, drafted, corrections, [ENCODING_SUBJECT, HEADER_SUBJECT])
-    for ask in (_ask_for_time, _ask_for_time_format, _ask_for_zone, _ask_for_sensor):
-        if (answers := ask(drafted, corrections)) != corrections:
-            corrections = answers
+    # The readings that are shown with the roles should have the right times.
+    drafted, corrections = _settle_doubts(file, drafted, corrections, [ZONE_SUBJECT, DATE_ORDER_SUBJECT])
+    drafted, corrections = _settle_doubts(file, drafted, corrections, [ROLES_SUBJECT])
+    if isinstance(drafted, RegisterDraft):
+        if corrections.sensor_columns is None:
+            corrections = _ask_for_ids(drafted, corrections)
             drafted = _draft(file, corrections)
-        if isinstance(drafted, MappingDraft) and drafted.key.times is None:
-            return drafted
-    if not kept_columns and (columns := _ask_for_kept_columns(drafted)):
-        drafted, corrections = _keep_columns(file, drafted, corrections, columns)
+        assert isinstance(drafted, RegisterDraft)
+        if not kept_columns and (columns := _ask_for_kept_columns(drafted)):
+            drafted, corrections = _keep_columns(file, drafted, corrections, columns)
+    elif (answers := _ask_for_time_format(drafted, corrections)) != corrections:
+        drafted, corrections = _draft(file, answers), answers
     return _settle_doubts(file, drafted, corrections)[0]
 
 
@@ -96,8 +111,6 @@ def _keep_columns(
     if isinstance(drafted, RegisterDraft):
         corrections = replace(corrections, column_roles=_choose_register_roles(drafted, columns))
         return _draft(file, corrections), corrections
-    if set(columns) == set(drafted.value_columns) and not has_guessed_values(drafted.text) and not drafted.doubts:
-        return drafted, replace(corrections, value_columns=tuple(columns))
     corrections = replace(corrections, value_columns=tuple(columns))
     try:
         corrected = draft_mapping(file, corrections)
@@ -132,85 +145,85 @@ def _list_time_columns(drafted: MappingDraft) -> tuple[str, ...]:
     return () if times is None else tuple(drafted.column_names[index] for index in times.indexes)
 
 
-def _ask_for_time(drafted: Draft, corrections: DraftCorrections) -> DraftCorrections:
-    if isinstance(drafted, RegisterDraft) or corrections.time_columns:
+def _ask_for_time_format(drafted: MappingDraft, corrections: DraftCorrections) -> DraftCorrections:
+    if drafted.key.times is None or not drafted.key.times.has_unknown_format:
         return corrections
-    guess = _list_time_columns(drafted)
-    has_other_questions = (
-        _has_zone_doubt(drafted)
-        or (corrections.sensor_columns is None and not drafted.states_sensor)
-        or (corrections.value_columns is None and _has_choice_of_values(drafted))
-    )
-    if guess and not has_other_questions:
-        return corrections  # A script that gives the other options must not wait for an answer.
-    question = "Which column has the time? If it spans several columns, give the date first."
-    keywords: dict[str, tuple[str, ...]] = {} if guess else {_NONE: ()}
-    columns = _ask_for_columns(question, _list_examples(drafted), keywords, guess)
-    if not columns:
-        return corrections
-    return replace(corrections, time_columns=columns)
-
-
-def _ask_for_time_format(drafted: Draft, corrections: DraftCorrections) -> DraftCorrections:
-    if isinstance(drafted, RegisterDraft) or drafted.key.times is None or not drafted.key.times.has_unknown_format:
-        return corrections
-    example = " ".join(drafted.examples[index] for index in drafted.key.times.indexes)
-    question = f"What is the format of {example!r:.60}, such as dd.MM.yyyy HH:mm or epoch_s?"
+    question = f"What is the format of {drafted.time_example!r:.60}, such as dd.MM.yyyy HH:mm or epoch_s?"
     return replace(corrections, time_format=_prompt(question).strip())
-
-
-def _has_zone_doubt(drafted: Draft) -> bool:
-    return any(doubt.subject == ZONE_SUBJECT for doubt in drafted.doubts)
-
-
-def _ask_for_zone(drafted: Draft, corrections: DraftCorrections) -> DraftCorrections:
-    if not _has_zone_doubt(drafted):
-        return corrections
-    # There is no default, because times in a wrong zone look plausible.
-    question = "The file states no time zone. In which is its clock, such as Europe/Berlin, UTC or +01:00?"
-    return replace(corrections, zone=_prompt(question, type=ZoneParam()))
 
 
 def _settle_doubts(
     file: Path, drafted: Draft, corrections: DraftCorrections, subjects: Container[str] | None = None
 ) -> tuple[Draft, DraftCorrections]:
     """Ask about each doubt, or those with some `subjects`, and draft again after each answer."""
-    asked = {ZONE_SUBJECT}
+    asked = set()
     while doubts := [
         each for each in drafted.doubts if each.subject not in asked and (subjects is None or each.subject in subjects)
     ]:
         doubt = doubts[0]
-        asked.add(doubt.subject)
-        click.echo(escape_control_characters(f"{doubt.question[0].upper()}{doubt.question[1:]}:"), err=True)
-        for number, answer in enumerate(doubt.answers, start=1):
-            click.echo(escape_control_characters(f"{number:>4}  {answer.meaning}"), err=True)
-        number = _prompt("Which is right?", type=click.IntRange(1, len(doubt.answers)))
-        corrections = replace(corrections, **doubt.answers[number - 1].corrections)
+        if doubt.subject == ROLES_SUBJECT:
+            corrections = _ask_for_roles(file, drafted, doubt, corrections)
+        else:
+            asked.add(doubt.subject)
+            corrections = replace(corrections, **_ask_for_answer(doubt))
         drafted = _draft(file, corrections)
     return drafted, corrections
 
 
-def _ask_for_sensor(drafted: Draft, corrections: DraftCorrections) -> DraftCorrections:
-    if corrections.sensor_columns is not None:
-        return corrections
-    if isinstance(drafted, RegisterDraft):
-        return _ask_for_ids(drafted, corrections)
-    if drafted.states_sensor:
-        return corrections
-    guess = tuple(drafted.column_names[index] for index in drafted.key.roles.sensor_columns)
-    setting = tomllib.loads(drafted.text)["sensor"]
-    keywords: dict[str, tuple[str, ...]] = {_NONE: ()}
-    if setting == {"column": FILE_NAME_FIELD}:
-        guess = keywords[FILE_NAME_FIELD] = (FILE_NAME_FIELD,)
-    question = f"Which column names the sensor? Answer `{_NONE}` if one sensor made all readings."
-    columns = _ask_for_columns(question, _list_examples(drafted, _list_time_columns(drafted)), keywords, guess)
-    if columns == (FILE_NAME_FIELD,):
-        return corrections
-    if columns:
-        return replace(corrections, sensor_columns=columns)
-    default = unquote(setting.removeprefix("sensor/")) if isinstance(setting, str) else None
-    name = _prompt("What is the name of that sensor?", default=default, value_proc=_parse_name)
-    return replace(corrections, sensor_columns=(), sensor_name=name)
+def _ask_for_answer(doubt: Doubt) -> Mapping[str, Any]:
+    """Return the corrections that the user chooses. There is no default, because a wrong answer looks plausible."""
+    if doubt.subject == ZONE_SUBJECT:
+        question = "The file states no time zone. In which is its clock, such as Europe/Berlin, UTC or +01:00?"
+        return {"zone": _prompt(question, type=ZoneParam())}
+    _print(f"{doubt.question[0].upper()}{doubt.question[1:]}:")
+    for number, answer in enumerate(doubt.answers, start=1):
+        _print(f"{number:>4}  {answer.meaning}")
+    number = _prompt("Which is right?", type=click.IntRange(1, len(doubt.answers)))
+    return doubt.answers[int(number) - 1].corrections
+
+
+def _ask_for_roles(file: Path, drafted: Draft, doubt: Doubt, corrections: DraftCorrections) -> DraftCorrections:
+    """Show the roles of the columns and their readings. Return corrections that confirm or change those roles."""
+    confirmation = doubt.answers[0].corrections
+    _print("")
+    if not corrections.asks_roles:
+        _print(f"{doubt.question[0].upper()}{doubt.question[1:]}.")
+    width = max(len(column.name) for column in doubt.columns)
+    for number, column in enumerate(doubt.columns, start=1):
+        role = "left out" if column.role == "ignored" else column.role
+        _print(f"{number:>4}  {column.name:<{width}}  {role:<8}  {column.examples}")
+    _print("")
+    with suppress(HistoryError):  # The time or the values are still missing.
+        print_first_readings(parse_toml_mapping(tomllib.loads(drafted.text), file))
+    _print(f"\nTo change a role, give the column's number and one of: {', '.join(_ROLE_BY_WORD)}. For example: 2,3 out")
+    if confirmation["sensor_name"]:
+        _print(f"All readings get the sensor {confirmation['sensor_name']!r}. To change that, answer: rename NAME")
+
+    parse_answer = partial(_parse_role_answer, doubt, corrections)
+    answered: DraftCorrections = _prompt("Are these roles right? Answer yes, or a change:", value_proc=parse_answer)
+    return answered
+
+
+def _parse_role_answer(doubt: Doubt, corrections: DraftCorrections, answer: str) -> DraftCorrections:
+    """Return the corrections that follow from `yes`, `rename NAME` or `COLUMNS ROLE`. Raises `click.BadParameter`."""
+    answer = answer.strip()
+    confirmation = doubt.answers[0].corrections
+    if answer.lower() in ("y", "yes"):
+        if not confirmation["time_columns"] or not confirmation["value_columns"]:
+            raise click.BadParameter("one column must be the time, and one a value")
+        return replace(corrections, **confirmation)
+    changes = {**confirmation, "sensor_name": corrections.sensor_name, "asks_roles": True}
+    if answer.startswith("rename ") and confirmation["sensor_name"]:
+        return replace(replace(corrections, **changes), sensor_name=answer.removeprefix("rename ").strip())
+    if (match := _ROLE_CHANGE_REGEX.fullmatch(answer)) is None:
+        raise click.BadParameter("answer yes, or give a column and its role, such as: 2 sensor")
+    names = _parse_columns(match[1].strip(), [column.name for column in doubt.columns])
+    if FILE_NAME_FIELD in names and match[2] not in ("sensor", "out"):
+        raise click.BadParameter("the name of a file can only be the sensor, or be left out")
+    for role in READING_ROLES:
+        others = tuple(name for name in changes[f"{role}_columns"] if name not in names)
+        changes[f"{role}_columns"] = (*others, *names) if role == _ROLE_BY_WORD[match[2]] else others
+    return replace(corrections, **changes)
 
 
 def _ask_for_ids(drafted: RegisterDraft, corrections: DraftCorrections) -> DraftCorrections:
@@ -221,35 +234,12 @@ def _ask_for_ids(drafted: RegisterDraft, corrections: DraftCorrections) -> Draft
     return replace(corrections, sensor_columns=columns)
 
 
-def _ask_for_kept_columns(drafted: Draft) -> tuple[str, ...]:
-    if isinstance(drafted, RegisterDraft):
-        examples = {column.name: column.values[0] for column in drafted.columns if column.values}
-        guess = tuple(column.name for column in drafted.columns if column.values and column.role != "ignored")
-        has_choice = len(guess) > 1
-    else:
-        examples = _list_possible_values(drafted)
-        guess = drafted.value_columns
-        has_choice = _has_choice_of_values(drafted)
-    if not has_choice:
+def _ask_for_kept_columns(drafted: RegisterDraft) -> tuple[str, ...]:
+    examples = {column.name: column.values[0] for column in drafted.columns if column.values}
+    guess = tuple(column.name for column in drafted.columns if column.values and column.role != "ignored")
+    if len(guess) < 2:
         return ()
     return _ask_for_columns("Which columns have the values to import?", examples, {_ALL: tuple(examples)}, guess)
-
-
-def _has_choice_of_values(drafted: MappingDraft) -> bool:
-    examples = _list_possible_values(drafted)
-    has_other_values = any(example for name, example in examples.items() if name not in drafted.value_columns)
-    return has_other_values or len(drafted.value_columns) > 1
-
-
-def _list_possible_values(drafted: MappingDraft) -> dict[str, str]:
-    sensor_columns = [drafted.column_names[index] for index in drafted.key.roles.sensor_columns]
-    return _list_examples(drafted, (*_list_time_columns(drafted), *sensor_columns))
-
-
-def _list_examples(drafted: MappingDraft, excluded_columns: Sequence[str] = ()) -> dict[str, str]:
-    """Return the first value of each column that is not excluded."""
-    pairs = zip(drafted.column_names, drafted.examples, strict=True)
-    return {name: example for name, example in pairs if name not in excluded_columns}
 
 
 def _ask_for_columns(
@@ -260,18 +250,11 @@ def _ask_for_columns(
     width = max(map(len, examples), default=0)
     click.echo(err=True)
     for number, name in name_by_number.items():
-        click.echo(escape_control_characters(f"{number:>4}  {name:<{width}}  {examples[name]:.40}"), err=True)
+        _print(f"{number:>4}  {name:<{width}}  {examples[name]:.40}")
 
     def parse_answer(answer: str) -> tuple[str, ...]:
         answer = answer.strip()
-        if answer in keywords:
-            return keywords[answer]
-        words = [answer] if answer in examples else [word.strip() for word in answer.split(",")]
-        names = [name_by_number.get(word, word) for word in words]
-        for name in names:
-            if name not in examples:
-                raise click.BadParameter(f"{name!r} is not in the list: give numbers or names, with commas between")
-        return tuple(dict.fromkeys(names))
+        return keywords[answer] if answer in keywords else _parse_columns(answer, list(examples))
 
     numbers = ",".join(number for name in guess for number, other in name_by_number.items() if other == name)
     default = next((keyword for keyword, names in keywords.items() if names == guess), numbers or None)
@@ -279,10 +262,19 @@ def _ask_for_columns(
     return columns
 
 
-def _parse_name(answer: str) -> str:
-    if not answer.strip():
-        raise click.BadParameter("the name is empty")
-    return answer.strip()
+def _parse_columns(answer: str, names: Sequence[str]) -> tuple[str, ...]:
+    """Return the columns that an answer gives by their numbers or names. Raises `click.BadParameter`."""
+    name_by_number = {str(number): name for number, name in enumerate(names, start=1)}
+    words = [answer] if answer in names else [word.strip() for word in answer.split(",")]
+    chosen = [name_by_number.get(word, word) for word in words]
+    for name in chosen:
+        if name not in names:
+            raise click.BadParameter(f"{name!r} is not in the list: give numbers or names, with commas between")
+    return tuple(dict.fromkeys(chosen))
+
+
+def _print(line: str) -> None:
+    click.echo(escape_control_characters(line), err=True)
 
 
 def _prompt(question: str, **options: Any) -> Any:

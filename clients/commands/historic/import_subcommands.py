@@ -13,6 +13,7 @@ from triplewire.clients.historic.generator import generate_sensor_csv_rows
 from triplewire.clients.historic.loading.import_log import ImportOrigin
 
 from .dataset_load import load_into_dataset
+from .doubts import Consent
 from .options import (
     FractionParam,
     LoadDestination,
@@ -72,7 +73,7 @@ def parts(
     elif is_option_given("max_rejected"):
         raise click.UsageError("--max-rejected applies to parts only with --replace")
     else:
-        load_into_dataset(directory, destination, pace, spark, ImportOrigin(), force=force)
+        load_into_dataset(directory, destination, pace, spark, ImportOrigin(), consent=Consent(overwrites=force))
 
 
 @click.command(

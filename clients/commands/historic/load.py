@@ -17,6 +17,7 @@ from uuid import uuid4
 import click
 
 from triplewire.clients.commands.help import SectionedCommand, format_examples
+from triplewire.clients.historic.doubts import find_guessed_sensor
 from triplewire.clients.historic.errors import MappingError, SparkRequired
 from triplewire.clients.historic.input_size import estimate_value_count
 from triplewire.clients.historic.loading.import_log import ImportOrigin
@@ -41,7 +42,7 @@ from triplewire.clients.prefixes import escape_control_characters
 
 from .backfill import HistoryDestination
 from .dataset_load import load_into_dataset, print_expected_corrections
-from .doubts import announce_doubts, print_doubts, require_consent
+from .doubts import Consent, announce_doubts, print_doubts
 from .draft import draft
 from .import_subcommands import generate, parts
 from .options import (
@@ -57,11 +58,13 @@ from .options import (
 )
 from .preview import (
     map_without_spark,
+    print_first_readings,
     print_mapping_preview,
 )
 from .progress import show_spinner
 from .register import RegisterDestination, needs_parts
 from .replacement import GraphReplacement, replace_option
+from .terminal import is_interactive
 from .turns import lock_parts
 from .undo import undo
 
@@ -86,7 +89,7 @@ class _MappingJob:
     report_file: Path | None
     rejected_row_limit: RejectedRowLimit
     points: PointMapping | None
-    force: bool
+    consent: Consent
     graph: str | None
 
     @property
@@ -201,11 +204,17 @@ class _ImportCommand(SectionedCommand, click.Group):
     help="Load nothing if more rows are rejected: a share or a number. A register and --replace allow none by default.",
 )
 @click.option(
+    "--accept-doubts",
+    "accepts_doubts",
+    is_flag=True,
+    help="Import as the mapping says, despite the doubts. The command still lists them.",
+)
+@click.option(
     "--force",
     is_flag=True,
     help=(
-        "Import as the mapping says, despite any doubt. Overwrite readings from other files, and things of another "
-        "register. Replace a register or a graph even if that removes most of it."
+        "Overwrite readings from other files, and things of another register. Replace a register or a graph even if "
+        "that removes most of it."
     ),
 )
 @replace_option
@@ -232,6 +241,7 @@ def load(  # noqa: PLR0917 - one for each option
     max_rejected: str,
     sources: tuple[str, ...],
     *,
+    accepts_doubts: bool,
     force: bool,
     replaces_graph: bool,
     dry_run: bool,
@@ -269,15 +279,19 @@ def load(  # noqa: PLR0917 - one for each option
     located = override_source_paths(mapping, paths)
     backfill = None if history is None else HistoryDestination.prepare(history, destination, mapping_file, located)
     should_load = out is None or backfill is not None or is_option_given("url") or is_option_given("data")
+    guessed_sensor = find_guessed_sensor(mapping_file.read_text("utf-8", "replace"), mapping.base_iri)
+    consent = Consent(accepts_doubts, force, guessed_sensor)
     if dry_run:
-        _run_dry(mapping_file, mapping, paths, spark, (replacement or backfill or destination) if should_load else None)
+        checked = (replacement or backfill or destination) if should_load else None
+        _run_dry(mapping_file, mapping, paths, spark, checked, consent=consent)
         return
-    require_consent([*mapping.doubts, *(backfill.doubts if backfill else ())], force=force)
+    _show_readings_in_doubt(located, consent)
+    consent.require_for_doubts([*mapping.doubts, *(backfill.doubts if backfill else ())])
     if register is not None and not needs_parts():
         result = map_without_spark(located, spark, "this import")
         if result is not None:
             result.notes += describe_unchecked_guesses(mapping_file)
-            require_consent(result.doubts, force=force)
+            consent.require_for_doubts(result.doubts)
             register.load_rows(result, limit)
             return
     target = replacement or register or backfill or destination
@@ -298,7 +312,7 @@ def load(  # noqa: PLR0917 - one for each option
         report_file=report,
         rejected_row_limit=limit,
         points=None if backfill is None else backfill.points,
-        force=force,
+        consent=consent,
         graph=destination.graph if temporary_folder is None else None,
     )
     with lock_parts(job.output_folder):
@@ -308,6 +322,12 @@ def load(  # noqa: PLR0917 - one for each option
         if temporary_folder is not None:
             shutil.rmtree(job.output_folder, ignore_errors=True)
             InputFingerprintFile(job.output_folder, os.environ).remove()
+
+
+def _show_readings_in_doubt(mapping: MappingPlan, consent: Consent) -> None:
+    """Print the first readings if the user is about to be asked whether the mapping is right."""
+    if mapping.doubts and not consent.accepts_doubts and is_interactive():
+        print_first_readings(mapping)
 
 
 def _load_parts(
@@ -324,9 +344,9 @@ def _load_parts(
         return
     origin = ImportOrigin.read(job.mapping_file, override_source_paths(job.mapping, job.source_path_overrides))
     if isinstance(target, HistoryDestination):
-        target.load_part_files(job.output_folder, pace, spark, origin, force=job.force)
+        target.load_part_files(job.output_folder, pace, spark, origin, job.consent)
     else:
-        load_into_dataset(job.output_folder, target, pace, spark, origin, force=job.force)
+        load_into_dataset(job.output_folder, target, pace, spark, origin, consent=job.consent)
 
 
 def _run_dry(
@@ -335,6 +355,8 @@ def _run_dry(
     paths: Mapping[str, str],
     spark: SparkOptions,
     target: GraphReplacement | HistoryDestination | LoadDestination | None,
+    *,
+    consent: Consent,
 ) -> None:
     read_origin = partial(ImportOrigin.read, mapping_file, override_source_paths(mapping, paths))
     if isinstance(target, GraphReplacement):
@@ -344,11 +366,11 @@ def _run_dry(
     if isinstance(target, HistoryDestination):
         preview = print_mapping_preview(mapping_file, mapping, paths, spark, as_points=True, keeps_all_quads=True)
         announce_doubts(target.doubts)
-        target.check_preview(preview, read_origin)
+        target.check_preview(preview, read_origin, consent)
         return
     preview = print_mapping_preview(mapping_file, mapping, paths, spark, keeps_all_quads=target is not None)
     if target is not None and preview.readings:
-        print_expected_corrections(preview, mapping, target, read_origin)
+        print_expected_corrections(preview, mapping, target, read_origin, consent)
 
 
 def _run_mapping_unless_cached(job: _MappingJob, pace: LoadPacingOptions, spark: SparkOptions) -> None:
@@ -405,7 +427,7 @@ def _run_mapping_job(job: _MappingJob, spark: SparkOptions, *, restart: bool) ->
     def review_report(report: MappingReport) -> None:
         spinner.close()
         _write_report(report, guesses, job.report_file)
-        require_consent(report.doubts, force=job.force)
+        job.consent.require_for_doubts(report.doubts)
 
     settings = MappingRunSettings(
         job.rejected_rows_folder,

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from triplewire.clients.historic.doubts import find_result_doubts
-from triplewire.clients.historic.errors import SparkRequired
+from triplewire.clients.historic.errors import HistoryError, SparkRequired
 from triplewire.clients.historic.plain.evaluation import Quad, format_quad
 from triplewire.clients.historic.plain.preview import (
     MAX_KEPT_QUADS,
@@ -36,6 +37,7 @@ from .terminal import print_warning
 _PRINTED_SUBJECTS: Final = 4
 _PRINTED_THINGS: Final = 2
 _PRINTED_REJECTIONS: Final = 10
+_MAX_FIRST_VALUES: Final = 200
 
 
 def print_mapping_preview(
@@ -71,6 +73,14 @@ def print_mapping_preview(
         print_warning(preview.conflicts.describe())
     announce_doubts([*mapping.doubts, *preview.doubts])
     return preview
+
+
+def print_first_readings(mapping: MappingPlan) -> None:
+    """Print the readings of the first rows to standard error, for a question. A dry run has the problems."""
+    with suppress(HistoryError):
+        readings = preview_files(mapping, max_values=_MAX_FIRST_VALUES).readings
+        if rows := build_reading_table(readings, mapping.base_iri):
+            _print_lines(_format_table([READING_TABLE_HEADINGS, *rows]))
 
 
 def _print_register_preview(mapping_file: Path, register: Register, preview: ImportPreview) -> None:

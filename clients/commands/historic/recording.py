@@ -69,13 +69,18 @@ class ImportRecorder:
                     yield record.open_quads()
 
     def list_own_imports(
-        self, source_paths: Sequence[str], history: str | None, dataset_id: str
+        self, source_paths: Sequence[str], history: str | None, dataset_id: str, *, trusts_paths: bool = True
     ) -> Iterator[ImportRecord]:
-        """Yield the logged imports of the same files into a history or else into the dataset, the newest first."""
+        """Yield the logged imports of the same files into a history or else into the dataset, the newest first.
+
+        Without `trusts_paths`, only the content counts, because another device's download can have the same path.
+        """
         with suppress(OSError, RuntimeError, PartFilesError):  # Without the log, no value counts as the file's own.
             for record in reversed(ImportLog(os.environ).list_records()):
                 is_same_target = record.history == history and record.has_reached(dataset_id, self._destination)
-                if is_same_target and record.is_of_same_files(self._origin, source_paths):
+                if not is_same_target or not record.is_of_same_files(self._origin, source_paths):
+                    continue
+                if trusts_paths or self._origin.find_shared_file(record.origin):
                     yield record
 
     def forget_imports(self, graph: str, dataset_id: str) -> None:

@@ -17,7 +17,7 @@ from triplewire.clients.prefixes import escape_control_characters
 from triplewire.clients.sparql import SparqlClient
 
 from .options import LoadDestination, SparkOptions, is_option_given
-from .preview import print_rejections, split_quad
+from .preview import print_notes, print_rejections, split_quad
 from .terminal import print_warning
 
 _MAX_REMOVED_FRACTION: Final = 0.5
@@ -32,7 +32,7 @@ def needs_parts() -> bool:
 
 @dataclass(frozen=True, slots=True)
 class RegisterDestination:
-    """The running broker in which a register is replaced. `force` skips the comparison with the stored register."""
+    """The running broker in which a register is replaced. `force` overrules the signs of a wrong file."""
 
     broker: LoadDestination
     mapping: MappingPlan
@@ -104,23 +104,26 @@ class RegisterDestination:
             for row in client.select(register.build_members_query(self.broker.graph))
         ]
         previous_things = {thing for thing, owner in members if owner == register.term}
-        if self.force:
-            return previous_things
         new_things = register.facts_by_thing.keys() - previous_things
         removed = sorted(previous_things - register.facts_by_thing.keys())
         if len(removed) > _MAX_REMOVED_FRACTION * len(previous_things):
-            raise click.ClickException(
-                f"nothing was loaded: the file lacks {len(removed):,} of the {len(previous_things):,} things of "
-                f"{register.shorten(register.term)} ({register.list_things(removed)}). If it is another register, "
-                "change `register` in the mapping. To remove these things, add --force"
+            self._refuse_unless_forced(
+                f"the file lacks {len(removed):,} of the {len(previous_things):,} things of "
+                f"{register.shorten(register.term)} ({register.list_things(removed)})",
+                "If it is another register, change `register` in the mapping. To remove these things, add --force",
             )
         if shared := {thing: owner for thing, owner in members if thing in new_things}:
-            raise click.ClickException(
-                f"nothing was loaded: {len(shared):,} of the things ({register.list_things(sorted(shared))}) are in "
-                f"{register.shorten(min(shared.values()))}, which has some of the same properties. If the file is a "
-                "new version of it, set `register` to that name. If these are other things, give them other IRIs. "
-                "To overwrite the properties, add --force"
+            self._refuse_unless_forced(
+                f"{len(shared):,} of the things ({register.list_things(sorted(shared))}) are in "
+                f"{register.shorten(min(shared.values()))}, which has some of the same properties",
+                "If the file is a new version of it, set `register` to that name. If these are other things, give "
+                "them other IRIs. To overwrite the properties, add --force",
             )
-        if not register.facts_by_thing:
+        if not register.facts_by_thing and not self.force:
             raise click.ClickException("nothing was loaded: the file has no things")
         return previous_things
+
+    def _refuse_unless_forced(self, problem: str, advice: str) -> None:
+        if not self.force:
+            raise click.ClickException(f"nothing was loaded: {problem}. {advice}")
+        print_notes([problem])

@@ -1,8 +1,8 @@
 """Finds the stored results that an import corrects, and replaces them.
 
 An observation has one *result*: its `sosa:hasSimpleResult`, and its link to a quantity with that quantity's class,
-number and unit. If an import contradicts any of these quads, its result replaces the whole stored one. Otherwise the
-import only adds. All other quads of the observation stay.
+number and unit. If an import contradicts any of these quads, or has no unit where the stored result has one, its
+result replaces the whole stored one. Otherwise the import only adds. All other quads of the observation stay.
 
 SSN allows several links to quantities, such as an x and a y, or the same value in another unit. So a link never
 contradicts another, and the result includes only the observation's *own* quantity, which its IRI identifies, and those
@@ -195,9 +195,19 @@ def select_replaced(old: Result, new: Result, linked: Container[Quad]) -> Result
         if link in linked and _has_same_unit(link, old, new) and new_names & _list_names_without_value(link, old)
     }
     stated = {(quad.subject, quad.predicate) for quad in new if quad.predicate != HAS_RESULT}
-    if not superseded and not any((quad.subject, quad.predicate) in stated for quad in old - new):
+    if (
+        not superseded
+        and not _removes_unit(old, new)
+        and not any((quad.subject, quad.predicate) in stated for quad in old - new)
+    ):
         return frozenset()
     return omit_other_quantities(old, new | {quad for quad in old if quad.subject in superseded})
+
+
+def _removes_unit(old: Result, new: Result) -> bool:
+    """Return whether `new` is only a simple result, and `old` links to the observation's own quantity."""
+    has_own_quantity = any(_name_as_result(link.object) == _name_as_result(link.subject) for link in _select_links(old))
+    return has_own_quantity and {quad.predicate for quad in new} == {SIMPLE_RESULT}
 
 
 def omit_other_quantities(stored: Result, known: Result) -> Result:
@@ -229,8 +239,8 @@ def build_removal(triples: Sequence[tuple[str, ...]]) -> str:
     is_own = 'REPLACE(STR(?o), "{0}", "{1}") = REPLACE(STR(?r), "{0}", "{1}")'.format(*_OWN_QUANTITY_RENAMING)
     return (
         f"DELETE {{ ?o {simple_result} ?old . {quantity} }} WHERE {{ VALUES (?o ?new) {{ {rows} }} "
-        f"?o {simple_result} ?old FILTER (!BOUND(?new) || !sameTerm(?old, ?new)) "
-        f"OPTIONAL {{ {quantity} FILTER ({is_own}) }} }}"
+        f"?o {simple_result} ?old OPTIONAL {{ {quantity} FILTER ({is_own}) }} "
+        "FILTER (!BOUND(?new) || !sameTerm(?old, ?new) || BOUND(?r)) }"
     )
 
 

@@ -33,6 +33,7 @@ from .retries import send_with_retries
 
 _TYPE: Final = NamedNode(f"{RDF}type")
 _OBSERVATION: Final = NamedNode(f"{SOSA}Observation")
+_MADE_BY_SENSOR: Final = NamedNode(f"{SOSA}madeBySensor")
 _OBSERVATION_MARK: Final = f"> {_TYPE} {_OBSERVATION} ".encode()
 _RESULT_LINK_REGEX: Final = re.compile(rf"^(\S+) <{re.escape(SOSA)}hasResult> (<[^>]*>)".encode(), re.MULTILINE)
 _RESULT_MARK: Final = f"> {_TYPE} <{QUDT}QuantityValue> ".encode()
@@ -60,6 +61,9 @@ class QuadLookup(Protocol):
 
     def find_quads(self, subjects: Sequence[str], *, in_named_graphs: bool) -> Iterable[Quad]:
         """Return the quads of `subjects`, either in the default graph or in all named graphs."""
+
+    def has_readings_of(self, sensor: str) -> bool:
+        """Return whether any graph has an observation of the sensor with this IRI."""
 
 
 class BrokerLookup:
@@ -105,6 +109,11 @@ class BrokerLookup:
         self.has_doubts |= len(certain) < len(set(quads))
         return quads
 
+    def has_readings_of(self, sensor: str) -> bool:
+        """Query whether any graph has an observation of a sensor."""
+        pattern = f"?s {_MADE_BY_SENSOR} <{sensor}>"
+        return bool(self._select(f"SELECT ?s {{ {{ {pattern} }} UNION {{ GRAPH ?g {{ {pattern} }} }} }} LIMIT 1"))
+
     def _select_quads(self, projection: str, subjects: Sequence[str], *, in_named_graphs: bool) -> list[Solution]:
         pattern = "GRAPH ?g { ?s ?p ?o }" if in_named_graphs else "?s ?p ?o"
         return self._select(f"SELECT {projection} {{ VALUES ?s {{ <{'> <'.join(subjects)}> }} {pattern} }}")
@@ -139,6 +148,10 @@ class StoreLookup:
             for quad in self._store.quads_for_pattern(NamedNode(subject), None, None)
             if isinstance(quad.graph_name, DefaultGraph) != in_named_graphs
         ]
+
+    def has_readings_of(self, sensor: str) -> bool:
+        """Return whether any graph has an observation of a sensor."""
+        return next(iter(self._store.quads_for_pattern(None, _MADE_BY_SENSOR, NamedNode(sensor))), None) is not None
 
 
 def has_observations(lines: Iterable[bytes]) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -12,6 +13,7 @@ from triplewire.broker.values.units import (
     UNIT_IRI_BY_SYMBOL,
     normalize_unit_symbol,
 )
+from triplewire.clients.historic.unit_lines import measure_unit_fraction
 
 from .roles import find_unit_suffix, is_missing_value_marker
 from .sheet import CsvSample
@@ -50,8 +52,8 @@ def find_column_unit(sheet: CsvSample, index: int) -> ColumnUnit:
         return ColumnUnit(label, unit_line_symbol, is_certain=True)
     candidates = (
         symbol,
-        name,
-        *(normalize_unit_symbol(row[index]) for row in sheet.unit_rows_below_header),
+        name if name in UNAMBIGUOUS_UNIT_SYMBOLS or not name.isalnum() else "",  # `K` can be potassium.
+        *(_read_unit_below_name(row, index) for row in sheet.unit_rows_below_header),
         _find_unit_in_status_column(sheet, index + 1),
     )
     for candidate in candidates:
@@ -61,6 +63,12 @@ def find_column_unit(sheet: CsvSample, index: int) -> ColumnUnit:
         "" if is_missing_value_marker(unit_line_symbol) else unit_line_symbol
     )
     return ColumnUnit(label, UNIT_BY_AMBIGUOUS_SYMBOL.get(stated_symbol.upper(), stated_symbol) or symbol)
+
+
+def _read_unit_below_name(line: Sequence[str], index: int) -> str:
+    """Return a cell of a line below the names. A single letter, such as a phase, counts only among other units."""
+    symbol = normalize_unit_symbol(line[index])
+    return symbol if len(symbol) > 1 or not symbol.isalnum() or measure_unit_fraction(line) > 0.5 else ""
 
 
 def guess_unit_from_column_name(name: str) -> str:
@@ -105,7 +113,7 @@ def _split_name_and_unit(name: str) -> tuple[str, str]:
     bare_name = re.sub(r"\s*\([^()]*:(?:[^()]|\([^()]*\))*\)$", "", name.translate(ASCII_BY_FULL_WIDTH_CHARACTER))
     for separator, symbols in ((" - ", UNIT_IRI_BY_SYMBOL), (" ", UNAMBIGUOUS_UNIT_SYMBOLS)):
         label, _, symbol = bare_name.rpartition(separator)
-        if label and symbol in symbols:
+        if label and symbol in symbols and not (len(symbol) == 1 and symbol.isalnum()):  # as in `Phase - A`
             return label.rstrip(" ,;:"), symbol
     match = _UNIT_IN_COLUMN_NAME_REGEX.match(bare_name)
     if match is None:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal, TypeAlias
+
+from triplewire.clients.historic.errors import SourceError
+from triplewire.clients.historic.plan import FILE_NAME_FIELD
 
 ColumnRole: TypeAlias = Literal[
     "string",
@@ -35,12 +39,16 @@ class DraftCorrections:
         time_format: A datetime pattern for those columns, joined with spaces.
         date_order: `dmy`, `mdy` or `ymd`, for dates that can be read in several ways.
         zone: The IANA name of the clock's zone.
-        sensor_columns: The columns that together name the sensor. If empty, all rows have the same sensor.
+        sensor_columns: The columns that together name the sensor. If empty, all rows have the same sensor. `$file`
+            stands for the name of each file.
         sensor_name: The name of that one sensor.
         units: A symbol or an IRI for each value column. An empty text means no unit.
         series_units: A symbol or an IRI for each name, if one value column has several properties or entities.
         value_columns: The only columns whose values become readings. Any column can be chosen, even one with text.
-        ignored_columns: The numeric columns that have no readings.
+        quantity_columns: The columns that say what the one value of each row measures.
+        unit_columns: The columns that have the units of the values.
+        ignored_columns: The columns to leave out.
+        asks_roles: Whether the doubt about the roles of the columns stays open, because the user is changing them.
         kind: Whether the rows are readings or the things of a register. A register takes its IDs from
             `sensor_columns`, and applies `date_order` and `zone` to all its times.
         register_name: The name of the register, which follows `register/` in its IRI.
@@ -88,8 +96,26 @@ class DraftCorrections:
     missing_values: tuple[str, ...] | None = None
     is_code_missing: Mapping[str, bool] = field(default_factory=dict)
     drops_invalid_rows: bool | None = None
+    quantity_columns: tuple[str, ...] | None = None
+    unit_columns: tuple[str, ...] | None = None
+    asks_roles: bool = False
 
     @property
     def named_columns(self) -> tuple[str, ...]:
         """The columns that the user has named, which tell the header from other lines."""
-        return (*self.time_columns, *(self.sensor_columns or ()), *(self.value_columns or ()))
+        lists = (self.time_columns, self.sensor_columns, self.quantity_columns, self.value_columns, self.unit_columns)
+        return tuple(name for names in lists for name in names or () if name != FILE_NAME_FIELD)
+
+    def check_for_records(self) -> None:
+        """Raise a `SourceError` for a choice that cannot apply to JSON or Parquet."""
+        if self.header_line is not None or self.sheets:
+            raise SourceError("only CSV and XLSX files have a header line, and only workbooks have sheets")
+
+    def check_roles(self) -> None:
+        """Raise a `SourceError` if the roles of the columns contradict each other."""
+        counts = Counter((*self.named_columns, *self.ignored_columns))
+        if repeated := [name for name, count in counts.items() if count > 1]:
+            raise SourceError(f"the column {repeated[0]!r} is given twice, but can have only one role")
+        has_several_values = len(self.value_columns or ()) > 1 and not self.sensor_per_column
+        if self.quantity_columns and has_several_values and not self.asks_roles:
+            raise SourceError("a row that names its quantity has one value: choose one column of values")

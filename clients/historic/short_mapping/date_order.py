@@ -2,7 +2,8 @@
 
 An order is *proved* if the header states it, if only that order gives existing dates, if only that order lets the rows
 run on through midnight, or if only that order sorts the rows, and they are not merely sorted as texts.
-No locale combines semicolons or decimal commas with dates such as 05.01.2026 that have the month first.
+No locale combines semicolons or decimal commas with dates such as 05.01.2026 that have the month first. That
+convention settles only what the rows leave open. If the rows contradict it, the order is a doubt.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from datetime import UTC, date, datetime
 from itertools import pairwise
 from typing import Any, Final
 
-from .draft_doubts import Answer, Doubt
+from .draft_doubts import DATE_ORDER_SUBJECT, Answer, Doubt
 
 _DATE_FIELDS_REGEX: Final = re.compile(r"([0-9]{1,2})[-./]([0-9]{1,2})[-./]([0-9]{2,4})")
 _ORDER_IN_HEADER_REGEX: Final = re.compile(r"(?i)(?<![a-z])([dmy])\1*[-./]([dmy])\2*[-./]([dmy])\3*(?![a-z])")
@@ -52,17 +53,20 @@ def settle_date_order(
     stated = _ORDER_IN_HEADER_REGEX.search(header)
     if stated and (order := "".join(stated.groups()).lower()) in orders:
         return DateOrder(order)
-    if has_points and seems_european and "dmy" in orders and "mdy" in orders:
-        orders.remove("mdy")
+    is_day_first_by_convention = has_points and seems_european and "dmy" in orders
     orders = [order for order in orders if _runs_through_midnight(days[order], hours_by_date)] or orders
     if not _is_sorted(list(hours_by_date)):
         orders = [order for order in orders if _is_sorted(list(days[order].values()))] or orders
+    if is_day_first_by_convention and "dmy" in orders and "mdy" in orders:
+        orders.remove("mdy")
     # 01.02. and 01.03. are more often monthly readings than days in January.
     is_monthly = has_points and not seems_american and len({text.partition(".")[0] for text in hours_by_date}) == 1
     best, *rivals = orders if is_monthly else sorted(orders, key=lambda order: _find_largest_gap(days[order].values()))
     other = {"dmy": "mdy", "mdy": "dmy"}.get(best)
     if other is not None and days[other].keys() - days[best].keys():
         rivals.append(other)  # The file mixes both orders.
+    elif is_day_first_by_convention and best == "mdy":
+        rivals.append("dmy")
     return DateOrder(best, _build_doubt({order: days[order] for order in (best, *rivals)}))
 
 
@@ -124,5 +128,5 @@ def _build_doubt(dates_by_order: Mapping[str, Mapping[str, date]]) -> Doubt | No
                 )
                 for order, day in readings.items()
             )
-            return Doubt("date order", f"the date {text} can be", tuple(answers))
+            return Doubt(DATE_ORDER_SUBJECT, f"the date {text} can be", tuple(answers))
     return None

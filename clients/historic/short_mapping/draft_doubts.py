@@ -8,15 +8,26 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from triplewire.clients.historic.doubts import DOUBT_MARK
 
+DATE_ORDER_SUBJECT: Final = "date order"
 ENCODING_SUBJECT: Final = "encoding"
 HEADER_SUBJECT: Final = "header"
-# The answers about these two subjects are only examples.
-VALUES_SUBJECT: Final = "values"
-ZONE_SUBJECT: Final = "zone"
+ROLES_SUBJECT: Final = "roles"
+ZONE_SUBJECT: Final = "zone"  # The answers are only examples.
+READING_ROLES: Final = ("time", "sensor", "quantity", "value", "unit", "ignored")
+"""The roles of a column of readings. `DraftCorrections` has a field `ROLE_columns` for each."""
+_ROLE_OPTIONS: Final = "--time-column, --sensor-column or --sensor, --quantity-column, --column and --leave-out"
+
+
+class ProposedColumn(NamedTuple):
+    """A column with some of its cells, and the one of `READING_ROLES` that a draft gives it."""
+
+    name: str
+    examples: str
+    role: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,15 +43,19 @@ class Answer:
 class Doubt:
     """An open question. `question` is the start of a sentence that each answer completes. A draft has the first answer.
 
-    Doubts with the same `subject` are settled together.
+    Doubts with the same `subject` are settled together. The doubt about roles has `columns`, and a single answer, which
+    confirms their roles. To change a role, move a name between the lists of that answer, and set `asks_roles`.
     """
 
     subject: str
     question: str
     answers: tuple[Answer, ...]
+    columns: tuple[ProposedColumn, ...] = ()
 
     def describe(self) -> str:
         """Return the question with all its answers, in one line."""
+        if self.columns:
+            return f"{self.question}. The draft has {self.answers[0].meaning} (state roles with {_ROLE_OPTIONS})"
         answers = (
             f"{answer.meaning} (draft with {shlex.join(answer.options)})" if answer.options else answer.meaning
             for answer in self.answers
@@ -59,9 +74,13 @@ class DoubtMarker:
         """The first doubt about each subject."""
         return tuple(self._doubts.values())
 
+    def add(self, *doubts: Doubt | None) -> None:
+        """Record doubts."""
+        for doubt in filter(None, doubts):
+            self._doubts.setdefault(doubt.subject, doubt)
+
     def mark(self, line: str, *doubts: Doubt | None) -> str:
         """Append doubts to a line of TOML, and record them. Without any, return the line unchanged."""
         open_doubts = list(filter(None, doubts))
-        for doubt in open_doubts:
-            self._doubts.setdefault(doubt.subject, doubt)
+        self.add(*doubts)
         return f"{line}  {DOUBT_MARK} {'; '.join(map(Doubt.describe, open_doubts))}" if open_doubts else line

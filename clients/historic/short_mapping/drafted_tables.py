@@ -1,4 +1,4 @@
-"""Decides whether a file has the tables of several sensors below each other, and finds the name of a single sensor."""
+"""Decides whether a file has the tables of several sensors below each other."""
 
 from __future__ import annotations
 
@@ -16,14 +16,16 @@ from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingSource
 from triplewire.clients.historic.sources.csv_layout import WHITESPACE_DELIMITER, ExpectedColumns, create_csv_reader
 from triplewire.clients.historic.sources.csv_text import read_csv_lines
-from triplewire.clients.historic.sources.stacked_tables import StackedTables, find_labeled_sensor_name, join_tables
+from triplewire.clients.historic.sources.stacked_tables import StackedTables, join_tables
 
 from .cell_kinds import NUMBER_REGEX, has_time_cell
 from .corrections import DraftCorrections
 from .drafted_times import list_time_candidates
+from .file_scan import FileSample
 from .late_columns import add_late_columns
 from .register_table import read_table_below_header
-from .sheet import CsvSample, read_csv_sample
+from .sheet import CsvSample
+from .table_search import read_csv_sample
 
 _MAX_SEARCHED_LINES: Final = 2_000_000
 _MAX_COMPARED_TIMES_PER_TABLE: Final = 1000
@@ -51,14 +53,14 @@ def open_table_sample(files: tuple[Path, ...], corrections: DraftCorrections) ->
         return
     with tempfile.TemporaryDirectory(prefix="triplewire-") as folder:
         joined_files = join_tables(files, source, expected, Path(folder))
-        joined = replace(read_csv_sample(joined_files[0], replace(corrections, encoding="")), files=joined_files)
+        joined = FileSample.extend(read_csv_sample(joined_files[0], replace(corrections, encoding="")), joined_files)
         yield replace(add_late_columns(joined), original_encoding=sheet.encoding)
 
 
 def _read_sample(files: tuple[Path, ...], corrections: DraftCorrections) -> CsvSample:
     """Read the sample of the first file, even if no times are recognized, so that the user can name their column."""
     try:
-        sheet = replace(read_csv_sample(files[0], corrections), files=files)
+        sheet = FileSample.extend(read_csv_sample(files[0], corrections), files)
     except SourceError:
         if table := _read_table_without_known_times(files, corrections):
             return table
@@ -79,12 +81,6 @@ def _read_table_without_known_times(files: tuple[Path, ...], corrections: DraftC
         return None
     has_numbers = any(NUMBER_REGEX.fullmatch(cell) for row in table.first_data_rows for cell in row)
     return table if has_numbers else None
-
-
-def find_sensor_name_above_table(sheet: CsvSample) -> str:
-    """Return the name in the first line above the table such as `Site Name,North`, or an empty string."""
-    records = sheet.split_lines(sheet.lines_above_data)
-    return next(filter(None, map(find_labeled_sensor_name, records[: sheet.find_header_index(records)])), "")
 
 
 def _read_first_of_several_tables(sheet: CsvSample, corrections: DraftCorrections) -> CsvSample | None:

@@ -5,22 +5,17 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
-from datetime import UTC, datetime, timedelta
 from itertools import chain, groupby, pairwise
 from typing import Final
 from zoneinfo import available_timezones
 
 from triplewire.broker.values.times import normalize_spaces
-from triplewire.clients.historic.clocks import read_clock
-from triplewire.clients.historic.errors import SparkRequired
 from triplewire.clients.historic.execution.time_patterns import (
     ISO_TIME_PATTERN,
     ISO_VARIANT_REPLACEMENTS,
     UTC_OFFSET_PATTERN,
 )
-from triplewire.clients.historic.plan import TimeFormat
 from triplewire.clients.historic.sources.utc_offsets import (
     GMT_OFFSET_REGEX,
     OFFSET_NAME_REGEX,
@@ -103,7 +98,6 @@ _OWN_DATE_REGEX: Final = re.compile(
     r"(?:time ?stamp|date(?: ?time)?|time|day|datum|dato|tag|jour|fecha|data)(?: utc)?"
 )
 _ISO_FORMAT: Final = "iso"
-_INFLUXDB_TIME_HEADER: Final = "_time"  # `_start` and `_stop` are the range of the query.
 _DECIMAL_COMMA_REGEX: Final = re.compile(r"-?[0-9]+,[0-9]{1,2}")
 _DIGIT_REGEX: Final = re.compile(r"[0-9]")
 _MIDNIGHT_REGEX: Final = re.compile(r",?[ T](?:0?0:00(?::00(?:\.0+)?)?|12:00(?::00)? AM)$")
@@ -140,10 +134,15 @@ class DetectedTimeColumns:
     date_order: str = ""
     """The order of the fields, such as `dmy`, if the format had left it open."""
     order_doubt: Doubt | None = None
-    rivals: tuple[tuple[int, ...], ...] = ()
-    """Other columns that could equally be the time of the readings."""
+    midnight_format: str = ""
+    """The format of the cells that have only a date, as spreadsheets write midnight, or an empty string."""
     has_unknown_format: bool = False
     """Whether the user has chosen the columns, and their format is neither detected nor given."""
+
+    @property
+    def all_indexes(self) -> tuple[int, ...]:
+        """The columns of the time, and then that of its zone, if there is one."""
+        return self.indexes if self.zone_column is None else (*self.indexes, self.zone_column)
 
 
 def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
@@ -170,9 +169,9 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
     }
     clocks = clocks or {index + 1: "H" for index in dates if _is_followed_by_hours(sheet, index)}
 
-    def rank(index: int) -> tuple[bool, bool, bool]:
+    def rank(index: int) -> tuple[bool, bool]:
         has_zone = index in timestamps and timestamps[index].values_include_time_zone
-        return names[index] != _INFLUXDB_TIME_HEADER, not has_zone, not _UTC_OR_GMT_REGEX.search(names[index])
+        return not has_zone, not _UTC_OR_GMT_REGEX.search(names[index])
 
     candidates = [timestamps[index] for index in sorted(timestamps.keys() - dates, key=lambda i: (rank(i), i))]
     for date_index, clock_index in zip(sorted(dates, key=rank), sorted(clocks, key=rank), strict=False):
@@ -213,34 +212,6 @@ def is_time_of_day_header(header: str) -> bool:
     return bool(_TIME_HEADER_REGEX.fullmatch(header))
 
 
-def is_rival_time(sheet: CsvSample, chosen: DetectedTimeColumns, other: DetectedTimeColumns) -> bool:
-    """Return whether other columns give the rows different times, and the file does not show that those matter less."""
-    names = [sheet.column_names[times.indexes[-1]] for times in (chosen, other)]
-    is_universal = [
-        times.values_include_time_zone or bool(_UTC_OR_GMT_REGEX.search(name))
-        for times, name in zip((chosen, other), names, strict=True)
-    ]
-    if names[0] == _INFLUXDB_TIME_HEADER or is_universal == [True, False] or _is_secondary_time(names[1]):
-        return False
-    texts, other_texts = (
-        [" ".join(row[index].strip() for index in times.indexes) for row in sheet.first_data_rows]
-        for times in (chosen, other)
-    )
-    if len(set(other_texts)) < _MIN_MATCHING_CELL_FRACTION * len(set(texts)):
-        return False
-    with suppress(SparkRequired):
-        formats = [TimeFormat((times.format,) if times.format else ()) for times in (chosen, other)]
-        pairs = zip(texts, other_texts, strict=True)
-        clocks = ((read_clock(text, formats[0]), read_clock(other_text, formats[1])) for text, other_text in pairs)
-        return any(first and second and _differ(first, second) for first, second in clocks)
-    return True
-
-
-def _differ(first: datetime, second: datetime) -> bool:
-    first, second = (time if time.tzinfo else time.replace(tzinfo=UTC) for time in (first, second))
-    return abs(first - second) >= timedelta(seconds=1)
-
-
 def _is_secondary_time(header: str) -> bool:
     return bool(_SECONDARY_TIME_REGEX.search(split_header(header)))
 
@@ -277,9 +248,20 @@ def complete_time_columns(
         times = _add_date_order(times, sheet, corrections.date_order)
     if times.values_include_time_zone:
         return times
+    times = _add_midnight_format(times, sheet)
     if corrections.zone:
         return replace(times, zone=corrections.zone)
     return _add_zone_column(times, sheet) or _add_detected_time_zone(times, sheet)
+
+
+def _add_midnight_format(times: DetectedTimeColumns, sheet: CsvSample) -> DetectedTimeColumns:
+    """Return `times` with a format for dates without a time of day, if the column has such cells."""
+    match = re.match(r"([dMy]+[-./ ][dMy]+[-./ ][dMy]+)\W.*[Hh]", times.format)
+    if match and len(times.indexes) == 1:
+        cells = sheet.distinct_column_cells(times.indexes[0])
+        if any(re.fullmatch(_DATE_PATTERN, cell) for cell in cells):
+            return replace(times, midnight_format=match[1])
+    return times
 
 
 def _detect_date_part_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> DetectedTimeColumns | None:
@@ -384,7 +366,9 @@ def _detect_column_time_format(index: int, cells: Sequence[str], name: str = "")
         _MIN_MATCHING_CELL_FRACTION * len(cells), max(3, len(cells) - 1)
     ):
         return None
-    time_format = format_counts.most_common(1)[0][0]
+    formats = [each for each, _ in format_counts.most_common()]
+    # Dates without a time of day can be the midnights among other times.
+    time_format = next((each for each in formats if re.match(rf"{re.escape(formats[0])}\W", each)), formats[0])
     # A long number that never changes is a serial number, unless the rows are a snapshot of several sensors.
     is_constant = len(cells) > 1 and len(set(cells)) == 1
     if time_format.startswith("epoch") and is_constant and not (may_be_before_2001 or _EVENT_HEADER_REGEX.search(name)):

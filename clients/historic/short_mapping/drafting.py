@@ -6,18 +6,18 @@ import re
 import textwrap
 import tomllib
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
 from triplewire.broker.values.units import UNIT_BY_AMBIGUOUS_SYMBOL, UNIT_IRI_BY_SYMBOL
+from triplewire.clients.historic.doubts import GUESSED_SENSOR_REASON
 from triplewire.clients.historic.errors import HistoryError, SourceError
 from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.plain.preview import preview_files
 from triplewire.clients.historic.plain.terms import encode_template_value
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, PercentEncoding
-from triplewire.clients.historic.sources.spreadsheets import SPREADSHEET_SUFFIXES
 from triplewire.clients.historic.sources.unpacked import open_unpacked_files
 
 from . import home_assistant
@@ -34,15 +34,17 @@ from .draft_text import (
     add_header_check,
     draft_source_section,
     format_name_from_columns,
+    format_placeholder,
     mark_guess,
     to_toml_string,
 )
-from .drafted_tables import find_sensor_name_above_table, open_table_sample
+from .drafted_tables import open_table_sample
 from .drafted_times import DetectedTimeColumns, has_only_dates
 from .id_columns import has_id_for_each_row
 from .live_series import LiveSeries
 from .mapping_file import parse_toml_mapping
 from .number_settings import NumberSettings
+from .plain_tables import doubt_roles
 from .record_sample import RecordSample, open_record_sample
 from .register_table import read_table_below_header
 from .roles import (
@@ -51,19 +53,19 @@ from .roles import (
     find_unit_suffix,
     has_times_of_day,
     is_missing_value_marker,
+    state_influxdb_roles,
 )
-from .row_keys import RowKey, search_row_key
+from .row_keys import RowKey, propose_row_key
+from .sensor_names import SensorNames, find_sensor_names
 from .sheet import CsvSample
-from .table_doubts import doubt_device_name, doubt_header, doubt_unnamed_columns, doubt_unnamed_sensor
-from .time_settings import draft_time_section
+from .table_doubts import doubt_header
+from .time_settings import draft_time_section, find_time_example
 from .transposed_tables import describe_times_in_header
 
 # In a header these more often mean minimum, horizontal or daily.
 _DURATION_SYMBOLS: Final = ("min", "h", "d")
 _NO_TIME_FAILURE: Final = "no column has times in a known format: name the column and its format"
 _MAX_SERIES_WITH_UNITS: Final = 100
-_MAX_FLAG_VALUES: Final = 10
-_MIN_ROWS_PER_FLAG_VALUE: Final = 10
 _GUESSED_KEY_REGEX: Final = re.compile(r'^"?(\w+)"? = .*  # guess: ')
 _ENTITY_HEADER_REGEX: Final = re.compile(r"(?i)entity(?:[ _]?id)?")
 # HOBOware ends a header with `(LGR S/N: 1, SEN S/N: 2, LBL: north)`.
@@ -88,10 +90,10 @@ class MappingDraft:
     failure: str = ""
     series_names: tuple[str, ...] = ()
     """The properties or entities that share the only value column, and so may need different units."""
-    examples: tuple[str, ...] = ()
-    """The first value of each column, or an empty string."""
-    states_sensor: bool = False
-    """Whether a line above the table, or the layout of the file, names the sensor."""
+    time_example: str = ""
+    """The first time, as the file has it."""
+    guessed_sensor: str = ""
+    """The name of the sensor of all rows, if the draft has taken it from the file's name or from above the table."""
     value_columns: tuple[str, ...] = ()
     """The columns that the mapping reads values from. Without any, the draft has a `failure`."""
     header_line: int = 0
@@ -116,23 +118,16 @@ def draft_mapping(
     corrections = corrections or DraftCorrections()
     if home_assistant.is_home_assistant_export(path, corrections):
         return _draft_home_assistant_export(path, corrections, live_series)
-    if corrections.sensor_per_column:
+    corrections.check_roles()
+    if corrections.sensor_per_column or (corrections.sensor_name and not corrections.sensor_columns):
         corrections = replace(corrections, sensor_columns=())
-    format_ = detect_record_format(path)
-    with (
-        open_record_sample(path, format_, corrections.encoding)
-        if format_
-        else _open_csv_sample(path, corrections) as sheet
-    ):
-        key = search_row_key(sheet.with_plain_names(), corrections)
-    value_columns = tuple(
-        name
-        for name in (sheet.column_names[index] for index in key.roles.measurement_columns)
-        if name not in corrections.ignored_columns
-        and (corrections.value_columns is None or name in corrections.value_columns)
-    )
+    with _open_sample(path, corrections) as sheet:
+        corrections = state_influxdb_roles(sheet, corrections)
+        key = propose_row_key(sheet.with_plain_names(), corrections)
+    value_columns = tuple(sheet.column_names[index] for index in key.roles.value_columns)
+    sensor = find_sensor_names(sheet, path, key.roles, corrections)
     marker = DoubtMarker()
-    text = add_header_check(_format_draft(sheet, key, path, corrections, value_columns, marker=marker), sheet, path)
+    text = add_header_check(_format_draft(sheet, key, sensor, path, corrections, marker=marker), sheet, path)
     failure = _find_failure(sheet, key, text, path) if value_columns else _explain_missing_values(sheet, key.roles)
     if failure:
         text = (
@@ -149,18 +144,21 @@ def draft_mapping(
         key,
         failure,
         series_names=_find_series(sheet, key.roles)[1],
-        examples=tuple(_find_example(sheet, index) for index in range(len(sheet.column_names))),
-        states_sensor=not key.roles.sensor_columns and bool(find_sensor_name_above_table(sheet)),
+        time_example=find_time_example(sheet, key.times.indexes) if key.times else "",
+        guessed_sensor=sensor.constant if sensor.constant == sensor.guess else "",
         value_columns=value_columns,
         header_line=0 if header_index is None else header_index + 1,
-        may_list_things=key.times is None or has_id_for_each_row(sheet) or _do_names_tell_rows_apart(sheet, key.roles),
+        may_list_things=key.times is None or has_id_for_each_row(sheet) or _do_names_tell_rows_apart(sheet, key),
         doubts=marker.doubts,
     )
 
 
-def _do_names_tell_rows_apart(sheet: CsvSample, roles: ColumnRoles) -> bool:
+def _do_names_tell_rows_apart(sheet: CsvSample, key: RowKey) -> bool:
     """Return whether most rows differ in more than their times and values. The readings of a sensor do not."""
-    indexes = (*roles.sensor_columns, *roles.unused_columns)
+    roles = key.roles
+    indexes = {*roles.sensor_columns, *roles.left_out_columns}.difference(
+        roles.measurement_columns, key.other_time_columns
+    )
     names = {tuple(row[index] for index in indexes) for row in sheet.all_rows}
     return 2 * len(names) > len(sheet.all_rows)
 
@@ -173,26 +171,18 @@ def _draft_home_assistant_export(
     columns = home_assistant.COLUMNS
     times = DetectedTimeColumns((columns.index(home_assistant.TIME_COLUMN),), "", values_include_time_zone=True)
     roles = ColumnRoles(
-        measurement_columns=(columns.index(home_assistant.STATE_COLUMN),),
-        unit_columns=(),
+        value_columns=(columns.index(home_assistant.STATE_COLUMN),),
         sensor_columns=(columns.index(home_assistant.ENTITY_COLUMN),),
-        property_columns=(),
     )
     return MappingDraft(
         text,
         columns,
         RowKey(times, roles),
         series_names=numeric_entities[:_MAX_SERIES_WITH_UNITS],
-        examples=("",) * len(columns),
-        states_sensor=True,
         value_columns=(home_assistant.STATE_COLUMN,),
         header_line=1,
         doubts=marker.doubts,
     )
-
-
-def _find_example(sheet: CsvSample, index: int) -> str:
-    return next(filter(None, sheet.filled_column_cells(index)), "")
 
 
 def _explain_missing_values(sheet: CsvSample, roles: ColumnRoles) -> str:
@@ -204,14 +194,18 @@ def _explain_missing_values(sheet: CsvSample, roles: ColumnRoles) -> str:
 
 
 @contextmanager
-def _open_csv_sample(path: Path, corrections: DraftCorrections) -> Iterator[CsvSample]:
+def _open_sample(path: Path, corrections: DraftCorrections) -> Iterator[CsvSample]:
+    if format_ := detect_record_format(path):
+        corrections.check_for_records()
+        with open_record_sample(path, format_, corrections.encoding) as records:
+            yield records
+        return
     with open_unpacked_files(path, "csv", corrections.sheets) as (_, files):
         # A sample would take a line of times for a row of data.
-        table = (
-            None
-            if corrections.value_columns or corrections.time_format
-            else read_table_below_header(files, replace(corrections, time_columns=(), sensor_columns=None))
-        )
+        table = None
+        if not corrections.value_columns and not corrections.time_format:
+            with suppress(SourceError):  # The search for the table of readings reports it.
+                table = read_table_below_header(files, replace(corrections, time_columns=(), sensor_columns=None))
         if table and (obstacle := describe_times_in_header(table, counts_years=True)):
             raise SourceError(f"{path}: {obstacle}")
         with open_table_sample(files, corrections) as sheet:
@@ -222,17 +216,17 @@ def _find_failure(sheet: CsvSample, key: RowKey, text: str, path: Path) -> str:
     """Return why a draft cannot be used as it is, or an empty string."""
     if key.times is None:
         return _NO_TIME_FAILURE
-    for index in key.roles.unused_columns if key.surplus_values else ():
+    for index in key.roles.left_out_columns if key.has_conflicts else ():
         if has_times_of_day(sheet, index) and len(key.times.indexes) == 1 and has_only_dates(sheet, key.times):
             name = sheet.column_names[index]
             return f"{name!r} has times of day in an unknown format: name both columns of the time, and its format"
-    is_unnamed = not key.roles.sensor_columns and not key.roles.property_columns
-    if isinstance(sheet, RecordSample) and sheet.records.lost_names and (is_unnamed or key.surplus_values):
+    is_unnamed = not key.roles.sensor_columns and not key.roles.quantity_columns
+    if isinstance(sheet, RecordSample) and sheet.records.lost_names and (is_unnamed or key.has_conflicts):
         return (
             f"{sheet.records.lost_names}, and a mapping reads only the fields of a row, so the groups are merged: copy "
             "the name of its group into each row, or change `iterator` to select one group"
         )
-    return _check_rows(text, path, key.times) if key.surplus_values else ""
+    return _check_rows(text, path, key.times) if key.has_conflicts else ""
 
 
 def _find_entity_columns(sheet: CsvSample, roles: ColumnRoles) -> list[int]:
@@ -242,8 +236,8 @@ def _find_entity_columns(sheet: CsvSample, roles: ColumnRoles) -> list[int]:
 
 def _find_series(sheet: CsvSample, roles: ColumnRoles) -> tuple[str, tuple[str, ...]]:
     """Return the column that says what the only value column measures, and its names, if there are several."""
-    if len(roles.measurement_columns) == 1 and not roles.unit_columns:
-        for index in roles.property_columns[-1:] or _find_entity_columns(sheet, roles):
+    if len(roles.value_columns) == 1 and not roles.unit_columns:
+        for index in roles.quantity_columns[-1:] or _find_entity_columns(sheet, roles):
             names = tuple(filter(None, sheet.distinct_column_cells(index)))
             if 1 < len(names) <= _MAX_SERIES_WITH_UNITS:
                 return sheet.column_names[index], names
@@ -281,17 +275,19 @@ def _check_rows(text: str, path: Path, times: DetectedTimeColumns) -> str:
 def _format_draft(
     sheet: CsvSample,
     key: RowKey,
+    sensor: SensorNames,
     path: Path,
     corrections: DraftCorrections,
-    value_columns: Sequence[str],
     *,
     marker: DoubtMarker,
 ) -> str:
     roles = key.roles
-    numbers = NumberSettings(sheet, (*roles.measurement_columns, *roles.unmapped_numeric_columns), corrections, marker)
+    numbers = NumberSettings(sheet, roles.measurement_columns, corrections, marker)
+    table_doubts = (doubt_header(sheet, key, corrections), doubt_roles(sheet, key, sensor, corrections))
+    marker.add(*table_doubts)  # There may be no column of values whose line could be marked.
     lines = [
         'base = "http://example.org/"',
-        *_draft_sensor_setting(sheet, key, path, corrections, marker),
+        *_draft_sensor_setting(sheet, roles, sensor, corrections),
         "",
         *draft_source_section(sheet, path, corrections, marker),
         *_draft_row_filter(sheet, roles, corrections, marker),
@@ -299,35 +295,18 @@ def _format_draft(
         *draft_time_section(sheet, key.times, corrections, marker),
     ]
     used_names: set[str] = set()
-    table_doubt = doubt_header(sheet, key, corrections) or doubt_unnamed_columns(sheet, value_columns, corrections)
     for index in roles.measurement_columns:
         name = sheet.column_names[index]
-        unit = _format_chosen_unit(sheet, roles, name, corrections)
         series = _draft_series_names(sheet, index, roles, used_names, corrections.sensor_per_column)
-        if name in value_columns:
+        if index in roles.value_columns:
             setting = f"value = {to_toml_string(name)}"
-            if table_doubt is not None and name == value_columns[0]:
-                setting = marker.mark(setting, table_doubt)
-            elif corrections.value_columns is None:
-                setting = mark_guess(setting, _explain_unlikely_readings(sheet, index))
+            if index == roles.value_columns[0]:
+                setting = marker.mark(setting, *table_doubts)
+            unit = _format_chosen_unit(sheet, roles, name, corrections)
             lines += ["", "[[observation]]", *series, setting]
             lines += _draft_value_settings(sheet, index, roles, unit, numbers)
-    for indexes, explanation in (
-        (roles.unmapped_numeric_columns, "a row has one property"),
-        (roles.empty_columns, "they have no numbers"),
-        (roles.unused_columns, "they seem to have no readings"),
-    ):
-        if indexes:
-            lines += [
-                "",
-                f"# left out, as {explanation}: {', '.join(repr(sheet.column_names[index]) for index in indexes)}",
-            ]
-    for index in roles.suffixed_number_columns:
-        example = next(filter(None, sheet.column_cells(index)))
-        lines += [
-            "",
-            f"# left out: {sheet.column_names[index]!r} has text beside its numbers, such as {example!r}",
-        ]
+    if roles.left_out_columns:
+        lines += ["", f"# left out: {', '.join(repr(sheet.column_names[index]) for index in roles.left_out_columns)}"]
     if not sheet.covers_whole_file or len(sheet.files) > 1:
         lines += [
             "",
@@ -358,18 +337,13 @@ def _find_guessed_keys(mapping_text: str) -> Iterator[str]:
             yield prefix + guess[1]
 
 
-def has_guessed_values(mapping_text: str) -> bool:
-    """Return whether a draft doubts that one of its columns has readings."""
-    return "observation.value" in _find_guessed_keys(mapping_text)
-
-
 def _draft_row_filter(
     sheet: CsvSample, roles: ColumnRoles, corrections: DraftCorrections, marker: DoubtMarker
 ) -> list[str]:
     """Draft `drop` if a column of validity flags has both positive and negative numbers, or for annotations."""
     if sheet.has_annotations_between_rows:
         return [f'drop = {{ {to_toml_string(sheet.column_names[0])} = ["#datatype", "#group", "#default"] }}']
-    for index in roles.unused_columns:
+    for index in roles.left_out_columns:
         name = sheet.column_names[index]
         flags = sheet.distinct_column_cells(index)
         negative = [flag for flag in flags if re.fullmatch("-[1-9][0-9]*", flag)]
@@ -383,39 +357,24 @@ def _draft_row_filter(
 
 
 def _draft_sensor_setting(
-    sheet: CsvSample, key: RowKey, path: Path, corrections: DraftCorrections, marker: DoubtMarker
+    sheet: CsvSample, roles: ColumnRoles, sensor: SensorNames, corrections: DraftCorrections
 ) -> list[str]:
-    """Draft the `sensor` setting. Without a recognized column, use the file's name and suggest an unused column."""
-    roles = key.roles
-    if corrections.sensor_per_column:
-        return []
+    """Draft the `sensor` setting, unless each column of values is a sensor."""
+    if sensor.constant:
+        name = to_toml_string("sensor/" + encode_template_value(sensor.constant, PercentEncoding.IRI))
+        return [
+            _ONE_LOGGER_REMARK,
+            mark_guess(f"sensor = {name}", "" if corrections.sensor_name else GUESSED_SENSOR_REASON),
+        ]
+    separator = corrections.sensor_separator
+    if sensor.uses_file_names and roles.sensor_columns:
+        template = separator.join(map(format_placeholder, corrections.sensor_columns or ()))
+        return [f"sensor = {{ template = {to_toml_string('sensor/' + template)} }}"]
+    if sensor.uses_file_names:
+        return [f'sensor = {{ column = "{FILE_NAME_FIELD}" }}']
     if roles.sensor_columns:
-        value = format_name_from_columns("sensor", sheet, roles.sensor_columns, corrections.sensor_separator)
-        if doubt := doubt_unnamed_sensor(sheet, key, corrections):
-            return [marker.mark(f"sensor = {value}", doubt)]
-        return [mark_guess(f"sensor = {value}", roles.sensor_doubt)]
-    if sensor_name := corrections.sensor_name:
-        name = encode_template_value(sensor_name, PercentEncoding.IRI)
-        return [_ONE_LOGGER_REMARK, f"sensor = {to_toml_string('sensor/' + name)}"]
-    is_one_workbook = path.suffix.lower() in SPREADSHEET_SUFFIXES and path.is_file()
-    if len(sheet.files) > 1 and not is_one_workbook:
-        return [mark_guess(f'sensor = {{ column = "{FILE_NAME_FIELD}" }}', "each file is named after its sensor")]
-    if stated_name := find_sensor_name_above_table(sheet):
-        name = encode_template_value(stated_name, PercentEncoding.IRI)
-        if doubt := doubt_device_name(sheet, stated_name):
-            return [_ONE_LOGGER_REMARK, marker.mark(f"sensor = {to_toml_string('sensor/' + name)}", doubt)]
-        reason = "from a line above the table"
-    else:
-        name = re.sub(r"[^A-Za-z0-9]+", "-", path.name.partition(".")[0]).strip("-").lower() or "1"
-        reason = "one for all rows, because no sensor column was recognized"
-    lines = [_ONE_LOGGER_REMARK, mark_guess(f"sensor = {to_toml_string('sensor/' + name)}", reason)]
-    for index in roles.unused_columns:
-        cells = list(filter(None, sheet.column_cells(index)))
-        # The names of several sensors both differ and repeat.
-        if 1 < len(set(cells)) < len(cells) and not has_times_of_day(sheet, index):
-            column = to_toml_string(sheet.column_names[index])
-            return [*lines, f"# sensor = {{ column = {column} }}, if that column names the sensor"]
-    return lines
+        return [f"sensor = {format_name_from_columns('sensor', sheet, roles.sensor_columns, separator)}"]
+    return []
 
 
 def _quote_legend(sheet: CsvSample, name: str) -> list[str]:
@@ -448,9 +407,9 @@ def _draft_series_names(
     lines = []
     if common_quantity:
         lines.append(f"sensor = {to_toml_string('sensor/' + encode_template_value(name, PercentEncoding.IRI))}")
-    if roles.property_columns:
-        value = format_name_from_columns("property", sheet, roles.property_columns)
-        return [*lines, mark_guess(f"property = {value}", "the column says what was measured")]
+    if roles.quantity_columns:
+        value = format_name_from_columns("property", sheet, roles.quantity_columns)
+        return [*lines, f"property = {value}"]
     return [*lines, f"property = {to_toml_string(encode_template_value(common_quantity or name, PercentEncoding.IRI))}"]
 
 
@@ -475,7 +434,7 @@ def _draft_value_settings(
     suffix = find_unit_suffix(sheet.filled_column_cells(index))
     lines = []
     cells = sheet.distinct_column_cells(index)
-    if states := find_states(sheet, index, roles.property_columns or _find_entity_columns(sheet, roles)):
+    if states := find_states(sheet, index, roles.quantity_columns or _find_entity_columns(sheet, roles)):
         lines.append(mark_guess('datatype = "mixed"', f"values such as {min(states)!r:.60} are readings too"))
         cells = [cell for cell in cells if cell not in states]
     elif index in roles.text_value_columns:
@@ -516,23 +475,11 @@ def _draft_constant_unit(name: str, unit: ColumnUnit, roles: ColumnRoles) -> lis
         is_certain = symbol in UNAMBIGUOUS_UNIT_SYMBOLS or not symbol.isalnum() or unit.is_certain
         doubt = "" if is_certain else f"{symbol!r} in the header is a unit"
         return [mark_guess(f"unit = {to_toml_string(symbol)}", doubt)]
-    if symbol and not roles.property_columns:
+    if symbol and not roles.quantity_columns:
         return [f"# unit: the file says {symbol!r}, which is not known: write its IRI, such as unit:DEG_C"]
     if possible_unit := guess_unit_from_column_name(name):
         return [f"# unit = {to_toml_string(possible_unit)}, if that is what the name means"]
     return []
-
-
-def _explain_unlikely_readings(sheet: CsvSample, index: int) -> str:
-    """Return why a numeric column may have flags or identifiers instead of readings, or an empty string."""
-    if not sheet.has_header and not sheet.has_rebuilt_header:
-        return "the column has no name: leave it out if it is a flag, an ID or a time"
-    has_unit = find_column_unit(sheet.with_plain_names(), index).symbol in UNIT_IRI_BY_SYMBOL
-    cells = sorted(filter(None, sheet.distinct_column_cells(index)))
-    has_few_values = len(cells) <= min(_MAX_FLAG_VALUES, len(sheet.first_data_rows) / _MIN_ROWS_PER_FLAG_VALUE)
-    if cells and has_few_values and not has_unit and all(cell.removeprefix("-").isdigit() for cell in cells):
-        return f"the column has only {', '.join(cells)}: leave it out if it is a flag or an ID"
-    return ""
 
 
 def _draft_unit_column_setting(sheet: CsvSample, unit_index: int, value_index: int) -> list[str]:

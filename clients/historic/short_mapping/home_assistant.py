@@ -88,6 +88,7 @@ def is_home_assistant_export(path: Path, corrections: DraftCorrections) -> bool:
         and corrections.time_columns in ((), (TIME_COLUMN,))
         and corrections.sensor_columns in (None, (ENTITY_COLUMN,))
         and corrections.value_columns in (None, (STATE_COLUMN,))
+        and not (corrections.quantity_columns or corrections.unit_columns or (corrections.header_line or 1) > 1)
         and not (corrections.time_format or corrections.sensor_per_column or corrections.ignored_columns)
     )
     files = list_local_files(str(path))

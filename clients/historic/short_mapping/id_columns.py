@@ -1,6 +1,6 @@
 """Finds the columns that identify things: the rows of a register, or the sensors of readings.
 
-A column's name only makes it a candidate. The cells decide, by how many rows they tell apart.
+A column's name only makes it a candidate. In a register the cells decide, by how many rows they tell apart.
 """
 
 from __future__ import annotations
@@ -32,19 +32,15 @@ _PLACE_HEADER_REGEX: Final = re.compile(
 )
 # `NO` and `ref` can be the headers of readings, but these cannot.
 _PLAIN_ID_HEADER_REGEX: Final = re.compile(r"id \w{3,}.*|.* id|.*stations?(?:id|nummer)")
-_RECORD_WORD_REGEX: Final = re.compile(r"\b(?:record|row|message|msg|event|entry|reading|measurement|obs|sample)")
 _IRI_HEADER_REGEX: Final = re.compile(rf"(?:{SENSOR_WORD_PATTERN} ?)?[ui]ri")
-# Other constant codes, such as those of a parameter or a quality, are the same for all sensors.
-_DEVICE_ID_HEADER_REGEX: Final = re.compile(
-    rf"(?:.* )?(?:serial|ean|eui|mac)(?: {ID_WORD_PATTERN})?|{SENSOR_WORD_PATTERN} .*\b{ID_WORD_PATTERN}"
+_DEVICE_HEADER_REGEX: Final = re.compile(
+    rf"(?:{SENSOR_WORD_PATTERN}|room|location|host)(?: ?(?:name|{ID_WORD_PATTERN}))?"
+    rf"|.+ {SENSOR_WORD_PATTERN} ?{ID_WORD_PATTERN}|(?:id|code) {SENSOR_WORD_PATTERN}|stations?(?:id|nummer)"
+    rf"|(?:.* |dev)?(?:serial|ean|eui|mac)(?: {ID_WORD_PATTERN})?"
 )
-_QUALIFIED_SENSOR_ID_REGEX: Final = re.compile(rf".+ {SENSOR_WORD_PATTERN} ?{ID_WORD_PATTERN}")  # as `meta_device_id`
-_NON_DEVICE_WORD_REGEX: Final = re.compile(r"\b(?:type|model|status|quality|unit|param\w*|variable|method|source)\b")
 _LONG_NUMBER_REGEX: Final = re.compile(r"[0-9]{11,}")
-_TIME_WORD_REGEX: Final = re.compile(r"time|date|creat|epoch|\b(?:at|ts|start|end|stop)\b")
 _CODE_REGEX: Final = re.compile(r"[A-Za-z][\w.:/-]*|[0-9]\w*")
 _MIN_DISTINCT_FRACTION: Final = 0.9
-_MAX_RECURRING_FRACTION: Final = 0.75
 
 
 class _Rank(IntEnum):
@@ -142,86 +138,30 @@ def has_id_for_each_row(table: CsvSample) -> bool:
     return indexes[0] == find_iri_column(table) or _rank_header(name) is _Rank.SENSOR_ID
 
 
-def find_sensor_column(
-    sheet: CsvSample, candidates: Sequence[int], time_indexes: Sequence[int], property_indexes: Sequence[int]
-) -> int | None:
-    """Return the column among `candidates` that names the sensor of each reading, or None."""
-    index = _find_column_of_sensor_ids(sheet, candidates, time_indexes, property_indexes)
-    iri_index = find_iri_column(sheet)
-    if index is None or iri_index is None or iri_index not in candidates:
-        return index
-    counts = {_count_distinct(sheet, *indexes) for indexes in ((index,), (iri_index,), (index, iri_index))}
-    has_iri_for_each_sensor = len(counts) == 1
-    return iri_index if has_iri_for_each_sensor else index
-
-
-def _find_column_of_sensor_ids(
-    sheet: CsvSample, candidates: Sequence[int], time_indexes: Sequence[int], property_indexes: Sequence[int]
-) -> int | None:
+def list_sensor_columns(sheet: CsvSample, indexes: Sequence[int]) -> list[int]:
+    """List those of some columns whose headers suggest that they name sensors. The most plausible come first."""
     names = sheet.column_names
-    filled = [index for index in candidates if all(sheet.column_cells(index))]
-    ids = [index for index in filled if has_ids(names[index], sheet.column_cells(index))]
-    sensor_ids = [index for index in ids if _rank_header(names[index]) is _Rank.SENSOR_ID]
-    qualified_ids = [index for index in ids if _QUALIFIED_SENSOR_ID_REGEX.fullmatch(split_header(names[index]))]
-    named = [index for index in candidates if _is_named_sensor_column(sheet, index, time_indexes)]
-    named += [index for index in filled if _PLACE_HEADER_REGEX.fullmatch(names[index])]
-    if named and _rank_header(names[named[0]]) is _Rank.SENSOR_ID:
-        return named[0]
-    if named:
-        # Two stations can have one name. An ID that recurs under several names is no substitute for the name.
-        sensor_ids += qualified_ids
-        finer = [i for i in sensor_ids if _count_distinct(sheet, i) == _count_distinct(sheet, i, named[0])]
-        # Among equals the ID wins, as in a register.
-        return max([*finer, named[0]], key=lambda index: _count_distinct(sheet, index))
-    if sensor_ids:
-        return sensor_ids[0]
-    # In a long table, the source of a quantity is the station that has measured it.
-    sources = [index for index in filled if split_header(names[index]) == "source id"]
-    if sources and property_indexes:
-        return sources[0]
-    key = (*time_indexes, *property_indexes)
-    separating = next((index for index in ids if _separates_readings(sheet, index, key, filled)), None)
-    if separating is not None:
-        return separating
-    if varying_ids := [index for index in qualified_ids if _count_distinct(sheet, index) > 1]:
-        return varying_ids[0]
-    constants = [index for index in filled if has_constant_device_id(sheet, index)]
-    ids += [index for index in filled if has_constant_long_number(sheet, index)]
-    constants += [index for index in ids if _is_id_of_only_sensor(sheet, index, key)]
-    return constants[0] if constants else None
+    iri_index = find_iri_column(sheet)
+    candidates = [
+        index
+        for index in indexes
+        if index == iri_index
+        or is_device_header(names[index])
+        or is_sensor_or_place_header(names[index])
+        or has_ids(names[index], sheet.column_cells(index))
+        or all(map(_LONG_NUMBER_REGEX.fullmatch, sheet.column_cells(index)))
+    ]
+
+    def rank(index: int) -> tuple[bool, bool, bool]:
+        name = names[index]
+        return index != iri_index, not is_device_header(name), not is_id_header(name)
+
+    return sorted(candidates, key=rank)
 
 
-def has_constant_device_id(sheet: CsvSample, index: int) -> bool:
-    """Return whether a column repeats the ID of the file's only device, such as a meter's number."""
-    words = split_header(sheet.column_names[index])
-    if _IRI_HEADER_REGEX.fullmatch(words):
-        return _is_constant_id(sheet, index) and has_iris(sheet.column_cells(index))
-    return bool(_DEVICE_ID_HEADER_REGEX.fullmatch(words)) and _is_constant_id(sheet, index)
-
-
-def has_constant_long_number(sheet: CsvSample, index: int) -> bool:
-    """Return whether all rows repeat a number that is too long for a reading, and is not named like a time."""
-    cells = sheet.column_cells(index)
-    if len(cells) < 2 or not _LONG_NUMBER_REGEX.fullmatch(cells[0]):
-        return False
-    return not _TIME_WORD_REGEX.search(split_header(sheet.column_names[index])) and _is_constant_id(sheet, index)
-
-
-def _is_constant_id(sheet: CsvSample, index: int) -> bool:
-    words = split_header(sheet.column_names[index])
-    if _NON_DEVICE_WORD_REGEX.search(words) or _RECORD_WORD_REGEX.search(words):
-        return False
-    return len(sheet.distinct_column_cells(index)) == 1
-
-
-def _is_id_of_only_sensor(sheet: CsvSample, index: int, key: Sequence[int]) -> bool:
-    """Return whether an ID of an unknown kind is constant, and is not shared by several sensors as a project's is."""
-    if not _is_constant_id(sheet, index):
-        return False
-    if _count_distinct(sheet, *key) < _MIN_DISTINCT_FRACTION * len(sheet.all_rows):
-        return False
-    first_id = sheet.column_cells(index)[0]
-    return len(sheet.files) < 2 or any(cell not in ("", first_id) for cell in sheet.scan_column(index))
+def is_device_header(name: str) -> bool:
+    """Return whether a column's name says that it identifies a device or its place, unlike a bare `id` or `name`."""
+    return bool(_DEVICE_HEADER_REGEX.fullmatch(split_header(name)))
 
 
 def _rank_header(name: str) -> _Rank:
@@ -253,30 +193,3 @@ def _find_unique_codes(table: CsvSample) -> tuple[int, ...]:
     labels = table.with_plain_names().column_names
     keys = [key for key in keys if all(_rank_header(labels[index]) is not _Rank.NAME for index in key)]
     return next((key for key in keys if _count_distinct(table, *key) == len(table.all_rows)), ())
-
-
-def _is_named_sensor_column(sheet: CsvSample, index: int, time_indexes: Sequence[int]) -> bool:
-    """Return whether a column names the sensor. An `id` that differs at every time identifies the row instead."""
-    name = sheet.column_names[index]
-    cells = sheet.column_cells(index)
-    distinct_times = {tuple(row[time_index] for time_index in time_indexes) for row in sheet.first_data_rows}
-    is_row_id = all(map(str.isdigit, cells)) and 2 < len(cells) == len(set(cells)) == len(distinct_times)
-    return bool(_SENSOR_HEADER_REGEX.fullmatch(name)) and not (name.casefold() == "id" and is_row_id)
-
-
-def _separates_readings(sheet: CsvSample, index: int, key: Sequence[int], text_indexes: Sequence[int]) -> bool:
-    """Return whether an ID tells apart many rows that share the cells of `key`, and is not the ID of the reading."""
-    row_count = len(sheet.all_rows)
-    separated_count = _count_distinct(sheet, *key, index)
-    if (
-        not _count_distinct(sheet, *key) < _MIN_DISTINCT_FRACTION * row_count <= separated_count
-        or _RECORD_WORD_REGEX.search(split_header(sheet.column_names[index]))
-        or has_row_numbers(sheet.column_cells(index))
-    ):
-        return False
-    # A snapshot has one row for each sensor. But where recurring names separate the rows too, those are the sensors.
-    return not any(
-        _count_distinct(sheet, other) <= _MAX_RECURRING_FRACTION * _count_distinct(sheet, index)
-        and _count_distinct(sheet, *key, other) >= separated_count
-        for other in text_indexes
-    )

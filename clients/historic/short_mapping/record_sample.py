@@ -113,10 +113,6 @@ class RecordSample(CsvSample):
         reader = SourceReader(self.source, ExpectedColumns())
         return (tuple(format_cell(fields.get(path)) for path in self.paths) for _, fields in _read_fields(reader))
 
-    def read_lines_above_data(self, path: Path) -> tuple[str, ...]:
-        """Return no lines, because records have no header."""
-        return ()
-
 
 @contextmanager
 def open_record_sample(path: Path, format_: str, encoding: str = "") -> Iterator[RecordSample]:

@@ -16,6 +16,7 @@ from triplewire.clients.historic.doubts import DOUBT_MARK
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plain.terms import encode_template_value
 from triplewire.clients.historic.plan import PercentEncoding
+from triplewire.clients.historic.sources.unpacked import build_file_name_cell
 
 from .corrections import DraftCorrections
 from .draft_doubts import Doubt, DoubtMarker
@@ -166,8 +167,8 @@ def _choose_id_columns(table: CsvSample, corrections: DraftCorrections) -> tuple
 
 def _name_after_file(path: Path) -> str:
     """Return a file's name without its suffixes, and without the date or the number of a later copy."""
-    stem = re.sub(r" ?\([0-9]+\)$|[ _-]*20[0-9]{2}-?[01][0-9](?:-?[0-3][0-9])?$", "", path.name.partition(".")[0])
-    return "-".join(re.findall(r"\w+", stem)).lower() or "things"
+    stem = re.sub(r" ?\([0-9]+\)$|[ _-]*20[0-9]{2}-?[01][0-9](?:-?[0-3][0-9])?$", "", build_file_name_cell(path))
+    return "-".join(re.findall(r"(?:\w|[^\x00-\xbf])+", stem)).lower() or "things"
 
 
 def _guess_class_name(id_words: str, file_name: str) -> str:
@@ -249,7 +250,7 @@ def _draft_properties(
             continue
         settings = [f'datatype = "{"string" if column.role in SINGLE_ROLES else column.role}"']
         if (column_times := times.get(column.index)) is not None:
-            settings += draft_time_format(column_times, corrections, marker)
+            settings += draft_time_format(column_times, corrections, marker, is_register=True)
             if column.role == "dateTime" and not column_times.values_include_time_zone:
                 settings.append(draft_constant_zone(table, column_times, marker))
         elif column.role in NUMERIC_ROLES:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 from pathlib import Path
 
 from triplewire.clients.historic.errors import SourceError
@@ -12,8 +11,10 @@ from triplewire.clients.historic.plain.file_formats import detect_record_format
 from triplewire.clients.historic.sources.unpacked import open_unpacked_files
 
 from .corrections import DraftCorrections
+from .file_scan import FileSample
 from .record_sample import open_record_sample
-from .sheet import CsvSample, find_table
+from .sheet import CsvSample
+from .table_search import find_table
 
 
 @contextmanager
@@ -24,6 +25,7 @@ def open_register_table(path: Path, corrections: DraftCorrections) -> Iterator[C
         SourceError: The file cannot be read, or has no line of column names with rows below it.
     """
     if format_ := detect_record_format(path):
+        corrections.check_for_records()
         with open_record_sample(path, format_, corrections.encoding) as records:
             yield records
         return
@@ -41,4 +43,4 @@ def read_table_below_header(files: tuple[Path, ...], corrections: DraftCorrectio
         SourceError: The file cannot be read.
     """
     table = find_table(files[0], corrections, has_times=False)
-    return replace(table, files=files) if table.first_data_rows else None
+    return FileSample.extend(table, files) if table.first_data_rows else None

@@ -1,11 +1,14 @@
-"""Detects the roles of a sheet's columns: measured values, sensor, observed property, and unit."""
+"""Proposes the roles of a sheet's columns: the values, the sensor, the quantity and the unit.
+
+A proposal may be wrong. `plain_tables.py` decides whether the user must confirm it.
+"""
 
 from __future__ import annotations
 
 import re
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, replace
 from decimal import Decimal
 from typing import Final
 
@@ -16,34 +19,30 @@ from triplewire.broker.values.missing import (
 )
 from triplewire.clients.historic.plan import TITLE_FIELD
 
-from .cell_kinds import NUMBER_REGEX, NUMBER_WITH_SUFFIX_REGEX, split_unit_suffix
+from .cell_kinds import NUMBER_REGEX, split_unit_suffix
+from .corrections import DraftCorrections
 from .drafted_times import is_time_of_day, is_time_of_day_header
 from .id_columns import (
-    find_sensor_column,
-    has_constant_device_id,
-    has_constant_long_number,
     has_ids,
     has_row_numbers,
+    is_device_header,
+    is_id_header,
     is_sensor_or_place_header,
-    split_header,
+    list_sensor_columns,
 )
 from .sheet import CsvSample
 
-_PROPERTY_HEADER_REGEX: Final = re.compile(
-    r"(?i)_?(?:property|parameter(?: name)?|param|field|variable|measure|measurement|kind|type|metric|quantity"
-    r"|.*pollutant|register|grootheid_omschrijving)"
+QUANTITY_HEADER_REGEX: Final = re.compile(
+    r"(?i)_?(?:field|measure|measurement|kind|type|.*pollutant|register|grootheid_omschrijving"
+    r"|(?:element|param(?:eter)?|variable|metric|quantity|property)(?:[ _]?(?:id|code|name))?)"
 )
-# These headers can also be those of a detail in a wide table, so they need a column that is named like a value.
-_PROPERTY_ID_HEADER_REGEX: Final = re.compile(
-    r"(?i)(?:element|param(?:eter)?|variable|metric|quantity|property)(?:[ _]?(?:id|code|name))?"
+VALUE_HEADER_REGEX: Final = re.compile(
+    r"(?i)_?value|state|sample[ _]measurement|(?:mess)?wert|valeur|valor|(?:numerieke)?waarde"
 )
+"""Matches the name of a column of values that does not say what they measure."""
 _UNIT_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:units?(?:[ _]?of[ _]?measure(?:ment)?)?|unite|eenheid(?:_code)?|einheit|unidad)(?: \(\d+\))?"
 )
-_VALUE_HEADER_REGEX: Final = re.compile(
-    r"(?i)_?value|state|sample[ _]measurement|(?:mess)?wert|valeur|valor|(?:numerieke)?waarde"
-)
-_VALUE_WORD_REGEX: Final = re.compile(r"\b(?:value|wert|valeur|valor|waarde)$")
 _NON_MEASUREMENT_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:#|record|rn|index|row|table|result|id|qn(?:_\d+)?|eor|(?:lat(?:itude)?|long?(?:itude)?)(?![a-z]| "
     r"wave).*|elevation|source|poc"
@@ -64,34 +63,27 @@ _SINGLE_WORD_REGEX: Final = re.compile(r"[A-Za-z]{1,12}(?:_[a-z]{1,12})?")
 # Such as #DIV/0!, #NAME? and #WERT!, or LibreOffice's Err:502.
 _SPREADSHEET_ERROR_REGEX: Final = re.compile(r"#[A-Z][A-Z_/0]*[!?]|#NV|Err:[0-9]{3}")
 # 07005 is a station, and a very long number is a meter.
-_NUMERIC_IDENTIFIER_REGEX: Final = re.compile(r"0[0-9]+|[0-9]{13,}")
+_NUMERIC_IDENTIFIER_REGEX: Final = re.compile(r"0[0-9]+|[0-9]{11,}")
+_ROW_ID_REGEX: Final = re.compile(r"0|[1-9][0-9]*")
+# Fewer rows share a time in the hour that repeats in autumn, or through corrected readings.
+_MIN_SHARED_KEY_FRACTION: Final = 0.2
 
 
 @dataclass(frozen=True, slots=True)
 class ColumnRoles:
-    """The indexes of the CSV columns that hold measurements, units, the sensor and the observed property.
+    """The indexes of the columns that have each role, apart from the time. Any of the tuples can be empty."""
 
-    `sensor_columns` and `property_columns` are empty if the file has no such columns.
-    """
-
-    measurement_columns: tuple[int, ...]
-    unit_columns: tuple[int, ...]
-    sensor_columns: tuple[int, ...]
-    property_columns: tuple[int, ...]
-    suffixed_number_columns: tuple[int, ...] = ()
-    """Columns of numbers with a suffix, which varies or is not a known unit."""
-    unmapped_numeric_columns: tuple[int, ...] = ()
-    """Further numeric columns of a row that names a single property."""
-    empty_columns: tuple[int, ...] = ()
-    """Columns that are empty in the first rows, and have no readings later."""
-    unused_columns: tuple[int, ...] = ()
-    """Columns of texts, flags and numeric identifiers."""
+    value_columns: tuple[int, ...]
+    sensor_columns: tuple[int, ...] = ()
+    quantity_columns: tuple[int, ...] = ()
+    unit_columns: tuple[int, ...] = ()
+    left_out_columns: tuple[int, ...] = ()
+    measurement_columns: tuple[int, ...] = ()
+    """The columns of values, and those that could be. The names and units of the former depend on all of them."""
+    text_value_columns: tuple[int, ...] = ()
+    """The columns of values that the user has chosen although most of their cells are not numbers."""
     missing_value_codes: tuple[Decimal, ...] = ()
     """The numbers that mean "no value" in this file."""
-    sensor_doubt: str = ""
-    """Why the sensor's columns are only a guess, or an empty string."""
-    text_value_columns: tuple[int, ...] = ()
-    """The measurement columns that the user has chosen although most of their values are not numbers."""
 
     def find_unit_column(self, value_index: int) -> int | None:
         """Return the column with the unit of a value column.
@@ -102,113 +94,125 @@ class ColumnRoles:
         precedes_values = all(index + 1 in self.measurement_columns for index in self.unit_columns)
         if precedes_values and not follows_values:
             return value_index - 1 if value_index - 1 in self.unit_columns else None
-        numeric_columns = (*self.measurement_columns, *self.unmapped_numeric_columns, *self.suffixed_number_columns)
         following = min(
-            (index for index in (*numeric_columns, *self.unit_columns) if index > value_index), default=None
+            (index for index in (*self.measurement_columns, *self.unit_columns) if index > value_index), default=None
         )
         if following in self.unit_columns:
             return following
-        is_only_value = len(self.measurement_columns) == 1 and not self.suffixed_number_columns
+        is_only_value = len(self.measurement_columns) == 1 or bool(self.quantity_columns)
         return self.unit_columns[0] if is_only_value and self.unit_columns else None
 
 
-def detect_column_roles(
+def propose_column_roles(
     sheet: CsvSample,
     time_indexes: Sequence[int],
-    sensor_columns: tuple[int, ...] | None = None,
-    *,
-    chosen_value_columns: tuple[int, ...] = (),
-    value_member_columns: tuple[int, ...] = (),
-    has_sensor_per_column: bool = False,
+    other_time_indexes: Collection[int],
+    value_named_columns: Sequence[int],
+    corrections: DraftCorrections,
 ) -> ColumnRoles:
-    """Guess which CSV columns hold measurements, units, the sensor and the observed property.
+    """Give a role to each column that is not in `time_indexes`: the one in `corrections`, or else a likely one.
 
-    The time columns in `time_indexes` are skipped. `sensor_columns` are guessed only if they are None.
-
-    `chosen_value_columns` are the columns that the user has chosen. They become measurement columns whatever they
-    contain, in addition to the guessed ones. But if another column names the property, a single chosen column replaces
-    the guess. `value_member_columns` are the columns whose JSON path ends with `value`, which their labels do not show.
-    With `has_sensor_per_column`, a row that names its property has a value for each sensor.
+    `other_time_indexes` have times too, and so are left out. `value_named_columns` are named like `value`.
     """
-    sensor_doubt = ""
-    tags = _find_influxdb_tags(sheet) if sensor_columns is None else ()
-    if tags := tuple(index for index in tags if index not in chosen_value_columns):
-        sensor_columns = tags
-        sensor_doubt = "the tags of an InfluxDB series name its sensor"
-    elif sensor_columns is None and TITLE_FIELD in sheet.column_names:
-        sensor_columns = sheet.find_columns([TITLE_FIELD])
-        sensor_doubt = "the file has several tables, and the title of each names its sensor"
-    candidates = [
-        index
-        for index in range(len(sheet.column_names))
-        if index not in (*time_indexes, *(sensor_columns or ()))
-        and (any(sheet.column_cells(index)) or _is_late_value_or_unit_column(sheet, index))
-    ]
-    guessed_value_columns = {index for index in candidates if _is_measurement_column(sheet, index)}
-    values = tuple(sorted(guessed_value_columns.union(chosen_value_columns)))
-    texts = [
-        index
-        for index in candidates
-        if index not in values
-        and not sheet.column_names[index].startswith("column ")
-        and not has_times_of_day(sheet, index)
-    ]
-    property_column = _find_property_column(sheet, texts)
-    if len(chosen_value_columns) > 1 and not has_sensor_per_column:
-        property_column = None  # A row that names its property has only one value.
-    empty = [index for index in range(len(sheet.column_names)) if _is_empty_measurement_column(sheet, index)]
-    mapped_values = values
-    if property_column is not None and not has_sensor_per_column:
-        mapped_values = chosen_value_columns or _guess_single_value_column(sheet, values, empty, value_member_columns)
-    units = tuple(index for index in texts if _UNIT_HEADER_REGEX.fullmatch(sheet.column_names[index]))
-    if sensor_columns is None:
-        sensor = find_sensor_column(sheet, texts, time_indexes, () if property_column is None else (property_column,))
-        sensor_columns = () if sensor is None else (sensor,)
-        sensor_doubt = "from the column's name"
-    if property_column is None and sensor_columns and len(values) == 1:
-        property_column = _find_distinguishing_column(
-            sheet,
-            (*time_indexes, *sensor_columns),
-            [
-                index
-                for index in texts
-                if index not in units and not is_sensor_or_place_header(sheet.column_names[index])
-            ],
+    names = sheet.column_names
+
+    def find_stated(columns: Sequence[str] | None) -> tuple[int, ...] | None:
+        return None if columns is None else sheet.find_stated_columns(columns)
+
+    sensors = find_stated(corrections.sensor_columns)
+    quantities = find_stated(corrections.quantity_columns)
+    units = find_stated(corrections.unit_columns)
+    values = find_stated(corrections.value_columns)
+    ignored = sheet.find_stated_columns(corrections.ignored_columns)
+    taken = {*time_indexes, *other_time_indexes, *(sensors or ()), *(quantities or ()), *(units or ())}
+    free = [index for index in range(len(names)) if index not in taken and any(sheet.filled_column_cells(index))]
+    numeric = [index for index in free if _is_measurement_column(sheet, index, index in value_named_columns)]
+    texts = [index for index in free if index not in (*numeric, *(values or ()), *ignored)]
+    texts = [index for index in texts if not has_times_of_day(sheet, index)]
+    if units is None:
+        units = tuple(index for index in texts if _UNIT_HEADER_REGEX.fullmatch(names[index]))
+    texts = [index for index in texts if index not in units and any(sheet.column_cells(index))]
+    named_quantities = [index for index in texts if QUANTITY_HEADER_REGEX.fullmatch(names[index])]
+    named_quantities.sort(key=lambda index: is_id_header(names[index]))
+    if sensors is None:
+        sensors = _propose_sensor_column(
+            sheet, time_indexes, [index for index in texts if index not in named_quantities]
         )
-    property_columns: tuple[int, ...] = () if property_column is None else (property_column,)
-    if (
-        property_columns
-        and "_measurement" in sheet.column_names
-        and sheet.column_names[property_columns[0]] == "_field"
-    ):
-        measurement_index = sheet.column_names.index("_measurement")
-        if len(sheet.distinct_column_cells(measurement_index)) > 1:
-            property_columns = (measurement_index, *property_columns)
-    numbers_with_suffix = tuple(
+    candidates = values if values is not None else tuple(index for index in numeric if index not in ignored)
+    # A column named `value` counts even if it is empty, because a sensor may be down at first.
+    named_values = [
         index
-        for index in texts
-        if all(map(NUMBER_WITH_SUFFIX_REGEX.fullmatch, filter(None, sheet.column_cells(index))))
-    )
-    used = {*values, *mapped_values, *units, *numbers_with_suffix, *empty, *sensor_columns, *property_columns}
+        for index in value_named_columns
+        if index in candidates or (values is None and not any(sheet.filled_column_cells(index)))
+    ]
+    texts = [index for index in texts if index not in sensors]
+    key = (*time_indexes, *sensors)
+    if quantities is None and values is not None and len(values) > 1 and not corrections.sensor_per_column:
+        quantities = ()
+    elif quantities is None and named_quantities and value_named_columns:
+        quantities = (named_quantities[0],)
+    elif quantities is None:
+        may_be_long = sensors and (named_values or len(candidates) == 1)
+        others = [index for index in texts if may_be_long and not is_sensor_or_place_header(names[index])]
+        quantities = _find_separating_column(sheet, key, [*named_quantities, *others])
+    if corrections.sensor_columns is None:
+        others = [index for index in texts if index not in quantities]
+        sensors += _find_separating_column(sheet, (*key, *quantities), others)
+    if quantities and not corrections.sensor_per_column:
+        candidates = (*candidates, *named_values)[-1:] if values is None else values[-1:]
+    candidates = tuple(sorted(set(candidates)))
+    used = {*time_indexes, *candidates, *sensors, *quantities, *units}
     return ColumnRoles(
-        mapped_values,
+        candidates,
+        sensors,
+        quantities,
         units,
-        sensor_columns,
-        property_columns,
-        numbers_with_suffix,
-        unmapped_numeric_columns=tuple(index for index in values if index not in mapped_values),
-        empty_columns=tuple(index for index in empty if index not in values) if property_column is None else (),
-        unused_columns=tuple(index for index in candidates if index not in used),
-        missing_value_codes=_detect_missing_value_codes(
-            [sheet.distinct_column_cells(index) for index in mapped_values]
-        ),
-        sensor_doubt=sensor_doubt,
+        left_out_columns=tuple(index for index in range(len(names)) if index not in used),
+        measurement_columns=tuple(sorted({*numeric, *candidates})),
         text_value_columns=tuple(
-            index
-            for index in chosen_value_columns
-            if index not in guessed_value_columns and _has_mostly_text(sheet, index)
+            index for index in values or () if index not in numeric and _has_mostly_text(sheet, index)
+        ),
+        missing_value_codes=_detect_missing_value_codes(
+            [sheet.distinct_column_cells(index) for index in (candidates if quantities else {*numeric, *candidates})]
         ),
     )
+
+
+def _propose_sensor_column(sheet: CsvSample, time_indexes: Sequence[int], texts: Sequence[int]) -> tuple[int, ...]:
+    """Return the likeliest column of sensors, or an empty tuple. A number that is new at each time is a row's ID."""
+    if TITLE_FIELD in sheet.column_names:
+        return (sheet.column_names.index(TITLE_FIELD),)
+    for index in list_sensor_columns(sheet, texts):
+        cells = sheet.column_cells(index)
+        is_row_id = all(map(_ROW_ID_REGEX.fullmatch, cells)) and count_distinct_rows(sheet, [index]) == len(
+            sheet.all_rows
+        )
+        is_device = is_device_header(sheet.column_names[index])
+        if 2 * cells.count("") < len(cells) and (
+            is_device or not is_row_id or do_many_rows_share_key(sheet, time_indexes)
+        ):
+            return (index,)
+    return ()
+
+
+def count_distinct_rows(sheet: CsvSample, indexes: Sequence[int]) -> int:
+    """Count the distinct combinations of the cells in some columns."""
+    return len({tuple(row[index].strip() for index in indexes) for row in sheet.all_rows})
+
+
+def do_many_rows_share_key(sheet: CsvSample, key_indexes: Sequence[int]) -> bool:
+    """Return whether so many different rows have equal cells in some columns that a further one must separate them."""
+    row_count = len(set(sheet.all_rows))
+    return row_count - count_distinct_rows(sheet, key_indexes) >= _MIN_SHARED_KEY_FRACTION * row_count
+
+
+def _find_separating_column(sheet: CsvSample, key_indexes: Sequence[int], candidates: Sequence[int]) -> tuple[int, ...]:
+    """If many rows share their key, return the first of `candidates` that tells them apart, or else an empty tuple."""
+    if candidates and do_many_rows_share_key(sheet, key_indexes):
+        for index in candidates:
+            if all(sheet.column_cells(index)) and not do_many_rows_share_key(sheet, (*key_indexes, index)):
+                return (index,)
+    return ()
 
 
 def has_times_of_day(sheet: CsvSample, index: int) -> bool:
@@ -219,37 +223,6 @@ def has_times_of_day(sheet: CsvSample, index: int) -> bool:
     if is_time_of_day_header(sheet.column_names[index]) and all(map(str.isdigit, cells)):
         return bool(cells)
     return 2 * sum(map(is_time_of_day, cells)) > len(cells)
-
-
-def _find_property_column(sheet: CsvSample, text_columns: Sequence[int]) -> int | None:
-    """Return the column whose header says that it names the quantity of each row, or None."""
-    names = sheet.column_names
-    indexes = [index for index in text_columns if _PROPERTY_HEADER_REGEX.fullmatch(names[index])]
-    if any(_VALUE_WORD_REGEX.search(split_header(name)) for name in names):
-        indexes += [index for index in text_columns if _PROPERTY_ID_HEADER_REGEX.fullmatch(names[index])]
-    return indexes[0] if indexes else None
-
-
-def _guess_single_value_column(
-    sheet: CsvSample,
-    numeric_columns: tuple[int, ...],
-    empty_columns: Sequence[int],
-    value_member_columns: Sequence[int],
-) -> tuple[int, ...]:
-    """Return the column with the value of rows that name their property, or an empty tuple if there is none."""
-    # Prefer a column named "value" even if it is empty: a sensor may be down at first while its detection limit has
-    # numbers.
-    preferred = [
-        index
-        for index in (*numeric_columns, *empty_columns)
-        if _VALUE_HEADER_REGEX.fullmatch(sheet.column_names[index])
-    ]
-    preferred += [index for index in value_member_columns if index in numeric_columns]
-    # The label of `result.value` is `result`, which is not the header of a measurement.
-    preferred += [
-        index for index in value_member_columns if any(map(NUMBER_REGEX.fullmatch, sheet.column_cells(index)))
-    ]
-    return (*preferred, *numeric_columns)[:1]
 
 
 def _has_mostly_text(sheet: CsvSample, index: int) -> bool:
@@ -272,32 +245,28 @@ def find_states(sheet: CsvSample, value_index: int, property_indexes: Sequence[i
     return states
 
 
-def _find_influxdb_tags(sheet: CsvSample) -> tuple[int, ...]:
-    """Return the columns of an export of InfluxDB that have a tag in every row."""
-    if not {"_time", "_value"} <= set(sheet.column_names):
-        return ()
-    return tuple(
-        index
-        for index, name in enumerate(sheet.column_names)
+def state_influxdb_roles(sheet: CsvSample, corrections: DraftCorrections) -> DraftCorrections:
+    """Add the roles that InfluxDB defines for the columns of its exports, unless the user has chosen other columns."""
+    names = sheet.column_names
+    if not {"_time", "_value", "_field"} <= set(names) or corrections.value_columns not in (None, ("_value",)):
+        return corrections
+    tags = tuple(
+        name
+        for index, name in enumerate(names)
         if not name.startswith(("_", "column "))
-        and name not in ("result", "table")
+        and name not in ("result", "table", *corrections.named_columns)
         and not _UNIT_HEADER_REGEX.fullmatch(name)
         and all(sheet.distinct_column_cells(index))
     )
-
-
-def _find_distinguishing_column(sheet: CsvSample, key_indexes: Sequence[int], candidates: Sequence[int]) -> int | None:
-    """If most rows share their key with another row, return the column of recurring names that tells them apart."""
-    rows = sheet.first_data_rows
-
-    def count_distinct(*indexes: int) -> int:
-        return len({tuple(row[index] for index in indexes) for row in rows})
-
-    if count_distinct(*key_indexes) > 0.75 * len(rows):
-        return None
-    return next(
-        (index for index in candidates if count_distinct(index) < count_distinct(*key_indexes, index) == len(rows)),
-        None,
+    quantities: tuple[str, ...] = ("_field",)
+    if "_measurement" in names and len(sheet.distinct_column_cells(names.index("_measurement"))) > 1:
+        quantities = ("_measurement", "_field")
+    return replace(
+        corrections,
+        time_columns=corrections.time_columns or ("_time",),
+        sensor_columns=(tags or None) if corrections.sensor_columns is None else corrections.sensor_columns,
+        quantity_columns=quantities if corrections.quantity_columns is None else corrections.quantity_columns,
+        value_columns=("_value",),
     )
 
 
@@ -310,19 +279,6 @@ def find_unit_suffix(cells: Iterable[str]) -> str:
 def is_missing_value_marker(cell: str) -> bool:
     """Return whether a cell has a marker that means "no value" in any numeric column."""
     return bool(_MISSING_VALUE_TEXT_REGEX.fullmatch(cell))
-
-
-def _is_empty_measurement_column(sheet: CsvSample, index: int) -> bool:
-    name = sheet.column_names[index]
-    may_hold_values = not name.startswith("column ") and not _NON_MEASUREMENT_HEADER_REGEX.fullmatch(name)
-    is_empty = all(map(is_missing_value_marker, sheet.column_cells(index)))
-    return may_hold_values and is_empty and not _is_late_value_or_unit_column(sheet, index)
-
-
-def _is_late_value_or_unit_column(sheet: CsvSample, index: int) -> bool:
-    """Return whether a column that starts empty has readings or units later. A late text cannot name every row."""
-    is_unit_column = bool(_UNIT_HEADER_REGEX.fullmatch(sheet.column_names[index]))
-    return index in sheet.late_cells and (is_unit_column or _is_measurement_column(sheet, index))
 
 
 def guess_missing_value_code(cells: Sequence[str]) -> str:
@@ -350,10 +306,9 @@ def _parse_numbers(cells: Iterable[str]) -> list[Decimal]:
     return [number for cell in cells if (number := parse_finite_number(cell.replace(",", "."))) is not None]
 
 
-def _is_measurement_column(sheet: CsvSample, index: int) -> bool:
+def _is_measurement_column(sheet: CsvSample, index: int, is_named_value: bool) -> bool:
     name = sheet.column_names[index]
     # Home Assistant has the numbers of one entity below the states of another, such as `on` and `off`.
-    is_named_value = bool(_VALUE_HEADER_REGEX.fullmatch(name))
     cells = [
         cell
         for cell in (sheet.distinct_column_cells(index) if is_named_value else sheet.filled_column_cells(index))
@@ -367,7 +322,7 @@ def _is_measurement_column(sheet: CsvSample, index: int) -> bool:
         return False  # pandas writes no name above its index.
     if any(map(_NUMERIC_IDENTIFIER_REGEX.fullmatch, cells)):
         return False
-    if has_constant_device_id(sheet, index) or has_constant_long_number(sheet, index):
+    if is_device_header(name) and all(map(str.isdigit, cells)):
         return False
     if _FLAG_HEADER_REGEX.fullmatch(name) and all(len(cell.lstrip("-")) == 1 for cell in cells):
         return False

@@ -41,10 +41,7 @@ def draft_time_section(
         setting = f"column = {to_toml_string(names[0])}"
     else:
         setting = f"template = {to_toml_string(' '.join(map(format_placeholder, names)))}"
-    setting = (
-        marker.mark(setting, _doubt_columns(sheet, times)) if times.rivals else mark_guess(setting, times.column_guess)
-    )
-    lines = ["[time]", setting, *draft_time_format(times, corrections, marker)]
+    lines = ["[time]", mark_guess(setting, times.column_guess), *draft_time_format(times, corrections, marker)]
     if times.has_unknown_format:
         lines.append("# guess: the times are in ISO 8601, although no known format fits most of them")
     if times.zone_column is not None:
@@ -56,17 +53,27 @@ def draft_time_section(
     return lines
 
 
-def draft_time_format(times: DetectedTimeColumns, corrections: DraftCorrections, marker: DoubtMarker) -> list[str]:
+def draft_time_format(
+    times: DetectedTimeColumns, corrections: DraftCorrections, marker: DoubtMarker, *, is_register: bool = False
+) -> list[str]:
     """Draft `formats` and `first_year`, unless the times are in ISO 8601."""
     if not times.format:
         return []
-    setting = f"formats = [{to_toml_string(times.format)}]"
+    setting = f"formats = [{', '.join(map(to_toml_string, filter(None, (times.format, times.midnight_format))))}]"
     lines = [marker.mark(setting, times.order_doubt) if times.order_doubt else mark_guess(setting, times.format_guess)]
-    if times.format.count("y") == 2:
-        year = corrections.first_year or choose_first_year()
-        reason = "" if corrections.first_year else f"the two-digit years are between {year} and {year + 99}"
-        lines.append(mark_guess(f"first_year = {year}", reason))
-    return lines
+    if times.format.count("y") != 2:
+        return lines
+    year = corrections.first_year or choose_first_year()
+    setting = f"first_year = {year}"
+    if corrections.first_year:
+        return [*lines, setting]
+    if not is_register:  # Readings are in the past, but the dates of a register can lie ahead.
+        return [*lines, mark_guess(setting, f"the two-digit years are between {year} and {year + 99}")]
+    answers = tuple(
+        Answer(f"from {first} to {first + 99}", {"first_year": first}, ("--first-year", str(first)))
+        for first in (year, 2000, 1901)
+    )
+    return [*lines, marker.mark(setting, Doubt("century", "the two-digit years can be", answers))]
 
 
 def draft_constant_zone(sheet: CsvSample, times: DetectedTimeColumns, marker: DoubtMarker) -> str:
@@ -79,7 +86,7 @@ def draft_constant_zone(sheet: CsvSample, times: DetectedTimeColumns, marker: Do
         remark = f", and only says {times.unresolved_time_zone_text!r:.80}"
     elif len(sheet.lines_above_data) > 1 + len(sheet.unit_rows_below_header):
         remark = ", unless it does so above the table"
-    text = _find_example(sheet, times.indexes)
+    text = find_time_example(sheet, times.indexes)
     in_utc, in_other_zone = "in UTC", f"in another zone, such as {_EXAMPLE_ZONE}"
     with suppress(SparkRequired, OverflowError):
         if clock := read_clock(text, TimeFormat((times.format,) if times.format else ())):
@@ -93,19 +100,10 @@ def draft_constant_zone(sheet: CsvSample, times: DetectedTimeColumns, marker: Do
     return marker.mark('zone = "UTC"', Doubt(ZONE_SUBJECT, question, answers))
 
 
-def _find_example(sheet: CsvSample, indexes: Sequence[int]) -> str:
+def find_time_example(sheet: CsvSample, indexes: Sequence[int]) -> str:
+    """Return the first time in some columns, as the file has it."""
     texts = (" ".join(row[index].strip() for index in indexes) for row in sheet.first_data_rows)
     return next((text for text in texts if text.strip()), "")
-
-
-def _doubt_columns(sheet: CsvSample, times: DetectedTimeColumns) -> Doubt:
-    answers = []
-    for indexes in (times.indexes, *times.rivals):
-        names = tuple(sheet.column_names[index] for index in indexes)
-        meaning = f"{_find_example(sheet, indexes):.40} in {' and '.join(map(repr, names))}"
-        options = tuple(word for name in names for word in ("--time-column", name))
-        answers.append(Answer(meaning, {"time_columns": names}, options))
-    return Doubt("time column", "the time of the first row can be", tuple(answers))
 
 
 def _draft_zone_column_setting(column: str, times: DetectedTimeColumns) -> str:

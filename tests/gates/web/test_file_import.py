@@ -35,7 +35,7 @@ def send_file(client, content=FILE, headers=None, **parameters):
 @pytest.mark.promise
 def test_preview_has_the_readings_and_stores_nothing_until_its_updates_are_sent(sparql):
     preview = send_file(sparql.http, name="K\u00fcche 1.csv", updates="true").json()
-    assert preview["table"] == [["k-che-1", "Temp", "2024-07-15T10:00:00Z", "21.5", "\u00b0C"]]
+    assert preview["table"] == [["K\u00fcche 1", "Temp", "2024-07-15T10:00:00Z", "21.5", "\u00b0C"]]
     ask = {"query": "ASK { ?o <http://www.w3.org/ns/sosa/hasSimpleResult> 21.5e0 }"}
     assert not sparql.http.get("/query", params=ask).json()["boolean"]
     for update in preview["updates"]:
@@ -45,7 +45,7 @@ def test_preview_has_the_readings_and_stores_nothing_until_its_updates_are_sent(
 
 def test_each_update_has_its_observations_together_with_their_results(tmp_path, monkeypatch):
     monkeypatch.setattr("triplewire.clients.historic.upload_updates._SUBJECTS_PER_UPDATE", 5)
-    rows = [f"2024-07-15T10:{minute:02}:00Z,{minute}.5,{minute}\n" for minute in range(20)]
+    rows = [f"2024-07-15T10:{minute:02}:00Z,{minute}.5,{2 * minute}\n" for minute in range(20)]
     (tmp_path / "a.csv").write_text("time,Temp (\u00b0C),Visitors\n" + "".join(rows), encoding="utf-8")
     updates = preview_upload(tmp_path / "a.csv", DraftCorrections(), with_updates=True)["updates"]
 

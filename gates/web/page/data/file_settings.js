@@ -2,6 +2,7 @@
 
 import { dropdown, field } from "../ui/controls.js";
 import { el } from "../ui/dom.js";
+import { UNSTATED_ROLES } from "./column_roles.js";
 import { textInput } from "./table_settings.js";
 
 const SEPARATORS = [
@@ -21,8 +22,7 @@ const NUMBER_FORMATS = [
 export function createFileFields(preview, corrections, correct) {
   const { settings } = preview;
   // Another table may have other columns, so the choices of columns are withdrawn.
-  const correctTable = changes =>
-    correct({ time_columns: undefined, sensor_columns: undefined, value_columns: undefined, ...changes });
+  const correctTable = changes => correct({ ...UNSTATED_ROLES, ...changes });
   const choose = (label, choices, value, onChange) => {
     const select = dropdown(choices, value, { name: label, on: { change: () => onChange(select.value) } });
     return field(label, select);

@@ -1,20 +1,34 @@
 // The questions of an import: what the file does not prove, although it can change a stored value or time.
 
-import { button, el } from "../ui/dom.js";
+import { button, el, pluralize } from "../ui/dom.js";
 import { LOCAL_TIME_ZONE } from "../ui/format.js";
+import { createRoleControls } from "./column_roles.js";
 
 /** Create the notice for one of a preview's `doubts`. `correct` is called with the corrections of the chosen answer. */
-export function createDoubtNotice({ subject, question, answers }, correct) {
+export function createDoubtNotice(doubt, correct) {
+  const { subject, question, answers } = doubt;
+  const sentence = `${question[0].toUpperCase()}${question.slice(1)}`;
+  if (subject === "roles") return createNotice(`${sentence}.`, ...createRoleControls(doubt, correct));
   const choices = subject === "zone" ? listZoneAnswers(answers) : answers;
   const buttons = choices.map(({ meaning, corrections }) => button(meaning, () => correct(corrections)));
-  const advice = { zone: "Or enter another time zone.", values: "Or tick the columns of values." }[subject];
-  return el(
+  const advice = subject === "zone" && "Or enter another time zone.";
+  return createNotice(`${sentence}:`, el("div", { class: "tools" }, ...buttons, advice));
+}
+
+/** Create the question whether a sensor with a guessed name is the one that already has `count` other readings. */
+export const createSharedSensorNotice = (name, count, accept) =>
+  createNotice(
+    `The name of the sensor “${name}” is a guess, and it already has ${pluralize(count, "reading")} from elsewhere.`,
+    el("div", { class: "tools" }, button("It is the same sensor", accept), "Or enter another sensor name."),
+  );
+
+const createNotice = (question, ...controls) =>
+  el(
     "div",
     { class: "notice warning import-doubt", role: "group", "aria-label": "Question" },
-    el("p", {}, `${question[0].toUpperCase()}${question.slice(1)}:`),
-    el("div", { class: "tools" }, ...buttons, advice),
+    el("p", {}, question),
+    ...controls,
   );
-}
 
 function listZoneAnswers([inUtc]) {
   const local = { meaning: `in ${LOCAL_TIME_ZONE}, as on this device`, corrections: { zone: LOCAL_TIME_ZONE } };

@@ -3,11 +3,11 @@
 import { selectRows } from "../api/broker.js";
 import { el, pluralize } from "../ui/dom.js";
 
-/** Count the stored readings that the import of a preview replaces. Return null if the user may not read them. */
-export async function countReplacedReadings(preview, signal) {
+/** Add up the counts of some queries of a preview. Return null if the user may not read them. */
+export async function countStoredReadings(queries, signal) {
   let count = 0;
   try {
-    for (const query of preview.replacement_queries) {
+    for (const query of queries) {
       const [row] = await selectRows(query, signal);
       count += Number(row.count.value);
     }
@@ -18,7 +18,7 @@ export async function countReplacedReadings(preview, signal) {
   return count;
 }
 
-/** Create the notice for the result of `countReplacedReadings`, unless nothing is replaced. */
+/** Create the notice for the count of replaced readings, unless nothing is replaced. */
 export function createReplacedReadingsNotice(count) {
   if (count === 0 || count === undefined) return null;
   const effect =

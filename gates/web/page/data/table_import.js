@@ -11,9 +11,9 @@ import { downloadFile } from "../ui/download.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
 import { navigate } from "../ui/router.js";
 import { createFileFields } from "./file_settings.js";
-import { createDoubtNotice } from "./import_doubts.js";
+import { createDoubtNotice, createSharedSensorNotice } from "./import_doubts.js";
 import { compareWithBroker, createRegisterForm, createReplacementNotices } from "./register_import.js";
-import { countReplacedReadings, createReplacedReadingsNotice } from "./replaced_readings.js";
+import { countStoredReadings, createReplacedReadingsNotice } from "./replaced_readings.js";
 import { createSettingsForm } from "./table_settings.js";
 
 const MAX_FILE_BYTES = 5 * 1024 * 1024; // as in gates/web/file_import.py
@@ -44,6 +44,7 @@ export class TableImport {
     this.file = file;
     this.onImported = onImported;
     this.corrections = {};
+    this.acceptedSensor = null; // the guessed name under which the user has agreed to continue a series
     this.request = null; // aborts the preview that is on its way
     this.pendingPreview = null;
     this.status = statusLine();
@@ -127,11 +128,14 @@ export class TableImport {
     form.append(createFileFields(preview, this.corrections, correct));
     this.replaceSettingsForm(form);
     const advice = `This file has too many values for the page. ${LIMITS} Save the mapping in the file's folder, and run this command there.`;
+    const focusedName = this.result.contains(document.activeElement) && document.activeElement.name;
+    const scrollTop = this.result.querySelector(".import-doubt .wide")?.scrollTop;
     this.result.replaceChildren(
       ...[
         preview.problem && el("p", { class: "notice error", role: "alert" }, preview.problem),
         preview.warning && el("p", { class: "notice error", role: "alert" }, el("b", {}, "Warning: "), preview.warning),
         ...preview.doubts.map(doubt => createDoubtNotice(doubt, correct)),
+        this.createSensorQuestion(),
         ...(preview.comparison ? createReplacementNotices(preview.comparison, preview.settings.register_name) : []),
         createReplacedReadingsNotice(preview.replacedCount),
         preview.table?.length > 0 &&
@@ -147,11 +151,28 @@ export class TableImport {
         ...(preview.is_too_large ? createCommandAdvice(advice, importCommand(this.file)) : []),
       ].filter(Boolean),
     );
+    this.result.querySelector(".import-doubt .wide")?.scrollTo(0, scrollTop);
+    [...this.result.querySelectorAll("select")].find(select => select.name === focusedName)?.focus();
     this.importButton.textContent = `Import ${describeCount(preview)}${describeSideEffect(preview)}`;
     this.importButton.disabled = !countItems(preview) || Boolean(preview.problem);
     this.viewButton.textContent = isRegister ? "View things" : "View chart";
     this.importButton.hidden = preview.is_too_large === true;
     this.setImported(false);
+  }
+
+  /** Create the question about a guessed sensor that has other readings, unless there are none or it is answered. */
+  createSensorQuestion() {
+    const { otherReadingCount, settings } = this.preview;
+    if (!otherReadingCount || this.acceptedSensor === settings.sensor_name) return null;
+    return createSharedSensorNotice(decodeURIComponent(settings.sensor_name), otherReadingCount, () => {
+      this.acceptedSensor = settings.sensor_name;
+      this.showPreview(this.preview);
+    });
+  }
+
+  /** Return the first control of the first open question, or null if all are answered. */
+  findOpenQuestion() {
+    return this.result.querySelector(".import-doubt :is(select, button)");
   }
 
   /** Replace the form, but keep the focus and what the user has typed since the last correction. */
@@ -178,9 +199,9 @@ export class TableImport {
       await awaited;
     }
     if (this.importButton.disabled) return false;
-    if (this.preview.doubts.length) {
+    if (this.findOpenQuestion()) {
       this.status.show("Answer the questions first.", true);
-      this.result.querySelector(".import-doubt button").focus();
+      this.findOpenQuestion().focus();
       return false;
     }
     return ["", consentedEffect].includes(describeSideEffect(this.preview));
@@ -193,6 +214,8 @@ export class TableImport {
     let mayDelete = true;
     let hasStarted = false;
     this.controls.inert = true;
+    const askBeforeLeaving = event => event.preventDefault();
+    window.addEventListener("beforeunload", askBeforeLeaving);
     try {
       this.status.show("Reading…");
       const announcedRemovals = this.preview.comparison?.removed.length;
@@ -200,7 +223,7 @@ export class TableImport {
       const preview = await loadPreview(this.file, this.corrections, true);
       this.showPreview(preview);
       this.status.show("");
-      if (!preview.updates) return;
+      if (!preview.updates || this.findOpenQuestion()) return;
       if (preview.comparison?.removed.length > announcedRemovals)
         throw new Error("The register has changed in the meantime. Check what will be removed, and import again.");
       if (preview.replacedCount > announcedReplacements)
@@ -227,6 +250,7 @@ export class TableImport {
       const remark = hasStarted ? "\nWhat was imported so far remains. Importing again creates no duplicates." : "";
       this.status.show(error.message + remark, true);
     } finally {
+      window.removeEventListener("beforeunload", askBeforeLeaving);
       this.controls.inert = false;
       this.preview.updates = null;
       this.preview.removals = null;
@@ -236,10 +260,7 @@ export class TableImport {
 
   setImported(isImported) {
     this.viewButton.hidden = !isImported;
-    this.importButton.classList.toggle(
-      "primary",
-      !isImported && !isDoubtful(this.preview) && !this.preview.doubts.length,
-    );
+    this.importButton.classList.toggle("primary", !isImported && !isDoubtful(this.preview) && !this.findOpenQuestion());
   }
 
   /** Open a live query for the imported readings or things. */
@@ -254,10 +275,13 @@ export class TableImport {
   }
 }
 
-/** Fetch a file's preview, with a register's `comparison` with the broker's data, or the readings' `replacedCount`. */
+/** Fetch a file's preview, with a register's `comparison` with the broker's data, or the counts of stored readings. */
 async function loadPreview(file, corrections, withUpdates, signal) {
   const preview = await previewFile(file, corrections, withUpdates, signal);
-  if (preview.replacement_queries) return { ...preview, replacedCount: await countReplacedReadings(preview, signal) };
+  if (preview.replacement_queries) {
+    const replacedCount = await countStoredReadings(preview.replacement_queries, signal);
+    return { ...preview, replacedCount, otherReadingCount: await countStoredReadings(preview.sensor_queries, signal) };
+  }
   return preview.members_query ? { ...preview, comparison: await compareWithBroker(preview, signal) } : preview;
 }
 

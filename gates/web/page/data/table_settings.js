@@ -3,6 +3,7 @@
 import { dropdown, field } from "../ui/controls.js";
 import { el } from "../ui/dom.js";
 import { LOCAL_TIME_ZONE } from "../ui/format.js";
+import { withdrawRoles } from "./column_roles.js";
 
 const DATE_ORDERS = [
   ["dmy", "Day first"],
@@ -17,11 +18,9 @@ let listCount = 0;
  * `correct` is called with the corrections that the user changes. A value of undefined withdraws a correction.
  */
 export function createSettingsForm(settings, corrections, correct) {
-  // A column that becomes the time or the sensor is removed from the columns of values.
-  const correctKey = changes => {
-    const keyColumns = changes.time_columns ?? changes.sensor_columns ?? [];
-    correct({ ...changes, value_columns: corrections.value_columns?.filter(name => !keyColumns.includes(name)) });
-  };
+  // A column that becomes the time or the sensor loses its other role.
+  const correctKey = changes =>
+    correct({ ...withdrawRoles(corrections, changes.time_columns ?? changes.sensor_columns ?? []), ...changes });
   return el(
     "div",
     { class: "import-settings" },
@@ -131,7 +130,9 @@ function createValueTable(settings, corrections, correct) {
     const toggle = () => {
       // The user may have ticked another column since this table was created.
       const others = listImported().filter(other => other !== name);
-      correct({ value_columns: checkbox.checked ? [...others, name] : others });
+      const values = checkbox.checked ? [...others, name] : others;
+      const quantity = values.length > 1 ? { quantity_columns: undefined } : {}; // such a row has only one value
+      correct({ ...withdrawRoles(corrections, [name]), ...quantity, value_columns: values });
     };
     const checkbox = el("input", {
       type: "checkbox",

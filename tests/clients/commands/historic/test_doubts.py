@@ -106,14 +106,14 @@ def read_last():
             "from,to,e\n2025-05-04T09:00Z,2025-05-04T10:00Z,3\n",
             (),
             ("--time-column", "to"),
-            ("09:00", "10:00"),
+            ("'from'", "'to'"),
             ("2025-05-04T10:00:00Z", 3),
         ),
         (
             "2025-05-04T09:00Z,1.5,4711\n",
             (),
             ("--column", "column 2"),
-            ("all readings", "only in"),
+            ("column 2", "column 3"),
             ("2025-05-04T09:00:00Z", 1.5),
         ),
         (
@@ -154,7 +154,8 @@ def test_what_a_file_does_not_prove_stops_the_import_until_it_is_stated(
     assert not is_imported()
     message = capsys.readouterr().err
     assert all(text in message for text in (*both_readings, answer[0]))
-    assert is_imported("--force")
+    assert not is_imported("--force")
+    assert is_imported("--accept-doubts")
     edit_mapping("# doubt:.*", "")
     assert is_imported()
     draft(content, *options, *answer)
@@ -211,7 +212,7 @@ def test_what_a_file_proves_needs_no_question(content, last):
 @pytest.mark.parametrize("cells", [("192.168.178.101",) * 2, ("1.100.200", "1.100.201"), ('"1,2"', '"1,2,3"')])
 def test_address_version_or_list_does_not_prove_a_decimal_comma(cells):
     draft("time,other,volts\n2025-05-04T09:00Z,{},1.012\n2025-05-04T10:00Z,{},1.034\n".format(*cells))
-    assert is_imported()
+    assert is_imported("--accept-doubts")
     assert read_last()[1:4] == ("volts", "2025-05-04T10:00:00Z", 1.034)
 
 
@@ -266,7 +267,7 @@ def test_draft_marks_an_encoding_that_is_neither_unicode_nor_windows_1252():
 def test_mapping_has_no_default_zone(capsys):
     draft("time,t\n2025-05-04 08:00,9\n", *UTC)
     edit_mapping("zone = .*", "")
-    assert not is_imported("--force")
+    assert not is_imported("--accept-doubts")
     assert "zone =" in capsys.readouterr().err
     Path("a.csv").write_text("time,t\n2025-05-04 08:00+02:00,9\n")
     assert is_imported()
@@ -313,7 +314,7 @@ def test_file_that_contradicts_its_mapping_stops_the_import(capsys, first, optio
     assert not is_imported("b.csv")
     message = capsys.readouterr().err.partition("doubt:")[2]
     assert all(text in message for text in both_readings)
-    assert is_imported("b.csv", "--force")
+    assert is_imported("b.csv", "--accept-doubts")
 
 
 @pytest.mark.parametrize(("choice", "time"), [("first", "2024-10-27T00:30:00Z"), ("second", "2024-10-27T01:30:00Z")])
@@ -360,3 +361,69 @@ def test_line_of_names_below_the_mapped_header_stops_the_import(capsys, above, t
         observation = [{{ property = "p", value = "{value}" }}]""")
     assert not is_imported("--max-rejected", "100%")
     assert "Well, Date, Level" in capsys.readouterr().err.partition("doubt:")[2]
+
+
+def test_century_of_a_register_is_a_doubt():
+    content = "id,name,expires\n1,Pump,31.12.27\n2,Valve,31.03.31\n"
+    options = ("--as", "register", "--date-order", "dmy")
+    draft(content, *options)
+    assert not is_imported()
+    draft(content, *options, "--first-year", "2000")
+    mapping = read_mapping(Path("m.toml"))
+    assert not mapping.doubts
+    assert any(quad[2].startswith('"2031-03-31"') for quad in preview_files(mapping).quads)
+
+
+def test_convention_for_dates_with_points_does_not_overrule_the_rows():
+    content = "Zeit;t\n03.04.2025 22:00;1,5\n03.04.2025 23:00;2,5\n03.05.2025 00:00;3,5\n"
+    draft(content, *UTC)
+    assert not is_imported()
+    assert read_last()[2] == "2025-03-05T00:00:00Z"
+
+
+@pytest.mark.parametrize("hours", [(" 23:00", "", " 01:00"), ("", " 12:00", "")])
+def test_date_alone_among_times_is_midnight(hours):
+    days = (13, 14, 14) if hours[0] else (14, 14, 15)
+    draft("Zeit;t\n" + "".join(f"{day}.04.2025{hour};1,5\n" for day, hour in zip(days, hours, strict=True)), *UTC)
+    assert is_imported("--max-rejected", "0")
+    times = [reading[2] for reading in list_readings(preview_files(read_mapping(Path("m.toml"))))]
+    assert times == [f"2025-04-{day}T{hour.strip() or '00:00'}:00Z" for day, hour in zip(days, hours, strict=True)]
+
+
+@pytest.mark.parametrize("options", [(), ("--header-line", "2")])
+@pytest.mark.parametrize(
+    ("header", "cells", "is_certain"),
+    [
+        ("Time,Level,Temp,,", "3.5,8.1", True),
+        ("Time,Level,Temp", "3.5,8.1,,", True),
+        ("Time,Level,Temp,Remark,Checked", "3.5,8.1", False),
+        ("Time,Level,Temp", "3.5,8.1,ok,ok", False),
+    ],
+)
+def test_header_of_another_width_than_its_rows_names_the_columns(header, cells, is_certain, options):
+    content = f"Well 7\n{header}\n2025-05-04T09:00Z,{cells}\n2025-05-04T10:00Z,{cells}\n"
+    draft(content, *options)
+    assert is_imported() == is_certain
+    assert is_imported("--accept-doubts", "--max-rejected", "0")
+    assert read_last()[1:4] == ("Temp", "2025-05-04T10:00:00Z", 8.1)
+    Path("b.csv").write_text(content.replace("Level,Temp", "Temp,Level"))
+    assert not is_imported("b.csv", "--accept-doubts")
+
+
+@pytest.mark.parametrize(
+    ("content", "options"),
+    [
+        (LEVELS, ("--header-line", "2")),
+        (LEVELS, ("--header-line", "9")),
+        ("\n" + LEVELS, ("--header-line", "1")),
+        ("Our stations\nid,name\n1,Park\n2,Zoo\n", ("--header-line", "1", "--as", "register")),
+        ('[{"time": "2025-05-04T09:00Z", "level": 1.5}]', ("--header-line", "1")),
+        (ROOM, ("--sensor-column", "room", "--leave-out", "room")),
+        ("time,kind,a,b\n2025-05-04T09:00Z,x,1,2\n", ("--quantity-column", "kind", "--column", "a", "--column", "b")),
+        (LEVELS, ("--leave-out", "nothing")),
+    ],
+)
+def test_option_that_cannot_be_obeyed_is_an_error(content, options):
+    Path("a.csv").write_text(content, "utf-8")
+    assert cli.run(["import", "draft", "a.csv", "--out", "m.toml", *options]) in (1, 2)
+    assert not Path("m.toml").exists()

@@ -19,6 +19,7 @@ READINGS = "time,place_of_it,temp,rh\n2024-07-01 12:00,lab,21.5,40\n2024-07-01 1
 STATED = "Site: North\nUTC offset: +01:00\n\ntime,temp,note\n2024-07-01 12:00,21.5,\n2024-07-01 13:00,22.5,\n"
 REGISTER = "station_id,name,installed,docks\n007,Harbour,2020-05-04 10:30,30\n008,Park,2021-06-14 11:00,18\n"
 SURVEY = "Gebaeude,time,area\nNord,2024-07-01 12:00,21.5\nSued,2024-07-02 13:00,22.5\n"
+APPLIANCES = "Ger\u00e4t,time,temp,rh\nfridge,2024-07-01T12:00:03Z,4.5,40\nfreezer,2024-07-01T12:00:17Z,-18.5,41\n"
 END_OF_INPUT = "\x04"
 
 
@@ -67,18 +68,27 @@ def test_sheet_and_sensor_per_column_are_not_asked_again():
 
 
 @pytest.mark.slow
-def test_bad_answers_are_asked_again():
-    text = draft_on_terminal(["when", "", "", "Europe/Rom", "Europe/Rome", "9", "place", "1", "time", "rh"])
-    assert summarize(text) == ("Europe/Rome", {"column": "place_of_it"}, ["rh"])
-    assert "# guess:" not in text
+@pytest.mark.promise
+def test_roles_are_asked_until_the_user_confirms_them():
+    Path("lab.csv").write_text(APPLIANCES, "utf-8")
+    assert run_on_terminal(["draft", "lab.csv", "--out", "m.toml"], ["", "", "1 sensor", ""]) == cli.EXIT_INTERRUPTED
+    text = draft_on_terminal(["9 sensor", "1 device", "1 sensor", "3,4 out", "yes", "temp value", "yes"])
+    assert summarize(text) == (None, {"column": "Ger\u00e4t"}, ["temp"])
+    assert not re.search("# (?:guess|doubt):", text)
 
 
 @pytest.mark.slow
-@pytest.mark.promise
-def test_empty_answers_accept_the_sensor_and_the_columns():
-    text = draft_on_terminal(["", "UTC", "", "", ""])
-    assert summarize(text) == ("UTC", "sensor/lab", ["temp", "rh"])
-    assert "# guess:" not in text
+def test_sensor_can_be_renamed_and_its_confirmed_name_is_no_guess():
+    Path("lab.csv").write_text(APPLIANCES, "utf-8")
+    text = draft_on_terminal(["rename cold store", "yes"])
+    assert summarize(text) == (None, "sensor/cold%20store", ["temp", "rh"])
+    assert not re.search("# (?:guess|doubt):", text)
+
+
+@pytest.mark.slow
+def test_plain_table_is_asked_only_for_its_zone():
+    text = draft_on_terminal(["", "Europe/Rom", "Europe/Rome"])
+    assert summarize(text) == ("Europe/Rome", "sensor/lab", ["temp", "rh"])
 
 
 @pytest.mark.slow
@@ -98,7 +108,7 @@ def test_answers_and_options_overrule_every_guess(capsys):
         "2024-07-09T09:00Z,Jul 01 2024 13h,7.5,0031715,22.5\n"
     )
     pattern = "MMM dd yyyy HH'h'"
-    text = draft_on_terminal(["taken", pattern, "UTC", "gate", "entries"])
+    text = draft_on_terminal(["sent, temp out", "taken time", "gate sensor", "entries value", "yes", pattern, "UTC"])
     assert summarize(text) == ("UTC", {"column": "gate"}, ["entries"])
     assert tomllib.loads(text)["time"] == {"column": "taken", "formats": [pattern], "zone": "UTC"}
     options = ["--time-column", "taken", "--time-format", pattern, "--zone", "UTC"]
@@ -111,7 +121,7 @@ def test_file_without_guessed_values_needs_a_choice(capsys):
     Path("lab.csv").write_text("time,entries\n2024-07-01T12:00Z,0031690\n2024-07-01T13:00Z,0031715\n")
     assert cli.run(["import", "draft", "lab.csv", "--out", "m.toml"]) == 1
     assert "--column" in capsys.readouterr().err
-    assert summarize(draft_on_terminal(["", "", "", "entries"]))[2] == ["entries"]
+    assert summarize(draft_on_terminal(["entries value", "yes"]))[2] == ["entries"]
 
 
 @pytest.mark.parametrize(("content", "other_kind"), [(SURVEY, "--as register"), (REGISTER, "--as readings")])
@@ -165,7 +175,7 @@ def test_files_of_a_folder_can_name_the_sensors():
     Path("rooms").mkdir()
     for name in ("lab", "hall"):
         Path(f"rooms/{name}.csv").write_text(READINGS)
-    assert summarize(draft_on_terminal(["", "UTC", "", ""], file="rooms"))[1] == {"column": "$file"}
+    assert summarize(draft_on_terminal(["UTC", "yes"], file="rooms"))[1] == {"column": "$file"}
 
 
 @pytest.mark.slow
@@ -239,7 +249,7 @@ def test_backfill_in_two_units_needs_a_confirmation_on_a_terminal(site, site_bro
     arguments = ["--mapping", "m.toml", "--no-spark", "--history", "readings", "--url", site_broker.http]
     assert run_on_terminal(arguments, [""]) == 1
     assert not site.client.points("readings")
-    assert run_on_terminal([*arguments, "--force"], []) == 0
+    assert run_on_terminal([*arguments, "--accept-doubts"], []) == 0
     assert len(site.client.points("readings")) == 2
 
 
@@ -273,15 +283,6 @@ def test_force_replaces_a_mapping_but_never_the_data(tmp_path, sample):
     assert mapping.read_text() == "edited"
     assert cli.run([*command, str(mapping), "--force"]) == 0
     assert 'value = "level"' in mapping.read_text()
-
-
-@pytest.mark.parametrize("columns", [(), ("door",), ("door", "level")])
-def test_column_of_flags_is_a_guess_unless_it_was_chosen(tmp_path, capsys, columns):
-    rows = [f"a,2024-05-14T10:{minute:02}:00Z,{minute % 2},{minute}.5\n" for minute in range(40)]
-    (tmp_path / "a.csv").write_text("sensor,time,door,level\n" + "".join(rows))
-    assert cli.run(["import", "draft", str(tmp_path / "a.csv"), *(f"--column={name}" for name in columns)]) == 0
-    (line,) = [line for line in capsys.readouterr().out.splitlines() if line.startswith('value = "door"')]
-    assert ("# guess" in line) == (not columns)
 
 
 @pytest.mark.parametrize("options", [[], ["--as", "readings"]])

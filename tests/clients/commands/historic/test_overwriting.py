@@ -41,7 +41,7 @@ def test_only_the_same_file_replaces_its_values_without_consent(site, target):
     assert run_import(site, "south/export.csv", *target) == (1, 2)
     assert (site.read_all(), site.list_ids()) == (north, ids)
 
-    assert run_import(site, "south/export.csv", "--force", *target) == (0, 0)
+    assert run_import(site, "south/export.csv", "--force", *target) == (0, 2)
     assert site.read_all() != north
     assert run_import(site, "north/export.csv", *target) == (1, 2)  # these values are now the other file's
 
@@ -92,3 +92,52 @@ def test_stopped_broker_is_compared_too(site):
     assert run("b.csv", "--dry-run") == 0
     assert "would overwrite 1 " in site.capsys.readouterr().err
     assert (run("b.csv"), run("b.csv", "--force")) == (1, 0)
+
+
+@pytest.mark.parametrize("target", [TARGETS["dataset"], TARGETS["history"]], ids=["dataset", "history"])
+def test_guessed_sensor_neither_joins_nor_overwrites_the_series_of_another_download(site, target):
+    def download(*readings):
+        rows = "".join(f"2024-07-01T0{hour}:00:00Z,{value}\n" for hour, value in readings)
+        Path("export.csv").write_text(f"time,t\n{rows}")
+
+    download((1, 4.5))
+    assert cli.run(["import", "draft", "export.csv", "--out", "utc.toml", "--force"]) == 0
+    assert run_import(site, "export.csv", *target) == (0, 0)
+    download((1, 4.5), (2, 5.5))
+    assert run_import(site, "export.csv", *target) == (0, 0)  # The same file has grown.
+    fridge = site.read_all()
+
+    download((3, -18.5))
+    assert run_import(site, "export.csv", "--dry-run", *target) == (0, 0)
+    assert "doubt:" in site.output
+    assert run_import(site, "export.csv", "--force", *target) == (1, 0)
+    download((1, -18.5))
+    assert run_import(site, "export.csv", "--accept-doubts", *target) == (1, 1)
+    assert site.read_all() == fridge
+    assert run_import(site, "export.csv", "--accept-doubts", "--force", *target) == (0, 1)
+
+    Path("utc.toml").write_text(re.sub("# guess:.*", "", Path("utc.toml").read_text()))
+    download((4, -19.5))
+    assert run_import(site, "export.csv", *target) == (0, 0)
+
+
+def test_accepting_a_doubt_overwrites_nothing(site):
+    write_readings("a.csv", 1)
+    assert run_import(site, "a.csv") == (0, 0)
+    before = site.read_all()
+    Path("b.csv").write_text("room,time,t\nlab,2024-07-01 00:00:00.5,2\nlab,2024-07-01 00:00:00.5,3\n")
+    assert run_import(site, "b.csv", "--force") == (1, 0)
+    assert run_import(site, "b.csv", "--accept-doubts") == (1, 1)
+    assert site.read_all() == before
+    assert run_import(site, "b.csv", "--accept-doubts", "--force") == (0, 1)
+
+
+def test_import_without_the_wrong_unit_removes_it(site):
+    write_readings("a.csv", 1)
+    assert run_import(site, "a.csv") == (0, 0)
+    with_unit = site.read_all()
+    Path("utc.toml").write_text(re.sub(', unit = "[^"]*"', "", Path("utc.toml").read_text("utf-8")))
+    assert run_import(site, "a.csv") == (0, 0)
+    assert not site.client.ask("ASK { ?s <http://qudt.org/schema/qudt/unit> ?unit }")
+    assert site.run("undo", re.search(r"import undo (\w+)", site.output.partition("to undo")[2])[1]) == 0
+    assert site.read_all() == with_unit

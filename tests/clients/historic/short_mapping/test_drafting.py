@@ -117,22 +117,6 @@ def test_drafting_a_mapping_fails_for_a_file_without_times_or_numbers(tmp_path, 
         draft_mapping_from_csv(tmp_path / "data.csv")
 
 
-@pytest.mark.parametrize("header", ["Raum", '"Raum\nName"'])
-@pytest.mark.parametrize(("rooms", "is_suggested"), [("aabb", True), ("aaaa", False), ("abcd", False)])
-def test_unused_column_whose_values_differ_and_repeat_is_suggested_as_sensor(tmp_path, header, rooms, is_suggested):
-    rows = "".join(f"2024-01-0{day},{room},3.5\n" for day, room in enumerate(rooms, 1))
-    (tmp_path / "data.csv").write_text(f"t,{header},v\n{rows}", encoding="utf-8")
-    draft = draft_mapping_from_csv(tmp_path / "data.csv")
-    assert ("# sensor = { column = " in draft) == is_suggested
-    assert tomllib.loads(draft)["sensor"] == "sensor/data"
-
-
-def test_drafted_mapping_has_a_comment_on_a_column_left_out_for_units_in_its_cells(tmp_path):
-    (tmp_path / "data.csv").write_text("t,a,b\n2024-01-01,1,5.5 C\n2024-01-02,2,6 C\n", encoding="utf-8")
-    *_, last = draft_mapping_from_csv(tmp_path / "data.csv").splitlines()
-    assert last == "# left out: 'b' has text beside its numbers, such as '5.5 C'"
-
-
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("text", "expected_note"),
@@ -142,9 +126,9 @@ def test_drafted_mapping_has_a_comment_on_a_column_left_out_for_units_in_its_cel
         ("TG = in 0.1 degrees\nt,TG\n2024-01-01,171\n", "the file says 'TG = in 0.1 degrees'"),
         ("t,tz,v\n2024-01-01 10:00,CST,3\n", "rows with 'CST' are rejected"),
         ("t,Peak W\n2024-01-01,3\n", '# unit = "W", if'),
-        ("t,v,w\n2024-01-01,3,NaN\n", "they have no numbers: 'w'"),
-        ("t,kind,depth,value\n2024-01-01,a,3,4\n", "a row has one property: 'depth'"),
-        ("t,v,sky\n2024-01-01,3,blue\n", "they seem to have no readings: 'sky'"),
+        ("t,v,w\n2024-01-01,3,NaN\n", "left out: 'w'"),
+        ("t,kind,depth,value\n2024-01-01,a,3,4\n", "left out: 'depth'"),
+        ("t,v,sky\n2024-01-01,3,blue\n", "left out: 'sky'"),
         pytest.param(f"{LONG_FILE}2024-10-27 02:00,-999\n", "nulls = [-999]", id="a late code"),
         pytest.param(
             f"{LONG_FILE}2024-10-27 02:00,1\n2024-10-27 02:00,2\n",
@@ -168,7 +152,7 @@ def test_drafted_mapping_treats_minus_999_as_null_except_in_columns_with_values_
 
 
 def test_drafted_mapping_says_how_many_rows_of_a_long_file_were_sampled(tmp_path, monkeypatch):
-    monkeypatch.setattr("triplewire.clients.historic.short_mapping.sheet._MAX_SAMPLE_BYTES", 50)
+    monkeypatch.setattr("triplewire.clients.historic.short_mapping.table_search._MAX_SAMPLE_BYTES", 50)
     (tmp_path / "data.csv").write_text(LONG_FILE, encoding="utf-8")
     assert "the first 2 rows" in draft_mapping_from_csv(tmp_path / "data.csv")
 
@@ -186,7 +170,7 @@ def test_draft_command_prints_the_mapping_drafted_from_a_csv_file(tmp_path, caps
 
 
 def test_date_order_and_zones_are_settled_by_rows_beyond_the_sample(tmp_path, monkeypatch):
-    monkeypatch.setattr("triplewire.clients.historic.short_mapping.sheet._MAX_SAMPLE_BYTES", 100)
+    monkeypatch.setattr("triplewire.clients.historic.short_mapping.table_search._MAX_SAMPLE_BYTES", 100)
     (tmp_path / "data.csv").write_text("t,tz,v\n" + "03/04/2024 10:00,EST,5\n" * 20 + "03/14/2024 10:00,EDT,5\n")
     draft = draft_mapping_from_csv(tmp_path / "data.csv")
     assert 'formats = ["MM/dd/yyyy HH:mm"]' in draft.splitlines()
@@ -216,16 +200,6 @@ def test_missing_value_code_is_recognized_with_a_unit_and_a_typographic_minus(tm
         True,
         False,
     ]
-
-
-@pytest.mark.parametrize(
-    ("header", "doubted"),
-    [("t,v,origin,rain (mm)\n", ["origin"]), ("", ["column 2", "column 3", "column 4"])],
-)
-def test_columns_that_may_be_flags_are_marked_as_guesses(tmp_path, header, doubted):
-    rows = "".join(f"2024-01-01 00:{minute:02},{minute * 3},{minute % 2},0\n" for minute in range(60))
-    (tmp_path / "a.csv").write_text(header + rows)
-    assert re.findall('value = "(.*)"  # (?:guess|doubt):', draft_mapping_from_csv(tmp_path / "a.csv")) == doubted
 
 
 def test_guesses_are_reported_until_their_marks_are_removed(tmp_path):

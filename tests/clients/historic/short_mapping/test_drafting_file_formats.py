@@ -152,7 +152,7 @@ FILES_BY_PRODUCER = {
     "OpenAQ": (
         "location_id,sensors_id,location,datetime,lat,lon,parameter,units,value\n"
         "2178,3917,Norte-2178,2024-01-01T01:00:00-07:00,35.1,-106.5,pm10,\u00b5g/m\u00b3,9.0\n",
-        [("Norte-2178", "pm10", "2024-01-01T08:00:00Z", 9, "MicroGM-PER-M3")],
+        [("2178", "pm10", "2024-01-01T08:00:00Z", 9, "MicroGM-PER-M3")],
     ),
     "EPA, Air Quality System": (
         '"State Code","County Code","Site Num","Parameter Code","POC","Latitude","Longitude","Parameter '
@@ -191,8 +191,8 @@ FILES_BY_PRODUCER = {
         ";SN: 2110001;SN: 2110001\r\n;SB 5000;SB 5000\r\n;2110001;2110001\r\n;Total yield;Power\r\n;Counter;Analog\r\n"
         "dd.MM.yyyy HH:mm:ss;kWh;kW\r\n13.05.2024 12:00:00;1234,567;3,210\r\n",
         [
-            ("data", "Power", "2024-05-13T12:00:00Z", 3.21, "KiloW"),
-            ("data", "Total%20yield", "2024-05-13T12:00:00Z", 1234.567, "KiloW-HR"),
+            ("2110001", "Power", "2024-05-13T12:00:00Z", 3.21, "KiloW"),
+            ("2110001", "Total%20yield", "2024-05-13T12:00:00Z", 1234.567, "KiloW-HR"),
         ],
     ),
     "Fronius Solar.web": (
@@ -206,7 +206,7 @@ FILES_BY_PRODUCER = {
     "PG&E, Green Button": (
         'Name,ANN SMITH\nAddress,"1 MAIN ST, TOWN CA"\nAccount Number,1234567890\nService,Service 1\n\n'
         "TYPE,DATE,START TIME,END TIME,USAGE (kWh),COST,NOTES\nElectric usage,2024-01-01,00:00,00:59,0.45,$0.12,\n",
-        [("data", "Electric%20usage", NEW_YEAR, 0.45, "KiloW-HR")],
+        [("data", "USAGE", NEW_YEAR, 0.45, "KiloW-HR")],
     ),
     "Enedis": (
         "Identifiant PRM;Type de donnees;Date de debut;Date de fin;Unite;Pas en minutes\n"
@@ -469,5 +469,5 @@ def test_time_of_day_in_an_unknown_format_is_not_taken_for_a_sensor(tmp_path, fo
     rows = "".join(f"5/{day}/2026,{form.format(hour)},{hour}.5\n" for day in (14, 15) for hour in (1, 2, 3))
     (tmp_path / "data.csv").write_text(f"date,slot,v\n{rows}", encoding="utf-8")
     draft = draft_mapping(tmp_path / "data.csv")
-    assert (draft.key.roles.sensor_columns, draft.key.roles.property_columns) == ((), ())
+    assert (draft.key.roles.sensor_columns, draft.key.roles.quantity_columns) == ((), ())
     assert "slot" in draft.failure

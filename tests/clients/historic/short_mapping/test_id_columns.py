@@ -44,7 +44,6 @@ def test_dates_years_apart_are_a_lifetime_and_those_a_month_apart_a_reading(tmp_
     [
         ("id_stacji,rzeka", lambda n: f"{151140030 + 7 * n},River {n % 25 // 2 if n < 4 else n % 25}", "id_stacji"),
         ("name,stationCode", lambda n: f"Town {n % 40},{500 + 3 * n}", "stationCode"),
-        ("id_pomiaru,sala", lambda n: f"{500 + 3 * n},Room {n % 12}", "sala"),
     ],
 )
 def test_sensor_is_the_column_that_tells_the_stations_apart_and_no_id_is_a_reading(

@@ -37,12 +37,12 @@ def test_constant_id_names_the_sensor_and_is_no_reading(tmp_path, columns, cells
     assert [table["value"] for table in mapping["observation"]] == ["kwh"]
 
 
-@pytest.mark.parametrize(("ids", "column"), [("AA", "$file"), ("AB", "Project ID")])
-def test_id_that_all_files_share_does_not_merge_their_sensors(tmp_path, ids, column):
+@pytest.mark.parametrize("ids", ["AA", "AB"])
+def test_id_that_all_files_share_does_not_merge_their_sensors_unasked(tmp_path, ids):
     for name, id_ in zip(("hall", "lab"), ids, strict=True):
         rows = "".join(f"{id_},2024-01-01T0{hour}:00:00Z,0.{hour}\n" for hour in range(4))
         (tmp_path / f"{name}.csv").write_text(f"Project ID,time,t\n{rows}")
-    assert tomllib.loads(draft_mapping(tmp_path).text)["sensor"] == {"column": column}
+    assert [doubt.subject for doubt in draft_mapping(tmp_path).doubts] == ["roles"]
 
 
 def test_own_iris_name_and_link_the_things_of_a_register(tmp_path):

@@ -80,7 +80,7 @@ DOCUMENTS = {
     "name before the ID": ([{"name": "Pier", "device_id": "a", "time": T1, "level": 1.5}], READINGS[:1]),
     "hours": ([{"period": "2024-05-14T10", "v": 1}], [("data", "v", T1, 1, "")]),
     "IDs beside a place": (
-        [{"id": name, "time": time, "room": "hall", "v": 1.5} for name, time in (("a", T1), ("b", T2))],
+        [{"id": name, "time": time, "place": "hall", "v": 1.5} for name, time in (("a", T1), ("b", T2))],
         [("a", "v", T1, 1.5, ""), ("b", "v", T2, 1.5, "")],
     ),
     "seconds before 2001": ([{"ts": 946684800, "v": 1}], [("data", "v", "2000-01-01T00:00:00Z", 1, "")]),

@@ -42,10 +42,6 @@ FILES = {
         f"t,Zimmer,v\n{T8},a,1\n{T8},b,2\n{T9},a,5\n",
         [("a", "v", T8, 1, ""), ("a", "v", T9, 5, ""), ("b", "v", T8, 2, "")],
     ),
-    "sensors have numbers": (
-        f"t,mote,v\n{T8},7,1.5\n{T8},9,2.5\n{T9},7,3.5\n",
-        [("7", "v", T8, 1.5, ""), ("7", "v", T9, 3.5, ""), ("9", "v", T8, 2.5, "")],
-    ),
     "a site and a room name the sensor": (
         f"t,site,room,v\n{T8},x,a,1\n{T8},x,b,2\n{T8},y,a,5\n",
         [("x/a", "v", T8, 1, ""), ("x/b", "v", T8, 2, ""), ("y/a", "v", T8, 5, "")],
@@ -137,16 +133,12 @@ def test_draft_gives_the_right_readings(write_csv, name):
     assert (list_readings(preview), preview.rejections, preview.conflicts) == (expected, [], None)
 
 
-@pytest.mark.parametrize(
-    ("name", "key"),
-    [
-        ("InfluxDB, the range of the query", "column"),
-        ("the sensor's column has an unknown name", "sensor"),
-        ("an error cell", "nulls"),
-    ],
-)
-def test_uncertain_choice_is_marked_as_a_guess(write_csv, name, key):
-    assert re.search(f"(?m)^{key} = .*  # guess: ", draft_mapping(write_csv(FILES[name][0])).text)
+def test_error_cell_is_marked_as_a_guess(write_csv):
+    assert re.search("(?m)^nulls = .*  # guess: ", draft_mapping(write_csv(FILES["an error cell"][0])).text)
+
+
+def test_export_of_influxdb_states_the_roles_of_its_columns(write_csv):
+    assert not draft_mapping(write_csv(FILES["InfluxDB, series that share no time, and two types"][0])).doubts
 
 
 def test_total_row_of_a_short_file_is_rejected_and_does_not_hide_the_times(write_csv):
@@ -239,15 +231,14 @@ DAILY_TABLES = {
 
 
 @pytest.mark.parametrize("kind", DAILY_TABLES)
-def test_daily_table_gets_its_own_date_and_lists_the_other_times(tmp_path, kind):
+def test_daily_table_gets_its_own_date_and_asks_about_the_other_times(tmp_path, kind):
     header, build_row = DAILY_TABLES[kind]
     path = tmp_path / "data.csv"
     path.write_text("".join(f"{','.join(row)}\n" for row in [header, *map(build_row, (2, 3, 4))]))
     readings = list_readings(preview_draft(path))
 
     assert [reading[2:4] for reading in readings] == [(f"2025-03-0{day}T00:00:00Z", day + 0.5) for day in (2, 3, 4)]
-    (line,) = (line for line in draft_mapping(path).text.splitlines() if line.startswith("column = "))
-    assert all(repr(name) in line for name in header[2:])
+    assert "roles" in [doubt.subject for doubt in draft_mapping(path).doubts]
 
 
 @pytest.mark.parametrize(
@@ -269,7 +260,9 @@ def test_long_table_has_its_stations_as_sensors_and_its_elements_as_properties(t
     ]
     rows = "".join(f"{element},{value},0,2,{station},{time_}\n" for station, element, time_, value, _ in expected)
     (tmp_path / "data.csv").write_text(f"{header},value,timeSeriesId,exposureCategory,sourceId,referenceTime\n{rows}")
-    assert list_readings(preview_draft(tmp_path / "data.csv")) == expected
+    assert draft_mapping(tmp_path / "data.csv").doubts
+    corrections = DraftCorrections(sensor_columns=("sourceId",))
+    assert list_readings(preview_draft(tmp_path / "data.csv", corrections)) == expected
 
 
 @pytest.mark.parametrize(
