@@ -228,7 +228,7 @@ def test_mistakes_with_units_states_times_and_ids_get_warnings(site, tmp_path):
             time.column = "time"
             observation = [{{ value = "value", {observation} }}]"""
         )
-        output = site.run("import", "--mapping=a.toml", "--history=readings", "--no-spark", "--force").output
+        output = site.run("import", "--mapping=a.toml", "--history=readings", "--no-spark", "--accept-doubts").output
         return "\n".join(re.findall("(?:WARNING|doubt): .*", output))
 
     site.publish([("zigbee2mqtt/freezer", '{"energy": 4}', 1)])

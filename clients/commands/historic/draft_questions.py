@@ -195,7 +195,8 @@ def _ask_for_roles(file: Path, drafted: Draft, doubt: Doubt, corrections: DraftC
     _print("")
     with suppress(HistoryError):  # The time or the values are still missing.
         print_first_readings(parse_toml_mapping(tomllib.loads(drafted.text), file))
-    _print(f"\nTo change a role, give the column's number and one of: {', '.join(_ROLE_BY_WORD)}. For example: 2,3 out")
+    _print("")
+    _print(f"To change a role, give the column's number and one of: {', '.join(_ROLE_BY_WORD)}. For example: 2,3 out")
     if confirmation["sensor_name"]:
         _print(f"All readings get the sensor {confirmation['sensor_name']!r}. To change that, answer: rename NAME")
 

@@ -19,6 +19,7 @@ from triplewire.clients.historic.part_files import NQuadsPartFiles, PartFilesErr
 from triplewire.clients.historic.parts.report import RejectedRowLimit
 
 from .options import LoadDestination, LoadPacingOptions, SparkOptions, is_option_given
+from .preview import print_notes
 from .progress import show_spinner
 from .turns import lock_target
 
@@ -81,8 +82,7 @@ class GraphReplacement:
         started_at = time.monotonic()
         with lock_target(None), self.broker.create_client() as client:
             stored_count = count_triples(client, self.graph)
-            if not self.force:
-                self._check_size(stored_count, files.total_lines)
+            self._check_size(stored_count, files.total_lines)
             with show_spinner("replacing"):
                 replace_graph(client, self.graph, build_document(files, self.graph), pace.retry_timeout_s)
             recorder = self.broker.create_recorder(ImportOrigin())
@@ -107,8 +107,11 @@ class GraphReplacement:
 
     def _check_size(self, stored_count: int, new_count: int) -> None:
         """Refuse what looks like a file that is cut off, or like another graph's."""
-        if new_count < _MIN_REMAINING_FRACTION * stored_count:
+        if new_count >= _MIN_REMAINING_FRACTION * stored_count:
+            return
+        problem = f"<{self.graph}> has {stored_count:,} triples, and the new version only {new_count:,}"
+        if not self.force:
             raise click.ClickException(
-                f"nothing was loaded: <{self.graph}> has {stored_count:,} triples, and the new version only "
-                f"{new_count:,}. If the files are complete and the graph is the right one, add --force"
+                f"nothing was loaded: {problem}. If the files are complete and the graph is the right one, add --force"
             )
+        print_notes([problem])

@@ -135,7 +135,9 @@ class Withdrawal:
             original = later.original_results.get(observation)
             if previous is None and original and not original.quads and original.time_ns > start.time_ns:
                 result = frozenset()  # The import has found no result, so someone had deleted it.
-            if previous is not None or not result <= later.results[observation]:
+            # If the withdrawn import has only removed a unit, the later one has added it again, but must not own it.
+            has_restored_unit = withdrawn < result and original is not None and not result <= original.quads
+            if previous is not None or has_restored_unit or not result <= later.results[observation]:
                 later.previous_results[observation] = PreviousResult(result, time_ns)
             known_quads |= later.results[observation]
             linked = linked_by_mapping[later.record.origin.mapping_hash or later.record.id]

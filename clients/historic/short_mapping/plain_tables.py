@@ -140,9 +140,10 @@ class _Table:
             yield "no column has the values"
         if self._corrections.value_columns is not None:
             return
+        unnamed = [index for index in values if self._labels[index].startswith("column ")]
         if self._sheet.has_misaligned_header:
             yield "the header has more or fewer names than the rows have cells"
-        elif len(values) > 1 and (unnamed := [index for index in values if self._labels[index].startswith("column ")]):
+        elif unnamed and (len(values) > 1 or self._sheet.lines_above_data):
             yield f"the file has no name for {self._quote(unnamed)}"
         elif doubtful := [index for index in values if self._may_be_no_reading(index)]:
             yield f"the numbers in {self._quote(doubtful)} may be IDs, codes or a part of the time"
@@ -160,7 +161,7 @@ class _Table:
             return True
         if len(self._roles.value_columns) < 2 or not all(map(str.isdigit, cells)):
             return False
-        if is_id_header(label) or is_sensor_or_place_header(label):
+        if is_id_header(label) or is_sensor_or_place_header(label) or label.casefold().startswith("id"):
             return True
         if self._roles.sensor_columns or self._corrections.sensor_columns is not None:
             return False

@@ -135,7 +135,7 @@ def test_rml_keeps_the_values_of_all_rows(engine, tmp_path):
 
 def test_page_imports_the_last_row(tmp_path):
     (tmp_path / "a.csv").write_text("time,Temp (K)\n2024-01-01T00:00Z,115.5\n2024-01-01T00:00Z,11.5\n")
-    preview = preview_upload(tmp_path / "a.csv", DraftCorrections(value_columns=("Temp (K)",)), with_updates=True)
+    preview = preview_upload(tmp_path / "a.csv", DraftCorrections(sensor_name="a"), with_updates=True)
     store = Store()
     store.update(" ;\n".join(preview["updates"]))
     assert [row[0].value for row in store.query("SELECT ?v { ?s ?p ?v FILTER isNumeric(?v) }")] == ["11.5"] * 2

@@ -152,7 +152,7 @@ def test_later_value_for_a_point_wins_only_with_consent(url, run, tmp_path, opti
     (tmp_path / "data.csv").write_text("station,time,t,h,n,note\nx,2001-01-01,99.9,,,\nx,2001-01-01,21.5,,,\n")
     with SparqlClient(url) as client:
         assert run("--history", "resumed", *options) == 1
-        assert run("--history", "resumed", f"--report={tmp_path}/report.json", "--force", *options) == 0
+        assert run("--history", "resumed", f"--report={tmp_path}/report.json", "--accept-doubts", *options) == 0
         assert [point.value for point in client.points("resumed", end="2002-01-01")] == [21.5]
         assert client.edit_history("resumed").delete(end="2002-01-01").deleted == 1
 

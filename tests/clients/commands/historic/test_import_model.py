@@ -291,11 +291,10 @@ class ImportModel:
         return {key for source in sources if source.target != "history" for key in source.values}
 
     def compute_results(self):
-        """Return each observation's value and unit. An equal value without a unit adds nothing."""
+        """Return each observation's value and unit."""
         results = {}
         for _, key, value, unit in self.rows:
-            if unit or results.get(key, (None,))[0] != value:
-                results[key] = (value, unit)
+            results[key] = (value, unit)
         return {key: result for key, result in results.items() if result[0] is not None}
 
     def export_dataset(self):

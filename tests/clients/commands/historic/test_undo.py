@@ -228,7 +228,7 @@ def test_undos_leave_nothing_of_repeated_imports_that_differ_only_in_their_units
     assert list_values(site) == []
 
 
-def test_undo_of_a_repeated_import_restores_the_unit_that_its_first_run_has_replaced(site):
+def test_undo_of_a_repeated_import_leaves_the_result_of_the_other_imports(site):
     for name, value, unit in ("a", 1, "°F"), ("b", 2, "°C"), ("c", 1, ""), ("b", 2, "°C"):
         Path(f"{name}.toml").write_text(MAPPING.format(zone="UTC", unit=unit and f', unit = "{unit}"'), "utf-8")
         Path(f"{name}.csv").write_text(f"room,time,t\nlab,2024-07-01 01:00,{value}\n")
@@ -236,9 +236,22 @@ def test_undo_of_a_repeated_import_restores_the_unit_that_its_first_run_has_repl
     a_id, c_id, b_id = site.list_ids()
     assert site.run("undo", b_id) == 0
     assert list_values(site) == [1]
-    assert site.client.ask("ASK { ?result ?p <http://qudt.org/vocab/unit/DEG_F> }")
-    assert site.run("undo", a_id, c_id) == 0
+    has_unit = "ASK { ?result ?p <http://qudt.org/vocab/unit/DEG_F> }"
+    assert not site.client.ask(has_unit)
+    assert site.run("undo", c_id) == 0
+    assert site.client.ask(has_unit)
+    assert site.run("undo", a_id) == 0
     assert not site.client.ask("ASK { ?s ?p ?o }")
+
+
+def test_unit_that_was_removed_and_added_again_stays_with_its_first_import(site):
+    for name, unit in ("a", "K"), ("b", ""), ("c", "K"):
+        Path(f"{name}.toml").write_text(MAPPING.format(zone="UTC", unit=unit and f', unit = "{unit}"'))
+        Path(f"{name}.csv").write_text(f"room,time,t,note\nlab,2024-07-01 01:00,1,{name}\n")
+        site.import_file(name, name)
+    for id_ in site.list_ids()[1:]:
+        assert site.run("undo", id_) == 0
+    assert site.read_all() == site.compute_result([("a", "a")])
 
 
 def test_undo_keeps_the_shared_quantity_of_a_result_that_a_repeated_import_has_corrected_before(site):

@@ -99,6 +99,12 @@ DOUBTFUL_TABLES = {
         )
         for name in ("Ger\u00e4t", "Appliance", "Raum", "Messstelle")
     },
+    "header with another separator": (f"time,v\n{T1};1.5\n{T2};2.5\n", "time value", {"value_columns": ("column 2",)}),
+    "IDs in another language": (
+        f"t,idsensore,v\n{T1},5504,1.5\n{T2},6012,2.5\n",
+        "time value value",
+        {"sensor_columns": ("idsensore",)},
+    ),
     "numbered devices": (f"t,mote,v\n{T1},7,1.5\n{T1},9,2.5\n", "time value value", {"sensor_columns": ("mote",)}),
     "two names of the sensor": (
         f"t,site,device,v\n{T1},a,b,1.5\n{T2},a,b,2.5\n",
