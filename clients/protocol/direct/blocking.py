@@ -7,7 +7,9 @@ import time
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Any
+from http.client import HTTPResponse, RemoteDisconnected  # noqa: TID251 - urllib3 builds on it
+from io import BufferedReader
+from typing import Any, cast
 
 from urllib3 import HTTPConnectionPool, HTTPSConnectionPool, Retry, Timeout, exceptions
 from urllib3.connection import HTTPConnection, HTTPSConnection
@@ -37,9 +39,41 @@ class _Exchange:
 _exchange: ContextVar[_Exchange] = ContextVar("exchange")
 
 
+class _HeadReader:
+    """The lines of a response's head, each of which must be complete."""
+
+    def __init__(self, file: BufferedReader) -> None:
+        self._file = file
+
+    def readline(self, limit: int) -> bytes:
+        line = self._file.readline(limit)
+        if not line.endswith(b"\n"):
+            raise RemoteDisconnected("the server has not sent a complete response")
+        return line
+
+    def close(self) -> None:
+        """Leave the file open for its response to close."""
+
+
+class _Response(HTTPResponse):
+    """A response that notices a truncated head, which `http.client` would take for a response without a body."""
+
+    def begin(self) -> None:
+        file = self.fp
+        self.fp = cast("BufferedReader", _HeadReader(file))
+        try:
+            super().begin()
+            while self.status < 200:  # `http.client` skips only 100 Continue, and no other interim response
+                self.headers = None  # type: ignore[assignment]
+                super().begin()
+        finally:
+            self.fp = file
+
+
 class _Connection(HTTPConnection):
     """A connection that expires when idle, and tells the current exchange when its request is about to leave."""
 
+    response_class = _Response
     _used_at = 0.0
 
     @property

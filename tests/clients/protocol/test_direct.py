@@ -39,12 +39,14 @@ RESPONSES = {
     "redirect": build_response(307, b"Location: /plain\r\n"),
     "headers": build_response(200, b"X-A: 1\r\nx-a: 2\r\nX-Long: %b\r\n" % (b"w" * 20_000)),
     "cookie": build_response(200, b"Set-Cookie: a=1; Expires=Fri, 01 Jan 2100 00:00:00 GMT\r\nSet-Cookie: b=2\r\n"),
+    "interim": b"HTTP/1.1 103 X\r\nLink: </a>\r\n\r\n" + build_response(200),
     "gzip": build_response(200, b"Content-Encoding: gzip\r\n", gzip.compress(b"yes")),
     "chunks": b"HTTP/1.1 200 X\r\nTransfer-Encoding: chunked\r\n\r\n1\r\ny\r\n2\r\nes\r\n0\r\n\r\n",
 }
 FAILURES = {
     "closed": (b"", ConnectionDropped),
     "truncated": (build_response(200)[:-1], ConnectionDropped),
+    **{f"truncated-head-{size}": (build_response(200)[:size], ConnectionDropped) for size in (12, 16, 24, 32, 35, 36)},
     "truncated-chunks": (RESPONSES["chunks"][:-5], ConnectionDropped),
     "nonsense": (b"SSH-2.0-x\r\n\r\n", ConnectionDropped),
     "bad-gzip": (build_response(200, b"Content-Encoding: gzip\r\n", b"this is not gzip"), BrokerMisbehaved),
