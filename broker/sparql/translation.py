@@ -29,6 +29,7 @@ from .prologue import Prologue
 from .shapes import SparqlTextShape, split_into_shape_and_constants
 from .tree import (
     BinaryOperationChain,
+    Exists,
     Expression,
     FunctionCall,
     GroupGraphPattern,
@@ -307,6 +308,8 @@ def _rewrite(
         rewrite_renamed_group_keys(node, rewriter)
         rewrite_count_of_solutions(node, rewriter)
     for node in nodes:
+        if isinstance(node, Exists):
+            plans.write_exists(node, contexts[node.group_pattern.start_offset])
         if isinstance(node, Expression):
             expressions.rewrite(node)
         elif isinstance(node, Service):

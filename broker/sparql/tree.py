@@ -174,6 +174,18 @@ def path_always_matches_quad(path: PropertyPath) -> bool:
     return True
 
 
+def is_transitive_path(path: PropertyPath) -> bool:
+    """Check whether a path has `*` or `+`, so that its matches can be any number of quads long."""
+    match path:
+        case RepeatedPath(inner, _, is_transitive):
+            return is_transitive or is_transitive_path(inner)
+        case InversePath(inner):
+            return is_transitive_path(inner)
+        case SequencePath(parts) | AlternativePath(parts):
+            return any(map(is_transitive_path, parts))
+    return False
+
+
 def list_alternatives(path: PropertyPath) -> tuple[PropertyPath, ...]:
     """Return the paths of which a path is the union (SPARQL 1.1 Query, 18.2.2.3), or nothing if it is no union."""
     match path:

@@ -21,6 +21,7 @@ from triplewire.broker.readers.child import detect_query_form
 from triplewire.broker.readers.dump import write_dump
 from triplewire.broker.readers.engine_errors import translate_query_errors
 from triplewire.broker.readers.pool import ReaderProcessPool
+from triplewire.broker.readers.probes import run_probes
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink, ValidatedQuery
 from triplewire.broker.sparql.oxigraph.results import Solutions
 from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
@@ -92,7 +93,8 @@ class QueryRunner:
 
     def scan_query(self, query: Query, take_rows: Callable[[list[Row]], object]) -> None:
         """Evaluate a SELECT on the calling thread without any limit, and pass its rows to `take_rows` in batches."""
-        validated = self._preparer.prepare(query).for_changing_store()
+        prober = Prober(partial(run_probes, self._dataset.store))  # so that the joins have the order of a query
+        validated = self._preparer.prepare(query, prober=prober).for_changing_store()
         with translate_query_errors(validated):
             solutions = run_translated_query(self._dataset.store, validated.text, validated.build_oxigraph_options())
             assert isinstance(solutions, Solutions)

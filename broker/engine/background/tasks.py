@@ -25,7 +25,7 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.model import BindingsDelta, DatasetView, QuadDelta, Query, SnapshotPurpose, Subscription, Term
 from triplewire.broker.model.coalescing import CoalescedDelta
-from triplewire.broker.sparql.lexer import tokens
+from triplewire.broker.sparql.advice import suggest_faster_query
 from triplewire.spu.instances import QueryTemplateInstance
 from triplewire.spu.mistakes import InconsistentState, can_apply_change
 from triplewire.spu.query_clock import QueryClock
@@ -141,7 +141,7 @@ class BackgroundQueryTask(ABC):
             work = "the start of the subscription" if self._is_second_attempt else "the query"
             raise DeadlineExceeded(
                 f"{work} ran longer than {self._timeout_s:g} s (limits.query_s): "
-                f"{_suggest_faster_query(self._query)}; otherwise raise that setting"
+                f"{suggest_faster_query(self._query.sparql)}; otherwise raise that setting"
             )
 
 
@@ -292,10 +292,3 @@ class FullEvaluationTask(BackgroundQueryTask):
             group.query_clock.add_deadlines_for_timestamps(
                 self._timestamp_literals_by_group[group], self._snapshot_time_ns
             )
-
-
-def _suggest_faster_query(query: Query) -> str:
-    """Return advice on how to make a query that has timed out faster."""
-    if any(token.is_keyword("EXISTS") for token in tokens(query.sparql)):
-        return "EXISTS is evaluated again for each row; a sub-SELECT with MAX or MIN is often equivalent"
-    return "join its patterns on shared variables, use more constants, or request fewer results"

@@ -21,6 +21,7 @@ takes the scanned rows back to that record.
 from __future__ import annotations
 
 import contextlib
+import logging
 from collections.abc import Callable
 from functools import partial
 from itertools import chain
@@ -41,6 +42,8 @@ from triplewire.broker.store.evaluator import PointInTimeDatasetView
 
 from .catch_up import CatchUp, RecordSource
 from .row_scan import scan_snapshot
+
+log = logging.getLogger("triplewire.broker.history")
 
 
 class Preparation:
@@ -181,6 +184,7 @@ class Preparation:
                 self._advance_backlog()
                 self._store.queries.scan_query(self.definition.query, take_unless_canceled)
 
+        log.info("history %s: evaluating its query for the present values", self.definition.name)
         rows = self._catch_up.tracker.scan_present_rows(scan, replaces_points=self._catch_up.replaces_points)
         rows.sequence = self.backlog.end.sequence
         self.backlog.present_rows = rows

@@ -27,12 +27,13 @@ The package uses these terms:
 2. `operands` splits each group into runs, and adds the seeds that `seeds` finds.
 3. `planner` and `search` find a cheap order for each run, with the row counts from `estimates` and `conditions`.
    `lookahead` lets a run start from an operand of a later run. `scopes` says where lookups would change the results,
-   and `negation` where they can stop at their first match.
+   `negation` where they can stop at their first match, and `exists` where one search of a path can replace them.
 4. `writer` rewrites each group in that order. On disk, `scan_chains` first replaces some lookups with hash joins.
 
 A plan needs the figures of all its predicates, because a mixture of figures and guesses can be far worse than either.
 Without figures, Oxigraph orders the joins. The exceptions are EXISTS and queries with given variables, which Oxigraph
-does not optimize: the planner orders those by Oxigraph's own assumptions. A query that has LATERAL is not planned.
+does not optimize, and queries with a transitive path, which it may search for each row. The planner orders those by
+Oxigraph's own assumptions. A query that has LATERAL is not planned.
 The results are the same in every case, because `scopes` also restricts the lookups that Oxigraph may choose.
 
 The figures about each predicate come from *probes* in a reader process (`broker/store/statistics.py`). Reader threads

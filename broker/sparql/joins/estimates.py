@@ -5,10 +5,14 @@ values of the smaller domain are assumed to occur in the larger one. A join ther
 the larger domain, and a set of patterns has the same estimated rows in every order.
 
 One unit of *work* is one index lookup, or one quad that is read.
+
+No figure tells how far a path with `*` or `+` leads. Its rows are estimated as if it ended soon, but its work as if it
+did not, so that a plan has as few searches as it can. In a network, each of them reads most of the links.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 from typing import NamedTuple, TypeAlias
 
@@ -23,6 +27,7 @@ from .operands import Pattern
 _ASSUMED_FIGURES = Figures(1_000_000, per_subject=10, per_object=1000, per_graph=1_000_000)
 _ASSUMED_NODE_COUNT = 1_000_000
 _ASSUMED_PREDICATE_COUNT = 16
+_ASSUMED_SEARCHES_FOR_ALL_PAIRS = 1e30  # more than any assumed number of rows, which is usually far too high
 # A pattern whose terms are all known can only remove rows, so it comes before one that keeps their number.
 _MAX_SELECTIVITY_OF_BOUND_PATTERN = 0.9
 
@@ -129,7 +134,24 @@ class PatternEstimator:
                 read_count = self._compute_path_figures(path, to_graph_key(graph_name)).per_subject
         # A repeated path looks up each node that it reaches.
         lookup_count = 1 + read_count if isinstance(path, tree.RepeatedPath) else 1
-        return Estimate(lookup_count + read_count, rows, new_bindings)
+        work = lookup_count + read_count
+        if tree.is_transitive_path(path):
+            graph = to_graph_key(graph_name)
+            work += self._estimate_searches(path, graph, has_subject=has_subject, has_object=has_object)
+        return Estimate(work, rows, new_bindings)
+
+    def _estimate_searches(
+        self, path: PropertyPath, graph: Constant | UnnamedGraph, *, has_subject: bool, has_object: bool
+    ) -> float:
+        """Estimate how many links a lookup of a transitive path may read. Oxigraph starts at a known subject."""
+        step = path.path if isinstance(path, tree.RepeatedPath) else path
+        size, per_subject, per_object, _ = self._compute_path_figures(step, graph)
+        fan_out = per_object if has_object and not has_subject else per_subject
+        # A route that does not branch, as to the top of a hierarchy, is short or long. The root bounds either error.
+        reach = size if fan_out > 1 else math.sqrt(size)
+        if has_subject or has_object:
+            return reach
+        return reach * (_ASSUMED_SEARCHES_FOR_ALL_PAIRS if self._figures is None else size / per_subject)
 
     def _estimate_alone(
         self, pattern: Pattern, subjects: tuple[Constant, ...], objects: tuple[Constant, ...]

@@ -10,6 +10,7 @@ from triplewire.broker.sparql.tree import GroupGraphPattern, Values
 
 from .conditions import Conditions
 from .estimates import Estimate
+from .exists import JoinedExists
 from .operands import Element, Operand
 
 
@@ -32,6 +33,7 @@ class Step(NamedTuple):
         early_conditions: The conditions to apply after this step, which Oxigraph itself would apply last.
         rows: The estimated number of rows that pass the early conditions.
         known_variables: For a triple pattern, the variables that have values when it is evaluated.
+        joined_exists: For a BIND, the EXISTS in its expression that are joined with the rows before it.
     """
 
     operand: Operand | list[Step]
@@ -40,6 +42,7 @@ class Step(NamedTuple):
     early_conditions: Conditions = frozenset()
     rows: float = 0
     known_variables: Collection[str] = ()
+    joined_exists: tuple[JoinedExists, ...] = ()
 
 
 class GroupPlan(NamedTuple):
@@ -53,6 +56,8 @@ class GroupPlan(NamedTuple):
         estimate: The estimate for one evaluation.
         moved_values: The VALUES block from the end of the query, if a step has taken it.
         is_joined_with_values: Whether a VALUES block remains at the end of the query, to be joined with the group.
+        joined_exists: The EXISTS in the filters that are joined with the rows of the steps.
+        exists_after_where: For a WHERE clause, the EXISTS in the later clauses that are joined with its rows.
     """
 
     group: GroupGraphPattern
@@ -62,6 +67,8 @@ class GroupPlan(NamedTuple):
     estimate: Estimate
     moved_values: Values | None = None
     is_joined_with_values: bool = False
+    joined_exists: tuple[JoinedExists, ...] = ()
+    exists_after_where: tuple[JoinedExists, ...] = ()
 
 
 def index_plans(plans: Iterable[GroupPlan]) -> dict[int, GroupPlan]:

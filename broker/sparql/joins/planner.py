@@ -16,6 +16,7 @@ from triplewire.broker.sparql.workarounds.patterns import GroupContext
 
 from .conditions import Conditions, list_selective_tests
 from .estimates import Binding, Bindings, Estimate, PatternEstimator, estimate_matches_per_row
+from .exists import JoinedExists, has_transitive_path, list_row_expressions, try_join_exists
 from .figures import Figures, PatternKey
 from .lookahead import list_movable_operands, order_run_with_lookahead
 from .negation import find_negations
@@ -53,6 +54,14 @@ class _OuterScope(NamedTuple):
     conditions: Conditions = frozenset()
 
 
+class _ExistsPlans(NamedTuple):
+    """The plans for the EXISTS in some expressions, those that are joined, and the work of their searches of paths."""
+
+    plans: tuple[GroupPlan, ...]
+    joined: tuple[JoinedExists, ...]
+    work: float
+
+
 class JoinPlanner:
     """A planner of one query's groups. Its methods raise `CannotPlan`.
 
@@ -81,6 +90,7 @@ class JoinPlanner:
         self._variables_by_offset: dict[int, set[str]] = {}
         self._plan_cache: dict[tuple[int, bool, Conditions, frozenset[tuple[str, Binding]]], GroupPlan] = {}
         self._can_look_up_element = cache(_can_look_up_element)
+        self._has_transitive_path = cache(has_transitive_path)
 
     def plan_query(self, given: Iterable[str]) -> list[GroupPlan]:
         """Plan the whole query, for an evaluation in which the `given` variables have values."""
@@ -110,8 +120,12 @@ class JoinPlanner:
                 plan = plan._replace(moved_values=trailing_values)
             else:
                 plan = plan._replace(is_joined_with_values=True)
-        exists_plans = self._plan_expressions(select.expressions_outside_where, plan.estimate.bindings)
-        return OperandPlan(_estimate_select(select, plan.estimate), (plan, *exists_plans))
+        rows = PartialPlan.start(outer.given, frozenset(), can_hash=not outer.is_in_exists)
+        rows = rows._replace(bindings=plan.estimate.bindings, rows=plan.estimate.rows)
+        joinable = () if trailing_values else tuple(list_row_expressions(select))
+        exists = self._plan_expressions(select.expressions_outside_where, rows, where, joinable)
+        plan = plan._replace(exists_after_where=exists.joined)
+        return OperandPlan(_estimate_select(select, plan.estimate), (plan, *exists.plans))
 
     def _plan_group(self, group: GroupGraphPattern, outer: _OuterScope) -> GroupPlan:
         """Plan one evaluation of a group. The search asks for many orders, so the result is cached."""
@@ -161,10 +175,11 @@ class JoinPlanner:
                 if plan.steps[-1].method is JoinMethod.NOT_EXISTS:
                     filters = [element for element in filters if element.node is not negations[id(part.node)]]
             else:
-                plan = self._add_bind_or_minus(plan, part)
+                plan = self._add_bind_or_minus(plan, part, group)
         expressions = [element.node.expression for element in filters if isinstance(element.node, tree.Filter)]
-        exists_plans = self._plan_expressions(expressions, plan.bindings)
-        return GroupPlan(group, plan.finish_steps(), filters, exists_plans, plan.summarize())
+        exists = self._plan_expressions(expressions, plan, group, expressions if plan.steps else ())
+        estimate = plan._replace(work=plan.work + exists.work).summarize()
+        return GroupPlan(group, plan.finish_steps(), filters, exists.plans, estimate, joined_exists=exists.joined)
 
     def _list_conditions(self, group: GroupGraphPattern, outer: _OuterScope) -> Conditions:
         """List the conditions that the plan of a group should apply early."""
@@ -178,10 +193,49 @@ class JoinPlanner:
             return []
         return list_movable_operands(operands, position)
 
-    def _plan_expressions(self, expressions: Iterable[tree.Expression], bindings: Bindings) -> tuple[GroupPlan, ...]:
-        """Plan each EXISTS in some expressions, which are evaluated for rows that have the `bindings`."""
-        outer = _OuterScope(bindings, is_in_exists=True)
-        return tuple(self._plan_group(group, outer) for each in expressions for group in each.exists_patterns)
+    # --- EXISTS -------------------------------------------------------------------------------------------------
+
+    def _plan_expressions(
+        self,
+        expressions: Iterable[tree.Expression],
+        plan: PartialPlan,
+        group: GroupGraphPattern,
+        joinable: Iterable[tree.Expression],
+    ) -> _ExistsPlans:
+        """Plan each EXISTS in some expressions, which are evaluated for the rows of a group's `plan`.
+
+        An EXISTS with a transitive path is joined with those rows if it is part of `joinable`, and that is cheaper.
+        """
+        plans: list[GroupPlan] = []
+        joined: list[JoinedExists] = []
+        work = 0.0
+        for node in _list_exists(expressions):
+            inner = self._plan_group(node.group_pattern, _OuterScope(plan.bindings, is_in_exists=True))
+            if self._has_transitive_path(node):
+                own_work = plan.estimate_work_of_lookups(inner.estimate)
+                can_join = plan.can_hash and node in _list_exists(joinable)
+                if can_join and (join := self._try_join_exists(node, plan, group)) is not None:
+                    alone = self._plan_group(node.group_pattern, _OuterScope({}, is_in_exists=False))
+                    if (join_work := alone.estimate.work + alone.estimate.rows + plan.rows) < own_work:
+                        inner, own_work = alone, join_work
+                        joined.append(join)
+                work += own_work
+            plans.append(inner)
+        return _ExistsPlans(tuple(plans), tuple(joined), work)
+
+    def _try_join_exists(self, node: tree.Exists, plan: PartialPlan, group: GroupGraphPattern) -> JoinedExists | None:
+        other_variables = set(plan.given)
+        for outer in tree.walk(self._parsed.syntax_tree, services=False):
+            if isinstance(outer, tree.Service):  # it may leave any of its variables unbound
+                other_variables |= outer.variables
+            elif isinstance(outer, Select) and outer.written_where is group:
+                other_variables.update(each.variable for each in outer.columns_and_named_group_keys if each.expression)
+            elif isinstance(outer, GroupGraphPattern) and _has_optional(outer, group):
+                # The filters of an OPTIONAL also see the row on its left.
+                other_variables |= tree.variables_in_scope(outer).difference(plan.bindings)
+        if isinstance(graph_name := self._operand_reader.get_graph_name(group), str):
+            other_variables.add(graph_name)
+        return try_join_exists(node, plan.bindings, other_variables)
 
     # --- the elements between runs ------------------------------------------------------------------------------
 
@@ -209,8 +263,9 @@ class JoinPlanner:
         # An OPTIONAL keeps each row, also one without a match.
         return plan.add_step(step, optional.variables, Estimate(work, max(matches, 1), new_bindings))
 
-    def _add_bind_or_minus(self, plan: PartialPlan, element: Element) -> PartialPlan:
+    def _add_bind_or_minus(self, plan: PartialPlan, element: Element, group: GroupGraphPattern) -> PartialPlan:
         """Extend a plan by a BIND or a MINUS. Both stay in place, and are assumed to keep the number of rows."""
+        joined_exists: tuple[JoinedExists, ...] = ()
         match element.node:
             case tree.Bind(_, name) if name in plan.given:
                 # The standard leaves this open inside EXISTS. A lookup would see the new value, and a join the old.
@@ -219,16 +274,17 @@ class JoinPlanner:
                 inner_plans: tuple[GroupPlan, ...] = ()
                 added = Estimate(0, 1, {name: Binding(values=(constant,))})
             case tree.Bind(expression, name):
-                inner_plans = self._plan_expressions([expression], plan.bindings)
-                added = Estimate(
-                    plan.rows, 1, {name: Binding(max(plan.rows, 1), is_always_bound=False, is_computed=True)}
-                )
+                joinable = [expression] if plan.steps else []
+                inner_plans, joined_exists, work = self._plan_expressions([expression], plan, group, joinable)
+                binding = Binding(max(plan.rows, 1), is_always_bound=False, is_computed=True)
+                added = Estimate(plan.rows + work, 1, {name: binding})
             case node:
                 assert isinstance(node, tree.Minus)
                 outer = _OuterScope(plan.given, is_in_exists=not plan.can_hash)
                 inner_plans = (self._plan_group(node.group_pattern, outer),)
                 added = Estimate(inner_plans[0].estimate.work + plan.rows, 1, {})
-        return plan.add_step(Step(element, JoinMethod.AS_WRITTEN, inner_plans), element.variables, added)
+        step = Step(element, JoinMethod.AS_WRITTEN, inner_plans, joined_exists=joined_exists)
+        return plan.add_step(step, element.variables, added)
 
     # --- the operands of a run ----------------------------------------------------------------------------------
 
@@ -287,6 +343,14 @@ class JoinPlanner:
         outer = _OuterScope(given, is_in_exists=not plan.can_hash, conditions=plan.conditions - plan.applied_conditions)
         branches = tuple(self._plan_group(group, outer) for group in list_inner_groups(operand.node))
         return OperandPlan(_estimate_union([branch.estimate for branch in branches], operand.variables), branches)
+
+
+def _list_exists(expressions: Iterable[tree.Expression]) -> list[tree.Exists]:
+    return [part for expression in expressions for part in expression.subexpressions() if isinstance(part, tree.Exists)]
+
+
+def _has_optional(outer: GroupGraphPattern, group: GroupGraphPattern) -> bool:
+    return any(isinstance(each, tree.OptionalPattern) and each.group_pattern is group for each in outer.elements)
 
 
 def _can_look_up_element(element: Element, outer_variables: AbstractSet[str]) -> bool:

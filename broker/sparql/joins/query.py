@@ -12,6 +12,7 @@ from triplewire.broker.sparql.tree import GroupGraphPattern, Select, SyntaxExten
 from triplewire.broker.sparql.workarounds.paths import may_match_absent_constant
 from triplewire.broker.sparql.workarounds.patterns import find_group_contexts, reuses_blank_node_label
 
+from .exists import has_transitive_path
 from .figures import Figures, NeededFigures, PatternKey, Storage, list_pattern_keys
 from .plan import GroupPlan, index_plans
 from .planner import CannotPlan, JoinPlanner, count_combinations, estimate_ranked_rows
@@ -100,15 +101,15 @@ class QueryJoins:
     def plan(self, figures: Mapping[PatternKey, Figures] | None, *, marks_scans: bool = False) -> list[GroupPlan]:
         """Plan the query, and return the plans of the outermost groups that are to be rewritten.
 
-        `figures` has those that `list_needed_figures` asks for. With None, only a query with given variables is planned
-        as a whole. In any other query, only the patterns of EXISTS are planned. If the writer `marks_scans`, a query
-        without a join gets its only possible plan.
+        `figures` has those that `list_needed_figures` asks for. With None, only a query with given variables or a
+        transitive path is planned as a whole. In any other query, only the patterns of EXISTS are planned. If the
+        writer `marks_scans`, a query without a join gets its only possible plan.
         """
         if not self._can_rewrite:
             return []
         planner = JoinPlanner(self._parsed, self.contexts, figures, merges_graphs=self._merges_graphs)
         try:
-            needs_plan = self._given or (marks_scans and not self._has_join())
+            needs_plan = self._given or has_transitive_path(self._query) or (marks_scans and not self._has_join())
             if figures is not None or (needs_plan and _can_plan(self._query)):
                 return planner.plan_query(self._given)
             if not any(isinstance(node, tree.Exists) for node in self._nodes):

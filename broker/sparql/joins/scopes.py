@@ -76,6 +76,11 @@ def is_safe_in_lateral(element: GroupElement, outer: AbstractSet[str]) -> bool:
     return not any(_group_reads_outer_variables(group, element, outer) for group in list_inner_groups(element))
 
 
+def is_independent_of(group: GroupGraphPattern, outer: AbstractSet[str]) -> bool:
+    """Check that the solutions of a group with values for `outer` are those that it has alone, and that fit them."""
+    return not _needs_own_evaluation(group) and not _group_reads_outer_variables(group, UnionPattern([group]), outer)
+
+
 def _has_absent_constant_path(group: GroupGraphPattern) -> bool:
     """Check for a path such as `:a :p* ?x`, which must match `:a` even if the data lacks it (`workarounds.paths`)."""
     nodes = set(find_nodes_of_group(group))

@@ -17,8 +17,10 @@ from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, un
 from triplewire.broker.sparql.placeholders import ABSENT_IRI
 from triplewire.broker.sparql.tree import GroupGraphPattern, Select
 from triplewire.broker.sparql.workarounds.datasets import BasicGraphPatternRewriter
+from triplewire.broker.sparql.workarounds.patterns import GroupContext
 
 from .conditions import Conditions, list_selective_tests
+from .exists import JoinedExists
 from .figures import Storage
 from .operands import Element, Operand, Pattern
 from .plan import GroupPlan, JoinMethod, Step, index_plans
@@ -55,6 +57,9 @@ class PlanWriter:
         self._rewriter = rewriter
         self._pattern_rewriter = pattern_rewriter
         self._plan_by_offset = index_plans(plans)
+        self._joins_by_exists = dict(_list_joined_exists(self._plan_by_offset.values()))
+        self._exists_texts: dict[tree.Exists, str] = {}
+        self._flag_names = unused_variable_names("triplewire_exists", parsed.variable_names())
         self._barrier_positions_by_offset: dict[int, set[int]] = defaultdict(set)
         self._add_barriers(parsed.syntax_tree)
         # Each LATERAL starts a new group, and two groups cannot share a blank node. So blank nodes become variables.
@@ -75,6 +80,22 @@ class PlanWriter:
         elif positions := self._barrier_positions_by_offset.get(group.start_offset):
             self._write_barriers(group, positions)
 
+    def write_exists(self, node: tree.Exists, context: GroupContext) -> None:
+        """Replace an EXISTS that is joined with a test of its flag. Call this after all edits inside it."""
+        if (entry := self._joins_by_exists.get(node)) is None:
+            return
+        joined, where = entry
+        flag = f"?{next(self._flag_names)}"
+        graph_names = [context.graph_name] if isinstance(context.graph_name, str) else []
+        columns = " ".join(f"?{name}" for name in sorted({*joined.variables, *graph_names}))
+        select = f"SELECT DISTINCT {columns} ( true AS {flag} ) {self._rewriter.text_of(node.group_pattern)}"
+        text = f"OPTIONAL {{ {{ {select} }} {_BARRIER} }}"
+        self._rewriter.replace_expression(node, f"{'!' * node.is_negated} BOUND ( {flag} )")
+        if where is None:
+            self._exists_texts[node] = text
+        else:
+            self._rewriter.enclose_content(where, "{", f"}} {text}")
+
     def _write_barriers(self, group: GroupGraphPattern, positions: Iterable[int]) -> None:
         """Insert a barrier before the elements at some positions. The position after the last element is the end."""
         starts = [*group.element_start_offsets, group.end_offset - 1]
@@ -90,9 +111,11 @@ class PlanWriter:
             parts.append(self._format_scan_chain(steps[: 1 + join_count]))
             steps = steps[1 + join_count :]
         for step in steps:
+            parts += (self._exists_texts[joined.node] for joined in step.joined_exists)
             parts.append(self._format_step(step))
             if step.early_conditions:
                 parts = ["{", *parts, *self._format_early_filters(group, step.early_conditions), "}"]
+        parts += (self._exists_texts[joined.node] for joined in plan.joined_exists)
         parts += map(self._get_text, plan.filters)
         if plan.is_joined_with_values:
             parts.append(_BARRIER)
@@ -163,3 +186,14 @@ class PlanWriter:
 
     def _get_text(self, element: Element) -> str:
         return self._rewriter.text_between(*element.span)
+
+
+def _list_joined_exists(
+    plans: Iterable[GroupPlan],
+) -> Iterator[tuple[tree.Exists, tuple[JoinedExists, GroupGraphPattern | None]]]:
+    """Yield each EXISTS that is joined, with the WHERE clause whose rows it tests if it is outside that clause."""
+    for plan in plans:
+        for joined in (*plan.joined_exists, *(each for step in plan.steps for each in step.joined_exists)):
+            yield joined.node, (joined, None)
+        for joined in plan.exists_after_where:
+            yield joined.node, (joined, plan.group)
