@@ -62,7 +62,7 @@ class Reevaluation:
         changed_count = _count_watched_quads(delta, spu, min_count)
         if changed_count < min_count:
             return None
-        if spu.has_made_choice:
+        if spu.has_made_choice or spu.changes_path_index(delta):
             return None
         reevaluation = cls(group, spu, budget, changed_count * _MAX_S_PER_CHANGED_QUAD)
         if not spu.plan.stages:

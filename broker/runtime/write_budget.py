@@ -9,6 +9,10 @@ operator of the dataflow. With *limit* for the setting `scheduler.evaluation_s`:
 
 Any number of expensive queries therefore take only a few times the limit from the pool, besides their free time.
 
+One changed link of a path can change thousands of rows, as when a main switch opens. The turns for such a change get
+further free time from a *reserve* that all queries share. It holds 200 times the limit, and gains a tenth of the time
+that passes. So a rare large change stays on the core, and frequent ones take at most a tenth of its time.
+
 The clock is the thread's processor time, which does not advance while the machine is busy with something else. But it
 does advance during a garbage collection, while a rule is compiled, and when a virtual machine is suspended. So that one
 such pause cannot end a turn, the longest interval between two checks of the turn is not counted.
@@ -26,8 +30,11 @@ from triplewire.broker.errors import EvaluationTooSlow
 # These are multiples of `limit_s`.
 _POOL_SIZE = 3
 _FREE_TURN = 0.04
+_RESERVE_SIZE = 200
 _MIN_READER_TIME = 0.25  # a reader process has overhead, and killing it is expensive
 _MAX_READER_WAIT_PER_TURN = 3
+
+_RESERVE_GAIN_PER_S = 0.1
 
 
 class WriteBudget:
@@ -48,6 +55,7 @@ class WriteBudget:
         self.on_long_turn: Callable[[], None] | None = None
         self._clock = clock
         self._pool_s = math.inf
+        self._reserve_full_at = 0.0  # on the monotonic clock
         self.start_turn()
 
     def begin_write(self) -> None:
@@ -78,6 +86,16 @@ class WriteBudget:
     def end_own_pool(self, previous: tuple[float, float]) -> None:
         """Return to the limit and the pool from before `begin_own_pool`."""
         self.limit_s, self._pool_s = previous
+
+    @contextmanager
+    def lend_reserve(self) -> Iterator[float]:
+        """Yield the seconds that the reserve holds, and charge it for the block's time beyond the limit."""
+        now, started_at = time.monotonic(), self._clock()
+        self._reserve_full_at = max(self._reserve_full_at, now)
+        try:
+            yield max(_RESERVE_SIZE * self.limit_s - (self._reserve_full_at - now) * _RESERVE_GAIN_PER_S, 0.0)
+        finally:
+            self._reserve_full_at += max(self._clock() - started_at - self.limit_s, 0.0) / _RESERVE_GAIN_PER_S
 
     def start_turn(self, extra_s: float = 0.0) -> None:
         """Start a turn. `extra_s` adds to its free time, for work that any query would have, as in a large write."""

@@ -14,7 +14,7 @@ parameter (`spu/watch_list.py`), and an index finds the lists that have a change
 **Tables.** The tables are views of the store (`tables`, `paths`), with hash indexes that all plans share (`network`).
 An index is a bounded cache, which can be emptied at any time. The dataflow runs after a write has succeeded, so the
 caches show the *new* state of the dataset. A second view of each index undoes the write, and shows the *old* state.
-A path from a constant can also cache what that constant reaches, and update it from the changed links (`rooted_paths`).
+A path from a constant or a small pattern has an index of what it reaches, which is state of the plan (`path_index`).
 A lookup of the events in a window of time reads an index that has only the recent ones (`windows`).
 
 **Deltas.** A change is a collection of rows with weights. The *weight* is the number of copies that were added, and is
@@ -55,8 +55,8 @@ Oxigraph evaluates it, and `NaiveSpu` serves that query. Python computes an expr
 Oxigraph's value, and asks Oxigraph otherwise (`functions`).
 
 **Limits.** Rules count their *steps*, which are roughly iterations of a loop, and read the clock at intervals of steps
-(`run`). All rules of a write share one time budget (`broker/runtime/write_budget.py`), and the state of operators has a
-maximum size. An instance that exceeds either limit continues in the background, by full evaluation, and the other
-instances of its plan stay (`isolation`). Where there is no background evaluation, as for a history, a generous limit on
-steps replaces both limits.
+(`run`). All rules of a write share one time budget (`broker/runtime/write_budget.py`), and the state of operators and
+paths has a maximum size. An instance that exceeds either limit continues in the background, by full evaluation, and the
+other instances of its plan stay (`isolation`). Where there is no background evaluation, as for a history, a generous
+limit on steps replaces both limits.
 """

@@ -12,7 +12,7 @@ A table computes what these checks need once for all plans.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
 from pyoxigraph import NamedNode
@@ -58,10 +58,15 @@ class _Reader(NamedTuple):
 
 
 class BlindSpots:
-    """The conditions under which one plan ignores a write. `tables` are those that the plan has acquired."""
+    """The conditions under which one plan ignores a write.
 
-    def __init__(self, plan: Plan, tables: Mapping[Source, QuadTable | PathTable]) -> None:
-        self._always_noticed: set[QuadTable | PathTable] = set()
+    `tables` are those that the plan has acquired, and `indexed` those whose changes its path indexes must see.
+    """
+
+    def __init__(
+        self, plan: Plan, tables: Mapping[Source, QuadTable | PathTable], indexed: Iterable[QuadTable | PathTable]
+    ) -> None:
+        self._always_noticed = set(indexed)
         self._readers: dict[QuadTable, set[_Reader]] = {}
         self._window_lengths_ns: dict[QuadTable, int] = {}  # the shortest one for each table of times
         for rule in plan.rules:

@@ -33,8 +33,8 @@ from .expression_code import ExpressionWriter, create_store_function
 from .functions import BOOLEANS
 from .join_order import MEMBERS_OF_CLASS, JoinOrder
 from .parameters import ParameterTable, Threshold
+from .path_index import PathIndex
 from .paths import PathTable
-from .rooted_paths import PathRoot, RootedPathTable, find_root
 from .rules import (
     IN_LIST,
     INSTANCE,
@@ -133,11 +133,13 @@ class Compiler:
         parameters: ParameterTable,
         tables: Mapping[Source, QuadTable | PathTable],
         windows: Mapping[Lookup, WindowIndex],
+        paths: Mapping[Lookup, PathIndex],
     ) -> None:
         self.plan = plan
         self.parameters = parameters
         self.tables = tables
         self.windows = windows
+        self._paths = paths
         self.order = JoinOrder(plan, parameters)
         self._namespace: dict[str, Any] = {"__builtins__": {"min": min, "len": len, "next": next, "set": set}}
         self._object_names: dict[int, str] = {}
@@ -145,7 +147,6 @@ class Compiler:
         self._time_tests: dict[TimeTest, Callable[[Run, int, Term | None], Term | None]] = {}
         self._timed_functions: dict[Call, TimedFunction] = {}
         self._uncompiled_detours: list[Detour] = []
-        self._rooted_tables: dict[PathRoot, RootedPathTable] = {}
         common_values = {plan.parameters[position]: term for position, term in parameters.common_values.items()}
         self.constants: dict[Slot, ParameterValue | None] = {**dict(plan.constants), **common_values}
         self.constant_names = {slot: self.name_object(term) for slot, term in self.constants.items()}
@@ -156,13 +157,10 @@ class Compiler:
         self._namespace[name] = value
         return name
 
-    def get_rooted_table(self, lookup: Lookup) -> RootedPathTable | None:
-        """Return the view of a path's table for a lookup that has a parameter at one end, or None for any other."""
-        if (root := find_root(lookup, self.plan)) is None:
-            return None
-        table = self.tables[root.source]
-        assert isinstance(table, PathTable)
-        return self._rooted_tables.setdefault(root, RootedPathTable(table, root, self.parameters))
+    def get_table(self, lookup: Lookup) -> QuadTable | PathTable | PathIndex:
+        """Return the table of a lookup, or the index that takes its place."""
+        index = self._paths.get(lookup) if self._paths else None
+        return index or self.tables[lookup.source]
 
     def compile_join(self, start: Sequence[Slot], steps: Iterable[Step], head: Sequence[Slot]) -> JoinFunction:
         """Return a function that joins weighted rows with `steps`, and adds up the resulting rows of `head`.
@@ -483,8 +481,7 @@ class _FunctionWriter:
         assert isinstance(step.item, Lookup)
         slots = step.item.slots
         positions = tuple([at for at, slot in enumerate(slots) if slot in self.names] if known is None else known)
-        table = self._compiler.get_rooted_table(step.item) or self._compiler.tables[step.item.source]
-        table_views = table.get_views(positions)
+        table_views = self._compiler.get_table(step.item).get_views(positions)
         window = self._compiler.windows.get(step.item)
         views = self._name_object(table_views if window is None else window.narrow_views(positions, table_views))
         return f"{views}[{step.state}][{self._format_key([slots[position] for position in positions])}]"

@@ -14,7 +14,7 @@ import math
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum, auto
-from itertools import combinations, islice, permutations
+from itertools import combinations, permutations
 from typing import NamedTuple
 
 from pyoxigraph import NamedNode
@@ -27,6 +27,7 @@ from triplewire.spu.watch_list import WatchList
 from .description import RuleFormatter
 from .join_order import MANY_ROWS, RDF_TYPE, JoinOrder
 from .parameters import ParameterTable
+from .path_roots import find_root_rules
 from .planner.queries import PlannedQuery
 from .rules import (
     INSTANCE,
@@ -34,8 +35,6 @@ from .rules import (
     AggregateStage,
     Body,
     Call,
-    Chain,
-    Choice,
     Compute,
     DeadlineStage,
     Distinct,
@@ -45,14 +44,10 @@ from .rules import (
     Expression,
     Filter,
     Item,
-    Link,
     Lookup,
     OperatorSource,
-    Path,
-    PathSource,
     Plan,
     QuadSource,
-    Repetition,
     Rule,
     Slot,
     Source,
@@ -63,7 +58,6 @@ from .rules import (
     group_equal_slots,
     list_expression_slots,
     list_inner_bodies,
-    list_links,
     list_slots,
     walk_expression,
     walk_items,
@@ -123,7 +117,8 @@ _MESSAGES = {
     ),
     WarningKind.OPEN_PATH: (
         "A change of a link in {0} searches from every term that leads to the link, and can change any number of"
-        " pairs. Put a constant at one end of the path."
+        " pairs. Put a constant at one end of the path, or restrict that end to a few terms with a pattern that has a"
+        " constant, such as `?start a :Source`."
     ),
     WarningKind.UNRESTRICTED_AGGREGATE: (
         "{0} has all groups, whatever {1} selects, so a change of any group costs every query that differs only in its"
@@ -147,7 +142,7 @@ class _Cause(NamedTuple):
 
 
 def find_cost_warnings(planned: PlannedQuery) -> list[CostWarning]:
-    """Return the warnings for a query: for each rule, at most one about its joins and one about its paths."""
+    """Return the warnings for a query: for each rule, at most one about its joins, and one for each path."""
     plan, formatter = planned.plan, RuleFormatter(planned)
     warnings = []
     # The rule of a `DeadlineStage` only repeats a part of another rule.
@@ -159,7 +154,7 @@ def find_cost_warnings(planned: PlannedQuery) -> list[CostWarning]:
         join_causes += shape.find_unrestricted_aggregates()
         join_causes.sort(key=lambda cause: list(WarningKind).index(cause.kind))
         formatter.name_slots(rule)
-        for kind, changed, read in (*join_causes[:1], *islice(shape.find_open_paths(), 1)):
+        for kind, changed, read in (*join_causes[:1], *shape.find_open_paths()):
             texts = (f"`{formatter.format_item(item)}`" for item in (changed, read))
             warnings.append(CostWarning(kind, _MESSAGES[kind].format(*texts)))
     return list(dict.fromkeys(warnings))
@@ -252,17 +247,10 @@ class _RuleShape:
         return {(pattern.source, self._parameters[pattern.slots[1]]) for pattern in patterns}
 
     def find_open_paths(self) -> Iterator[_Cause]:
-        """Yield the transitive paths between variables, if no other pattern binds an end or if they run both ways."""
-        for lookup in self._lookups:
-            if not isinstance(lookup.source, PathSource) or min(lookup.slots[:2]) < 0:
-                continue
-            ends = self._get_equal_slots(lookup.slots[0]) | self._get_equal_slots(lookup.slots[1])
-            is_bound = min(ends) < 0 or any(
-                ends.intersection(other.slots) for other in self._lookups if other != lookup
-            )
-            for links in _list_repeated_links(lookup.source.path):
-                if not is_bound or len({link.source for link in links}) < len(set(links)):
-                    yield _Cause(WarningKind.OPEN_PATH, lookup, lookup)
+        """Yield the transitive paths that have no roots, and so no index."""
+        for lookup, root_rules in find_root_rules(self._plan).items():
+            if not root_rules and lookup in self._lookups:
+                yield _Cause(WarningKind.OPEN_PATH, lookup, lookup)
 
 
 class _ScanFinder:
@@ -408,15 +396,3 @@ def _stops_at_first_match(item: Item) -> bool:
 def _list_comparisons(expressions: Iterable[Expression]) -> Iterator[Call]:
     for expression in expressions:
         yield from (part for part in walk_expression(expression) if isinstance(part, Call) and part.name in COMPARISONS)
-
-
-def _list_repeated_links(path: Path) -> Iterator[list[Link]]:
-    """Yield the links of each transitive part of a path, except for the search of DESCRIBE through blank nodes."""
-    match path:
-        case Repetition(inner, _, True) if not list_links(inner)[0].source.has_only_blank_objects:
-            yield list_links(inner)
-        case Repetition(inner):
-            yield from _list_repeated_links(inner)
-        case Chain(paths) | Choice(paths):
-            for part in paths:
-                yield from _list_repeated_links(part)

@@ -3,7 +3,7 @@
 In this module, a *term* is a summand of that formula, and not an RDF term. Each term starts at the changed rows of one
 item of the rule's body. It joins them with the earlier items in the new state, and the later items in the old state.
 
-- A lookup starts at the changed rows of its table. For a path from a constant, only that constant's rows are found.
+- A lookup starts at the changed rows of its table. For a path with an index, only the rows of its roots are found.
 - A union changes by the changes of its branches, so it contributes the terms of each branch.
 - EXISTS and DISTINCT change for the values with which their body gains its first solution or loses its last. The terms
   of that body give the candidate values, and each candidate is tested in the old and the new state. If the body needs
@@ -178,10 +178,8 @@ class _TermSum:
         compiler = self._compiler
         match item:
             case Lookup(QuadSource() | PathSource() as source, slots):
-                table = compiler.tables[source]
-                if (rooted_table := compiler.get_rooted_table(item)) is not None:
-                    return _DeltaTerm(slots, rooted_table.read_changes, [table])
-                return _DeltaTerm(slots, lambda _: table.read_changes(), [table])
+                table = compiler.get_table(item)
+                return _DeltaTerm(slots, lambda _: table.read_changes(), [compiler.tables[source]])
             case Lookup(OperatorSource(number), slots):
                 return _DeltaTerm((INSTANCE, *slots), lambda run: run.changes[number], [number])
             case TimeTest(target, timestamp):

@@ -42,27 +42,31 @@ class DataflowLimits:
 
     Attributes:
         base_steps: The steps that one rule may take for one write, besides some for each changed quad and instance.
-        state_rows: The rows that all operators may store together.
+        state_rows: The rows that all operators and path indexes may store together.
         state_rows_per_query: The rows that the operators of one query may store.
         result_rows: The rows of one query's results, and of one change of them.
+        path_rows: The rows that the path indexes may store for one query.
     """
 
     base_steps: float
     state_rows: float
     state_rows_per_query: float
     result_rows: int
+    path_rows: float = math.inf
 
     @classmethod
     def from_config(cls, limits: LimitsConfig, *, has_background: bool = False) -> DataflowLimits:
         """Create the limits for a dataflow with or without background evaluation.
 
         With `has_background`, a query that exceeds a limit moves to the background. The `WriteBudget` then limits the
-        time of its rules, and their steps are unlimited. Without it, such a query fails. Its state is then unlimited,
-        and its rules are limited by steps, so that the outcome does not depend on the speed of the machine.
+        time of its rules, and their steps are unlimited. Without it, such a query fails. Its operators are then
+        unlimited, and its rules are limited by steps, so that the outcome does not depend on the speed of the machine.
         """
+        rows_per_query = limits.state_rows_per_query
         if has_background:
-            return cls(math.inf, limits.state_rows, limits.state_rows_per_query, limits.result_rows)
-        return cls(max(limits.result_rows, _MIN_STEPS_WITHOUT_BACKGROUND), math.inf, math.inf, limits.result_rows)
+            return cls(math.inf, limits.state_rows, rows_per_query, limits.result_rows, rows_per_query)
+        steps = max(limits.result_rows, _MIN_STEPS_WITHOUT_BACKGROUND)
+        return cls(steps, math.inf, math.inf, limits.result_rows, rows_per_query)
 
     def grant_allowance(self, changed_quad_count: int, instance_count: int) -> Allowance:
         """Return the steps and the extra seconds that one rule may take for a write of this size."""
@@ -79,7 +83,7 @@ class Network:
         changed_tables: The tables that the write in progress has changed.
         budget: The budget of the rule that is running. Tables count their lookups in the store toward it.
         cached_term_count: An estimate of what the tables have cached since `clear_caches` was last called.
-        state_row_count: The rows that the operators of all plans store.
+        state_row_count: The rows that the operators and the path indexes of all plans store.
         window_row_count: The links that the window indexes of all plans store.
         compile_queue: The plans that have functions left to compile.
     """
@@ -107,6 +111,8 @@ class Network:
     def acquire_tables(self, plan: Plan) -> dict[Source, QuadTable | PathTable]:
         """Return the tables that a plan reads. Each exists until it has been released as often as acquired."""
         sources = dict.fromkeys(lookup.source for lookup in plan.list_lookups())
+        for path in [source.path for source in sources if isinstance(source, PathSource)]:
+            sources |= dict.fromkeys(link.source for link in list_links(path))  # for the root rules of the path
         return {source: self._acquire(source) for source in sources if isinstance(source, QuadSource | PathSource)}
 
     def release_tables(self, tables: Iterable[Source]) -> None:
@@ -242,24 +248,14 @@ class Network:
         return groups
 
     def trim_caches(self) -> None:
-        """Empty the caches if they are full. The reachabilities stay if they take at most half the room."""
+        """Empty the caches if they are full."""
         if self.cached_term_count > _MAX_CACHED_TERMS:
-            size = sum(table.measure_reachabilities() for table in self._path_tables.values())
-            if size > _MAX_CACHED_TERMS // 2:
-                self.clear_caches()
-            else:
-                self._clear_buckets()
-                self.cached_term_count = size
+            self.clear_caches()
 
     def clear_caches(self) -> None:
         """Empty the caches."""
         for path_table in self._path_tables.values():
             path_table.clear_caches()
-        self._clear_buckets()
-
-    def _clear_buckets(self) -> None:
-        for path_table in self._path_tables.values():
-            path_table.clear_buckets()
         for tables in self._quad_tables.values():
             for table in tables.by_source.values():
                 table.clear_caches()

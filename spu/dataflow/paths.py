@@ -12,19 +12,18 @@ graph has cycles.
 The same method works on the reversed path, and one direction can be far cheaper than the other, as when a leaf is added
 to a large tree. The table tries both in turn, with a growing limit on steps, until one finishes.
 
-If a query has a constant at one end, most of those pairs do not concern it. `rooted_paths` finds only the others.
+If a query restricts one end to a few terms, most of those pairs do not concern it. `path_index` has only the others.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Hashable, Iterator, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
-from typing import Any, TypeVar, overload
+from typing import Any, TypeAlias
 
 from triplewire.broker.model import Term
 
 from .path_search import Graph, PathSearch
-from .reachability import Reachability
 from .rules import GraphMode, PathSource, QuadSource, list_links, reverse_path
 from .run import NEW, OLD, Budget, WeightedRows
 from .tables import Positions, QuadTable, StoreAccess, Views, make_picker
@@ -32,27 +31,18 @@ from .tables import Positions, QuadTable, StoreAccess, Views, make_picker
 START, END, _GRAPH = range(3)
 _FIRST_ALLOWANCE_STEPS, _ALLOWANCE_GROWTH = 256, 4
 
-_T = TypeVar("_T")
-_U = TypeVar("_U")
+# Returns the terms that are paired with the term in a column, in one graph.
+EndFinder: TypeAlias = Callable[[int, Term, Graph], Collection[Term]]
 
 
-@overload
-def race(budget: Budget, *methods: Callable[[], _T]) -> _T: ...
-@overload
-def race(budget: Budget, *methods: Callable[[], _T], resumable: Callable[[], _U]) -> _T | _U: ...
-def race(budget: Budget, *methods: Callable[[], Any], resumable: Callable[[], Any] | None = None) -> Any:
-    """Try methods in turn, with a growing limit on steps, and return the result of the first that finishes.
-
-    The `resumable` method comes last. It gets more steps, because it does not lose its progress when it is stopped.
-    """
+def _race(budget: Budget, *methods: Callable[[], WeightedRows]) -> WeightedRows:
+    """Try methods in turn, with a growing limit on steps, and return the result of the first that finishes."""
     allowance = _FIRST_ALLOWANCE_STEPS
     while True:
         for method in methods:
             if (result := budget.attempt(allowance, method)) is not None:
                 return result
         allowance *= _ALLOWANCE_GROWTH
-        if resumable is not None and (result := budget.attempt(allowance, resumable)) is not None:
-            return result
 
 
 class PathTable:
@@ -61,24 +51,16 @@ class PathTable:
     Attributes:
         paths_by_origin: The path as it is followed from the column `START`, and from `END`.
         is_open: Whether the write in progress has changed a link.
-        write_count: A number that grows with each write that changes a link.
-        reachabilities: The cached searches of `rooted_paths`, by their user and their graph.
-        outdated_reachabilities: The searches to which the write in progress has yet to be applied. Those that their
-            user has not moved back to `reachabilities` when the write ends are dropped.
-        rooted_changes: The changed pairs that `rooted_paths` has found for the write in progress.
     """
 
     def __init__(self, source: PathSource, link_tables: Mapping[QuadSource, QuadTable], store: StoreAccess) -> None:
         self.store = store
         self.link_tables = link_tables
+        self.can_be_empty = source.can_be_empty
         self.has_graph_column = list_links(source.path)[0].source.mode is GraphMode.EACH
         self.paths_by_origin = {START: source.path, END: reverse_path(source.path)}
         self._views: dict[Positions, Views] = {}
         self.is_open = False
-        self.write_count = 0
-        self.reachabilities: dict[tuple[Hashable, Graph], Reachability] = {}
-        self.outdated_reachabilities: dict[tuple[Hashable, Graph], Reachability] = {}
-        self.rooted_changes: dict[Hashable, WeightedRows] = {}
         self._changes: WeightedRows | None = None
 
     def get_views(self, positions: Positions) -> Views:
@@ -91,38 +73,22 @@ class PathTable:
     def open(self) -> None:
         """Let the old views show the table before the write in progress. The link tables must be open already."""
         self.is_open = True
-        self.write_count += 1
         for positions, views in self._views.items():
             views[OLD] = _PathIndex(self, positions, OLD)
 
     def close(self) -> None:
         """Forget the changes."""
         self.is_open, self._changes = False, None
-        self.outdated_reachabilities.clear()
-        self.rooted_changes.clear()
         for views in self._views.values():
             views[OLD] = views[NEW]
 
     def update_caches(self, new_subjects: Collection[Any]) -> None:
-        """Drop the cached buckets after a write, and mark the searches in the changed graphs as outdated."""
+        """Drop the cached buckets after a write."""
         del new_subjects
-        self.clear_buckets()
-        graphs = self.list_changed_graphs()
-        for key in [key for key in self.reachabilities if key[1] in graphs]:
-            self.outdated_reachabilities[key] = self.reachabilities.pop(key)
+        self.clear_caches()
 
     def clear_caches(self) -> None:
         """Drop the results of all searches."""
-        self.clear_buckets()
-        self.reachabilities.clear()
-        self.outdated_reachabilities.clear()
-
-    def measure_reachabilities(self) -> int:
-        """Return the memory of the reachabilities, as a number of cached terms."""
-        return sum(other.measure() for other in (*self.reachabilities.values(), *self.outdated_reachabilities.values()))
-
-    def clear_buckets(self) -> None:
-        """Drop the results of the lookups, but not the reachabilities."""
         for views in self._views.values():
             views[NEW].clear()
 
@@ -143,31 +109,37 @@ class PathTable:
         return self._changes
 
     def _find_changes(self, graph: Graph) -> WeightedRows:
-        return race(self.store.budget, *(partial(self.compare_states, origin, graph) for origin in (END, START)))
+        return _race(self.store.budget, *(partial(self._compare_states, origin, graph) for origin in (END, START)))
 
-    def compare_states(self, origin: int, graph: Graph, terms: frozenset[Term] | None = None) -> WeightedRows:
-        """Return the changed pairs in one graph, searching from the column `origin`, or only from `terms` in it."""
+    def _compare_states(self, origin: int, graph: Graph) -> WeightedRows:
+        """Return the changed pairs in one graph, searching from the column `origin`."""
         path = self.paths_by_origin[origin]
         old, new = self.create_search(graph, OLD), self.create_search(graph, NEW)
-        affected_terms = new.find_affected_starts(path)
         changes = []
-        for term in affected_terms if terms is None else affected_terms & terms:
+        for term in new.find_affected_starts(path):
             old_ends, new_ends = old.follow(path, [term]), new.follow(path, [term])
             for ends, weight in ((new_ends - old_ends, 1), (old_ends - new_ends, -1)):
                 changes += [((term, end, *graph) if origin == START else (end, term, *graph), weight) for end in ends]
         return changes
 
-    def read_rows(self, terms: Mapping[int, Term], state: int) -> Iterator[tuple[Term, ...]]:
-        """Yield the rows that have these terms in the numbered columns."""
+    def search_other_ends(self, state: int, column: int, term: Term, graph: Graph) -> Collection[Term]:
+        """Search the terms that are paired with the term in a column."""
+        return self.create_search(graph, state).follow(self.paths_by_origin[column], [term])
+
+    def read_bucket(self, positions: Positions, key: Any, state: int, find_other_ends: EndFinder) -> set[Any]:
+        """Return the items of the rows that have a key in the columns `positions`."""
+        terms = dict(zip(positions, (key,) if len(positions) == 1 else key, strict=True))
+        get_item = make_picker([column for column in range(2 + self.has_graph_column) if column not in terms])
+        items: set[Any] = set()
         if None in terms.values():
-            return
+            return items
         origin = END if END in terms and START not in terms else START
         for term, *graph in self._find_origins(terms.get(origin), terms.get(_GRAPH), state):
-            search = self.create_search(tuple(graph), state)
-            for end in search.follow(self.paths_by_origin[origin], [term]):
-                row = (term, end, *graph) if origin == START else (end, term, *graph)
-                if terms.get(END, row[END]) == row[END]:
-                    yield row
+            ends = find_other_ends(origin, term, tuple(graph))
+            if origin == START and END in terms:
+                ends = [terms[END]] if terms[END] in ends else []
+            items.update(get_item((term, end, *graph) if origin == START else (end, term, *graph)) for end in ends)
+        return items
 
     def _find_origins(self, term: Term | None, graph: Term | None, state: int) -> Collection[tuple[Term, ...]]:
         """Return the tuples `(term[, graph])` from which to search. A missing term or graph takes all values."""
@@ -193,11 +165,9 @@ class _PathIndex(dict[Any, Collection[Any]]):
         self._table = table
         self._positions = positions
         self._state = state
-        columns = range(2 + table.has_graph_column)
-        self._get_item = make_picker([position for position in columns if position not in positions])
 
     def __missing__(self, key: Any) -> Collection[Any]:
-        terms = dict(zip(self._positions, (key,) if len(self._positions) == 1 else key, strict=True))
-        bucket = self[key] = set(map(self._get_item, self._table.read_rows(terms, self._state)))
+        search = partial(self._table.search_other_ends, self._state)
+        bucket = self[key] = self._table.read_bucket(self._positions, key, self._state, search)
         self._table.store.cached_term_count += 1 + len(bucket)
         return bucket

@@ -29,6 +29,7 @@ from .operators.ranking import RankingOperator
 from .operators.slicing import SliceOperator
 from .operators.sources import SelectSource
 from .parameters import ParameterRow, ParameterTable
+from .path_index import PathIndex
 from .paths import PathTable
 from .planner.queries import plan_query
 from .rules import (
@@ -41,6 +42,7 @@ from .rules import (
     OperatorSource,
     Plan,
     RankingStage,
+    Rule,
     SliceStage,
     Source,
     Stage,
@@ -92,6 +94,7 @@ class Program:
         analyze: The function that analyzes queries.
         max_changed_rows: The limit on the rows of one change of results.
         windows: The indexes that replace the tables for some lookups. The caller must keep them up to date.
+        paths: The same for the lookups of paths.
     """
 
     def __init__(
@@ -103,12 +106,14 @@ class Program:
         max_changed_rows: int,
         *,
         windows: Mapping[Lookup, WindowIndex] | None = None,
+        paths: Mapping[Lookup, PathIndex] | None = None,
     ) -> None:
         self._plan = plan
         self._parameters = parameters
         self.analyze = analyze
         self._max_changed_rows = max_changed_rows
-        self._compiler = Compiler(plan, parameters, tables, windows or {})
+        self._compiler = Compiler(plan, parameters, tables, windows or {}, paths or {})
+        self._root_rules: dict[Rule, CompiledRule] = {}
         self._rules = [CompiledRule(self._compiler, rule) for rule in plan.rules]
         self._has_operator_as_output = has_operator_as_output(plan)
         self.depends_on_choice = [plan.depends_on_choice(stage.rule) for stage in plan.stages]
@@ -122,7 +127,7 @@ class Program:
     def close(self) -> None:
         """Free the compiled functions."""
         self._compiler.close()
-        self._rules = []
+        self._rules, self._root_rules = [], {}
 
     # --- initial state ------------------------------------------------------------------------------------------
 
@@ -164,6 +169,16 @@ class Program:
         return state
 
     # --- changes ------------------------------------------------------------------------------------------------
+
+    def list_instances(self) -> list[ParameterRow]:
+        """List the instances for which the rules run."""
+        return list(self._parameters.rows.values())
+
+    def compute_root_changes(self, rule: Rule, run: Run, only: ParameterRow | None) -> RowChanges:
+        """Return the changed rows of a root rule of one of the plan's paths. Raises BrokerError."""
+        if rule not in self._root_rules:
+            self._root_rules[rule] = CompiledRule(self._compiler, rule)
+        return self._root_rules[rule].compute_changes(run, only)
 
     def propagate(self, run: Run, allowance: Allowance, only: ParameterRow | None = None) -> Outcome:
         """Run all rules and operators for the changes in `run.changed_keys`, for all instances or for `only` one.
@@ -233,7 +248,7 @@ class Program:
                 return {}
             changes = _group_by_instance(all_rows)
         except BrokerError as error:
-            instances = [only] if only is not None else list(self._parameters.rows.values())
+            instances = [only] if only is not None else self.list_instances()
             if len(instances) == 1:
                 errors.setdefault(instances[0], error.with_traceback(None))
                 return {}

@@ -1,4 +1,4 @@
-"""The terms that a property path reaches from some fixed terms, the *roots*, kept up to date as links change.
+"""The terms that a property path reaches from some terms, the *roots*, kept up to date as links change.
 
 The path is translated into an automaton whose transitions are links. A *position* is a state of the automaton together
 with a term. A root reaches a term if it reaches a position with that term and an accepting state.
@@ -12,31 +12,29 @@ reached. A write is applied as follows:
 2. A lost position with any reached predecessor is reached again, and so is the position behind a new link.
 3. The search continues from those positions.
 
-An added link thus costs as much as it adds to the results, and a removed link as much as depended on it alone.
-
-The positions from which the search has yet to continue wait in a queue. Steps 1 and 2 are also right while the queue is
-not empty, so a large search can be spread over several writes.
+An added link thus costs as much as it adds to the results, and a removed link as much as depended on it alone. Each
+step handles all roots of a position together, so that the links of a popular term are not read again for each root.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from functools import lru_cache
 from heapq import heappop, heappush
-from itertools import count
+from itertools import tee
 from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.model import Term
 
 from .path_search import PathSearch
 from .rules import Chain, Choice, Link, Path
+from .run import NEW, OLD
 
 _Position: TypeAlias = tuple[int, Term]
+_Ranks: TypeAlias = dict[Term, int]  # of one position, by root
 _Transitions: TypeAlias = list[list[tuple[Link, int]]]
 _INITIAL_STATE = 0
-_CACHED_TERMS_PER_RANK = 2  # a rank takes about twice the memory of a term in a bucket
 
 
 class _Automaton(NamedTuple):
@@ -90,84 +88,73 @@ def _build_automaton(path: Path) -> _Automaton:
 
 
 class Reachability:
-    """The terms that a path reaches from each root, in one graph. A method that takes a search raises CannotRunOnCore.
+    """The terms that a path reaches from each root, in one graph.
+
+    A method that takes a search raises CannotRunOnCore, and the object must then be discarded.
 
     Attributes:
-        roots: The roots. Some may have been added for queries that have since ended.
+        roots: The roots.
+        size: The number of stored ranks.
     """
 
     def __init__(self, path: Path) -> None:
         self.roots: set[Term] = set()
+        self.size = 0
         self._automaton = _build_automaton(path)
-        self._ranks: dict[_Position, dict[Term, int]] = {}
-        self._queue: deque[tuple[Term, _Position]] = deque()
-        self._last_roots: frozenset[Term] = frozenset()
-        self._was_reached: dict[tuple[Term, Term], bool] | None = None  # the old results, while a write is applied
-        self._new_rank_count = 0
+        self._ranks: dict[_Position, _Ranks] = {}
+        self._old_roots: dict[Term, set[Term]] = {}  # of the terms that the write in progress has touched
+        self._is_in_write = False
 
-    @property
-    def is_complete(self) -> bool:
-        """Whether the search has finished, so that `find_roots` omits no root."""
-        return not self._queue
+    def find_roots(self, term: Term, state: int) -> Collection[Term]:
+        """Return the roots that reach a term, in the old or the new state."""
+        if state == OLD and term in self._old_roots:
+            return self._old_roots[term]
+        roots: Collection[Term] = ()
+        for accepting_state in self._automaton.accepting_states:
+            if ranks := self._ranks.get((accepting_state, term)):
+                roots = {*roots, *ranks} if roots else ranks
+        return roots
 
-    def measure(self) -> int:
-        """Return the memory that is in use, as a number of cached terms."""
-        return _CACHED_TERMS_PER_RANK * sum(map(len, self._ranks.values()))
+    # --- roots --------------------------------------------------------------------------------------------------
 
-    def take_growth(self) -> int:
-        """Return the memory that has been allocated since the last call, as a number of cached terms."""
-        growth, self._new_rank_count = _CACHED_TERMS_PER_RANK * self._new_rank_count, 0
-        return growth
-
-    def set_roots(self, roots: frozenset[Term]) -> None:
-        """Add the roots that are new. Start from the beginning if most of the present roots are no longer needed."""
-        if roots is self._last_roots:
-            return
-        self._last_roots = roots
-        if len(self.roots - roots) > len(roots):
-            self.roots, self._ranks, self._queue = set(), {}, deque()
-        for root in roots - self.roots:
-            self._reach(root, (_INITIAL_STATE, root), 0)
-        self.roots |= roots
+    def add_roots(self, roots: Iterable[Term], search: PathSearch) -> None:
+        """Search from further roots. `search` must show the state of the links that this object has."""
+        frontier: dict[_Position, _Ranks] = {}
+        for root in roots:
+            self.roots.add(root)
+            self._reach((_INITIAL_STATE, root), {root: -1}, frontier)
+        self._continue_search(frontier, search)
 
     def merge(self, other: Reachability) -> None:
-        """Take over the roots of another object for the same path and dataset, unless this one has any of them."""
-        if self.roots.isdisjoint(other.roots):
-            self.roots |= other.roots
-            self._queue += other._queue
-            self._new_rank_count += other._new_rank_count
-            for position, ranks in other._ranks.items():
-                if (own_ranks := self._ranks.setdefault(position, ranks)) is not ranks:
-                    own_ranks.update(ranks)
+        """Take over the further roots of an object for the same path and links, which must not be used again."""
+        new_roots = other.roots - self.roots
+        if new_roots != other.roots:
+            other.keep_roots(new_roots)
+        if other.size > self.size:
+            self._ranks, other._ranks = other._ranks, self._ranks
+        for position, ranks in other._ranks.items():
+            if (own_ranks := self._ranks.setdefault(position, ranks)) is not ranks:
+                own_ranks.update(ranks)
+        self.roots |= new_roots
+        self.size += other.size
 
-    def find_roots(self, term: Term) -> set[Term]:
-        """Return the roots that reach a term."""
-        return {root for state in self._automaton.accepting_states for root in self._ranks.get((state, term), ())}
+    def keep_roots(self, roots: set[Term]) -> None:
+        """Forget all roots except these."""
+        self.roots = roots
+        old_ranks, self._ranks = self._ranks, {}
+        for position, ranks in old_ranks.items() if roots else ():
+            if kept := {root: rank for root, rank in ranks.items() if root in roots}:
+                self._ranks[position] = kept
+        self.size = sum(map(len, self._ranks.values()))
 
-    def complete(self, search: PathSearch) -> Reachability:
-        """Finish the search, and return this object. After an error, a later call continues the search."""
-        while self._queue:
-            root, position = self._queue[0]
-            if (rank := self._get_rank(root, position)) is not None:
-                for successor in _list_neighbors(self._automaton.forward, position, search):
-                    self._reach(root, successor, rank + 1)
-            self._queue.popleft()
-        return self
+    # --- writes -------------------------------------------------------------------------------------------------
 
-    def apply_write(self, search: PathSearch) -> list[tuple[Term, Term, int]]:
-        """Apply the changed links to a complete search, and return the changed results as `(root, term, weight)`.
+    def apply_write(self, search: PathSearch) -> Iterator[tuple[Term, Term, int]]:
+        """Apply the changed links, and yield the changed results as `(root, term, weight)`.
 
-        `search` must show the new state. After an error, this object must be discarded.
+        `search` must show the new state. Until `commit`, `find_roots` can still show the old one.
         """
-        was_reached: dict[tuple[Term, Term], bool] = {}
-        self._was_reached = was_reached
-        self.apply_links(search)
-        self.complete(search)
-        self._was_reached = None
-        return [(*pair, -1 if was else 1) for pair, was in was_reached.items() if was != self._is_reached(*pair)]
-
-    def apply_links(self, search: PathSearch) -> None:
-        """Apply the changed links like `apply_write`, but leave the search from newly reached positions for later."""
+        self._is_in_write = True
         changes = [
             ((source, start), (target, end), weight)
             for source, transitions in enumerate(self._automaton.forward)
@@ -175,70 +162,132 @@ class Reachability:
             for start, end, weight in search.list_changed_links(link)
             if (source, start) in self._ranks
         ]
-        for root, position in self._remove_unsupported([change[:2] for change in changes if change[2] < 0], search):
-            if ranks := list(self._list_predecessor_ranks(root, position, search)):
-                self._reach(root, position, min(ranks) + 1)
+        predecessors = _Predecessors(self._automaton.backward, self._ranks, search)
+        lost = self._remove_unsupported([change[:2] for change in changes if change[2] < 0], predecessors, search)
+        frontier: dict[_Position, _Ranks] = {}
+        for position, roots in lost.items():
+            for ranks in predecessors.list_ranks(position):
+                if supported := ranks.keys() & roots:
+                    self._reach(position, {root: ranks[root] for root in supported}, frontier)
+                    roots.difference_update(supported)
+                if not roots:
+                    break
         for start, end, weight in changes:
-            for root, rank in list(self._ranks.get(start, {}).items()) if weight > 0 else ():
-                search.budget.spend()
-                self._reach(root, end, rank + 1)
+            if weight > 0 and start in self._ranks:
+                search.budget.spend(len(self._ranks[start]))
+                self._reach(end, self._ranks[start], frontier)
+        self._continue_search(frontier, search)
+        for term, old_roots in self._old_roots.items():
+            search.budget.spend()
+            for root in old_roots.symmetric_difference(self.find_roots(term, NEW)):
+                yield root, term, -1 if root in old_roots else 1
+
+    def commit(self) -> None:
+        """Forget the old state."""
+        self._is_in_write = False
+        self._old_roots = {}
 
     def _remove_unsupported(
-        self, removed_links: list[tuple[_Position, _Position]], search: PathSearch
-    ) -> list[tuple[Term, _Position]]:
-        """Remove the positions that have lost their last support, and return them with their roots."""
-        suspects: list[tuple[int, int, Term, _Position]] = []
-        tiebreakers = count()
-
-        def suspect(root: Term, position: _Position, predecessor_rank: int) -> None:
-            search.budget.spend()
-            if (rank := self._get_rank(root, position)) is not None and rank > predecessor_rank:
-                heappush(suspects, (rank, next(tiebreakers), root, position))
-
+        self, removed_links: list[tuple[_Position, _Position]], predecessors: _Predecessors, search: PathSearch
+    ) -> dict[_Position, set[Term]]:
+        """Remove the positions that have lost their last support, and return the roots that each has lost."""
+        suspects = _Suspects()
         for start, end in removed_links:
-            for root, rank in self._ranks[start].items():
-                suspect(root, end, rank)
-        lost = []
-        while suspects:
-            rank, _, root, position = heappop(suspects)
-            if self._get_rank(root, position) is None:
-                continue
-            if any(other < rank for other in self._list_predecessor_ranks(root, position, search)):
-                continue
-            self._remember_result(root, position)
-            del self._ranks[position][root]
-            if not self._ranks[position]:
-                del self._ranks[position]
-            lost.append((root, position))
-            for successor in _list_neighbors(self._automaton.forward, position, search):
-                suspect(root, successor, rank)
+            search.budget.spend(len(self._ranks[start]))
+            suspects.add(end, self._ranks.get(end, {}), self._ranks[start])
+        lost: dict[_Position, set[Term]] = {}
+        for rank, position, roots in suspects.pop_in_order():
+            for ranks in predecessors.list_ranks(position):
+                roots.difference_update([root for root in ranks.keys() & roots if ranks[root] < rank])
+                if not roots:
+                    break
+            else:
+                lost_ranks = self._remove_ranks(position, roots)
+                lost.setdefault(position, set()).update(roots)
+                for successor in _list_neighbors(self._automaton.forward, position, search):
+                    search.budget.spend(len(roots))
+                    suspects.add(successor, self._ranks.get(successor, {}), lost_ranks)
         return lost
 
-    def _list_predecessor_ranks(self, root: Term, position: _Position, search: PathSearch) -> Iterator[int]:
-        for predecessor in _list_neighbors(self._automaton.backward, position, search):
-            if (rank := self._get_rank(root, predecessor)) is not None:
-                yield rank
+    def _remove_ranks(self, position: _Position, roots: set[Term]) -> _Ranks:
+        self._remember_old_roots(position)
+        ranks = self._ranks[position]
+        removed = {root: ranks.pop(root) for root in roots}
+        self.size -= len(removed)
+        if not ranks:
+            del self._ranks[position]
+        return removed
 
-    def _get_rank(self, root: Term, position: _Position) -> int | None:
-        ranks = self._ranks.get(position)
-        return None if ranks is None else ranks.get(root)
+    def _continue_search(self, frontier: dict[_Position, _Ranks], search: PathSearch) -> None:
+        """Search breadth first from the ranks that are new."""
+        while frontier:
+            positions, frontier = frontier, {}
+            for position, ranks in positions.items():
+                for successor in _list_neighbors(self._automaton.forward, position, search):
+                    search.budget.spend(len(ranks) - 1)
+                    self._reach(successor, ranks, frontier)
 
-    def _is_reached(self, root: Term, term: Term) -> bool:
-        return any(root in self._ranks.get((state, term), ()) for state in self._automaton.accepting_states)
+    def _reach(self, position: _Position, supports: _Ranks, frontier: dict[_Position, _Ranks]) -> None:
+        """Let the roots of a predecessor reach a position, and add the ranks that are new to `frontier`."""
+        ranks = self._ranks.get(position, ())
+        if not (new_ranks := {root: rank + 1 for root, rank in supports.items() if root not in ranks}):
+            return
+        if self._is_in_write:
+            self._remember_old_roots(position)
+        self.size += len(new_ranks)
+        self._ranks.setdefault(position, {}).update(new_ranks)
+        frontier.setdefault(position, {}).update(new_ranks)
 
-    def _reach(self, root: Term, position: _Position, rank: int) -> None:
-        ranks = self._ranks.setdefault(position, {})
-        if root not in ranks:
-            self._remember_result(root, position)
-            ranks[root] = rank
-            self._new_rank_count += 1
-            self._queue.append((root, position))
-
-    def _remember_result(self, root: Term, position: _Position) -> None:
-        """Record whether a root reaches a position's term, before the write in progress first changes that."""
+    def _remember_old_roots(self, position: _Position) -> None:
+        """Record the roots that reach a position's term, before the write in progress first changes them."""
         state, term = position
-        if self._was_reached is not None and state in self._automaton.accepting_states:
-            self._was_reached.setdefault((root, term), self._is_reached(root, term))
+        if state in self._automaton.accepting_states and term not in self._old_roots:
+            self._old_roots[term] = set(self.find_roots(term, NEW))
+
+
+class _Suspects:
+    """The positions that may have lost their support, with the roots for which they may have, by rank."""
+
+    def __init__(self) -> None:
+        self._by_rank: dict[int, dict[_Position, set[Term]]] = {}
+        self._rank_heap: list[int] = []
+
+    def add(self, position: _Position, ranks: _Ranks, former_predecessor: _Ranks) -> None:
+        """Add a position with its `ranks`, for the roots for which a former predecessor can have been its support."""
+        for root in ranks.keys() & former_predecessor.keys():
+            if (rank := ranks[root]) > former_predecessor[root]:
+                if rank not in self._by_rank:
+                    self._by_rank[rank] = {}
+                    heappush(self._rank_heap, rank)
+                self._by_rank[rank].setdefault(position, set()).add(root)
+
+    def pop_in_order(self) -> Iterator[tuple[int, _Position, set[Term]]]:
+        """Yield the suspects from the lowest rank on. Meanwhile, the caller may add suspects of higher ranks."""
+        while self._rank_heap:
+            rank = heappop(self._rank_heap)
+            for position, roots in self._by_rank.pop(rank).items():
+                yield rank, position, roots
+
+
+class _Predecessors:
+    """The predecessors of positions, for one write. Each link is read from its table at most once."""
+
+    def __init__(self, transitions: _Transitions, ranks: Mapping[_Position, _Ranks], search: PathSearch) -> None:
+        self._transitions = transitions
+        self._ranks = ranks
+        self._search = search
+        self._readers: dict[_Position, Iterator[_Position]] = {}
+
+    def list_ranks(self, position: _Position) -> Iterator[_Ranks]:
+        """Yield the current ranks of each predecessor that has had some ever since the first call for this position."""
+        reader = self._readers.get(position)
+        if reader is None:
+            reader = filter(self._ranks.__contains__, _list_neighbors(self._transitions, position, self._search))
+        self._readers[position], predecessors = tee(reader)
+        for predecessor in predecessors:
+            self._search.budget.spend()
+            if (ranks := self._ranks.get(predecessor)) is not None:
+                yield ranks
 
 
 def _list_neighbors(transitions: _Transitions, position: _Position, search: PathSearch) -> Iterator[_Position]:

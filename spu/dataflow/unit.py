@@ -5,7 +5,7 @@ Life cycle
 
 The SPU compiles its program and acquires the network's tables for its first instance, and frees both when the last
 instance is removed. Its caller is the core thread. Only `load_initial_state` and `get_loaded_results` may also run in a
-background task. (A history has an SPU and a network of its own, and skips the initial results.)
+background task. (A history has an SPU and a network of its own, and calls `start_without_results`.)
 
 **Starting an instance.** The caller uses one of two sequences. No write may happen between the calls of one line.
 
@@ -28,8 +28,8 @@ on each affected SPU, and then `Network.end_write`. When time alone can have cha
     running     returns the changes                   updates the operators and the stored results,
                                                       and returns the changes
 
-An instance without operators also collects the changed quads while it loads a window index (`windows`). Its rules
-could be too slow without that index.
+An instance without operators also collects the changed quads while it loads its part of an index (`windows`,
+`path_index`). Its rules could be too slow without that part.
 
 In place of `after_write`, the caller may evaluate the queries again (`broker/engine/reevaluation.py`). If the plan has
 operators, it calls `try_reload_states` for that.
@@ -75,11 +75,11 @@ from .operators.operator import QueryState, RowBag
 from .operators.ranking import RankingOperator
 from .operators.sorting import sort_by_columns
 from .parameters import ParameterRow, ParameterTable
-from .path_loading import LoadedReachability, PathLoader
 from .paths import PathTable
+from .plan_paths import LoadedPaths, PlanPaths
 from .plan_windows import LoadedWindows, PlanWindows
 from .program import Outcome, Program, has_operator_as_output, is_selective
-from .rules import DeadlineStage, PathSource, Plan, RankingStage, Source
+from .rules import DeadlineStage, PathSource, Plan, QuadSource, RankingStage, Source
 from .run import DUE_TIMESTAMPS, Allowance, Run
 from .tables import QuadTable
 
@@ -120,7 +120,7 @@ class _LoadedQuery(NamedTuple):
     query: Query
     evaluated: Bindings | None  # the results in order, unless the state gives those
     state: QueryState | None
-    reachabilities: Sequence[LoadedReachability] = ()
+    paths: LoadedPaths | None = None  # None if the instance was running already
     windows: LoadedWindows = ()
     needs_catch_up: bool = False  # whether the SPU collects the writes since the snapshot
 
@@ -141,7 +141,7 @@ class DataflowSpu(Spu):
         self._tables: dict[Source, QuadTable | PathTable] = {}
         self._program: Program | None = None
         self._blind_spots: BlindSpots | None = None
-        self._path_loader = PathLoader(plan, network)
+        self._paths = PlanPaths(plan, network, analyze)
         self._windows = PlanWindows(plan, network, analyze)
         self._has_deadline_stages = any(isinstance(stage, DeadlineStage) for stage in plan.stages)
         self._deadlines = DeadlineHeap[ParameterRow]()
@@ -154,12 +154,20 @@ class DataflowSpu(Spu):
     def add_template_instance(self, instance: QueryTemplateInstance) -> None:
         """Start computing changes for a query. If its state is not loaded yet, collect the writes for that state."""
         self._prepare_program(instance)
-        self._path_loader.add(instance, self._tables)
         self._windows.add(instance.parameter_values)
-        row = self._parameters.rows.get(instance.parameter_values)
-        if row is None and (self.plan.stages or self._windows.list_missing(instance.parameter_values)):
-            self._missed_writes[instance] = _MissedWrites()
+        values = instance.parameter_values
+        if values in self._parameters.rows or (
+            not self.plan.stages and not self._windows.list_missing(values) and self._paths.try_add(values)
+        ):
+            self._start_running(instance)
         else:
+            self._missed_writes[instance] = _MissedWrites()
+
+    def start_without_results(self, instance: QueryTemplateInstance, dataset: DatasetView) -> None:
+        """Complete the start of an added instance that has neither operators nor windows. Raises BrokerError."""
+        if instance in self._missed_writes:
+            self._paths.install(instance.parameter_values, self._paths.load(instance.parameter_values, dataset, None))
+            del self._missed_writes[instance]
             self._start_running(instance)
 
     def _start_running(self, instance: QueryTemplateInstance) -> None:
@@ -170,13 +178,13 @@ class DataflowSpu(Spu):
 
     def remove_template_instance(self, instance: QueryTemplateInstance) -> None:
         """Stop computing changes for a query. Its state is freed with the last query that shares it."""
-        self._path_loader.remove(instance)
         self._windows.remove(instance.parameter_values)
         if self._missed_writes.pop(instance, None) is None:
             row = self._parameters.rows[instance.parameter_values]
             row.instances = tuple(other for other in row.instances if other != instance)
             if not row.instances:
                 self._parameters.remove(row)
+                self._paths.remove(row.values)
                 self._deadlines.set_deadline(row, None)
                 self._network.state_row_count -= 0 if row.state is None else row.state.counted_size
         self._stop_if_unused()
@@ -191,7 +199,8 @@ class DataflowSpu(Spu):
         if self._program is None:
             self._parameters = ParameterTable(instance.parameter_values)
             self._tables = self._network.acquire_tables(self.plan)
-            self._blind_spots = BlindSpots(self.plan, self._tables)
+            self._paths.start(self._tables)
+            self._blind_spots = BlindSpots(self.plan, self._tables, self._paths.watched_tables)
         elif self._parameters.admit(instance.parameter_values):
             self._program.close()
         elif 1 / _RECOMPILATION_FACTOR < count / self._compiled_instance_count < _RECOMPILATION_FACTOR:
@@ -205,6 +214,7 @@ class DataflowSpu(Spu):
             self._analyze,
             self._network.limits.result_rows,
             windows=self._windows.indexes,
+            paths=self._paths.indexes,
         )
         self._compiled_instance_count = count
         self._network.compile_queue.add(self, self._program.compile_ahead())
@@ -215,6 +225,7 @@ class DataflowSpu(Spu):
         if self._program is not None and not self._parameters.rows and not self._missed_writes:
             self._program.close()
             self._network.compile_queue.discard(self)
+            self._paths.stop()
             self._network.release_tables(self._tables)
             self._program, self._tables = None, {}
             self._blind_spots = None
@@ -223,7 +234,8 @@ class DataflowSpu(Spu):
         """List patterns for all quads that the rules can read. A parameter that varies becomes a wildcard."""
         values = self._parameters.common_values.items()
         common = {self.plan.parameters[position]: term for position, term in values if not isinstance(term, WatchList)}
-        return tuple(dict.fromkeys(list_anchored_patterns(self.plan, common)))
+        plans = (self.plan, *self._paths.root_plans)
+        return tuple(dict.fromkeys(pattern for plan in plans for pattern in list_anchored_patterns(plan, common)))
 
     @property
     def is_collecting_writes(self) -> bool:
@@ -292,7 +304,8 @@ class DataflowSpu(Spu):
         run = Run.start(dataset, self._network.budget)
         run.budget.restart(_MAX_INITIAL_STEPS if program.is_selective else _MAX_INITIAL_SCAN_STEPS)
         with suppress(BrokerError):
-            state = program.create_state(query, ParameterRow(instance.parameter_values), run, use_store=False)
+            with self._paths.admit(instance.parameter_values):
+                state = program.create_state(query, ParameterRow(instance.parameter_values), run, use_store=False)
             if sum(state.results.counts.values()) <= self._network.limits.result_rows:
                 loaded = self._add_indexes(self._wrap_state(instance, state, dataset), instance, dataset, None)
                 return self.install_initial_state(instance, loaded, dataset)
@@ -333,9 +346,10 @@ class DataflowSpu(Spu):
         background: BackgroundLoad | None,
     ) -> _LoadedQuery:
         """Complete a loaded query with the indexes of its windows and paths."""
-        row_count = len(loaded.evaluated.rows) if loaded.evaluated else loaded.state.size if loaded.state else 0
+        row = self._parameters.rows.get(instance.parameter_values)
+        is_running = row is not None and (background is None or instance in row.instances)
         return loaded._replace(
-            reachabilities=self._path_loader.load(instance, dataset, row_count, background),
+            paths=None if is_running else self._paths.load(instance.parameter_values, dataset, background),
             windows=self._windows.load(loaded.query, instance.parameter_values, dataset),
             needs_catch_up=instance in self._missed_writes,
         )
@@ -385,8 +399,8 @@ class DataflowSpu(Spu):
             assert state.state is not None, "the row existed when the state was loaded, and has had this instance since"
             row = ParameterRow(instance.parameter_values, state.state)
             if missed is not None:
-                self._catch_up(instance, row, state.windows, dataset)
-            self._account_for_state(state.state)
+                self._catch_up(instance, row, state, dataset)
+            self._install_state(instance, state)
             if missed is None:
                 self._windows.install(row.values, state.windows)
             self._prepare_program(instance)
@@ -394,7 +408,6 @@ class DataflowSpu(Spu):
             self._update_deadline(row)
         if self._missed_writes.pop(instance, None) is not None:
             row.instances += (instance,)
-        self._install_paths(instance, state)
         return self._get_results(state, instance)
 
     def _install_without_operators(
@@ -403,21 +416,31 @@ class DataflowSpu(Spu):
         assert loaded.evaluated is not None
         results, values = loaded.evaluated, instance.parameter_values
         if loaded.needs_catch_up:
-            results = _apply_change(results, self._catch_up(instance, ParameterRow(values), loaded.windows, dataset))
+            results = _apply_change(results, self._catch_up(instance, ParameterRow(values), loaded, dataset))
+            self._install_state(instance, loaded)
             del self._missed_writes[instance]
             self._start_running(instance)
         else:
+            self._install_state(instance, loaded)
             self._windows.install(values, loaded.windows)
-        self._install_paths(instance, loaded)
         return results
 
-    def _install_paths(self, instance: QueryTemplateInstance, loaded: _LoadedQuery) -> None:
-        if loaded.reachabilities:
-            self._prepare_program(instance)
-            self._path_loader.install(instance, loaded.reachabilities, self._tables, self._parameters)
+    def _install_state(self, instance: QueryTemplateInstance, loaded: _LoadedQuery) -> None:
+        """Count the loaded operators, and add the loaded paths. After a StateUnavailable, neither has happened."""
+        try:
+            if loaded.paths is not None and self._paths.root_rules:
+                self._prepare_program(instance)
+                self._paths.install(instance.parameter_values, loaded.paths)
+            if loaded.state is not None:
+                self._account_for_state(loaded.state)
+        except StateUnavailable:
+            if instance.parameter_values not in self._parameters.rows:
+                self._paths.remove(instance.parameter_values)
+            self._stop_if_unused()
+            raise
 
     def _catch_up(
-        self, instance: QueryTemplateInstance, row: ParameterRow, windows: LoadedWindows, dataset: DatasetView
+        self, instance: QueryTemplateInstance, row: ParameterRow, loaded: _LoadedQuery, dataset: DatasetView
     ) -> list[tuple[Row, int]]:
         """Apply the writes since the snapshot to a loaded state, and return the change of the query's results.
 
@@ -427,9 +450,11 @@ class DataflowSpu(Spu):
         if not missed.is_complete:
             raise TooManyRowsForCore("too much has changed since the snapshot")
         self._prepare_program(instance)
-        self._windows.install(row.values, windows)
+        self._windows.install(row.values, loaded.windows)
         allowance = self._network.limits.grant_allowance(len(missed.inserted) + len(missed.deleted), 1)
-        with self._network.replay(QuadDelta(missed.inserted, missed.deleted), dataset):
+        assert loaded.paths is not None, "the instance was not running"
+        delta = QuadDelta(missed.inserted, missed.deleted)
+        with self._network.replay(delta, dataset), self._paths.isolate(row.values, loaded.paths):
             run = Run.start(dataset, self._network.budget)
             run.changed_keys = self._network.changed_tables
             outcome = self._run_program(run, allowance, row)
@@ -536,11 +561,16 @@ class DataflowSpu(Spu):
             self._deadlines.set_deadline(row, min(filter(None, deadlines), default=None))
 
     def _run_program(self, run: Run, allowance: Allowance, only: ParameterRow | None = None) -> Outcome:
-        assert self._program is not None, "the SPU has instances"
         if not self._windows.indexes:
-            return self._program.propagate(run, allowance, only)
+            return self._run_rules(run, allowance, only)
         with self._windows.apply_changes(run, self._tables):
-            return self._program.propagate(run, allowance, only)
+            return self._run_rules(run, allowance, only)
+
+    def _run_rules(self, run: Run, allowance: Allowance, only: ParameterRow | None) -> Outcome:
+        assert self._program is not None, "the SPU has instances"
+        if self._paths.indexes and (only is not None or not self._paths.watched_tables.isdisjoint(run.changed_keys)):
+            return self._paths.propagate(self._program, run, allowance, only)
+        return self._program.propagate(run, allowance, only)
 
     def _propagate(self, run: Run, quad_count: int) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Run the program, and return the changes of the results."""
@@ -578,6 +608,11 @@ class DataflowSpu(Spu):
             return
         del outcome.errors[row]
         _replace_state(row, state, outcome)
+
+    def changes_path_index(self, delta: QuadDelta) -> bool:
+        """Check whether a large delta has a predicate that a path index reads, so that `after_write` must see it."""
+        predicates = {source.predicate for source in self._paths.watched_sources if isinstance(source, QuadSource)}
+        return bool(predicates) and (None in predicates or not predicates.isdisjoint(delta.group_by_predicate()))
 
     @property
     def has_made_choice(self) -> bool:

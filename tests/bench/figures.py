@@ -36,6 +36,7 @@ BENCHMARKS = {
     "own-graphs": ("test_own_graphs.py", "", {}),
     "inference": ("test_building.py", "soda_hall and memory", {}),
     "recursion": ("test_recursive_rules.py", "", {}),
+    "reachability": ("test_reachability.py", "", {}),
     "retention": ("test_building.py", "expire", {}),
     "history": ("test_value_history.py", "", {}),
     "history-groups": ("test_history_groups.py", "", {}),

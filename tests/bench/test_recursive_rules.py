@@ -1,4 +1,4 @@
-"""Benchmarks of a recursive rule: a switching compared with SQLite, and the first inference compared with a load.
+"""Benchmarks of a recursive rule: a switching beside a path and SQLite, and the first inference beside a load.
 
 The brokers have the default settings, so each update is synced. All figures are processor times.
 """
@@ -11,15 +11,29 @@ import time
 from contextlib import closing
 from statistics import median
 
+import pytest
 from bench.measured_broker import MeasuredBroker, list_executables
-from support.networks import CONTENT_RULES, PROLOGUE, SUPPLY_RULES, WITHOUT_POWER, Grid, write_packages
+from support.networks import (
+    CONTENT_RULES,
+    LINK_RULES,
+    PROLOGUE,
+    SUPPLY_RULES,
+    WITHOUT_POWER,
+    WITHOUT_POWER_BY_PATH,
+    Grid,
+    write_packages,
+)
+
+pytestmark = pytest.mark.timeout(1800)
 
 SWITCHES = {"1 customer": (Grid.ONE_CUSTOMER, 20), "100": (Grid.ONE_LATERAL, 7), "3,000": (Grid.ONE_AREA, 2)}
 
 
-def start(folder, rules, executable=None):
+def start(folder, rules, executable=None, *settings):
     (folder / "rules.rq").write_text(rules)
-    arguments = [f"--data={folder / 'data'}", *[f'--set=inference.rules=["{folder / "rules.rq"}"]'] * bool(rules)]
+    arguments = [f"--data={folder / 'data'}", *settings]
+    if rules:
+        arguments.append(f'--set=inference.rules=["{folder / "rules.rq"}"]')
     return closing(MeasuredBroker("current", executable or list_executables()["current"], arguments))
 
 
@@ -54,6 +68,7 @@ def toggle(broker, subscriber, grid, switch):
     before = grid.find_customers_without_power()
     cost_ms = measure(broker, broker.update, grid.toggle(switch))
     after = grid.find_customers_without_power()
+    assert "beside" not in broker.count_strategies()
     notification = subscriber.notification()
     for part, expected in (("addedResults", after - before), ("removedResults", before - after)):
         rows = notification[part]["results"]["bindings"]
@@ -61,19 +76,22 @@ def toggle(broker, subscriber, grid, switch):
     return cost_ms
 
 
-def test_switching(tmp_path_factory):
+@pytest.mark.parametrize(
+    ("rules", "query"), [(SUPPLY_RULES, WITHOUT_POWER), (LINK_RULES, WITHOUT_POWER_BY_PATH)], ids=["rule", "path"]
+)
+def test_switching(tmp_path_factory, rules, query):
     first_costs_ms = []
     for area_count in (1, 10):
         folder, grid = tmp_path_factory.mktemp("grid"), Grid(area_count)
-        with start(folder, SUPPLY_RULES) as broker:
+        with start(folder, rules) as broker:
             load_ms = measure(broker, broker.load_turtle, (PROLOGUE + grid.write_turtle()).encode())
-        with start(folder, SUPPLY_RULES) as broker, broker.connect_subscriber() as subscriber:
+        with start(folder, rules) as broker, broker.connect_subscriber() as subscriber:
             start_ms = broker.read_cpu_ms_when_idle()
-            subscriber.subscribe(WITHOUT_POWER)
+            subscribe_ms = measure(broker, subscriber.subscribe, query)
             sqlite_ms = time_sqlite(grid)
             print(
                 f"\n{area_count * 9300:,} nodes: load {load_ms:,.0f} ms, start {start_ms:,.0f} ms, "
-                f"SQLite {sqlite_ms:.0f} ms"
+                f"subscription {subscribe_ms:,.0f} ms, SQLite {sqlite_ms:.0f} ms"
             )
             for label, (switch, count) in SWITCHES.items():
                 costs_ms = [toggle(broker, subscriber, grid, switch) for _ in range(2 * count)]

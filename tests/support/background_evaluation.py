@@ -89,6 +89,8 @@ class _ErraticLimits:
     def state_rows_per_query(self):
         return self._choose([2, 10**6]) if self._core.steps is None else 10**6
 
+    path_rows = state_rows_per_query
+
 
 class RandomlyDeferringCore:
     """Broker core whose evaluations time out at random, and whose background work finishes at random times.

@@ -20,6 +20,18 @@ WITHOUT_POWER = f"""{PROLOGUE}
 SELECT ?customer {{ ?customer a :Customer . ?terminal :equipment ?customer ; :node ?node
   FILTER NOT EXISTS {{ ?node :fedBy ?source }} }}
 """
+# The same question as a path. A path cannot test the equipment that it passes, so a rule infers the links that conduct.
+LINK_RULES = f"""{PROLOGUE}
+CONSTRUCT {{ ?node :link ?next }} WHERE {{
+  ?one :node ?node ; :equipment ?equipment .
+  ?other :equipment ?equipment ; :node ?next
+  FILTER(?node != ?next)
+  FILTER NOT EXISTS {{ ?equipment :open true }}
+}}
+"""
+CUSTOMERS = "?customer a :Customer . ?terminal :equipment ?customer ; :node ?node"
+FROM_SOURCE = "?source a :Source . ?outlet :equipment ?source ; :node/:link* ?node"
+WITHOUT_POWER_BY_PATH = f"{PROLOGUE}SELECT ?customer {{ {CUSTOMERS} FILTER NOT EXISTS {{ {FROM_SOURCE} }} }}"
 CONTENT_RULES = f"""{PROLOGUE}
 CONSTRUCT {{ ?image :contains ?package }} WHERE {{ ?image :installs ?package }}
 CONSTRUCT {{ ?image :contains ?library }} WHERE {{ ?image :contains ?package . ?package :dependsOn ?library }}

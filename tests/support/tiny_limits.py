@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from triplewire.broker.model import deltas
-from triplewire.spu.dataflow import codegen, detours, functions, network, path_loading, paths, tables, unit
+from triplewire.spu.dataflow import codegen, detours, functions, network, path_state, paths, plan_paths, tables, unit
 from triplewire.spu.dataflow.operators import group_reader, ranking, slicing, sums, totals
 from triplewire.spu.lookups import neighbors
 
@@ -32,7 +32,8 @@ def set_tiny_limits(monkeypatch):
         (detours, "_FIRST_ATTEMPT_STEPS", 4),
         (network, "_MAX_CACHED_TERMS", 200),
         (network, "_MAX_STORED_CHANGES", 6),
-        (path_loading, "_MIN_RESULT_ROWS", 1),
+        (path_state, "_MAX_UNUSED_END_ROOTS", 3),
+        (plan_paths, "_ROOT_RULE_STEPS", (16, 64)),
         (paths, "_FIRST_ALLOWANCE_STEPS", 8),
         (functions, "_MAX_SINGLE_QUESTIONS", 1),
         (functions, "_MAX_REMEMBERED_VALUES", 4),

@@ -140,6 +140,11 @@ class PointTracker:
     def _find_changed_rows(self, delta: QuadDelta, dataset: DatasetView) -> BindingsDelta | None:
         """Return the rows that a delta has changed, or None. Raise `BrokerError` at a limit of the dataflow."""
         network = self._network
+        if self._spu.is_collecting_writes:
+            # The query's paths are searched for the first write that needs them, so that a start need not wait.
+            if not (relevant := self.select_relevant_quads(delta)):
+                return None
+            self._spu.start_without_results(self._definition.instance, PatchedView(dataset, relevant.inverse()))
         try:
             network.begin_write(delta, dataset)
             if not network.changed_tables:

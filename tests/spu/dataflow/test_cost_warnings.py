@@ -64,7 +64,8 @@ GROWING_QUERIES = [
     ("group_comparison", f"?o :by ?s ; :at ?t OPTIONAL {{ {LATER} }} FILTER(!BOUND(?p))"),
     ("group_comparison", f"?o :by ?s ; :at ?t MINUS {{ ?o :by ?s ; :at ?t . {LATER} }}"),
     ("open_path", "?a :next+ ?b"),
-    ("open_path", "?a a :Alarm ; (:next|^:next)+ ?b"),
+    ("open_path", "?a :in ?room ; (:next|^:next)+ ?b"),
+    ("open_path", "?a :in/:next* ?b . ?s :id ?b"),
 ]
 
 

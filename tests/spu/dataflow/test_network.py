@@ -111,7 +111,7 @@ def test_tables_and_state_are_freed_when_their_last_subscriber_leaves(text):
             core.update(insert_sensors(room, range(5)))
         table_count, state_row_count = len(shared._user_counts), shared.state_row_count
         assert table_count
-        assert bool(state_row_count) == (text in STATEFUL_QUERIES)
+        assert bool(state_row_count) == (text in STATEFUL_QUERIES or ":partOf*" in text)
         core.stop(hall)
         core.stop(attic)
         assert (len(shared._user_counts), shared.state_row_count) == (table_count, state_row_count)

@@ -1,0 +1,213 @@
+"""A path from a constant or a small pattern is kept as state, in graphs with cycles and for many instances."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from random import Random
+
+import pytest
+from model.reachability import Network, Question, shorten
+from support.background_evaluation import RandomlyDeferringCore
+from support.clocked import PROLOGUE
+from support.counting_core import CountingCore
+from support.examples import examples
+from support.growth import count_work, toggle
+from support.limited_core import LimitedCore
+from support.tiny_limits import set_tiny_limits
+
+from triplewire.broker.model import Query, Update
+from triplewire.spu.dataflow import network
+
+PATHS = [":p+", ":p*", "(:p|^:p)+", "(:p/:q)*", "(:p+/:q?)+", "(!:q)+", "(^:p*/:q|:p?)", "((:p?/:q*/^:p)+|:q)"]
+
+
+@pytest.mark.slow
+@pytest.mark.promise_cases(20)
+@pytest.mark.parametrize("path", PATHS)
+@pytest.mark.parametrize(
+    "where",
+    [
+        ":n# PATH ?x",
+        "?x PATH :n# ; :q ?y",
+        "?x :q ?y FILTER NOT EXISTS { :n# PATH ?y }",
+        "GRAPH ?g { :n# PATH ?x . ?x :q ?y }",
+        "GRAPH ?g { ?x :q :n# . ?x PATH ?y }",
+        "GRAPH :g { ?x :q :n# ; PATH ?y . ?y :q :n1 }",
+        "?x :q ?y GRAPH ?g { :n# PATH ?y . ?z :p ?y }",
+        "?x :q :n# ; :p ?y . ?y PATH ?z . ?z :q :n2",
+        "?x :q :n# OPTIONAL { ?x PATH ?y . ?y :q ?z }",
+        "{ SELECT (COUNT(*) AS ?n) { :n# PATH ?x . ?x PATH :n1 } }",
+    ],
+)
+def test_results_stay_exact_while_links_and_instances_come_and_go(path, where):
+    text = f"SELECT * {{ {where.replace('PATH', path)} }}"
+    rng, core, spuids = Random(text), CountingCore(), []
+    graphs = ["GRAPH :g { % }", "GRAPH :h { % }", "%"] if "GRAPH" in where else ["%"]
+    links = []
+    for _ in range(max(40, examples(400))):  # in a shorter run, hardly any instance replaces another
+        if not spuids or rng.random() < 0.15:
+            spuids.append(core.subscribe(text.replace("#", str(rng.randrange(9)))).spuid)
+        elif rng.random() < 0.1:
+            core.unsubscribe(spuids.pop(rng.randrange(len(spuids))))
+        deleted = [links.pop(rng.randrange(len(links))) for _ in range(rng.randrange(4) if len(links) > 16 else 0)]
+        triples = [f":n{rng.randrange(9)} :{rng.choice('ppq')} :n{rng.randrange(9)}" for _ in range(rng.randrange(4))]
+        inserted = [rng.choice(graphs).replace("%", triple) for triple in triples]
+        links += inserted
+        core.update(f"DELETE DATA {{ {' . '.join(deleted)} }} ; INSERT DATA {{ {' . '.join(inserted)} }}")
+        core.assert_results_are_current()
+
+
+@pytest.mark.slow
+@pytest.mark.promise_cases(60)
+@pytest.mark.parametrize("seed", range(400))
+def test_subscriptions_agree_with_a_search_also_if_they_load_in_the_background(monkeypatch, seed):
+    rng = Random(seed)
+    model, question = Network(rng), Question.draw(rng)
+    if seed % 4 == 3:
+        set_tiny_limits(monkeypatch)
+    with closing(RandomlyDeferringCore(seed, forks=False)) as core:
+        core.steps = 10**6 if seed % 2 else None  # with None, the limits on steps and state are often tiny
+        questions = {PROLOGUE + each.text: each for each in (question._replace(number=number) for number in range(3))}
+        for _ in range(60):
+            core.now_s += 1
+            core.timeout_probability = rng.choice([0, 0, 0.3, 1] if core.steps else [0, 0, 0, 0.3])
+            if rng.random() < 0.25:
+                core.subscribe(Query(rng.choice(list(questions))))
+            elif rng.random() < 0.15:
+                core.unsubscribe()
+            core.timeout_probability = 0 if core.steps else core.timeout_probability
+            core.take(Update(PROLOGUE + model.draw_update()))
+            if rng.random() < 0.4:
+                core.work()
+            for results in () if core.tasks else core.results_by_spuid.values():
+                assert shorten(results.rows) == questions[results.query.sparql].answer(model), results.query.sparql
+        core.check()
+        core.check_state_is_freed()
+
+
+def build_ring(size):
+    """Return nodes that are linked in both directions, with a customer at each."""
+    pairs = [(number, (number + 1) % size) for number in range(size)]
+    return [f":n{a} :link :n{b} . :n{b} :link :n{a} . :c{a} a :Customer ; :at :n{a}" for a, b in pairs]
+
+
+SOURCE = ":s a :Source ; :at :n0"
+CUT_OFF = "SELECT ?c { ?c a :Customer ; :at ?n FILTER NOT EXISTS { % :link* ?n } }"
+
+
+@pytest.mark.parametrize("subscribes_first", [False, True])
+@pytest.mark.parametrize(
+    "query",
+    [
+        CUT_OFF.replace("%", ":n0"),
+        CUT_OFF.replace("%", "?s a :Source ; :at ?start . ?start"),
+        "SELECT ?c { ?c a :Customer ; :at ?n . ?n :link+ ?m . ?s :at ?m ; a :Source }",
+    ],
+)
+def test_first_change_costs_the_same_in_a_larger_network(query, subscribes_first):
+    work = []
+    for size in (50, 400):
+        triples = [*build_ring(size), SOURCE, ":c a :Customer ; :at :leaf"]
+        core = CountingCore([] if subscribes_first else triples)
+        core.subscribe(query)
+        core.update(f"INSERT DATA {{ {' . '.join(triples)} }}")
+        work.append(count_work(core, toggle(":n25 :link :leaf . :leaf :link :n25")))
+        assert size <= core.registry.network.state_row_count <= size + 2
+    assert work[1] <= 1.2 * work[0]
+
+
+def test_queries_that_differ_in_a_constant_share_a_plan_and_an_advisory_needs_no_search():
+    work = []
+    for depth in (20, 200):
+        chain = [f":p{number} :dependsOn :p{number + 1}" for number in range(depth)]
+        images = [f":i{number} :team :team{number} ; :installs :p{number}" for number in range(8)]
+        core = CountingCore([*chain, *images, f":p{depth} :dependsOn :libc"])
+        for number in range(8):
+            where = f"?i :team :team{number} ; :installs/:dependsOn* ?p . ?a :affects ?p"
+            core.subscribe(f"SELECT DISTINCT ?i ?a {{ {where} }}")
+        assert core.registry.query_group_count == 1
+        work.append(count_work(core, toggle(":advisory :affects :libc")))
+    assert work[0] == work[1]
+
+
+def test_state_of_roots_that_are_gone_is_freed():
+    core = CountingCore(build_ring(30))
+    core.subscribe("SELECT ?n { ?s a :Source ; :at/:link+ ?n }")
+    for number in range(30):
+        count_work(core, toggle(f":s a :Source ; :at :n{number}"))
+        assert core.registry.network.state_row_count <= 2 * 31
+
+
+def test_plan_does_without_an_index_that_is_too_large_from_the_start():
+    core = CountingCore([*build_ring(30), ":c a :Customer ; :at :leaf"], state_rows_per_query=10)
+    core.subscribe(CUT_OFF.replace("%", ":n0"))
+    assert core.count_changes("INSERT DATA { :n5 :link :leaf }") == (0, 1)
+    assert core.registry.network.state_row_count == 0
+
+
+@pytest.mark.parametrize("limit", ["state_rows", "state_rows_per_query"])
+def test_index_that_outgrows_a_limit_is_freed_and_its_query_stays_exact(limit):
+    with closing(LimitedCore(**{limit: 20})) as core:
+        core.update(f"INSERT DATA {{ {' . '.join(build_ring(30))} }}")
+        results = core.start(CUT_OFF.replace("%", ":grid"))
+        core.update("INSERT DATA { :grid :link :n0 }")
+        assert core.get_label(results) == "beside"
+        assert core.subscriptions.network.state_row_count == 0
+        core.check()
+
+
+def test_one_large_change_stays_on_the_core_but_endless_ones_do_not():
+    with closing(LimitedCore(evaluation_s=1000, step_s=1)) as core:  # each switching exceeds the limit
+        core.update(f"INSERT DATA {{ {' . '.join(build_ring(400))} }}")
+        results = core.start(CUT_OFF.replace("%", ":grid"), [])
+        labels = []
+        for update in toggle(":grid :link :n0") * 100:
+            core.update(update)
+            labels.append(core.get_label(results))
+        assert labels[:4] == ["keyed"] * 4
+        assert labels[-1] == "beside"
+        core.check()
+
+
+def test_end_with_changing_roots_does_not_replace_the_sources():
+    core = CountingCore([*build_ring(200), SOURCE, ":other a :Source ; :at :n9"])
+    core.subscribe("SELECT ?c { ?c :state :off ; :at ?n FILTER EXISTS { ?s a :Source ; :at/:link* ?n } }")
+    assert count_work(core, toggle(":c5 :state :off", ":c6 :state :off . :c7 :state :off")) < 200
+
+
+def test_cycle_does_not_keep_itself_reachable():
+    core = CountingCore([":root :p :n0", *(f":n{number} :p :n{(number + 1) % 20}" for number in range(20))])
+    core.subscribe("SELECT ?x { :root :p+ ?x }")
+    assert core.count_changes("INSERT DATA { :root :p :n10 }") == (0, 0)
+    assert core.count_changes("DELETE DATA { :root :p :n0 }") == (0, 0)
+    assert core.count_changes("DELETE DATA { :root :p :n10 }") == (0, 20)
+    assert core.count_changes("INSERT DATA { :root :p :n5 }") == (20, 0)
+
+
+@pytest.mark.parametrize("columns", ["?x", "?x (COUNT(*) AS ?n)"])
+@pytest.mark.parametrize(
+    "change", ["INSERT DATA { :n0 :p :next }", "DELETE DATA { :n40 :p :n41 }", "INSERT DATA { :n0 :q 1 }"]
+)
+def test_link_that_changes_during_a_background_load_is_not_missed(columns, change):
+    chain = " . ".join(f":n{number} :p :n{number + 1}" for number in range(80))
+    with closing(RandomlyDeferringCore(0, forks=False)) as core:
+        core.steps, core.timeout_probability = 10**6, 0
+        core.take(Update(f"{PROLOGUE}INSERT DATA {{ {chain} }}"))
+        core.timeout_probability = 1
+        core.subscribe(Query(f"{PROLOGUE}SELECT {columns} {{ :n0 :p+ ?x }} {'GROUP BY ?x' * ('COUNT' in columns)}"))
+        core.timeout_probability = 0
+        assert core.tasks
+        core.take(Update(PROLOGUE + change))
+        core.check()
+        core.take(Update(f"{PROLOGUE}INSERT DATA {{ :next :p :leaf . :n70 :p :twig }}"))
+        core.check()
+        core.check_state_is_freed()
+
+
+def test_reachability_survives_when_other_lookups_fill_the_caches(monkeypatch):
+    monkeypatch.setattr(network, "_MAX_CACHED_TERMS", 1000)
+    core = CountingCore(f":n{number} :p :n{number + 1}" for number in range(200))
+    core.subscribe("SELECT ?x { :n0 (:p|^:p)+ ?x }")
+    core.subscribe("SELECT * { ?s :v ?v ; :in ?room }")
+    core.update(f"INSERT DATA {{ {' . '.join(f':s{number} :v 1' for number in range(900))} }}")
+    assert count_work(core, toggle(":n200 :p :leaf")) < 100
