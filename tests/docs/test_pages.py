@@ -28,7 +28,7 @@ pytestmark = pytest.mark.slow
 
 def _parameter(path):
     # The other pages of the guide run together in `test_guide.py`.
-    marks = [pytest.mark.promise] if path.name in {"rooms.md", "live-board.md"} else []
+    marks = [pytest.mark.promise] if path.name in {"rooms.md", "live-board.md", "networks.md"} else []
     return pytest.param(path, id=path.relative_to(DOCS).as_posix(), marks=marks)
 
 
