@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import sys
 import tomllib
+import zipfile
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, Literal
@@ -28,6 +29,7 @@ from triplewire.clients.historic.short_mapping.home_assistant import is_home_ass
 from triplewire.clients.historic.short_mapping.mapping_file import parse_toml_mapping
 from triplewire.clients.historic.short_mapping.register_drafting import RegisterDraft
 from triplewire.clients.historic.sources.local_files import list_local_files
+from triplewire.clients.historic.sources.unpacked import has_packed_suffix
 
 from .doubts import announce_doubts, print_doubts
 from .draft_questions import Draft, ZoneParam, draft_with_choices
@@ -229,6 +231,8 @@ def draft(
             "--time-column, --time-format, --quantity-column, --unit-column and --leave-out cannot be combined with "
             "--as register"
         )
+    if sheets and file.is_file() and not has_packed_suffix(file.name) and not zipfile.is_zipfile(file):
+        raise click.UsageError(f"--sheet needs a workbook, and {file} is none")
     if out is not None and out.exists():
         if _is_data_file(out, file):
             raise click.ClickException(f"{out} already exists, and has the data: name a new file")

@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import chain, groupby, pairwise
+from itertools import chain
 from typing import Final
 from zoneinfo import available_timezones
 
@@ -26,7 +26,6 @@ from triplewire.clients.historic.sources.utc_offsets import (
 from .corrections import DraftCorrections
 from .date_order import DateOrder, settle_date_order
 from .draft_doubts import Doubt
-from .id_columns import is_id_header, is_sensor_or_place_header, split_header
 from .sheet import CsvSample
 from .stated_offsets import find_stated_offsets
 
@@ -62,7 +61,6 @@ _DIGITS_ONLY_DATE_REGEX: Final = re.compile(
 _UNIX_TIME_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:unix[ _]?)?(?:time(?:[ _]?stamp)?|date(?:[ _]?time)?|epoch|ts|dt|t)"
 )
-_EVENT_HEADER_REGEX: Final = re.compile(r"(?i:time|date|reported|created|seen|_at$|_ts$)|[a-z]At$")
 _FORMAT_BY_TEXT_PATTERN: Final = {
     r"[0-9]{8}:[0-9]{4}": "yyyyMMdd:HHmm",
     r"[12][0-9]{9}\.[0-9]+": "epoch_s",
@@ -87,15 +85,6 @@ _TIME_ZONE_HEADER_REGEX: Final = re.compile(r"(?i)\s*(?:tz|tz_?cd|time ?zone)\b"
 _HOUR_HEADER_REGEX: Final = re.compile(r"(?i)(?:hh|h|hr|hour|heure|stunde|uur|hora|ora|godzina|hodina|timme|tunti)")
 _TIME_HEADER_REGEX: Final = re.compile(
     r"(?i)(?:(?:utc|lst)[ _])?(?:time|zeit|uhrzeit|tijd|tid|klo|hhmm|heure|hora|ora)(?: utc)?"
-)
-# A word in the header of a time that is not the row's own: that of an extreme value, or of a change to the record.
-_SECONDARY_TIME_REGEX: Final = re.compile(
-    r"\b(?:t ?mx|t ?mn|t?max(?:imum)?|t?min(?:imum)?|peak|gust|highest|lowest|sunrise|sunset"
-    r"|created|updated?|modified|edit(?:ed)?|changed|revised|validated|exported|downloaded)\b"
-)
-_OWN_DATE_REGEX: Final = re.compile(
-    r"(?:(?:obs|observation|reading|measurement|sample|reference|local|mess) ?)?"
-    r"(?:time ?stamp|date(?: ?time)?|time|day|datum|dato|tag|jour|fecha|data)(?: utc)?"
 )
 _ISO_FORMAT: Final = "iso"
 _DECIMAL_COMMA_REGEX: Final = re.compile(r"-?[0-9]+,[0-9]{1,2}")
@@ -129,8 +118,6 @@ class DetectedTimeColumns:
     """In place of a zone column, the column of places or `$file`, if each place or file states its own offset."""
     unresolved_time_zone_text: str = ""
     """What the file states about its zone, if that does not identify one zone."""
-    column_guess: str = ""
-    """Why the columns are only a guess, or an empty string."""
     date_order: str = ""
     """The order of the fields, such as `dmy`, if the format had left it open."""
     order_doubt: Doubt | None = None
@@ -167,7 +154,6 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
         for index, cells in enumerate(columns)
         if index not in timestamps and (clock_format := _detect_time_of_day_format(names[index], cells))
     }
-    clocks = clocks or {index + 1: "H" for index in dates if _is_followed_by_hours(sheet, index)}
 
     def rank(index: int) -> tuple[bool, bool]:
         has_zone = index in timestamps and timestamps[index].values_include_time_zone
@@ -175,16 +161,14 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
 
     candidates = [timestamps[index] for index in sorted(timestamps.keys() - dates, key=lambda i: (rank(i), i))]
     for date_index, clock_index in zip(sorted(dates, key=rank), sorted(clocks, key=rank), strict=False):
-        doubt = "" if ":" in clocks[clock_index] else f"{names[clock_index]!r} has the time of day"
         combined_format = f"{dates[date_index]} {clocks[clock_index]}"
-        candidates.append(DetectedTimeColumns((date_index, clock_index), combined_format, column_guess=doubt))
+        candidates.append(DetectedTimeColumns((date_index, clock_index), combined_format))
     candidates += [timestamps[index] for index in sorted(dates, key=rank)]
     date_parts = _detect_date_part_columns(names, columns)
     if date_parts is not None:
         candidates.append(date_parts)
-    if date_parts is not None or any(_OWN_DATE_REGEX.fullmatch(split_header(names[index])) for index in dates):
-        # Beside a row's own date, the time of a maximum or of the last edit is only a detail.
-        candidates.sort(key=lambda times: times is not date_parts and _is_secondary_time(names[times.indexes[-1]]))
+    if 0 in dates or (date_parts is not None and 0 in date_parts.indexes):
+        candidates.sort(key=lambda times: 0 not in times.indexes)  # Other times are details, such as that of a maximum.
     return candidates
 
 
@@ -210,10 +194,6 @@ def is_time_of_day(text: str) -> bool:
 def is_time_of_day_header(header: str) -> bool:
     """Return whether a column is named like a time of day."""
     return bool(_TIME_HEADER_REGEX.fullmatch(header))
-
-
-def _is_secondary_time(header: str) -> bool:
-    return bool(_SECONDARY_TIME_REGEX.search(split_header(header)))
 
 
 def detect_format_of_columns(sheet: CsvSample, indexes: tuple[int, ...]) -> DetectedTimeColumns:
@@ -312,42 +292,12 @@ def _detect_time_of_day_format(name: str, cells: Sequence[str]) -> str:
     if filled and matches[0] is not None and all(matches):
         # 18.50 may be a decimal number of hours.
         return _time_of_day_format(matches[0]) if matches[0]["tick"] == ":" or matches[0]["second"] else ""
-    is_unnamed = name.startswith("column ") and len(set(filled)) > 1
     if filled and all(map(_HHMM_REGEX.fullmatch, filled)):
-        return "HHmm" if _TIME_HEADER_REGEX.fullmatch(name) or (is_unnamed and _are_times_evenly_spaced(filled)) else ""
+        return "HHmm" if _TIME_HEADER_REGEX.fullmatch(name) else ""
     if filled and all(map(_HHMMSS_REGEX.fullmatch, filled)) and _TIME_HEADER_REGEX.fullmatch(name):
         return "HHmmss"
-    may_be_hour = _HOUR_HEADER_REGEX.fullmatch(name) or is_unnamed
+    may_be_hour = _HOUR_HEADER_REGEX.fullmatch(name)
     return "H" if filled and may_be_hour and all(cell.isdigit() and int(cell) <= 24 for cell in filled) else ""
-
-
-def _is_followed_by_hours(sheet: CsvSample, date_index: int) -> bool:
-    """Return whether the column after a date is named like it (`obs_date`, `obs_hour`), or counts through each day."""
-    if date_index + 1 == len(sheet.column_names):
-        return False
-    date_name, name = sheet.column_names[date_index : date_index + 2]
-    cells = list(filter(None, sheet.column_cells(date_index + 1)))
-    if not cells or not all(len(cell) <= 2 and cell.isdecimal() and int(cell) <= 24 for cell in cells):
-        return False
-    own_words = set(split_header(name).split()) - set(split_header(date_name).split())
-    if _HOUR_HEADER_REGEX.fullmatch(" ".join(own_words)):
-        return True
-    hours = [int(cell) for cell, _ in groupby(cells)]
-    return (
-        not is_id_header(name)
-        and not is_sensor_or_place_header(name)
-        and len(set(hours)) == 24
-        and 2 * len(set(sheet.column_cells(date_index))) < len(hours)
-        and _are_times_evenly_spaced([f"{hour:02}00" for hour in hours])
-    )
-
-
-def _are_times_evenly_spaced(clocks: Sequence[str]) -> bool:
-    """Return whether most HHmm values are evenly spaced, which tells times from pressures such as 1013 and 1015."""
-    minutes = [int(clock[:2]) * 60 + int(clock[2:]) for clock in clocks]
-    steps = Counter((current - previous) % (24 * 60) for previous, current in pairwise(minutes))
-    ((step, count),) = steps.most_common(1)
-    return step > 0 and count > 1 and count >= _MIN_MATCHING_CELL_FRACTION * steps.total()
 
 
 def _detect_column_time_format(index: int, cells: Sequence[str], name: str = "") -> DetectedTimeColumns | None:
@@ -369,10 +319,6 @@ def _detect_column_time_format(index: int, cells: Sequence[str], name: str = "")
     formats = [each for each, _ in format_counts.most_common()]
     # Dates without a time of day can be the midnights among other times.
     time_format = next((each for each in formats if re.match(rf"{re.escape(formats[0])}\W", each)), formats[0])
-    # A long number that never changes is a serial number, unless the rows are a snapshot of several sensors.
-    is_constant = len(cells) > 1 and len(set(cells)) == 1
-    if time_format.startswith("epoch") and is_constant and not (may_be_before_2001 or _EVENT_HEADER_REGEX.search(name)):
-        return None
     if time_format == _ISO_FORMAT:
         has_zone = all(
             re.search(rf":[0-9.]+{UTC_OFFSET_PATTERN}$", _normalize_iso_time(cell)) for cell in cells if ":" in cell

@@ -39,7 +39,8 @@ from .draft_text import (
     to_toml_string,
 )
 from .drafted_tables import open_table_sample
-from .drafted_times import DetectedTimeColumns, has_only_dates
+from .drafted_times import DetectedTimeColumns
+from .header_choice import doubt_header
 from .id_columns import has_id_for_each_row
 from .live_series import LiveSeries
 from .mapping_file import parse_toml_mapping
@@ -51,20 +52,19 @@ from .roles import (
     ColumnRoles,
     find_states,
     find_unit_suffix,
-    has_times_of_day,
     is_missing_value_marker,
     state_influxdb_roles,
 )
 from .row_keys import RowKey, propose_row_key
 from .sensor_names import SensorNames, find_sensor_names
 from .sheet import CsvSample
-from .table_doubts import doubt_header
 from .time_settings import draft_time_section, find_time_example
 from .transposed_tables import describe_times_in_header
 
 # In a header these more often mean minimum, horizontal or daily.
 _DURATION_SYMBOLS: Final = ("min", "h", "d")
 _NO_TIME_FAILURE: Final = "no column has times in a known format: name the column and its format"
+_NO_VALUES_FAILURE: Final = "no column has numbers that look like readings: choose the columns of values"
 _MAX_SERIES_WITH_UNITS: Final = 100
 _GUESSED_KEY_REGEX: Final = re.compile(r'^"?(\w+)"? = .*  # guess: ')
 _ENTITY_HEADER_REGEX: Final = re.compile(r"(?i)entity(?:[ _]?id)?")
@@ -128,7 +128,7 @@ def draft_mapping(
     sensor = find_sensor_names(sheet, path, key.roles, corrections)
     marker = DoubtMarker()
     text = add_header_check(_format_draft(sheet, key, sensor, path, corrections, marker=marker), sheet, path)
-    failure = _find_failure(sheet, key, text, path) if value_columns else _explain_missing_values(sheet, key.roles)
+    failure = _find_failure(sheet, key, text, path) if value_columns else _NO_VALUES_FAILURE
     if failure:
         text = (
             "".join(
@@ -185,14 +185,6 @@ def _draft_home_assistant_export(
     )
 
 
-def _explain_missing_values(sheet: CsvSample, roles: ColumnRoles) -> str:
-    if roles.measurement_columns:
-        return "all columns of values are left out: choose one"
-    lists = ", ".join(map(repr, sheet.list_fields)) if isinstance(sheet, RecordSample) else ""
-    remark = lists and f", and the lists {lists:.200} are not columns"
-    return f"no column has numbers that look like readings{remark}: choose the columns of values"
-
-
 @contextmanager
 def _open_sample(path: Path, corrections: DraftCorrections) -> Iterator[CsvSample]:
     if format_ := detect_record_format(path):
@@ -216,10 +208,6 @@ def _find_failure(sheet: CsvSample, key: RowKey, text: str, path: Path) -> str:
     """Return why a draft cannot be used as it is, or an empty string."""
     if key.times is None:
         return _NO_TIME_FAILURE
-    for index in key.roles.left_out_columns if key.has_conflicts else ():
-        if has_times_of_day(sheet, index) and len(key.times.indexes) == 1 and has_only_dates(sheet, key.times):
-            name = sheet.column_names[index]
-            return f"{name!r} has times of day in an unknown format: name both columns of the time, and its format"
     is_unnamed = not key.roles.sensor_columns and not key.roles.quantity_columns
     if isinstance(sheet, RecordSample) and sheet.records.lost_names and (is_unnamed or key.has_conflicts):
         return (
@@ -283,7 +271,8 @@ def _format_draft(
 ) -> str:
     roles = key.roles
     numbers = NumberSettings(sheet, roles.measurement_columns, corrections, marker)
-    table_doubts = (doubt_header(sheet, key, corrections), doubt_roles(sheet, key, sensor, corrections))
+    header_doubt = doubt_header(sheet, key.times.indexes[0], corrections) if key.times else None
+    table_doubts = (header_doubt, doubt_roles(sheet, key, sensor, corrections))
     marker.add(*table_doubts)  # There may be no column of values whose line could be marked.
     lines = [
         'base = "http://example.org/"',

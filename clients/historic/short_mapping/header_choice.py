@@ -1,4 +1,4 @@
-"""Chooses the first row and the header among the lines of an unknown table that have the same number of cells."""
+"""Chooses the first row and the header among the lines of an unknown table, and says if that choice is a doubt."""
 
 from __future__ import annotations
 
@@ -14,6 +14,9 @@ from triplewire.clients.historic.sources.stacked_tables import find_labeled_sens
 from triplewire.clients.historic.unit_lines import is_unit_line, measure_unit_fraction
 
 from .cell_kinds import NUMBER_REGEX, count_numeric_cells, find_time_cells, has_time_cell
+from .corrections import DraftCorrections
+from .draft_doubts import HEADER_SUBJECT, Answer, Doubt
+from .sheet import CsvSample
 
 _YEAR_REGEX: Final = re.compile(r"(?:19|20)[0-9]{2}")
 
@@ -91,3 +94,27 @@ def may_be_header(record: Sequence[str]) -> bool:
     names = [cell.strip() for cell in record if cell.strip()]
     has_numbers = any(NUMBER_REGEX.fullmatch(name) and not _YEAR_REGEX.fullmatch(name) for name in names)
     return len(names) > 1 and 2 * len(names) > len(record) and not has_numbers
+
+
+def doubt_header(sheet: CsvSample, time_index: int, corrections: DraftCorrections) -> Doubt | None:
+    """Return a doubt if the chosen header has a number or a date as a name, and no name of a time above the times."""
+    if corrections.header_line is not None or corrections.named_columns:
+        return None
+    records = sheet.split_lines(sheet.lines_above_data)
+    index = sheet.find_header_index(records)
+    time_name = sheet.column_names[time_index]
+    if index is None or time_name.startswith("column ") or TIME_NAME_REGEX.search(time_name):
+        return None
+    if not has_time_cell(records[index]) and not any(map(NUMBER_REGEX.fullmatch, records[index])):
+        return None
+    other_indexes = [other for other, record in enumerate(records) if other != index and may_be_header(record)]
+    answers = [
+        Answer(
+            f"line {each + 1}, {', '.join(filter(None, records[each]))[:60]!r}",
+            {"header_line": each + 1},
+            ("--header-line", str(each + 1)),
+        )
+        for each in (index, *other_indexes[-1:])
+    ]
+    answers.append(Answer("none", {"header_line": 0}, ("--header-line", "0")))
+    return Doubt(HEADER_SUBJECT, "the line with the names of the columns can be", tuple(answers))

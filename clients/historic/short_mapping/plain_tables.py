@@ -21,6 +21,7 @@ from .cell_kinds import NUMBER_REGEX
 from .column_units import find_column_unit
 from .corrections import DraftCorrections
 from .draft_doubts import ROLES_SUBJECT, Answer, Doubt, ProposedColumn
+from .drafted_times import has_only_dates
 from .id_columns import (
     find_iri_column,
     is_device_header,
@@ -30,7 +31,13 @@ from .id_columns import (
     split_header,
 )
 from .record_sample import RecordSample
-from .roles import QUANTITY_HEADER_REGEX, count_distinct_rows, do_many_rows_share_key, is_missing_value_marker
+from .roles import (
+    QUANTITY_HEADER_REGEX,
+    VALUE_HEADER_REGEX,
+    count_distinct_rows,
+    do_many_rows_share_key,
+    is_missing_value_marker,
+)
 from .row_keys import RowKey, list_value_named_columns
 from .sensor_names import SensorNames
 from .sheet import CsvSample
@@ -42,34 +49,10 @@ _TIME_PART_HEADER_REGEX: Final = re.compile(
 _MAX_CODES: Final = 10
 _MIN_ROWS_PER_CODE: Final = 3
 _MAX_QUOTED_NAMES: Final = 8
-_MAX_EXAMPLE_CHARS: Final = 44
-_PHRASE_BY_ROLE: Final = {
-    "time": "as the time",
-    "sensor": "as the sensor",
-    "quantity": "as the quantity",
-    "value": "as values",
-    "unit": "as the unit",
-    "ignored": "left out",
-}
-
-
-def explain_why_not_plain(
-    sheet: CsvSample, key: RowKey, sensor: SensorNames, corrections: DraftCorrections
-) -> list[str]:
-    """Return the reasons why the proposed roles need the user's confirmation. A plain table has none."""
-    table = _Table(sheet, key, corrections)
-    return [
-        *table.check_time(),
-        *table.check_sensor(sensor),
-        *table.check_quantity(),
-        *table.check_values(),
-        *table.check_units(),
-        *table.check_left_out_columns(),
-    ]
 
 
 class _Table:
-    """A table with its proposed roles. Each check yields the reasons to doubt one role."""
+    """A table with its proposed roles."""
 
     def __init__(self, sheet: CsvSample, key: RowKey, corrections: DraftCorrections) -> None:
         self._sheet = sheet.with_plain_names()
@@ -81,119 +64,97 @@ class _Table:
         ignored = sheet.find_stated_columns(corrections.ignored_columns)
         self._left_out = [index for index in key.roles.left_out_columns if index not in ignored and self._cells(index)]
 
-    def check_time(self) -> Iterator[str]:
-        others = [index for index in self._key.other_time_columns if index in self._left_out]
-        if self._key.times is None:
-            yield "no column has times in a known format"
-        elif others and not self._corrections.time_columns:
-            yield f"there are also times in {self._quote(others)}"
+    def explain_why_not_plain(self, sensor: SensorNames) -> Iterator[str]:
+        """Yield the reasons why the roles need the user's confirmation. A plain table has none."""
+        corrections = self._corrections
+        times = self._key.times.indexes if self._key.times else ()
+        other_times = [index for index in self._key.other_time_columns if index in self._left_out]
+        if not times or not self._roles.value_columns:
+            yield "no column seems to have values" if times else "no column seems to have the times"
+        if other_times and not corrections.time_columns:
+            yield f"there are also times in {self._quote(other_times)}"
+        if len(times) == 2 and abs(times[0] - times[1]) > 1 and not corrections.time_columns:
+            yield f"{self._quote(times)} may not belong together"
+        if corrections.sensor_columns is None:
+            yield from self._check_sensor(sensor)
+        if corrections.quantity_columns is None:
+            yield from self._check_quantity()
+        if corrections.value_columns is None:
+            yield from self._check_values()
+        if corrections.unit_columns is None and self._has_doubtful_units():
+            yield f"it is not clear to which values the units in {self._quote(self._roles.unit_columns)} belong"
+        varying = [index for index in self._left_out if index not in other_times and self._varies(index)]
+        if corrections.value_columns is not None:  # The other columns are no values, but one may name the sensor.
+            varying = [index for index in varying if index not in self._roles.measurement_columns]
+        if varying and None in (corrections.value_columns, corrections.sensor_columns):
+            yield f"{self._quote(varying)} would be left out, although the rows may differ there"
 
-    def check_sensor(self, sensor: SensorNames) -> Iterator[str]:
-        if self._corrections.sensor_columns is not None:
-            return
+    def _check_sensor(self, sensor: SensorNames) -> Iterator[str]:
         columns = self._roles.sensor_columns
-        rivals = [index for index in list_sensor_columns(self._sheet, self._left_out) if self._may_name_sensor(index)]
-        candidates = [self._quote([index]) for index in (*columns, *rivals)]
+        indexes = (*columns, *list_sensor_columns(self._sheet, self._left_out))
+        candidates = [self._quote([index]) for index in indexes]
         if TITLE_FIELD not in self._names:
             candidates += [f"{name!r:.60} above the table" for name in sensor.above_table]
         if len(candidates) > 1:
             yield f"the sensor can be named by {' or '.join(candidates)}"
-        elif columns and not self._surely_names_sensor(columns[0]):
-            yield f"{self._quote(columns)} may not name the sensor"
-        elif rivals and not columns:
-            yield f"{self._quote(rivals)} may name the sensor"
+        elif indexes and not (columns and self._surely_names_sensor(columns[0])):
+            yield f"{self._quote(indexes)} may or may not name the sensor"
         elif not columns and sensor.has_several_files:
             yield "the files can be of one sensor, or each of another"
-        if self._key.times is not None and self._key.has_conflicts:
-            key_indexes = (*self._key.times.all_indexes, *columns, *self._roles.quantity_columns)
-            if do_many_rows_share_key(self._sheet, key_indexes):
-                yield "many rows have the same time, sensor and quantity"
-
-    def _may_name_sensor(self, index: int) -> bool:
-        """Return whether a column rivals the sensor's. An ID that never changes does so only if it is a device's."""
-        return not self._roles.sensor_columns or is_device_header(self._labels[index]) or self._varies(index)
+        key_indexes = (
+            *(self._key.times.all_indexes if self._key.times else ()),
+            *columns,
+            *self._roles.quantity_columns,
+        )
+        if self._key.times and self._key.has_conflicts and do_many_rows_share_key(self._sheet, key_indexes):
+            yield "many rows have the same time, sensor and quantity"
 
     def _surely_names_sensor(self, index: int) -> bool:
-        if self._labels[index] == TITLE_FIELD or index == find_iri_column(self._sheet):
-            return True
-        cells = self._cells(index)
-        # A column such as `meter` can have the readings.
-        has_new_numbers = len(cells) > max(1, len(self._sheet.all_rows) / 2) and all(map(NUMBER_REGEX.fullmatch, cells))
-        has_fractions = any(re.fullmatch(r"-?[0-9]*[.,][0-9]+", cell) for cell in cells)
-        is_id = is_id_header(self._labels[index])
-        return is_device_header(self._labels[index]) and (is_id or not (has_new_numbers or has_fractions))
+        label = self._labels[index]
+        may_have_readings = not is_id_header(label) and all(map(NUMBER_REGEX.fullmatch, self._cells(index)))
+        is_stated = label == TITLE_FIELD or index == find_iri_column(self._sheet)
+        return is_stated or (is_device_header(label) and not may_have_readings)
 
-    def check_quantity(self) -> Iterator[str]:
-        if self._corrections.quantity_columns is not None:
-            return
+    def _check_quantity(self) -> Iterator[str]:
         columns, values = self._roles.quantity_columns, self._roles.value_columns
         named = [index for index in (*columns, *self._left_out) if QUANTITY_HEADER_REGEX.fullmatch(self._labels[index])]
-        is_value_unnamed = set(values) <= set(list_value_named_columns(self._sheet))
-        if columns and (named != list(columns) or not is_value_unnamed):
+        is_long = named == list(columns) and set(values) <= set(list_value_named_columns(self._sheet))
+        if (columns and not is_long) or (named and not columns and len(self._corrections.value_columns or ()) < 2):
             yield f"{self._quote(dict.fromkeys((*columns, *named)))} may or may not name the quantity"
-        elif named and not columns and len(self._corrections.value_columns or ()) < 2:
-            yield f"{self._quote(named)} may name the quantity"
 
-    def check_values(self) -> Iterator[str]:
+    def _check_values(self) -> Iterator[str]:
         values = self._roles.value_columns
-        if not values:
-            yield "no column has the values"
-        if self._corrections.value_columns is not None:
-            return
         unnamed = [index for index in values if self._labels[index].startswith("column ")]
+        generic = [index for index in values if VALUE_HEADER_REGEX.fullmatch(self._labels[index])]
         if self._sheet.has_misaligned_header:
             yield "the header has more or fewer names than the rows have cells"
-        elif unnamed and (len(values) > 1 or self._sheet.lines_above_data):
+        elif unnamed and (len(values) > 1 or (self._sheet.lines_above_data and self._corrections.header_line != 0)):
             yield f"the file has no name for {self._quote(unnamed)}"
         elif doubtful := [index for index in values if self._may_be_no_reading(index)]:
             yield f"the numbers in {self._quote(doubtful)} may be IDs, codes or a part of the time"
-        if self._roles.quantity_columns:
-            if rivals := [index for index in self._roles.measurement_columns if index in self._left_out]:
-                yield f"the values can also be in {self._quote(rivals)}"
-        elif len(values) > 1 and any(self._labels[index].casefold() in ("value", "wert") for index in values):
-            yield "the other numbers may describe the value"
+        elif generic and not self._roles.quantity_columns and (len(values) > 1 or self._left_out):
+            yield f"another column may say what {self._quote(generic)} measures"
         if isinstance(self._sheet, RecordSample) and self._sheet.list_fields:
             yield f"the lists {_quote_names(self._sheet.list_fields)} are left out"
 
     def _may_be_no_reading(self, index: int) -> bool:
-        label, cells = self._labels[index], self._cells(index)
+        label, cells, times = self._labels[index], self._cells(index), self._key.times
         if _TIME_PART_HEADER_REGEX.fullmatch(split_header(label)):
             return True
         if len(self._roles.value_columns) < 2 or not all(map(str.isdigit, cells)):
             return False
         if is_id_header(label) or is_sensor_or_place_header(label) or label.casefold().startswith("id"):
             return True
-        if self._roles.sensor_columns or self._corrections.sensor_columns is not None:
-            return False
+        if times and times.indexes == (index - 1,) and has_only_dates(self._sheet, times):
+            return all(int(cell) <= 24 for cell in cells)  # These can be hours.
         has_few_codes = 1 < len(cells) <= min(_MAX_CODES, len(self._sheet.all_rows) / _MIN_ROWS_PER_CODE)
         return has_few_codes and not find_column_unit(self._sheet, index).symbol
 
-    def check_units(self) -> Iterator[str]:
+    def _has_doubtful_units(self) -> bool:
         units = self._roles.unit_columns
-        if not units or self._corrections.unit_columns is not None:
-            return
-        series = (*self._roles.sensor_columns, *self._roles.quantity_columns)
-        rows = [row for row in self._sheet.all_rows if not is_missing_value_marker(row[units[0]].strip())]
-        series_count, pair_count = (
-            len({tuple(row[index] for index in indexes) for row in rows}) for indexes in (series, (*series, units[0]))
-        )
-        if len(units) > 1 or len(self._roles.value_columns) > 1:
-            if self._corrections.value_columns is None:
-                yield f"the units in {self._quote(units)} can belong to several columns"
-        elif pair_count > series_count:
-            yield f"one series would have several units from {self._quote(units)}"
-
-    def check_left_out_columns(self) -> Iterator[str]:
-        corrections = self._corrections
-        left_out = [index for index in self._left_out if self._varies(index)]
-        left_out = [index for index in left_out if index not in self._key.other_time_columns]
-        if corrections.value_columns is not None:
-            # The user has rejected the other columns as values, but one of them may still name the sensor.
-            if corrections.sensor_columns is not None:
-                return
-            left_out = [index for index in left_out if index not in self._roles.measurement_columns]
-        if left_out:
-            yield f"{self._quote(left_out)} would be left out, although the rows may differ there"
+        if len(units) == 1 == len(self._roles.value_columns):
+            return not self._roles.quantity_columns and len(self._cells(units[0])) > 1
+        return bool(units) and self._corrections.value_columns is None
 
     def _varies(self, index: int) -> bool:
         """Return whether a column has several values, or may have in the rows that the sample lacks."""
@@ -215,7 +176,7 @@ def _quote_names(names: Sequence[str]) -> str:
 
 def doubt_roles(sheet: CsvSample, key: RowKey, sensor: SensorNames, corrections: DraftCorrections) -> Doubt | None:
     """Return the question about the roles of all columns, or None if the table is plain or the user has stated them."""
-    reasons = explain_why_not_plain(sheet, key, sensor, corrections)
+    reasons = list(_Table(sheet, key, corrections).explain_why_not_plain(sensor))
     if not reasons and not corrections.asks_roles:
         return None
     roles, times = key.roles, key.times
@@ -234,7 +195,7 @@ def doubt_roles(sheet: CsvSample, key: RowKey, sensor: SensorNames, corrections:
         examples[FILE_NAME_FIELD] = "the name of each file"
     role_by_name = {name: role for role, names in names_by_role.items() for name in names}
     columns = tuple(ProposedColumn(name, example, role_by_name[name]) for name, example in examples.items())
-    parts = [f"{_quote_names(names)} {_PHRASE_BY_ROLE[role]}" for role, names in names_by_role.items() if names]
+    parts = [f"{_quote_names(names)} as {role}" for role, names in names_by_role.items() if names]
     if sensor.constant:
         parts.append(f"all readings from the sensor {sensor.constant!r}")
     if times is not None and times.zone_column is not None:
@@ -246,8 +207,5 @@ def doubt_roles(sheet: CsvSample, key: RowKey, sensor: SensorNames, corrections:
 
 
 def _list_examples(sheet: CsvSample, index: int) -> str:
-    """Return the first distinct cells of a column, as far as they fit into a short text."""
-    cells = [" ".join(cell.split()) for cell in sheet.distinct_column_cells(index)[:4] if cell][:3]
-    while len(cells) > 1 and len(" | ".join(cells)) > _MAX_EXAMPLE_CHARS:
-        cells.pop()
-    return " | ".join(cells)[:_MAX_EXAMPLE_CHARS]
+    cells = [" ".join(cell.split()) for cell in sheet.distinct_column_cells(index)[:3] if cell]
+    return " | ".join(cells[: 3 if len("".join(cells)) < 40 else 2])[:60]

@@ -135,9 +135,7 @@ def propose_column_roles(
     named_quantities = [index for index in texts if QUANTITY_HEADER_REGEX.fullmatch(names[index])]
     named_quantities.sort(key=lambda index: is_id_header(names[index]))
     if sensors is None:
-        sensors = _propose_sensor_column(
-            sheet, time_indexes, [index for index in texts if index not in named_quantities]
-        )
+        sensors = _propose_sensor_column(sheet, [index for index in texts if index not in named_quantities])
     candidates = values if values is not None else tuple(index for index in numeric if index not in ignored)
     # A column named `value` counts even if it is empty, because a sensor may be down at first.
     named_values = [
@@ -178,19 +176,14 @@ def propose_column_roles(
     )
 
 
-def _propose_sensor_column(sheet: CsvSample, time_indexes: Sequence[int], texts: Sequence[int]) -> tuple[int, ...]:
-    """Return the likeliest column of sensors, or an empty tuple. A number that is new at each time is a row's ID."""
+def _propose_sensor_column(sheet: CsvSample, texts: Sequence[int]) -> tuple[int, ...]:
+    """Return the likeliest column of sensors, or an empty tuple. A number that never recurs is rather a row's ID."""
     if TITLE_FIELD in sheet.column_names:
         return (sheet.column_names.index(TITLE_FIELD),)
     for index in list_sensor_columns(sheet, texts):
         cells = sheet.column_cells(index)
-        is_row_id = all(map(_ROW_ID_REGEX.fullmatch, cells)) and count_distinct_rows(sheet, [index]) == len(
-            sheet.all_rows
-        )
-        is_device = is_device_header(sheet.column_names[index])
-        if 2 * cells.count("") < len(cells) and (
-            is_device or not is_row_id or do_many_rows_share_key(sheet, time_indexes)
-        ):
+        is_row_id = all(map(_ROW_ID_REGEX.fullmatch, cells)) and len(set(cells)) == len(cells)
+        if 2 * cells.count("") < len(cells) and (is_device_header(sheet.column_names[index]) or not is_row_id):
             return (index,)
     return ()
 
@@ -210,7 +203,9 @@ def _find_separating_column(sheet: CsvSample, key_indexes: Sequence[int], candid
     """If many rows share their key, return the first of `candidates` that tells them apart, or else an empty tuple."""
     if candidates and do_many_rows_share_key(sheet, key_indexes):
         for index in candidates:
-            if all(sheet.column_cells(index)) and not do_many_rows_share_key(sheet, (*key_indexes, index)):
+            cells = sheet.column_cells(index)
+            may_be_hours = all(map(str.isdigit, cells)) and not is_id_header(sheet.column_names[index])
+            if all(cells) and not may_be_hours and not do_many_rows_share_key(sheet, (*key_indexes, index)):
                 return (index,)
     return ()
 

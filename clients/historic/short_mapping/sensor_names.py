@@ -41,7 +41,7 @@ class SensorNames:
 def find_sensor_names(sheet: CsvSample, path: Path, roles: ColumnRoles, corrections: DraftCorrections) -> SensorNames:
     """Find the names for the sensor of the file or folder `path`."""
     above_table = _list_names_above_table(sheet)
-    guess = above_table[0] if above_table else build_file_name_cell(path)
+    guess = above_table[0] if above_table else build_file_name_cell(path if path.exists() else sheet.files[0])
     is_one_workbook = path.suffix.lower() in SPREADSHEET_SUFFIXES and path.is_file()
     has_several_files = len(sheet.files) > 1 and not is_one_workbook
     if corrections.sensor_columns is None:

@@ -238,7 +238,7 @@ def _rebuild_header(sheet: CsvSample, header_line: int | None, path: Path) -> Cs
     elif len(names) == width - 1 > 1 and _has_row_names(sheet):
         names = ["row", *names]  # R writes no name above the row names.
     has_unnamed_cells = any(any(sheet.column_cells(index)) for index in range(len(names), width))
-    unit_lines = [tuple(record) for record in records[-1:] if len(record) == width and record != names]
+    unit_lines = [(*record, *[""] * width)[:width] for record in records[-1:] if record != names]
     return replace(
         sheet,
         column_names=make_unique_column_names([*names, *[""] * width][:width]),

@@ -41,7 +41,7 @@ def draft_time_section(
         setting = f"column = {to_toml_string(names[0])}"
     else:
         setting = f"template = {to_toml_string(' '.join(map(format_placeholder, names)))}"
-    lines = ["[time]", mark_guess(setting, times.column_guess), *draft_time_format(times, corrections, marker)]
+    lines = ["[time]", setting, *draft_time_format(times, corrections, marker)]
     if times.has_unknown_format:
         lines.append("# guess: the times are in ISO 8601, although no known format fits most of them")
     if times.zone_column is not None:

@@ -421,6 +421,7 @@ def test_header_of_another_width_than_its_rows_names_the_columns(header, cells, 
         (ROOM, ("--sensor-column", "room", "--leave-out", "room")),
         ("time,kind,a,b\n2025-05-04T09:00Z,x,1,2\n", ("--quantity-column", "kind", "--column", "a", "--column", "b")),
         (LEVELS, ("--leave-out", "nothing")),
+        (LEVELS, ("--sheet", "May")),
     ],
 )
 def test_option_that_cannot_be_obeyed_is_an_error(content, options):

@@ -91,17 +91,6 @@ FILES_BY_PRODUCER = {
             ("data", "temperature_2m", "2024-01-01T01:00:00Z", 7.5, "DEG_C"),
         ],
     ),
-    "Meteostat, without a header": (
-        "2024-01-01,0,7.6,91\n2024-01-01,1,7.4,92\n2024-01-01,2,7.1,92\n",
-        [
-            ("data", "column%203", NEW_YEAR, 7.6, ""),
-            ("data", "column%203", "2024-01-01T01:00:00Z", 7.4, ""),
-            ("data", "column%203", "2024-01-01T02:00:00Z", 7.1, ""),
-            ("data", "column%204", NEW_YEAR, 91, ""),
-            ("data", "column%204", "2024-01-01T01:00:00Z", 92, ""),
-            ("data", "column%204", "2024-01-01T02:00:00Z", 92, ""),
-        ],
-    ),
     "PVGIS": (
         "Latitude (decimal degrees):\t45.000\r\nElevation (m):\t250\r\n\r\ntime,G(i),T2m\r\n"
         "20240101:1010,712.5,3.1\r\n20240101:1110,745.0,4.2\r\n",
@@ -470,4 +459,4 @@ def test_time_of_day_in_an_unknown_format_is_not_taken_for_a_sensor(tmp_path, fo
     (tmp_path / "data.csv").write_text(f"date,slot,v\n{rows}", encoding="utf-8")
     draft = draft_mapping(tmp_path / "data.csv")
     assert (draft.key.roles.sensor_columns, draft.key.roles.quantity_columns) == ((), ())
-    assert "slot" in draft.failure
+    assert "roles" in [doubt.subject for doubt in draft.doubts]

@@ -7,6 +7,7 @@ import tomllib
 import pytest
 
 from triplewire.clients import cli
+from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
 from triplewire.clients.historic.short_mapping.drafting import draft_mapping
 from triplewire.clients.historic.short_mapping.register_drafting import draft_register
 
@@ -64,8 +65,11 @@ def test_sensor_is_the_column_that_tells_the_stations_apart_and_no_id_is_a_readi
         ("obs_date,obs_count,t", lambda n: f"{1970 + n}-05-01,{n % 24},{n}.5", (0,)),
     ],
 )
-def test_hours_beside_a_date_are_part_of_the_time(tmp_path, header, format_row, time_columns):
-    assert draft_mapping(write_table(tmp_path, header, format_row)).key.times.indexes == time_columns
+def test_numbers_beside_a_date_that_may_be_hours_are_a_doubt(tmp_path, header, format_row, time_columns):
+    file = write_table(tmp_path, header, format_row)
+    assert "roles" in [doubt.subject for doubt in draft_mapping(file).doubts]
+    names = tuple(header.split(",")[index] for index in time_columns)
+    assert not draft_mapping(file, DraftCorrections(time_columns=names)).key.times.has_unknown_format
 
 
 @pytest.mark.parametrize(("code", "hint"), [("-99999.992", "nulls = [-99999.992]"), ("-8190.5", "# guess: -8190.5")])

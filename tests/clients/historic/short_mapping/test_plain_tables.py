@@ -105,6 +105,21 @@ DOUBTFUL_TABLES = {
         "time value value",
         {"sensor_columns": ("idsensore",)},
     ),
+    "constant quantity in another language": (
+        f"t,Stoff,Wert\n{T1},NO3,1.5\n{T2},NO3,2.5\n",
+        "time ignored value",
+        {"quantity_columns": ("Stoff",)},
+    ),
+    "channels of a station": (
+        "t,station,Kanal,v\n" + "".join(f"2025-03-13T0{n}:00Z,a,{1 + n % 2},{n}.5\n" for n in range(6)),
+        "time sensor value value",
+        {"sensor_columns": ("station", "Kanal")},
+    ),
+    "hours without a name": (
+        "2025-03-13,0,7.6\n2025-03-13,1,7.4\n2025-03-13,2,7.1\n",
+        "time ignored value",
+        {"time_columns": ("column 1", "column 2")},
+    ),
     "numbered devices": (f"t,mote,v\n{T1},7,1.5\n{T1},9,2.5\n", "time value value", {"sensor_columns": ("mote",)}),
     "two names of the sensor": (
         f"t,site,device,v\n{T1},a,b,1.5\n{T2},a,b,2.5\n",
@@ -132,13 +147,14 @@ DOUBTFUL_TABLES = {
 @pytest.mark.parametrize(("text", "roles", "settling"), DOUBTFUL_TABLES.values(), ids=DOUBTFUL_TABLES)
 def test_other_table_has_one_question_that_a_confirmation_or_an_option_settles(write, text, roles, settling):
     path = write(text)
-    (doubt,) = draft_mapping(path).doubts
+    in_utc = DraftCorrections(zone="UTC")
+    (doubt,) = draft_mapping(path, in_utc).doubts
     assert [column.role for column in doubt.columns] == roles.split()
-    proposed = preview_draft(path).readings
+    proposed = preview_draft(path, in_utc).readings
     assert read_mapping(path.with_suffix(".toml")).doubts
-    assert preview_draft(path, DraftCorrections(**doubt.answers[0].corrections)).readings == proposed
+    assert preview_draft(path, replace(in_utc, **doubt.answers[0].corrections)).readings == proposed
     assert not read_mapping(path.with_suffix(".toml")).doubts
-    assert not draft_mapping(path, DraftCorrections(**settling)).doubts
+    assert not draft_mapping(path, replace(in_utc, **settling)).doubts
 
 
 def test_column_that_is_constant_in_the_first_file_is_not_left_out_unasked(write, tmp_path):

@@ -231,22 +231,18 @@ DAILY_TABLES = {
 
 
 @pytest.mark.parametrize("kind", DAILY_TABLES)
-def test_daily_table_gets_its_own_date_and_asks_about_the_other_times(tmp_path, kind):
+def test_daily_table_asks_which_column_has_its_own_date(tmp_path, kind):
     header, build_row = DAILY_TABLES[kind]
     path = tmp_path / "data.csv"
     path.write_text("".join(f"{','.join(row)}\n" for row in [header, *map(build_row, (2, 3, 4))]))
-    readings = list_readings(preview_draft(path))
+    readings = list_readings(preview_draft(path, DraftCorrections(time_columns=(header[0],))))
 
     assert [reading[2:4] for reading in readings] == [(f"2025-03-0{day}T00:00:00Z", day + 0.5) for day in (2, 3, 4)]
     assert "roles" in [doubt.subject for doubt in draft_mapping(path).doubts]
 
 
-@pytest.mark.parametrize(
-    ("header", "dates"),
-    [("date,updated_at", ("2025-03-01", "2025-03-01")), ("installed,last_updated", ("2019-01-01", "2020-01-01"))],
-)
-def test_time_of_an_update_is_kept_if_the_date_does_not_identify_the_reading(tmp_path, header, dates):
-    (tmp_path / "data.csv").write_text(f"{header},v\n{dates[0]},{T8},1.5\n{dates[1]},{T9},2.5\n")
+def test_time_of_an_update_is_proposed_if_the_date_does_not_identify_the_reading(tmp_path):
+    (tmp_path / "data.csv").write_text(f"date,updated_at,v\n2025-03-01,{T8},1.5\n2025-03-01,{T9},2.5\n")
     assert [reading[2] for reading in list_readings(preview_draft(tmp_path / "data.csv"))] == [T8, T9]
 
 
