@@ -51,6 +51,11 @@ class InstanceRoots:
         # An end without roots, such as that of the open alarms, says nothing about how many it will have.
         self.column = min(self.rows_by_column, key=lambda column: len(self.rows_by_column[column]) or math.inf)
 
+    @property
+    def size(self) -> int:
+        """The number of stored rows, for both ends."""
+        return sum(map(len, self.rows_by_column.values()))
+
     def list_roots(self) -> Iterator[tuple[Origin, Term]]:
         """Yield the roots that are searched."""
         return _convert_rows(self.column, self.rows_by_column[self.column])
@@ -70,11 +75,12 @@ class PathState:
         self._user_counts: Counter[tuple[Origin, Term]] = Counter()
         self._new_roots: list[tuple[Origin, Term]] = []
         self._released_count = 0
+        self._root_row_count = 0
 
     @property
     def size(self) -> int:
         """The number of stored rows."""
-        return sum([reachability.size for reachability in self.reachabilities.values()])
+        return self._root_row_count + sum([reachability.size for reachability in self.reachabilities.values()])
 
     def has_root(self, origin: Origin, root: Term) -> bool:
         """Check whether a root has been searched. A background task may call this."""
@@ -94,11 +100,13 @@ class PathState:
     def add_instance(self, key: InstanceKey, roots: InstanceRoots) -> None:
         """Add the roots of an instance, unless it has some."""
         if self.roots_by_instance.setdefault(key, roots) is roots:
+            self._root_row_count += roots.size
             self._acquire(roots.list_roots())
 
     def remove_instance(self, key: InstanceKey) -> None:
         """Remove the roots of an instance, if it has some."""
         if (roots := self.roots_by_instance.pop(key, None)) is not None:
+            self._root_row_count -= roots.size
             self._release(roots.list_roots())
 
     def change_roots(self, key: InstanceKey, changes: Iterable[tuple[int, Row, int]]) -> None:
@@ -108,6 +116,11 @@ class PathState:
         merely because the other end loses some, so that it does not go back and forth.
         """
         roots = self.roots_by_instance[key]
+        old_size = roots.size
+        self._apply_root_changes(roots, changes)
+        self._root_row_count += roots.size - old_size
+
+    def _apply_root_changes(self, roots: InstanceRoots, changes: Iterable[tuple[int, Row, int]]) -> None:
         column, rows_by_column = roots.column, roots.rows_by_column
         old_count = len(rows_by_column[column])
         for changed_column, row, weight in changes:

@@ -11,7 +11,7 @@ a later instance that does not fit needs full evaluation, and so do all instance
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from functools import partial
@@ -35,6 +35,8 @@ from .tables import QuadTable
 
 # The root rules of both ends get these steps in turn. The last allows a few thousand solutions.
 _ROOT_RULE_STEPS = (1024, 4096, 16_384, 65_536)
+# An index that is in use must take each further instance, which would otherwise need full evaluation.
+_ROOT_RULE_STEPS_FOR_USED_INDEX = (*_ROOT_RULE_STEPS, 262_144, 1_048_576, 4_194_304)
 # For each changed pair, the rules get these steps and this share of a turn. That is several times its usual cost.
 _STEPS_PER_CHANGED_PAIR, _TURNS_PER_CHANGED_PAIR = 200, 0.02
 _TOO_LARGE = "what its paths reach is too large to store (limits.state_rows, limits.state_rows_per_query)"
@@ -156,7 +158,9 @@ class PlanPaths:
                     continue
                 index = self.indexes.get(lookup)
                 run = Run.start(dataset, network.budget)
-                roots = self._find_constant_roots(rules, key) or self._read_roots(rules, key, tables, run)
+                is_used = index is not None and bool(index.state.roots_by_instance)
+                step_limits = _ROOT_RULE_STEPS_FOR_USED_INDEX if is_used else _ROOT_RULE_STEPS
+                roots = self._find_constant_roots(rules, key) or self._read_roots(rules, key, tables, run, step_limits)
                 # After a return from the background, the core must not have to search a root for the missed writes.
                 shared = None if index is None or (background is not None and background.is_return) else index.state
                 table = _get_table(tables, lookup)
@@ -166,7 +170,12 @@ class PlanPaths:
         return loaded
 
     def _read_roots(
-        self, rules: RootRules, key: InstanceKey, tables: Mapping[Source, QuadTable | PathTable], run: Run
+        self,
+        rules: RootRules,
+        key: InstanceKey,
+        tables: Mapping[Source, QuadTable | PathTable],
+        run: Run,
+        step_limits: Iterable[int],
     ) -> InstanceRoots | None:
         """Run the root rules, and return the rows of those that finish first, or None if all have many."""
         with ExitStack() as stack:
@@ -174,7 +183,7 @@ class PlanPaths:
             for column, rule in rules.items():
                 program = Program(self._wrap_rule(rule), ParameterTable(key), tables, self._analyze, 0)
                 readers[column] = partial(stack.enter_context(closing(program)).evaluate, -1, ParameterRow(key), run)
-            for steps in _ROOT_RULE_STEPS:
+            for steps in step_limits:
                 attempts = {column: run.budget.attempt(steps, read) for column, read in readers.items()}
                 if rows_by_column := {column: dict(rows) for column, rows in attempts.items() if rows is not None}:
                     return InstanceRoots(rows_by_column)
@@ -216,7 +225,7 @@ class PlanPaths:
         room = self._network.limits.state_rows - self._network.state_row_count
         for lookup, index in self._list_enabled():
             path = loaded[lookup]
-            if path is not None and (size := _measure(path.reachabilities)) <= room:
+            if path is not None and (size := path.roots.size + _measure(path.reachabilities)) <= room:
                 paths.append((index, path))
                 room -= size
             elif index.state.roots_by_instance:

@@ -112,7 +112,7 @@ def test_first_change_costs_the_same_in_a_larger_network(query, subscribes_first
         core.subscribe(query)
         core.update(f"INSERT DATA {{ {' . '.join(triples)} }}")
         work.append(count_work(core, toggle(":n25 :link :leaf . :leaf :link :n25")))
-        assert size <= core.registry.network.state_row_count <= size + 2
+        assert size <= core.registry.network.state_row_count <= 2 * size + 4
     assert work[1] <= 1.2 * work[0]
 
 
@@ -136,6 +136,30 @@ def test_state_of_roots_that_are_gone_is_freed():
     for number in range(30):
         count_work(core, toggle(f":s a :Source ; :at :n{number}"))
         assert core.registry.network.state_row_count <= 2 * 31
+
+
+def test_roots_of_each_query_count_as_state():
+    core = CountingCore([f":s{number} :in :room" for number in range(5)])
+    spuids = [
+        core.subscribe(f"SELECT * {{ :s{number} :in/:partOf* ?b . ?b a :Building }}").spuid for number in range(5)
+    ]
+    old_count = core.registry.network.state_row_count
+    core.update(f"INSERT DATA {{ {' . '.join(f':b{number} a :Building' for number in range(100))} }}")
+    assert core.registry.network.state_row_count == old_count + 5 * 100
+    for spuid in spuids[1:]:
+        core.unsubscribe(spuid)
+    assert 100 < core.registry.network.state_row_count < 200
+
+
+def test_query_with_many_roots_stays_on_the_core_after_a_similar_one_with_few():
+    sensors = " ".join(f":s{number} a :Common ; :in :room{number} ." for number in range(6000))
+    with closing(LimitedCore()) as core:
+        core.update(f"INSERT DATA {{ {sensors} :s0 a :Rare ; :alarm true }}")
+        query = "SELECT * { ?s a % ; :alarm ?alarm ; :in/:partOf* ?place }"
+        few, many = (core.start(query.replace("%", kind)) for kind in (":Rare", ":Common"))
+        core.update("INSERT DATA { :room0 :partOf :site }")
+        assert core.get_label(many) == core.get_label(few) != "beside"
+        core.check()
 
 
 def test_plan_does_without_an_index_that_is_too_large_from_the_start():
