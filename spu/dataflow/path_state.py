@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeAlias
 
@@ -76,6 +76,7 @@ class PathState:
         self._new_roots: list[tuple[Origin, Term]] = []
         self._released_count = 0
         self._root_row_count = 0
+        self._instances_by_column: defaultdict[int, dict[InstanceKey, InstanceRoots]] = defaultdict(dict)
 
     @property
     def size(self) -> int:
@@ -86,6 +87,10 @@ class PathState:
         """Check whether a root has been searched. A background task may call this."""
         reachability = self.reachabilities.get(origin)
         return reachability is not None and root in reachability.roots
+
+    def has_end(self, column: int) -> bool:
+        """Check whether any instance stores the rows of one end's root rule."""
+        return bool(self._instances_by_column[column])
 
     def merge(self, reachabilities: Reachabilities) -> None:
         """Take over searches that were made for the same state of the links, and remove them from their mapping."""
@@ -101,12 +106,16 @@ class PathState:
         """Add the roots of an instance, unless it has some."""
         if self.roots_by_instance.setdefault(key, roots) is roots:
             self._root_row_count += roots.size
+            for column in roots.rows_by_column:
+                self._instances_by_column[column][key] = roots
             self._acquire(roots.list_roots())
 
     def remove_instance(self, key: InstanceKey) -> None:
         """Remove the roots of an instance, if it has some."""
         if (roots := self.roots_by_instance.pop(key, None)) is not None:
             self._root_row_count -= roots.size
+            for column in roots.rows_by_column:
+                del self._instances_by_column[column][key]
             self._release(roots.list_roots())
 
     def change_roots(self, key: InstanceKey, changes: Iterable[tuple[int, Row, int]]) -> None:
@@ -119,6 +128,41 @@ class PathState:
         old_size = roots.size
         self._apply_root_changes(roots, changes)
         self._root_row_count += roots.size - old_size
+        if len(roots.rows_by_column.get(1 - roots.column, ())) > _MAX_UNUSED_END_ROOTS:
+            self._drop_end(key, 1 - roots.column)
+
+    def change_common_roots(self, changes_by_column: Mapping[int, Sequence[tuple[Row, int]]]) -> None:
+        """Apply the changed rows of the root rules that are the same for all instances.
+
+        Each instance has a copy of those rows. If the copies are many, an instance gives up that end of the path,
+        provided that its other end has far fewer roots. Later changes of the rows then cost nothing for that instance.
+        """
+        changes_by_instance: defaultdict[InstanceKey, list[tuple[int, Row, int]]] = defaultdict(list)
+        growth = Counter({column: sum(weight for _, weight in rows) for column, rows in changes_by_column.items()})
+        for column, changes in changes_by_column.items():
+            instances = list(self._instances_by_column[column].items())
+            for key, roots in instances:
+                counts = {end: len(rows) + growth[end] for end, rows in roots.rows_by_column.items()}
+                has_many_copies = counts[column] * len(instances) > _MAX_UNUSED_END_ROOTS
+                if has_many_copies and counts[column] > _ROOT_RATIO_FOR_OTHER_END * counts.get(1 - column, math.inf):
+                    self._drop_end(key, column)
+                else:
+                    changes_by_instance[key] += [(column, row, weight) for row, weight in changes]
+        for key, own_changes in changes_by_instance.items():
+            self.change_roots(key, own_changes)
+
+    def _drop_end(self, key: InstanceKey, column: int) -> None:
+        """Let an instance search from the other end of the path for good."""
+        roots = self.roots_by_instance[key]
+        if roots.column == column:
+            self._turn(roots)
+        self._root_row_count -= len(roots.rows_by_column.pop(column))
+        del self._instances_by_column[column][key]
+
+    def _turn(self, roots: InstanceRoots) -> None:
+        self._release(roots.list_roots())
+        roots.column = 1 - roots.column
+        self._acquire(roots.list_roots())
 
     def _apply_root_changes(self, roots: InstanceRoots, changes: Iterable[tuple[int, Row, int]]) -> None:
         column, rows_by_column = roots.column, roots.rows_by_column
@@ -133,11 +177,7 @@ class PathState:
         if (other_rows := rows_by_column.get(1 - column)) is None:
             return
         if len(rows_by_column[column]) > max(old_count, _ROOT_RATIO_FOR_OTHER_END * len(other_rows)):
-            self._release(roots.list_roots())
-            roots.column = 1 - column
-            self._acquire(roots.list_roots())
-        if len(rows_by_column[1 - roots.column]) > _MAX_UNUSED_END_ROOTS:
-            del rows_by_column[1 - roots.column]
+            self._turn(roots)
 
     def _acquire(self, roots: Iterable[tuple[Origin, Term]]) -> None:
         for root in roots:

@@ -281,13 +281,22 @@ class PlanPaths:
     ) -> bool:
         """Apply a write to the roots of a path, and return whether it has changed any."""
         changes: dict[InstanceKey, list[tuple[int, Row, int]]] = {}
+        common_changes: dict[int, list[tuple[Row, int]]] = {}
         for column, rule in self.root_rules[lookup].items():
-            for row, weight in program.compute_root_changes(rule, run, only).items() if rule.body else ():
+            if not rule.body or not state.has_end(column):
+                continue
+            if only is None and (rows := program.try_compute_common_root_changes(rule, run)) is not None:
+                if rows:
+                    common_changes[column] = rows
+                continue
+            for row, weight in program.compute_root_changes(rule, run, only).items():
                 if weight:
                     changes.setdefault(row[0].values, []).append((column, row[1:], weight))
         for key, own_changes in changes.items():
             state.change_roots(key, own_changes)
-        return bool(changes)
+        if common_changes:
+            state.change_common_roots(common_changes)
+        return bool(changes or common_changes)
 
     def _count_rows(self) -> None:
         """Drop unused roots if they are many, and update the network's total of stored rows."""

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
+from itertools import chain
 from typing import TypeAlias
 
 from triplewire.broker.errors import BrokerError, RequestTooLarge
@@ -46,6 +47,8 @@ from .rules import (
     SliceStage,
     Source,
     Stage,
+    list_slots,
+    walk_items,
 )
 from .run import DUE_TIMESTAMPS, Allowance, Run
 from .tables import QuadTable
@@ -179,6 +182,16 @@ class Program:
         if rule not in self._root_rules:
             self._root_rules[rule] = CompiledRule(self._compiler, rule)
         return self._root_rules[rule].compute_changes(run, only)
+
+    def try_compute_common_root_changes(self, rule: Rule, run: Run) -> list[tuple[Row, int]] | None:
+        """Return the changed rows of a root rule, or None if instances can differ in them. Raises BrokerError."""
+        slots = chain(rule.head, *map(list_slots, walk_items(rule.body)))
+        instance = next(iter(self._parameters.rows.values()), None)
+        if instance is None or any(
+            slot in self._plan.parameters and slot not in self._compiler.constants for slot in slots
+        ):
+            return None
+        return _group_by_instance(self.compute_root_changes(rule, run, instance)).get(instance, [])
 
     def propagate(self, run: Run, allowance: Allowance, only: ParameterRow | None = None) -> Outcome:
         """Run all rules and operators for the changes in `run.changed_keys`, for all instances or for `only` one.

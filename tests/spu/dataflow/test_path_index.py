@@ -151,6 +151,19 @@ def test_roots_of_each_query_count_as_state():
     assert 100 < core.registry.network.state_row_count < 200
 
 
+def test_roots_that_all_queries_have_in_common_are_not_found_for_each():
+    work, buildings = [], " . ".join(f":b{number} a :Building" for number in range(3000))
+    for count in (5, 50):
+        core = CountingCore([f":s{number} :in :room{number}" for number in range(count)])
+        for number in range(count):
+            core.subscribe(f"SELECT * {{ :s{number} :in/:partOf* ?b . ?b a :Building }}")
+        work.append(count_work(core, toggle(":new a :Building")))
+        core.update(f"INSERT DATA {{ {buildings} }}")
+        assert core.registry.network.state_row_count < 5 * count
+        assert core.count_changes("INSERT DATA { :room1 :partOf :b7 }") == (1, 0)
+    assert work[1] <= 1.2 * work[0]
+
+
 def test_query_with_many_roots_stays_on_the_core_after_a_similar_one_with_few():
     sensors = " ".join(f":s{number} a :Common ; :in :room{number} ." for number in range(6000))
     with closing(LimitedCore()) as core:
