@@ -34,6 +34,7 @@ def set_tiny_limits(monkeypatch):
         (network, "_MAX_STORED_CHANGES", 6),
         (path_state, "_MAX_UNUSED_END_ROOTS", 3),
         (plan_paths, "_ROOT_RULE_STEPS", (16, 64)),
+        (plan_paths, "_ROOT_RULE_STEPS_FOR_USED_INDEX", (16, 64, 96)),
         (paths, "_FIRST_ALLOWANCE_STEPS", 8),
         (functions, "_MAX_SINGLE_QUESTIONS", 1),
         (functions, "_MAX_REMEMBERED_VALUES", 4),

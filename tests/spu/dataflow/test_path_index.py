@@ -16,7 +16,7 @@ from support.limited_core import LimitedCore
 from support.tiny_limits import set_tiny_limits
 
 from triplewire.broker.model import Query, Update
-from triplewire.spu.dataflow import network
+from triplewire.spu.dataflow import network, plan_paths
 
 PATHS = [":p+", ":p*", "(:p|^:p)+", "(:p/:q)*", "(:p+/:q?)+", "(!:q)+", "(^:p*/:q|:p?)", "((:p?/:q*/^:p)+|:q)"]
 
@@ -164,8 +164,9 @@ def test_roots_that_all_queries_have_in_common_are_not_found_for_each():
     assert work[1] <= 1.2 * work[0]
 
 
-def test_query_with_many_roots_stays_on_the_core_after_a_similar_one_with_few():
-    sensors = " ".join(f":s{number} a :Common ; :in :room{number} ." for number in range(6000))
+def test_query_with_many_roots_stays_on_the_core_after_a_similar_one_with_few(monkeypatch):
+    monkeypatch.setattr(plan_paths, "_ROOT_RULE_STEPS", (64,))
+    sensors = " ".join(f":s{number} a :Common ; :in :room{number} ." for number in range(500))
     with closing(LimitedCore()) as core:
         core.update(f"INSERT DATA {{ {sensors} :s0 a :Rare ; :alarm true }}")
         query = "SELECT * { ?s a % ; :alarm ?alarm ; :in/:partOf* ?place }"
