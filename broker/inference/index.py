@@ -11,6 +11,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
 
+from pyoxigraph import Quad
+
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import GraphSelection
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
@@ -26,7 +28,7 @@ from .clauses import (
     list_variables,
     select_connected,
 )
-from .facts import Fact, is_auxiliary, is_storable, parse_term, to_fact
+from .facts import Fact, format_term, is_auxiliary, is_storable, parse_term, to_fact
 from .graphs import StoredGraphs
 from .joins import Join, Search
 from .rules import RuleSet
@@ -44,6 +46,7 @@ class ClauseJoin:
         min_rank: The lowest rank of a fact that the clause derives.
         exact: The join for the solutions that hold.
         relaxed: The join for the solutions that may have held before a negated pattern changed.
+        start_object: The object that a fact must have to start the join, or None for any.
     """
 
     def __init__(self, clause: _PreparedClause, start: Sequence[str], items: Sequence[Item]) -> None:
@@ -53,11 +56,11 @@ class ClauseJoin:
         self.exact = Join(start, items, head, clause.inferable_atoms)
         has_tests = any(isinstance(item, Exists) for item in items)
         self.relaxed = Join(start, items, head, is_relaxed=True) if has_tests else self.exact
-        self._start_object = start.object_ if isinstance(start, Atom) and not is_variable(start.object_) else None
+        self.start_object = start.object_ if isinstance(start, Atom) and not is_variable(start.object_) else None
 
     def select_starts(self, facts: list[Fact]) -> list[Fact]:
         """Leave out the facts that have another object than the start. This is far cheaper than to begin the join."""
-        return facts if self._start_object is None else [fact for fact in facts if fact[2] == self._start_object]
+        return facts if self.start_object is None else [fact for fact in facts if fact[2] == self.start_object]
 
 
 class NegationWatch:
@@ -67,6 +70,7 @@ class NegationWatch:
 
     Attributes:
         join: The solutions of the clause for given keys.
+        start_object: The object of the negated pattern, or None for a variable.
     """
 
     def __init__(self, clause: _PreparedClause, atom: Atom, neighbors: Sequence[Atom]) -> None:
@@ -75,6 +79,7 @@ class NegationWatch:
         key = sorted(list_variables([atom, *others]) & variables)
         self._key_join = Join(atom, () if set(key) <= set(atom) else others, [key])
         self.join = ClauseJoin(clause, key, clause.clause.items)
+        self.start_object = None if is_variable(atom.object_) else atom.object_
 
     def find_keys(self, facts: Iterable[Fact], search: Search) -> Iterator[tuple[str, ...]]:
         """Yield the keys for some facts, which the graph must contain."""
@@ -161,6 +166,12 @@ class RuleIndex:
                 self._joins_by_predicate.clear()
             joins = self._joins_by_predicate[predicate] = self.select_joins(predicate, self.stored_graphs)
         return joins
+
+    def is_concerned(self, quad: Quad) -> bool:
+        """Check whether a rule can use or produce a quad, judging by its predicate and its object."""
+        forward, backward, watches = self.find_joins(str(quad.predicate))
+        starts: Iterable[ClauseJoin | NegationWatch] = chain(forward, backward, watches)
+        return any(each.start_object is None or each.start_object == format_term(quad.object) for each in starts)
 
     def select_joins(self, predicate: str, graphs: StoredGraphs | None = None) -> PredicateJoins:
         """Return the joins that can start from a predicate: in `graphs`, or else with any schema."""

@@ -284,7 +284,7 @@ class RuleReasoner:
         part = delta.narrow(lambda predicate: any(self._index.find_joins(str(predicate))))
         for number, quad in enumerate(chain(part.inserted, part.deleted), 1):
             name = quad.graph_name
-            if name not in names and self._graphs.get(name) and any(self._index.find_joins(str(quad.predicate))):
+            if name not in names and self._graphs.get(name) and self._index.is_concerned(quad):
                 names.add(name)
                 if name == DEFAULT_GRAPH:
                     break

@@ -65,6 +65,16 @@ def test_independent_runs_are_written_together(guard, inference):
         assert (health["solutions"], health["runs"]) == (300, 3)
 
 
+def test_runs_are_written_together_beside_rules_with_negation_about_other_classes(tmp_path):
+    rule = "CONSTRUCT { ?r a :Empty } WHERE { ?r a :Room FILTER NOT EXISTS { ?s a :Sensor ; :in ?r } }"
+    (tmp_path / "rules.rq").write_text(f"PREFIX : <http://example.org/> {rule}")
+    inference = {"rules": [str(tmp_path / "rules.rq")]}
+    with AutomatedBroker(triggers=triggers(alarm=ALARM % GUARDS[1]), inference=inference) as broker:
+        broker.update(f"INSERT DATA {{ {'[] :in [] ; :t 31 . ' * 300} }}")
+        health = broker.core.status().report["triggers"]
+        assert (health["solutions"], health["runs"]) == (300, 3)
+
+
 PATTERNS = [
     "",
     "?y :q ?z .",
