@@ -5,15 +5,17 @@ In these queries, only the pairs of `:link*` that start at a few terms can be pa
     :grid :link* ?node
     ?source a :Source ; :at ?start . ?start :link* ?node
 
-A *root rule* finds those terms for each instance. It has the patterns that link one end of the path to constants,
-from the path's own body and from the bodies around it. All of them hold in each solution that the path contributes to,
-so the rule can find too many roots, but never too few. If both ends have a root rule, the data decides (`path_state`).
+A *root rule* finds those terms for each instance. It has the patterns that link one end of the path to constants, or
+else to filters, from the path's own body and from the bodies around it. All of them hold in each solution that the path
+contributes to, so the rule can find too many roots, but never too few. If both ends have a root rule, the data decides
+(`path_state`).
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import TypeAlias
 
 from .paths import END, START
@@ -21,6 +23,7 @@ from .rules import (
     UNBOUND,
     Body,
     Equal,
+    Filter,
     Item,
     Link,
     Lookup,
@@ -94,6 +97,8 @@ def _can_restrict_roots(item: Item) -> bool:
             return _has_constant_end(item) and all(slot < 0 for slot in slots[2:])
         case Equal(left, right):
             return UNBOUND not in {left, right}
+        case Filter():
+            return len({slot for slot in list_slots(item) if slot >= 0}) == 1
     return False
 
 
@@ -107,8 +112,11 @@ def _find_root_bodies(lookup: Lookup, conditions: Sequence[Item]) -> Iterator[tu
         if lookup.slots[column] < 0:
             yield column, ()
             return
+    patterns = [item for item in conditions if not isinstance(item, Filter)]
     for column in (START, END):
-        if body := _select_links_to_constants(lookup.slots[column], lookup.slots[1 - column], conditions):
+        select = partial(_select_links_to_constants, lookup.slots[column], lookup.slots[1 - column])
+        # A filter usually tests a reading, and each of those would then run the rule. So constants come first.
+        if body := select(patterns) or select(conditions):
             yield column, body
 
 
@@ -129,7 +137,8 @@ def _select_links_to_constants(root: Slot, other_end: Slot, conditions: Sequence
             break
         items = kept
     has_constant = any(slot < 0 for item in items for slot in _list_ends(item))
-    return tuple(items) if has_constant else ()
+    can_run = not any(isinstance(item, Filter) for item in items) or any(isinstance(item, Lookup) for item in items)
+    return tuple(items) if has_constant and can_run else ()
 
 
 def _is_list(item: Item) -> bool:
@@ -139,6 +148,8 @@ def _is_list(item: Item) -> bool:
 def _list_ends(item: Item) -> Sequence[Slot]:
     """List the slots that an item links. Those are not its predicate and its graph, which many patterns share."""
     slots = tuple(list_slots(item))
+    if isinstance(item, Filter):  # it restricts its variable like a link to a constant
+        return max(slots), UNBOUND
     return slots if _is_list(item) else slots[:2]
 
 

@@ -71,6 +71,9 @@ ROOTS = {
     "?s :is :Source ; :at ?start . ?start PATH ?n": lambda network, _: [
         node for _, node in network.list_nodes_of("is", "Source")
     ],
+    "?s :is ?kind ; :at/PATH ?n FILTER(STRENDS(STR(?kind), 'ource'))": lambda network, _: [
+        node for _, node in network.list_nodes_of("is", "Source")
+    ],
     "?s :team :team# ; :at/PATH ?n": lambda network, number: [
         node for _, node in network.list_nodes_of("team", f"team{number}")
     ],

@@ -91,7 +91,7 @@ def build_ring(size):
     return [f":n{a} :link :n{b} . :n{b} :link :n{a} . :c{a} a :Customer ; :at :n{a}" for a, b in pairs]
 
 
-SOURCE = ":s a :Source ; :at :n0"
+SOURCE = ":s a :Source ; :power 5 ; :at :n0"
 CUT_OFF = "SELECT ?c { ?c a :Customer ; :at ?n FILTER NOT EXISTS { % :link* ?n } }"
 
 
@@ -101,6 +101,7 @@ CUT_OFF = "SELECT ?c { ?c a :Customer ; :at ?n FILTER NOT EXISTS { % :link* ?n }
     [
         CUT_OFF.replace("%", ":n0"),
         CUT_OFF.replace("%", "?s a :Source ; :at ?start . ?start"),
+        "SELECT ?c { ?c a :Customer ; :at ?n FILTER NOT EXISTS { ?s :power ?kw ; :at/:link* ?n FILTER(?kw > 0) } }",
         "SELECT ?c { ?c a :Customer ; :at ?n . ?n :link+ ?m . ?s :at ?m ; a :Source }",
     ],
 )
