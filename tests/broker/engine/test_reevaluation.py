@@ -102,6 +102,13 @@ def test_row_that_ties_after_the_write_does_not_displace_the_subscribers_row():
     assert not core.update(f"INSERT DATA {{ {' . '.join(f':t{number} :v 1' for number in range(200))} }}")
 
 
+def test_path_stays_exact_after_a_large_write_of_its_links():
+    core = CountingCore()
+    core.subscribe("SELECT ?t { :s0 :next+ ?t }")
+    core.update(f"INSERT DATA {{ {' . '.join(f':s{number} :next :s{number + 1}' for number in range(30))} }}")
+    assert core.count_changes("DELETE DATA { :s20 :next :s21 }") == (0, 10)
+
+
 def test_sum_of_doubles_keeps_its_digits():
     """An evaluation would add the same numbers in another order."""
     core = CountingCore(ROOMS)

@@ -214,6 +214,22 @@ def test_end_with_changing_roots_does_not_replace_the_sources():
     assert count_work(core, toggle(":c5 :state :off", ":c6 :state :off . :c7 :state :off")) < 200
 
 
+def test_query_that_shares_a_root_catches_up_with_a_link_that_changes_while_it_loads():
+    query = "SELECT (COUNT(*) AS ?count) { :grid :link+ ?n . ?c :at ?n ; a :% }"
+    with closing(LimitedCore()) as core:
+        core.update(f"INSERT DATA {{ {' . '.join(build_ring(800))} . :grid :link :n0 }}")
+        core.start(query.replace("%", "Source"))
+        core.start(query.replace("%", "Customer"), ["DELETE DATA { :grid :link :n0 }"])
+        core.check()
+
+
+def test_root_is_noticed_before_its_other_patterns_match():
+    core = CountingCore([":s :kind :k . :k a :Source . :m :link :n"])
+    core.subscribe("SELECT ?n { ?s :at ?m ; :kind [ a :Source ] . ?m :link+ ?n ; :near ?n . ?n :in :town }")
+    assert core.count_changes("INSERT DATA { :s :at :m }") == (0, 0)
+    assert core.count_changes("INSERT DATA { :m :near :n . :n :in :town }") == (1, 0)
+
+
 def test_cycle_does_not_keep_itself_reachable():
     core = CountingCore([":root :p :n0", *(f":n{number} :p :n{(number + 1) % 20}" for number in range(20))])
     core.subscribe("SELECT ?x { :root :p+ ?x }")
