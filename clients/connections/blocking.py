@@ -2,6 +2,7 @@
 
 The most frequent calls avoid the passage to that loop, if their broker needs no proxy: a query, and the first attempt
 at an update (`direct_attempt.py`), run on the calling thread. The loop still watches them for silence.
+A thread that may run a signal handler leaves all work to the loop (`signal_handlers.py`).
 """
 
 # ruff: noqa: SLF001 - `Connection` is the blocking side of `AsyncConnection`, and shares its private members
@@ -37,6 +38,8 @@ from triplewire.jsap.profile import Profile
 from .asynchronous import AsyncConnection, Batch, ConnectionOptions
 from .live_queries import LiveBlock
 from .queued_update import get_update_text
+from .sender import UpdateOutboxSender
+from .signal_handlers import may_run_signal_handler
 
 # These callbacks may block and may use the connection, so they must not run on the event loop.
 _CALLBACK_OPTION_NAMES = {"on_disconnect", "on_reconnect", "on_refused"}
@@ -299,6 +302,10 @@ class Connection(Closing):
         self, request: OperationWithEndpoint[Query], change_queue: SubscriptionChangeQueue
     ) -> Generator[Change]:
         connection = self._async_connection
+        if may_run_signal_handler():
+            changes = connection._iter_subscription_changes(request, change_queue)
+            yield from SHARED_EVENT_LOOP_THREAD.iterate(changes, connection._check_process)
+            return
         subscription = connection._hold_subscription(request, change_queue)
         with closing(SHARED_EVENT_LOOP_THREAD.iterate(subscription, connection._check_process)) as queues:
             next(queues)
@@ -307,7 +314,7 @@ class Connection(Closing):
                 connection._check_process()
 
     def _can_send_directly(self, url: str, text: str) -> bool:
-        if self._is_in_process or len(text) > _MAX_DIRECT_TEXT_CHARS:
+        if self._is_in_process or len(text) > _MAX_DIRECT_TEXT_CHARS or may_run_signal_handler():
             return False
         return self._driver.is_direct(self._async_connection._failover.url_at_current_broker(url))
 
@@ -327,7 +334,11 @@ class Connection(Closing):
 
     def _enqueue_update(self, update: OperationWithEndpoint[Update]) -> None:
         self._async_connection._check_process()
-        self._async_connection._update_sender.enqueue_update_from_thread(update)
+        sender = self._async_connection._update_sender
+        if may_run_signal_handler():
+            SHARED_EVENT_LOOP_THREAD.run(_enqueue_update_on_loop(sender, update))
+        else:
+            sender.enqueue_update_from_thread(update)
 
     def _apply_update(self, update: OperationWithEndpoint[Update], timeout_s: float | None = None) -> QuadCounts | None:
         connection = self._async_connection
@@ -352,6 +363,10 @@ def _send_queued_updates() -> None:
                 SHARED_EVENT_LOOP_THREAD.run(connection.close())
             except ClientError as error:
                 logger.error("%s", error)  # noqa: TRY400 - the message says it all
+
+
+async def _enqueue_update_on_loop(sender: UpdateOutboxSender, update: OperationWithEndpoint[Update]) -> None:
+    sender.enqueue_update(update)
 
 
 def _wrap_to_run_on_thread(function: Callable[..., object]) -> Callable[..., object]:

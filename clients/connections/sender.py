@@ -286,7 +286,12 @@ class UpdateOutboxSender:
             if not self._is_attempt_timer_set:
                 SHARED_EVENT_LOOP_THREAD.call_soon(partial(self._set_attempt_timer, self._settings.check_after_s))
                 self._is_attempt_timer_set = True
-            queued = self._outbox.put(update, sync=False)
+            try:
+                queued = self._outbox.put(update, sync=False)
+            except KeyboardInterrupt:  # Python raises it when a write to the file returns
+                if (stored := self._outbox.peek_oldest_update()) is not None:
+                    self._outbox.remove(stored.sequence_number)
+                raise
             attempt.number = queued.sequence_number
             attempt.url = update.url
             self._direct_attempt = attempt
@@ -307,9 +312,10 @@ class UpdateOutboxSender:
             return None
         with self._outbox.lock, suppress(ClientError):  # the sender reports a failure of the file
             if self._direct_attempt is attempt:
+                # In this order, the sender completes a removal that Ctrl+C interrupts: it withdraws the update.
+                self._sent_numbers.discard(attempt.number)
                 self._outbox.remove(attempt.number)
                 self._direct_attempt = None
-                self._sent_numbers.discard(attempt.number)
                 return receipt
         return None
 

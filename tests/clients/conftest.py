@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import signal
 import socket
 import threading
 import time
@@ -26,6 +27,7 @@ from triplewire.broker.wire.subscribe import (
     encode_broker_message,
     encode_failure,
 )
+from triplewire.clients.connections import signal_handlers
 
 
 @pytest.fixture(autouse=True)
@@ -34,6 +36,13 @@ def configuration(tmp_path, monkeypatch):
     folder = tmp_path / "configuration"
     monkeypatch.setenv("XDG_CONFIG_HOME", str(folder))
     return folder
+
+
+@pytest.fixture(autouse=True)
+def ignore_alarm_handler(monkeypatch):
+    """Keep the handler of pytest-timeout from turning off the fast paths of blocking connections."""
+    others = {number for number in signal_handlers.COMMON_SIGNALS if signal.Signals(number).name != "SIGALRM"}
+    monkeypatch.setattr(signal_handlers, "COMMON_SIGNALS", others)
 
 
 @pytest.fixture(scope="module")

@@ -15,6 +15,7 @@ from support.cutting_proxy import CuttingProxy
 from support.waiting import wait_until
 
 from triplewire.clients import BrokerRefused, ConnectionLost, connect
+from triplewire.clients.connections.outbox_file import OutboxFile
 from triplewire.clients.protocol.loop_thread import EventLoopThread
 
 APPEND = "INSERT { [] <urn:item> ?item; <urn:place> ?n } WHERE { SELECT (COUNT(*) AS ?n) { ?s <urn:place> ?any } }"
@@ -131,6 +132,49 @@ def test_update_that_is_interrupted_after_it_has_left_is_applied_once_and_in_ord
         PROXY_LOOP.call_soon(proxy.is_flowing.set)
         app.update(APPEND, item=1)
         assert list_items(app) == [0, 1]
+
+
+@pytest.mark.parametrize(("method", "expected_items"), [("append", [1]), ("remove", [0, 1])])
+def test_outbox_file_stays_right_if_a_write_to_it_is_interrupted(
+    empty_broker, tmp_path, monkeypatch, method, expected_items
+):
+    def write_and_interrupt(*arguments, **options):
+        monkeypatch.setattr(OutboxFile, method, write)
+        write(*arguments, **options)
+        raise KeyboardInterrupt
+
+    write = getattr(OutboxFile, method)
+    with connect(empty_broker.http, outbox=tmp_path / "outbox") as app:
+        warm_up(app)
+        monkeypatch.setattr(OutboxFile, method, write_and_interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            app.update(APPEND, item=0)
+        app.send(APPEND, item=1)
+        app.flush()
+        assert (list_items(app), app.unsaved_count) == (expected_items, 0)
+
+
+@pytest.mark.parametrize("call", ["update", "send"])
+def test_signal_handler_can_use_the_connection_in_the_middle_of_a_call(empty_broker, tmp_path, monkeypatch, call):
+    def append_and_signal(*arguments, **options):
+        monkeypatch.setattr(OutboxFile, "append", append)
+        queued = append(*arguments, **options)
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+        return queued
+
+    append = OutboxFile.append
+    counts = []
+    previous_handler = signal.signal(signal.SIGUSR1, lambda *_: counts.append(app.update(APPEND, item=1)))
+    try:
+        with connect(empty_broker.http, outbox=tmp_path / "outbox") as app:
+            warm_up(app)
+            monkeypatch.setattr(OutboxFile, "append", append_and_signal)
+            getattr(app, call)(APPEND, item=0)
+            wait_until(lambda: counts)
+            assert list_items(app) == [0, 1]
+            assert [row.item for row in next(app.follow(ITEMS)).added] == [0, 1]
+    finally:
+        signal.signal(signal.SIGUSR1, previous_handler)
 
 
 def test_closing_ends_the_wait_of_another_thread(proxy, quick):
