@@ -41,7 +41,7 @@ class LastSeen:
 
 
 class LastSeenPositionFile:
-    """State file with a consumer's position. It has mode 600 and is replaced atomically.
+    """State file with a consumer's position. It has mode 600, and is synced and replaced atomically.
 
     All methods can raise `OSError`.
     """
@@ -81,11 +81,8 @@ class LastSeenPositionFile:
             raise ClientError(f"{self.path}: expected a consumer's state file with the last event's ID")
         return LastSeen(last, before, relay, at, stream_id, position, checksums)
 
-    def save(self, position: LastSeen, *, sync: bool = False) -> None:
-        """Write a consumer's position in the stream to the file as JSON, atomically replacing the previous one.
-
-        Without `sync`, a power loss can leave an older position, or an empty file.
-        """
+    def save(self, position: LastSeen) -> None:
+        """Write a consumer's position in the stream to the file as JSON, atomically replacing the previous one."""
         document: dict[str, object] = {
             "last_seen": position.last_event_id,
             "before": position.previous_event_id,
@@ -100,4 +97,4 @@ class LastSeenPositionFile:
             document["position"] = position.position
             document["bodies"] = position.body_checksums
         text = json.dumps(document)
-        write_atomically(self.path, f"{text}\n".encode(), private=True, sync=sync)
+        write_atomically(self.path, f"{text}\n".encode(), private=True)

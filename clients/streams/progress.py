@@ -278,7 +278,7 @@ class ConsumerProgress:
         if self._state_file is not None and position is not None and position != self._saved_position:
             age_s = self._seen_events.max_resume_event_age_s() if position.relay_url is not None else math.inf
             timestamp = round(self._wall_clock() - age_s, 3) if math.isfinite(age_s) else None
-            self._state_file.save(replace(position, published_at=timestamp), sync=True)
+            self._state_file.save(replace(position, published_at=timestamp))
             self._saved_position = position
 
     def _get_relay_url(self) -> str | None:

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import threading
 import time
 import zlib
 from contextlib import suppress
@@ -25,6 +26,7 @@ from triplewire.broker.config import PathsConfig, StreamConfig
 from triplewire.broker.errors import ClientError, ConfigError, ConnectionLost, format_reason
 from triplewire.broker.outbound.http import create_async_http_client
 from triplewire.broker.runtime.backoff import Backoff
+from triplewire.broker.runtime.files import fsync_folder
 from triplewire.broker.runtime.problems import join_problems
 from triplewire.broker.telemetry.losses import LossReport
 from triplewire.broker.values.redaction import redact_url_credentials
@@ -95,6 +97,7 @@ class RemoteStreamSource:
         self._outage = ""
         self._last_contact_at = time.monotonic()
         self._position_file = None if position_path is None else LastSeenPositionFile(position_path)
+        self._position_file_lock = threading.Lock()
         self._position = self._saved_position = self._read_saved_position()
 
     @property
@@ -144,7 +147,7 @@ class RemoteStreamSource:
             finally:
                 for task in tasks:
                     task.cancel()
-                self._save_position(consumer)
+                await self._save_position(consumer)
                 await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _copy_events(self, consumer: AsyncStreamConsumer) -> None:
@@ -168,7 +171,7 @@ class RemoteStreamSource:
         failed_at = 0.0
         while True:
             await asyncio.sleep(_CHECK_INTERVAL_S)
-            self._save_position(consumer)
+            await self._save_position(consumer)
             if consumer.connection_error is not error:
                 error = consumer.connection_error
                 failed_at = time.monotonic()
@@ -278,15 +281,23 @@ class RemoteStreamSource:
             log.warning("%s cannot read its position: %s", self._target_feed.name, error)
             return None
 
-    def _save_position(self, consumer: AsyncStreamConsumer) -> None:
+    async def _save_position(self, consumer: AsyncStreamConsumer) -> None:
         """Update the position, and write it to the file if it has changed. A failed write is repeated next time."""
-        position = self._combine_with_history(consumer.position or self._position)
-        self._position = position
-        if self._position_file is None or position is None or position == self._saved_position:
-            return
-        with suppress(OSError):  # A full disk is reported by others, and must not stop the events.
-            self._position_file.path.parent.mkdir(parents=True, exist_ok=True)
-            self._position_file.save(position)
+        self._position = self._combine_with_history(consumer.position or self._position)
+        if self._position_file is not None and self._position != self._saved_position:
+            with suppress(OSError):  # A full disk is reported by others, and must not stop the events.
+                await asyncio.to_thread(self._write_position, self._position_file)
+
+    def _write_position(self, file: LastSeenPositionFile) -> None:
+        """Write and sync the latest position. After a power loss, an empty file would make the source skip events."""
+        with self._position_file_lock:  # the thread of a cancelled call may still be writing an older position
+            position = self._position
+            if position is None:
+                return
+            if not file.path.parent.exists():
+                file.path.parent.mkdir(parents=True, exist_ok=True)
+                fsync_folder(file.path.parent.parent)
+            file.save(position)
             self._saved_position = position
 
     def _choose_replay_overlap_s(self) -> float:

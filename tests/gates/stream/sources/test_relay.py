@@ -10,6 +10,8 @@ from dataclasses import replace
 
 import pytest
 from support.fake_tracker import FakeTracker
+from support.running import RunningBroker
+from support.simulated_disk import SimulatedDisk
 from support.stepped import item
 from support.streams import history_ids, open_memory_stream, run_background_task
 from support.waiting import until
@@ -19,6 +21,7 @@ from triplewire.broker.errors import ConfigError
 from triplewire.broker.security.authority import AllowAllAuthority
 from triplewire.broker.wire.gap_markers import MissingEvents, create_gap_marker, parse_gap_marker
 from triplewire.broker.wire.items import create_command_event
+from triplewire.clients.streams.last_seen import LastSeenPositionFile
 from triplewire.gates.stream.entry import StreamEntry
 from triplewire.gates.stream.port.server import StreamServer
 from triplewire.gates.stream.sources.relay import RemoteStreamSource, upstream_url
@@ -111,6 +114,28 @@ async def test_relay_without_keep_continues_from_its_position_file(tmp_path, ear
         async with run_background_task(RemoteStreamSource(restarted, PathsConfig(), path).run()):
             await until(lambda: "e3" in history_ids(restarted))
     assert history_ids(restarted) == ["e2", "e3"]
+
+
+@pytest.mark.slow
+@pytest.mark.promise
+async def test_position_file_survives_a_power_loss(tmp_path):
+    disk = SimulatedDisk(tmp_path)
+    file = LastSeenPositionFile(tmp_path / "data" / "streams" / "mirror.seen")
+    upstream = open_memory_stream("events")
+    async with served(upstream) as (url, _):
+        settings = "--set=streams.mirror.kind=relay", f"--set=streams.mirror.url={url}/events"
+        broker = await asyncio.to_thread(
+            RunningBroker.start, f"--data={tmp_path / 'data'}", *settings, env=disk.env, memory=False
+        )
+        try:
+            await until(file.path.exists)
+            for event_id in ("e1", "e2"):  # once the file has the second, the write of the first is complete
+                upstream.accept_events([item(event_id)], "us")
+                await until(lambda event_id=event_id: file.read().last_event_id == event_id)
+        finally:
+            broker.kill()
+    disk.lose_power("data")
+    assert file.read().last_event_id in {"e1", "e2"}
 
 
 async def test_upstream_notice_of_lost_events_is_forwarded_and_logged(caplog):
