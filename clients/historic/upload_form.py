@@ -61,6 +61,7 @@ def describe_draft(draft: MappingDraft | RegisterDraft, corrections: DraftCorrec
                 "question": doubt.question,
                 "answers": [{"meaning": each.meaning, "corrections": each.corrections} for each in doubt.answers],
                 "columns": [column._asdict() for column in doubt.columns],
+                "sensor_name": doubt.sensor_name,
             }
             for doubt in draft.doubts
         ],

@@ -184,7 +184,6 @@ def _ask_for_answer(doubt: Doubt) -> Mapping[str, Any]:
 
 def _ask_for_roles(file: Path, drafted: Draft, doubt: Doubt, corrections: DraftCorrections) -> DraftCorrections:
     """Show the roles of the columns and their readings. Return corrections that confirm or change those roles."""
-    confirmation = doubt.answers[0].corrections
     _print("")
     if not corrections.asks_roles:
         _print(f"{doubt.question[0].upper()}{doubt.question[1:]}.")
@@ -197,8 +196,8 @@ def _ask_for_roles(file: Path, drafted: Draft, doubt: Doubt, corrections: DraftC
         print_first_readings(parse_toml_mapping(tomllib.loads(drafted.text), file))
     _print("")
     _print(f"To change a role, give the column's number and one of: {', '.join(_ROLE_BY_WORD)}. For example: 2,3 out")
-    if confirmation["sensor_name"]:
-        _print(f"All readings get the sensor {confirmation['sensor_name']!r}. To change that, answer: rename NAME")
+    if doubt.sensor_name:
+        _print(f"All readings get the sensor {doubt.sensor_name!r}. To change that, answer: rename NAME")
 
     parse_answer = partial(_parse_role_answer, doubt, corrections)
     answered: DraftCorrections = _prompt("Are these roles right? Answer yes, or a change:", value_proc=parse_answer)
@@ -213,8 +212,8 @@ def _parse_role_answer(doubt: Doubt, corrections: DraftCorrections, answer: str)
         if not confirmation["time_columns"] or not confirmation["value_columns"]:
             raise click.BadParameter("one column must be the time, and one a value")
         return replace(corrections, **confirmation)
-    changes = {**confirmation, "sensor_name": corrections.sensor_name, "asks_roles": True}
-    if answer.startswith("rename ") and confirmation["sensor_name"]:
+    changes = {**confirmation, "asks_roles": True}
+    if answer.startswith("rename ") and doubt.sensor_name:
         return replace(replace(corrections, **changes), sensor_name=answer.removeprefix("rename ").strip())
     if (match := _ROLE_CHANGE_REGEX.fullmatch(answer)) is None:
         raise click.BadParameter("answer yes, or give a column and its role, such as: 2 sensor")

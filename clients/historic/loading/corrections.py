@@ -205,9 +205,11 @@ def select_replaced(old: Result, new: Result, linked: Container[Quad]) -> Result
 
 
 def _removes_unit(old: Result, new: Result) -> bool:
-    """Return whether `new` is only a simple result, and `old` links to the observation's own quantity."""
-    has_own_quantity = any(_name_as_result(link.object) == _name_as_result(link.subject) for link in _select_links(old))
-    return has_own_quantity and {quad.predicate for quad in new} == {SIMPLE_RESULT}
+    """Return whether `new` is only a simple result, and the observation's own quantity in `old` has a unit."""
+    if {quad.predicate for quad in new} != {SIMPLE_RESULT}:
+        return False
+    own = {link.object for link in _select_links(old) if _name_as_result(link.object) == _name_as_result(link.subject)}
+    return any(quad.predicate == UNIT and quad.subject in own for quad in old)
 
 
 def omit_other_quantities(stored: Result, known: Result) -> Result:

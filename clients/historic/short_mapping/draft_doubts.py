@@ -45,12 +45,15 @@ class Doubt:
 
     Doubts with the same `subject` are settled together. The doubt about roles has `columns`, and a single answer, which
     confirms their roles. To change a role, move a name between the lists of that answer, and set `asks_roles`.
+    Its `sensor_name` is that of all rows, if they have one sensor. The answer does not confirm a guessed name, because
+    the user cannot see whether another device has the same.
     """
 
     subject: str
     question: str
     answers: tuple[Answer, ...]
     columns: tuple[ProposedColumn, ...] = ()
+    sensor_name: str = ""
 
     def describe(self) -> str:
         """Return the question with all its answers, in one line."""

@@ -46,6 +46,7 @@ _TIME_PART_HEADER_REGEX: Final = re.compile(
     r"ms|msecs?|(?:milli|micro|nano) ?sec\w*|millis|nanos|secs?|seconds?|minutes?|hours?|doy"
     r"|(?:.* )?(?:time|date|datetime|timestamp|epoch|ts)(?: .*)?"
 )
+_ATTRIBUTE_HEADER_REGEX: Final = re.compile(r"(?i)type|kind|field|property")
 _MAX_CODES: Final = 10
 _MIN_ROWS_PER_CODE: Final = 3
 _MAX_QUOTED_NAMES: Final = 8
@@ -119,8 +120,17 @@ class _Table:
         columns, values = self._roles.quantity_columns, self._roles.value_columns
         named = [index for index in (*columns, *self._left_out) if QUANTITY_HEADER_REGEX.fullmatch(self._labels[index])]
         is_long = named == list(columns) and set(values) <= set(list_value_named_columns(self._sheet))
+        if is_long and any(map(self._may_describe_sensor, columns)):
+            is_long = False
         if (columns and not is_long) or (named and not columns and len(self._corrections.value_columns or ()) < 2):
             yield f"{self._quote(dict.fromkeys((*columns, *named)))} may or may not name the quantity"
+
+    def _may_describe_sensor(self, index: int) -> bool:
+        """Return whether a column has a name such as `type`, and the same cell in all rows of each sensor."""
+        if not _ATTRIBUTE_HEADER_REGEX.fullmatch(self._labels[index]):
+            return False
+        sensors = self._roles.sensor_columns
+        return count_distinct_rows(self._sheet, (*sensors, index)) == count_distinct_rows(self._sheet, sensors)
 
     def _check_values(self) -> Iterator[str]:
         values = self._roles.value_columns
@@ -201,9 +211,9 @@ def doubt_roles(sheet: CsvSample, key: RowKey, sensor: SensorNames, corrections:
     if times is not None and times.zone_column is not None:
         names_by_role["time"].pop()  # A draft finds the zone by itself.
     stated = {f"{role}_columns": tuple(names) for role, names in names_by_role.items()}
-    answer = Answer("; ".join(parts), stated | {"sensor_name": sensor.constant, "asks_roles": False})
+    answer = Answer("; ".join(parts), stated | {"asks_roles": False})
     question = "the file does not say what its columns mean" + (f": {'; '.join(reasons)}" if reasons else "")
-    return Doubt(ROLES_SUBJECT, question, (answer,), columns)
+    return Doubt(ROLES_SUBJECT, question, (answer,), columns, sensor.constant)
 
 
 def _list_examples(sheet: CsvSample, index: int) -> str:

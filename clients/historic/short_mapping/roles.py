@@ -245,14 +245,17 @@ def state_influxdb_roles(sheet: CsvSample, corrections: DraftCorrections) -> Dra
     names = sheet.column_names
     if not {"_time", "_value", "_field"} <= set(names) or corrections.value_columns not in (None, ("_value",)):
         return corrections
-    tags = tuple(
-        name
+    cells_by_tag = {
+        name: sheet.distinct_column_cells(index)
         for index, name in enumerate(names)
         if not name.startswith(("_", "column "))
         and name not in ("result", "table", *corrections.named_columns)
         and not _UNIT_HEADER_REGEX.fullmatch(name)
-        and all(sheet.distinct_column_cells(index))
-    )
+    }
+    tags = tuple(name for name, cells in cells_by_tag.items() if all(cells))
+    # A tag that some rows lack cannot be a part of the sensor's name, although it may tell sensors apart.
+    partial_tags = {name for name, cells in cells_by_tag.items() if any(cells) and not all(cells)}
+    has_partial_tag = not partial_tags.issubset(corrections.ignored_columns)
     quantities: tuple[str, ...] = ("_field",)
     if "_measurement" in names and len(sheet.distinct_column_cells(names.index("_measurement"))) > 1:
         quantities = ("_measurement", "_field")
@@ -262,6 +265,7 @@ def state_influxdb_roles(sheet: CsvSample, corrections: DraftCorrections) -> Dra
         sensor_columns=(tags or None) if corrections.sensor_columns is None else corrections.sensor_columns,
         quantity_columns=quantities if corrections.quantity_columns is None else corrections.quantity_columns,
         value_columns=("_value",),
+        asks_roles=corrections.asks_roles or (has_partial_tag and corrections.sensor_columns is None),
     )
 
 

@@ -168,3 +168,10 @@ def test_page_and_command_correct_a_stored_result_alike():
         expected = stored - select_replaced(stored, imported, ()) | imported
         store.update(f"{build_removal(new)} ;\n{build_insertion(new)}")
         assert set(store) == expected
+
+
+def test_simple_result_leaves_a_stored_quantity_without_a_unit_alone():
+    stored, imported = Store(), Store()
+    stored.update(build_insertion(list_triples("1", "<urn:V>")[:-1]))
+    imported.update(build_insertion(list_triples("1", "")))
+    assert not select_replaced(frozenset(stored), frozenset(imported), ())

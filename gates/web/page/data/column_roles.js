@@ -23,10 +23,10 @@ export function withdrawRoles(corrections, names) {
 }
 
 /** Create the table and the button for the doubt about roles. `correct` is called with each change, and to confirm. */
-export function createRoleControls({ columns, answers: [{ corrections: confirmation }] }, correct) {
-  const { sensor_name: sensorName, ...proposal } = confirmation;
+export function createRoleControls({ columns, sensor_name: sensorName, answers }, correct) {
+  const confirmation = answers[0].corrections;
   // The user may change a further role before the next preview has arrived.
-  const chosen = { ...proposal, asks_roles: true };
+  const chosen = { ...confirmation, asks_roles: true };
   const createRow = ({ name, examples, role }) => {
     const change = () => {
       Object.assign(chosen, withdrawRoles(chosen, [name]));
@@ -42,7 +42,7 @@ export function createRoleControls({ columns, answers: [{ corrections: confirmat
     return el("tr", {}, el("td", {}, name), el("td", {}, select), el("td", { class: "muted" }, examples));
   };
   const confirmButton = button("These roles are right", () => correct(confirmation), {
-    disabled: !proposal.time_columns.length || !proposal.value_columns.length,
+    disabled: !confirmation.time_columns.length || !confirmation.value_columns.length,
   });
   const headings = ["Column", "Role", "First values"].map(text => el("th", { scope: "col" }, text));
   const body = el("tbody", {}, ...columns.map(createRow));

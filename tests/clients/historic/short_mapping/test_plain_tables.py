@@ -10,6 +10,7 @@ from zoneinfo import ZoneInfo
 import pytest
 from support.drafts import list_readings, preview_draft
 
+from triplewire.clients.historic.doubts import find_guessed_sensor
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
 from triplewire.clients.historic.short_mapping.drafting import draft_mapping
@@ -37,6 +38,7 @@ def find_question(path, corrections=None):
         f"time,t,rh\n{T1},1.5,40\n{T2},2.5,41\n",
         f"station,time,t,country,note\na,{T1},1.5,NO,\nb,{T1},2.5,NO,\n",
         f"time,device,quantity,value,unit\n{T1},a,t,1.5,\u00b0C\n{T1},a,rh,40,%\n",
+        f"time,device,type,value\n{T1},a,t,1.5\n{T2},a,rh,40\n",
         f"Site: North\n\ntime,t\n{T1},1.5\n",
     ],
 )
@@ -58,6 +60,19 @@ DOUBTFUL_TABLES = {
         f"time,type,t,rh\n{T1},x,1.5,40\n{T2},x,2.5,41\n",
         "time ignored value value",
         {"value_columns": ("t", "rh")},
+    ),
+    **{
+        f"{name} of each device": (
+            f"time,device,{name},value\n{T1},a,north,20.4\n{T1},b,south,6.1\n",
+            "time sensor quantity value",
+            {"quantity_columns": (name,)},
+        )
+        for name in ("type", "Field")
+    },
+    "tag that some rows of InfluxDB lack": (
+        f"_time,_value,_field,host,probe\n{T1},1.5,t,a,north\n{T2},2.5,t,a,south\n{T3},3.5,rh,a,\n",
+        "time value quantity sensor ignored",
+        {"ignored_columns": ("probe",)},
     ),
     "row numbers below Property": (
         ",Time,1,2\nS/N,,55,55\nProperty,,Temperature,Humidity\n"
@@ -155,6 +170,13 @@ def test_other_table_has_one_question_that_a_confirmation_or_an_option_settles(w
     assert preview_draft(path, replace(in_utc, **doubt.answers[0].corrections)).readings == proposed
     assert not read_mapping(path.with_suffix(".toml")).doubts
     assert not draft_mapping(path, replace(in_utc, **settling)).doubts
+
+
+def test_confirming_the_roles_leaves_the_name_of_the_sensor_a_guess(write):
+    path = write(f"time,t,status\n{T1},4.5,ok\n{T2},5.5,open\n", "export.csv")
+    draft = draft_mapping(path, DraftCorrections(**find_question(path).answers[0].corrections))
+    assert not draft.doubts
+    assert find_guessed_sensor(draft.text, "urn:") == "urn:sensor/export"
 
 
 def test_column_that_is_constant_in_the_first_file_is_not_left_out_unasked(write, tmp_path):
