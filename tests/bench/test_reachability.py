@@ -30,7 +30,6 @@ def load_grid(broker, area_count):
     grid.open_switches.add(Grid.ONE_LATERAL)
     roots = "".join(f":grid :link :{node} ." for _, node in grid.list_equipment("Source"))
     broker.load_turtle((PROLOGUE + grid.write_turtle() + roots).encode())
-    return grid
 
 
 def measure_query(broker, query):
@@ -53,22 +52,28 @@ def test_query(tmp_path):
 
 def test_history(tmp_path):
     query = f"{PROLOGUE}SELECT ?customer ?on {{ {CUSTOMERS} BIND(EXISTS {{ {FROM_SOURCE} }} AS ?on) }}"
-    settings = {"query": query, "key": "customer", "value": "on"}
-    history = [f"--set=history.power.{name}={value}" for name, value in settings.items()]
-    with start(tmp_path, LINK_RULES) as broker:
-        grid = load_grid(broker, 10)
+    # The links are asserted, because the time for their inference at each start varies by more than the history adds.
+    grid = Grid(10)
+    links = "".join(f":{node} :link :{other} ." for node, other, is_open in grid.list_links() if not is_open)
+    with start(tmp_path, "") as broker:
+        broker.load_turtle((PROLOGUE + grid.write_turtle() + links).encode())
         query_ms = measure_query(broker, query)
-    with start(tmp_path, LINK_RULES) as broker:
-        plain_ms = broker.read_cpu_ms_when_idle()
-    print(f"\nquery {query_ms:,.0f} ms, start without a history {plain_ms:,.0f} ms")
-    for label in ("its first start", "a later start"):
-        with start(tmp_path, LINK_RULES, None, *history) as broker:
-            added_ms = broker.read_cpu_ms_when_idle() - plain_ms
-            costs_ms = [measure(broker, broker.update, grid.toggle(Grid.ONE_CUSTOMER)) for _ in range(2)]
-        print(
-            f"{label} adds {added_ms:,.0f} ms ({added_ms / query_ms:.2f} of the query); "
-            f"the first switching takes {costs_ms[0]:,.0f} ms, and the second {costs_ms[1]:.1f} ms"
-        )
+    link = ":{} :link :{}".format(*grid.equipment[Grid.ONE_CUSTOMER][1])
+    updates = [f"{PROLOGUE}{verb} DATA {{ {link} }}" for verb in ("DELETE", "INSERT")]
+    settings = {"query": query, "key": "customer", "value": "on"}
+    samples_ms = defaultdict(list)
+    for number in range(3):
+        history = [f"--set=history.power{number}.{name}={value}" for name, value in settings.items()]
+        with start(tmp_path, "") as broker:
+            plain_ms = broker.read_cpu_ms_when_idle()
+        for label in ("added to its first start", "added to a later start"):
+            with start(tmp_path, "", None, *history) as broker:
+                samples_ms[label].append(broker.read_cpu_ms_when_idle() - plain_ms)
+                for name, update in zip(("the first changed link", "the second"), updates, strict=True):
+                    samples_ms[name].append(measure(broker, broker.update, update))
+    print(f"\nthe history's query: {query_ms:,.0f} ms")
+    for label, costs_ms in samples_ms.items():
+        print(f"{label}: {median(costs_ms):,.1f} ms ({median(costs_ms) / query_ms:.2f})")
 
 
 def list_changes(turtle):
