@@ -44,6 +44,8 @@ def warm_up(app):
     """Send updates until the calling thread has a connection. The first shows that the broker recognizes retries."""
     for _ in range(3):
         app.update("INSERT DATA {}")
+        # The caller can continue before the sender is idle, and its next update would then go through the event loop.
+        wait_until(lambda: app._async_connection._update_sender._is_idle)
 
 
 def test_updates_and_queries_run_on_the_calling_thread(empty_broker):
@@ -100,10 +102,10 @@ def test_live_rows_include_the_update(empty_broker):
 
 
 def test_update_that_is_interrupted_before_it_has_left_is_never_applied(empty_broker):
-    interruptions = []
+    interruptions, caller = [], threading.current_thread()
 
     def get_token():
-        if interruptions:
+        if interruptions and threading.current_thread() is caller:  # Ctrl+C reaches no other thread
             raise interruptions.pop()
 
     with connect(empty_broker.http, authorization=get_token) as app:
