@@ -10,7 +10,7 @@ A series ends early in five cases, and its sender then submits the rest again:
 - An update fails, is deferred, or has an element that must match and does not. The sender must handle that update
   first, because a later idempotency key would mark it as applied too.
 - The series has reached `MAX_SERIES_UPDATES`, or has run for `MAX_SERIES_S` and must let other clients have their turn.
-- One subscriber has so many notifications waiting that its send queue might coalesce further ones.
+- A subscriber has `_MAX_MESSAGES_PER_SUBSCRIBER` pending notifications. Its send queue might coalesce more.
 - The triggers have yet to run for the last update (`held_updates.py`).
 - An update leaves follow-up work for the event loop: replies to subscribe requests, or tasks to start.
 """

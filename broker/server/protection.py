@@ -71,7 +71,7 @@ def _check_unknown_permissions(config: Config, *, had_logins: bool | None) -> No
     if not had_logins:
         return
     if security.registration in {"open", "pattern"} or security.test_identity:
-        raise build_unknown_permissions_error(directory, "whoever registers")
+        raise build_unknown_permissions_error(directory, "any client that registers")
     if security.cluster_key:  # the clients are in Kafka
         raise build_unknown_permissions_error(directory, "the clients of the cluster")
     if clients_path.exists() and _may_have_ordinary_users(clients_path):
@@ -79,7 +79,7 @@ def _check_unknown_permissions(config: Config, *, had_logins: bool | None) -> No
 
 
 def _may_have_ordinary_users(clients_path: Path) -> bool:
-    """Return False if a `clients.db` shows that nobody but an invited administrator can log in."""
+    """Return False if a `clients.db` shows that only invited administrators can log in."""
     from triplewire.broker.backup.side_files import SideFile
     from triplewire.broker.security.clients import select_active_clients
     from triplewire.broker.security.invitations import Invitation

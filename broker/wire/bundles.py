@@ -39,7 +39,7 @@ def encode_bundle(updates: Iterable[Update]) -> bytes:
 
 def _encode_entry(update: Update) -> dict[str, Any]:
     entry: dict[str, Any] = {**encode_operation(update), "idempotency-key": update.idempotency_key}
-    # With empty arrays, a full bundle would have so many brackets that the broker must check its depth.
+    # Omit empty arrays, because the broker checks the nesting depth of a body that has many brackets.
     if update.using_graphs:
         entry["using-graph-uri"] = update.using_graphs
     if update.using_named_graphs:

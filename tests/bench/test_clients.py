@@ -1,4 +1,4 @@
-"""What a program gets through each client with default settings, beside the bare library and beside psycopg.
+"""Benchmarks of each client with default settings, compared with the bare library and with psycopg.
 
 The broker and PostgreSQL sync each update, and each has one subscriber. An update replaces one of 1,000 values. Select
 parts with `-k`. `TRIPLEWIRE_BENCH_BASELINE` may name the `triplewire` script of another installation, whose Python

@@ -29,7 +29,7 @@ def announce_doubts(doubts: Sequence[str]) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Consent:
-    """What the options of an import accept in advance. A user on a terminal is asked about the rest.
+    """The consent that an import's options give. On a terminal, the command prompts for any other consent.
 
     Attributes:
         guessed_sensor: The IRI of the mapping's sensor, if the user has not confirmed its name.

@@ -194,7 +194,7 @@ def count_distinct_rows(sheet: CsvSample, indexes: Sequence[int]) -> int:
 
 
 def do_many_rows_share_key(sheet: CsvSample, key_indexes: Sequence[int]) -> bool:
-    """Return whether so many different rows have equal cells in some columns that a further one must separate them."""
+    """Return whether many distinct rows have the same key, so that the key needs another column."""
     row_count = len(set(sheet.all_rows))
     return row_count - count_distinct_rows(sheet, key_indexes) >= _MIN_SHARED_KEY_FRACTION * row_count
 
