@@ -59,9 +59,9 @@ def _fail_on_noticed_mistakes():
 
 
 @pytest.fixture(scope="module")
-def broker():
-    """Broker that the tests of a module share, with a memory store and free ports."""
-    running = RunningBroker.start()
+def broker(tmp_path_factory):
+    """Broker that the tests of a module share. It has free ports, and otherwise the default settings."""
+    running = RunningBroker.start(f"--data={tmp_path_factory.mktemp('data')}", memory=False)
     yield running
     assert running.stop() == 0
 
@@ -76,9 +76,9 @@ def empty_broker(broker):
 
 
 @pytest.fixture
-def fresh_broker():
-    """New broker for one test."""
-    running = RunningBroker.start()
+def fresh_broker(tmp_path_factory):
+    """New broker for one test, with the same settings."""
+    running = RunningBroker.start(f"--data={tmp_path_factory.mktemp('data')}", memory=False)
     yield running
     if running.alive:
         running.stop()
