@@ -31,16 +31,15 @@ from .staged import PendingQuadChanges
 from .templates import parse_trig
 from .validation import validate_update
 
-# A regular expression for the start of a GRAPH block. Compile it to ignore case.
-GRAPH_BLOCK_START_PATTERN = r"GRAPH\s*(?:<[^<>\s]*>|(?!_)[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{"
-
 # The body ends at the text's last brace. If a second operation follows, the body has braces that disqualify it.
 _INSERT_OR_DELETE_DATA_REGEX = re.compile(
     f"(?P<prologue>{LEADING_DECLARATIONS_REGEX})"
     r"(?P<kind>INSERT|DELETE)\s+DATA\s*\{(?P<body>.*)\}\s*(?:;\s*)?",
     re.IGNORECASE | re.DOTALL,
 )
-_LEADING_GRAPH_BLOCK_REGEX = re.compile(rf"\s*{GRAPH_BLOCK_START_PATTERN}", re.IGNORECASE)
+_LEADING_GRAPH_BLOCK_REGEX = re.compile(
+    r"\s*GRAPH\s*(?:<[^<>\s]*>|(?!_)[^\s<>{}\"'#:]*:[^\s<>{}\"'#]*)\s*\{", re.IGNORECASE
+)
 
 
 class InsertOrDeleteDataPlanner:

@@ -3,14 +3,12 @@
 ===========================  ============================================================================
 planner                      handles
 ===========================  ============================================================================
-`ShortInsertDataPlanner`     a short INSERT DATA into one graph
 `InsertOrDeleteDataPlanner`  one INSERT DATA or DELETE DATA block of any size
 `PreparedUpdatePlanner`      operations that lookups can evaluate, compiled once for each shape
 `ValidatingUpdatePlanner`    every update; it parses the text, and reports its errors
 ===========================  ============================================================================
 
-The first three are fast paths. Each returns the delta that the general planner would return, or None if it has any
-doubt.
+The first two are fast paths. Each returns the delta that the general planner would return, or None if it has any doubt.
 """
 
 from __future__ import annotations
@@ -33,7 +31,6 @@ from .general_planner import GeneralUpdatePlanner, UpdateFigures, WhereClauseEva
 from .loading import load_document
 from .plain_data import InsertOrDeleteDataPlanner
 from .prepared import PreparedUpdatePlanner
-from .short_data import ShortInsertDataPlanner
 from .validation import validate_update
 
 
@@ -54,12 +51,11 @@ def build_update_planners(
     limits: LimitsConfig,
     evaluator: WhereClauseEvaluator | None = None,
     create_figure_reader: Callable[[], UpdateFigures] | None = None,
-) -> tuple[UpdatePlanner, UpdatePlanner, PreparedUpdatePlanner, LoggingPlanner]:
+) -> tuple[UpdatePlanner, PreparedUpdatePlanner, LoggingPlanner]:
     """Build the strategies that compute an update's changes, fastest first. The last one accepts every update."""
     load = partial(load_document, limits=limits, context_hosts=config.load_hosts)
     general = GeneralUpdatePlanner(config.base_iri, config.prefixes, load, evaluator, create_figure_reader)
     return (
-        ShortInsertDataPlanner(config, limits.nesting),
         InsertOrDeleteDataPlanner(config, limits, None if evaluator is None else evaluator.release_store_lock_briefly),
         PreparedUpdatePlanner(config, limits, evaluator),
         ValidatingUpdatePlanner(general, config, limits),

@@ -22,8 +22,6 @@ from triplewire.jsap.profile import Profile
 from triplewire.jsap.terms import UNDEF, format_term
 from triplewire.jsap.variable_scan import VariableRole, scan_variables
 
-from .plain_values import choose_plain_converter
-
 _MARKER_PATTERN = re.compile(f"<{placeholders.CONSTANT_IRI_PREFIX}([0-9]+)>")
 _RECURRING_TYPES = {str, int, Decimal}  # names of sensors, their readings, and the time of a message
 _MAX_CACHED_VALUES = 4096
@@ -41,9 +39,6 @@ class PreparedTemplate:
         entry = profile.updates[update_id]
         self._bindings = {name: binding for name, binding in entry.forced_bindings.items() if name not in unbound_names}
         self._namespaces = profile.namespaces
-        self._plain_converters = {
-            name: choose_plain_converter(binding, profile.namespaces) for name, binding in self._bindings.items()
-        }
         self._terms_by_text = TermCache(Prologue())
         # The spelling is part of the key, because 1.0 equals 1.00.
         self._convert_recurring_value = lru_cache(_MAX_CACHED_VALUES, typed=True)(
@@ -99,8 +94,6 @@ class PreparedTemplate:
 
     def _convert_value(self, name: str, value: object) -> tuple[str, Parameter]:
         """Return a value as SPARQL text and as a term. Raise `ProfileError` or `ValueError` if it is no plain term."""
-        if (plain := self._plain_converters[name](value)) is not None:
-            return plain
         binding = self._bindings[name]
         if value is None and not binding.is_required:
             value = binding.value

@@ -1,4 +1,4 @@
-"""The two planners for one block of data compute the same delta as Oxigraph, or decline the update."""
+"""The planner for one block of data computes the same delta as Oxigraph, or declines the update."""
 
 from __future__ import annotations
 
@@ -13,16 +13,10 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.model import Update
 from triplewire.broker.update.plain_data import InsertOrDeleteDataPlanner
-from triplewire.broker.update.short_data import ShortInsertDataPlanner
 
 CONFIG = SparqlConfig()
-PLANNERS = {
-    "any size": InsertOrDeleteDataPlanner(CONFIG, LimitsConfig()),
-    "short": ShortInsertDataPlanner(CONFIG, max_nesting=10),
-}
+PLANNER = InsertOrDeleteDataPlanner(CONFIG, LimitsConfig())
 INITIAL_DATA = "INSERT DATA { <urn:a> <urn:p> 1, 'x' GRAPH <urn:g> { <urn:a> <urn:p> 1 } }"
-
-pytestmark = pytest.mark.parametrize("planner", PLANNERS.values(), ids=PLANNERS)
 
 nodes = st.sampled_from(["<urn:a>", "<urn:b>", "<relative>", ":a", "rdf:type", "_:b", "[]", "[ <urn:p> 2 ]"])
 values = nodes | st.sampled_from(
@@ -89,9 +83,9 @@ def normalize_content(store):
 
 @given(texts)
 @examples(1500)
-def test_insert_has_the_same_effect_as_in_oxigraph(planner, text):
+def test_insert_has_the_same_effect_as_in_oxigraph(text):
     planned_store, reference_store = make_filled_store(), make_filled_store()
-    delta = planner.compute_delta(planned_store, Update(text))
+    delta = PLANNER.compute_delta(planned_store, Update(text))
     if delta is None:
         return
     before, graphs_before = set(planned_store), set(planned_store.named_graphs())
@@ -110,13 +104,13 @@ def test_insert_has_the_same_effect_as_in_oxigraph(planner, text):
         "INSERT DATA { GRAPH <urn:g> { <urn:o> <urn:result> [ <urn:version> 'base (old)' ] } }",
     ],
 )
-def test_typical_sensor_inserts_take_the_fast_path(planner, text):
-    assert planner.compute_delta(make_filled_store(), Update(text))
+def test_typical_sensor_inserts_take_the_fast_path(text):
+    assert PLANNER.compute_delta(make_filled_store(), Update(text))
 
 
 @pytest.mark.parametrize("words", ["INSERT DATA", "insert data", "Insert\n\tData"])
-def test_insert_data_takes_the_fast_path_in_any_letter_case_and_spacing(planner, words):
-    delta = planner.compute_delta(make_filled_store(), Update(f"{words} {{ <urn:b> <urn:p> 1, 2 }}"))
+def test_insert_data_takes_the_fast_path_in_any_letter_case_and_spacing(words):
+    delta = PLANNER.compute_delta(make_filled_store(), Update(f"{words} {{ <urn:b> <urn:p> 1, 2 }}"))
     assert len(delta.inserted) == 2
 
 
@@ -132,11 +126,11 @@ def test_insert_data_takes_the_fast_path_in_any_letter_case_and_spacing(planner,
         "<a> <b> <c> } <urn:g> { <a> <b> <c>",
     ],
 )
-def test_body_that_is_not_valid_sparql_is_left_to_the_general_planner(planner, body):
-    assert planner.compute_delta(make_filled_store(), Update(f"INSERT DATA {{ {body}\n}}")) is None
+def test_body_that_is_not_valid_sparql_is_left_to_the_general_planner(body):
+    assert PLANNER.compute_delta(make_filled_store(), Update(f"INSERT DATA {{ {body}\n}}")) is None
 
 
 @pytest.mark.parametrize("verb", ["INSERT", "DELETE"])
-def test_brace_in_a_comment_does_not_close_the_block(planner, verb):
+def test_brace_in_a_comment_does_not_close_the_block(verb):
     text = f"{verb} DATA {{ <urn:a> <urn:p> 1 . # the lines were joined <urn:b> <urn:p> 2 }}"
-    assert planner.compute_delta(make_filled_store(), Update(text)) is None
+    assert PLANNER.compute_delta(make_filled_store(), Update(text)) is None
