@@ -11,6 +11,7 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass, field
 from typing import TypeAlias
 
+from triplewire.broker.errors import ClientError
 from triplewire.broker.runtime.token_source import BearerToken, TokenSource
 from triplewire.broker.wire.subscribe import RenewTokenMessage, encode_client_message
 
@@ -42,15 +43,19 @@ class FunctionTokenSource:
 
     def known(self, refused: str | None = None) -> BearerToken | None:
         """Call the user's function, and return its result as a `BearerToken`. Nothing is cached."""
-        return BearerToken(self._function())
+        return self.token()
 
     def token(self, refused: str | None = None) -> BearerToken:
         """Call the user's function, and return its result as a `BearerToken`."""
-        return BearerToken(self._function())
+        try:
+            return BearerToken(self._function())
+        except SystemExit as error:
+            # This would end the task that needs the token, and the callers that wait for that task would hang.
+            raise ClientError(f"the token function has called sys.exit({error.code!r})") from error
 
     async def token_async(self, refused: str | None = None) -> BearerToken:
         """Call the user's function directly on the event loop, and return its result as a `BearerToken`."""
-        return BearerToken(self._function())
+        return self.token()
 
 
 @dataclass(frozen=True, slots=True)

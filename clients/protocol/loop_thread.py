@@ -71,8 +71,15 @@ class EventLoopThread:
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
                 self._loop.set_default_executor(_ShutdownTolerantExecutor(thread_name_prefix="triplewire-worker"))
-                threading.Thread(target=self._loop.run_forever, name="triplewire-loop", daemon=True).start()
+                threading.Thread(target=_run_loop, args=(self._loop,), name="triplewire-loop", daemon=True).start()
             return self._loop
+
+
+def _run_loop(loop: asyncio.AbstractEventLoop) -> None:
+    while True:
+        # asyncio stops the loop if a user's callback raises one of these. All clients would then wait forever.
+        with suppress(SystemExit, KeyboardInterrupt):
+            loop.run_forever()
 
 
 async def _await_next_item(items: AsyncGenerator[T]) -> T | None:

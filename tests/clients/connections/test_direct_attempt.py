@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -14,7 +15,7 @@ import pytest
 from support.cutting_proxy import CuttingProxy
 from support.waiting import wait_until
 
-from triplewire.clients import BrokerRefused, ConnectionLost, connect
+from triplewire.clients import BrokerRefused, ClientError, ConnectionLost, connect
 from triplewire.clients.connections.outbox_file import OutboxFile
 from triplewire.clients.protocol.loop_thread import EventLoopThread
 
@@ -115,6 +116,30 @@ def test_update_that_is_interrupted_before_it_has_left_is_never_applied(empty_br
             app.update(APPEND, item=0)
         app.update(APPEND, item=1)
         assert list_items(app) == [1]
+
+
+def test_token_function_that_exits_fails_only_its_call(empty_broker):
+    token_functions = [sys.exit]
+    with connect(empty_broker.http, authorization=lambda: token_functions[-1]()) as app:  # noqa: PLW0108 - it changes
+        with pytest.raises(ClientError, match=r"sys\.exit"):
+            app.update(APPEND, item=0)
+        token_functions.append(lambda: None)
+        app.update(APPEND, item=1)
+        assert list_items(app) == [1]
+
+
+def test_callback_that_exits_leaves_the_connection_usable(empty_broker):
+    has_exited = threading.Event()
+
+    def exit_program(*_):
+        has_exited.set()
+        sys.exit()
+
+    with connect(empty_broker.http, on_refused=exit_program) as app:
+        app.send("CLEAR NONSENSE")
+        wait_until(has_exited.is_set)
+        app.update(APPEND, item=0)
+        assert list_items(app) == [0]
 
 
 def test_update_that_is_interrupted_after_it_has_left_is_applied_once_and_in_order(proxy):
