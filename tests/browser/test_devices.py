@@ -211,9 +211,14 @@ def test_large_list_draws_only_the_rows_in_sight_and_a_huge_one_only_alarms(site
     with open_page(browser, site.http, "data") as page:
         expect(device_rows(page).first).to_contain_text("wet")
         assert device_rows(page).count() < 50
-        for size in ({"width": 375, "height": 720}, page.viewport_size):
+        grid = page.get_by_role("region", name="List of devices")
+        grid.press("End")
+        expect(device_rows(page).last).to_contain_text("d4999")
+        for size, row_height in (({"width": 375, "height": 720}, "54px"), (page.viewport_size, "36px")):
             page.set_viewport_size(size)
-            page.get_by_role("region", name="List of devices").press("End")
+            expect(grid).to_have_css("--row-height", row_height)
+            expect(device_rows(page).last).to_contain_text(re.compile(r"d499\d"))  # the list keeps its place
+            grid.press("End")
             expect(device_rows(page).last).to_contain_text("d4999")
         page.get_by_label("Search devices").fill("d4321")
         expect_names(page, "d4321")

@@ -93,9 +93,13 @@ export class Grid {
 
   /** Set the height of the rows, for styles that use `--row-height`. */
   setRowHeight(pixels) {
+    const scrollTop = (this.element.scrollTop * pixels) / this.rowHeight;
+    const hasChanged = pixels !== this.rowHeight;
     this.rowHeight = pixels;
     this.element.style.setProperty("--row-height", `${pixels}px`);
     this.refresh();
+    // Keep the first visible row. An assignment ends a smooth scroll, even if the position is the same.
+    if (hasChanged) this.element.scrollTop = scrollTop;
   }
 
   /** Fit the table to its box, and wrap long texts instead of cutting them off. */
