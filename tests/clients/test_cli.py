@@ -135,3 +135,15 @@ def test_text_that_the_chosen_encoding_lacks_gives_one_line_with_the_remedy(tmp_
     assert result.returncode == 1
     (line,) = result.stderr.splitlines()
     assert b"PYTHONUTF8" in line
+
+
+def test_lack_of_memory_during_an_import_is_reported_without_a_traceback(tmp_path):
+    """Under a real limit, the failure would strike anywhere, and CPython can then raise SystemError instead."""
+    (tmp_path / "uvicorn.py").write_text("raise MemoryError", encoding="utf-8")
+    command = [sys.executable, "-P", "-m", "triplewire.clients", "serve", "--memory"]
+    command += ["--http-port=0", "--ws-port=0", "--stream-port=0"]
+    environment = os.environ | {"PYTHONPATH": str(tmp_path)}
+    result = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=60, check=False)
+    assert result.returncode == 1
+    assert "not enough memory" in result.stderr
+    assert "Traceback" not in result.stderr

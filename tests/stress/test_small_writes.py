@@ -96,7 +96,7 @@ def test_writes_resume_when_the_limit_is_raised(tmp_path):
 @pytest.mark.promise_cases(2)
 @pytest.mark.parametrize(
     ("engine", "cap_megabytes", "count"),
-    [("disk", 150, 1), ("memory", 250, 1), ("memory", 30, 1), ("disk", 400, 1), ("memory", 340, 900_000)],
+    [("disk", 150, 1), ("memory", 250, 1), ("disk", 400, 1), ("memory", 340, 900_000)],
 )
 def test_start_with_too_little_memory_says_so(tmp_path, engine, cap_megabytes, count):
     (tmp_path / "items.nt").write_text(format_items(count))
