@@ -13,8 +13,8 @@ WORKERS ?= 3
 # Tests start hundreds of Python processes, which would all compile everything
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run demo test test-middle test-all test-lower-bounds interop soak check lint format types typing-links \
-  bench figures reference docs lock clean
+.PHONY: run demo test test-quick test-middle test-all test-lower-bounds interop soak check lint format types \
+  typing-links bench figures reference docs lock clean
 
 run: $(VENV)/run.ok           ## start a broker, with its data in triplewire-data
 	$(BIN)/triplewire serve
@@ -26,7 +26,16 @@ PYTEST = $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(PY
 NOT_SLOW = -m "not slow and not interop and not soak"
 PYTEST_FULL = $(PYTEST) --hypothesis-profile=full --timeout 600
 
-test: $(VENV)/dev.ok typing-links  ## the quick tests
+# These need no program besides Python, and no outside data. Spark's test comes first, because it takes longest.
+MAIN_TESTS = tests/clients/historic/test_example.py tests/project/test_readme.py \
+  tests/gates/sparql tests/gates/websocket tests/spu tests/jsap tests/gates/oauth \
+  tests/clients/test_with_broker.py tests/clients/test_application.py tests/clients/test_live_query.py \
+  tests/clients/streams tests/broker/journal
+
+test: $(VENV)/dev.ok          ## the quick tests of the main parts
+	$(PYTEST) $(NOT_SLOW) $(MAIN_TESTS)
+
+test-quick: $(VENV)/dev.ok typing-links  ## all quick tests
 	$(PYTEST) $(NOT_SLOW)
 
 # The slow tests wait more, for kills and for Kafka, so they get another worker.
@@ -61,7 +70,7 @@ interop: $(VENV)/dev.ok       ## other people's clients, proxies and stores
 soak: $(VENV)/dev.ok typing-links  ## random search, fuzzing and endurance; gates nothing
 	$(PYTEST) --hypothesis-profile=soak --timeout 3600 -m "(soak or hypothesis) and not interop"
 
-check: lint types test        ## run this before each commit
+check: lint types test-quick  ## run this before each commit
 
 lint: $(VENV)/dev.ok
 	$(BIN)/ruff check .

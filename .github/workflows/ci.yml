@@ -51,7 +51,7 @@ jobs:
           path: triplewire
           fetch-depth: 0
       - uses: ./triplewire/.github/actions/prepare
-      - run: triplewire/.ci/run test test-middle
+      - run: triplewire/.ci/run test-quick test-middle
 
   test-all:
     name: All tests, part ${{ matrix.part }}

@@ -1,4 +1,4 @@
-"""The choice of the tests that `make test`, `make test-middle` and the parts of `make test-all` run."""
+"""The choice of the tests that `make test-quick`, `make test-middle` and the parts of `make test-all` run."""
 
 import os
 import subprocess

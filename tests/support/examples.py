@@ -40,7 +40,7 @@ def examples(count: int) -> int:
 
 
 def slow_after(count: int, values: Iterable[object]) -> list[object]:
-    """Return the values of a test's parameter, of which `make test` runs only the first `count`."""
+    """Return the values of a test's parameter, of which `make test-quick` runs only the first `count`."""
     return [
         value if index < count else pytest.param(value, marks=pytest.mark.slow) for index, value in enumerate(values)
     ]

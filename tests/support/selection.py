@@ -1,4 +1,4 @@
-"""The rules that decide which tests `make test`, `make test-middle` and each part of `make test-all` run."""
+"""The rules that decide which tests `make test-quick`, `make test-middle` and each part of `make test-all` run."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ MIDDLE_EXPRESSION = "slow and promise and not soak"
 MARKS = (
     "promise_cases(count): this many of its `slow` parameter combinations have the mark `promise`",
     "quick: it is not `slow`, although its module is, or although it uses Spark",
-    "quick_cases(count): `make test` has this many of its parameter combinations, and the others are `slow`",
+    "quick_cases(count): `make test-quick` has this many of its parameter combinations, and the others are `slow`",
 )
 _EXCLUDING_MODULE_MARK = re.compile(r"^pytestmark = \[?pytest\.mark\.(slow|interop|soak)\b", re.MULTILINE)
 

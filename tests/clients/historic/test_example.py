@@ -31,7 +31,7 @@ def count_hot_days():
     return sum(float(line.split(",")[2]) >= 33 for line in lines)
 
 
-@pytest.mark.promise
+@pytest.mark.quick
 @pytest.mark.usefixtures("commands_share_session")
 @pytest.mark.timeout(600)
 def test_documented_load_command_fills_broker_and_notifies_subscriber(monkeypatch):
