@@ -15,6 +15,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from http.client import HTTPConnection
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import paho.mqtt.client as paho
 import psutil
@@ -30,12 +31,14 @@ EXECUTABLE = str(Path(sysconfig.get_path("scripts"), "triplewire"))
 
 
 class MeasuredBroker:
-    """Broker process with one persistent HTTP connection. Without `store_arguments`, it keeps nothing on disk."""
+    """Broker process with one persistent HTTP connection. By default, it has a temporary data directory."""
 
     def __init__(self, name: str, executable: str = EXECUTABLE, store_arguments: Sequence[str] = ()) -> None:
         self.name = name
+        self._folder = TemporaryDirectory(prefix="triplewire-bench-")
+        store_arguments = store_arguments or [f"--data={self._folder.name}"]
         self._running = RunningBroker.start(
-            "--set=websocket.ping_interval_s=0", *store_arguments, memory=not store_arguments, executable=executable
+            "--set=websocket.ping_interval_s=0", *store_arguments, memory=False, executable=executable
         )
         self.url = self._running.http
         self._pid = self._running.process.pid
@@ -45,10 +48,12 @@ class MeasuredBroker:
     def close(self) -> None:
         self._connection.close()
         self._running.stop()
+        self._folder.cleanup()
 
     def kill(self) -> None:
         self._connection.close()
         self._running.kill()
+        self._folder.cleanup()
 
     def get(self, path: str) -> bytes:
         return self._request("GET", path, None, {})
@@ -154,7 +159,7 @@ def list_executables() -> dict[str, str]:
 
 @contextmanager
 def start_brokers() -> Iterator[list[MeasuredBroker]]:
-    """Start a broker in memory for each of `list_executables`."""
+    """Start a broker with the default settings for each of `list_executables`."""
     with ExitStack() as stack:
         yield [stack.enter_context(closing(MeasuredBroker(name, path))) for name, path in list_executables().items()]
 
