@@ -59,8 +59,8 @@ from triplewire.gates.journal_feed import (
     WRITER_VERSION_HEADER,
 )
 
+from .applied_records import AppliedRecordTracker
 from .copy_keeper import CopyKeeper, CopyProgress
-from .forwarder import AppliedRecordTracker
 from .leader import create_leader_auth, create_leader_client
 
 log = logging.getLogger("triplewire.broker.replication")

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
-from collections import deque
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -29,6 +27,7 @@ from triplewire.broker.telemetry.tracing import CURRENT_TRACE, build_traceparent
 from triplewire.broker.values.redaction import redact_url_credentials
 from triplewire.broker.wire.peers import PROTOCOL, PROTOCOL_HEADER, PROTOCOL_HEADERS, UPGRADE_STEP
 
+from .applied_records import AppliedRecordTracker
 from .leader import create_leader_client
 from .peer_gate import LAST_SEQUENCE_HEADER
 from .write_format import (
@@ -43,59 +42,6 @@ from .write_format import (
 
 STATE_SUBPATH = "/state"
 _STEP_TIMEOUT_S = 0.02
-_MAX_CACHED_UPDATE_RESULTS = 1000
-_MAX_CACHED_WEIGHT = 50_000  # about 20 MB, not counting the oldest result
-
-
-class AppliedRecordTracker:
-    """A tracker that lets a forwarded update wait until its journal record has been applied on this broker.
-
-    Use it on one event loop only.
-    """
-
-    def __init__(self) -> None:
-        self._last_applied_sequence_number = 0
-        self._update_results_by_sequence: dict[int, UpdateResult | None] = {}
-        self._result_eviction_order: deque[tuple[int, int]] = deque()  # sequence number, and total weight so far
-        self._total_weight = 0
-        self._waiter_futures_by_sequence: dict[int, asyncio.Future[UpdateResult | None]] = {}
-
-    def mark_applied(self, sequence: int, result: UpdateResult | None) -> None:
-        """Store the result of the record that was just applied, and wake the requests that wait for that record."""
-        self._last_applied_sequence_number = sequence
-        self._update_results_by_sequence[sequence] = result
-        if result is not None and (delta := result.delta) is not None:
-            # Weighing a large delta would block the event loop.
-            self._total_weight += len(delta.inserted) + len(delta.deleted) if delta.is_large else delta.weigh()
-        order = self._result_eviction_order
-        order.append((sequence, self._total_weight))
-        while len(order) > _MAX_CACHED_UPDATE_RESULTS or self._total_weight - order[0][1] > _MAX_CACHED_WEIGHT:
-            self._update_results_by_sequence.pop(order.popleft()[0], None)
-        future = self._waiter_futures_by_sequence.pop(sequence, None)
-        if future is not None and not future.done():
-            future.set_result(result)
-
-    def skip_to_sequence_number(self, sequence: int) -> None:
-        """Treat all journal records up to `sequence` as applied, and wake the requests that wait for any of them."""
-        self._last_applied_sequence_number = sequence
-        for awaited_sequence in [
-            awaited_sequence for awaited_sequence in self._waiter_futures_by_sequence if awaited_sequence <= sequence
-        ]:
-            future = self._waiter_futures_by_sequence.pop(awaited_sequence)
-            if not future.done():
-                future.set_result(None)
-
-    async def wait_until_applied(self, sequence: int, timeout_s: float) -> UpdateResult | None:
-        """Wait until record `sequence` is applied, and return its result, or None if the result is no longer known.
-
-        Raises:
-            TimeoutError: The record did not arrive in time.
-        """
-        if sequence <= self._last_applied_sequence_number:
-            return self._update_results_by_sequence.get(sequence)
-        future = self._waiter_futures_by_sequence.setdefault(sequence, asyncio.get_running_loop().create_future())
-        async with asyncio.timeout(timeout_s):
-            return await asyncio.shield(future)
 
 
 class UpdateForwarder:
@@ -137,9 +83,8 @@ class UpdateForwarder:
             timeout_s = self._config.timeout_s + MAX_BUNDLE_S
             response = await self._post(WRITE_SUBPATH, encode_bundle(updates), timeout_s, bulk=bulk)
         except BrokerError as error:
-            if (
-                error.code == RequestTooLarge.code and len(updates) > 1
-            ):  # a part may fit the leader's `limits.body_bytes`
+            if error.code == RequestTooLarge.code and len(updates) > 1:
+                # Half of the bundle may fit the leader's `limits.body_bytes`. The client sends the rest again.
                 return await self.submit_bundle(updates[: len(updates) // 2], bulk=bulk)
             return BundleOutcome([], error, len(updates) if leaves_outcome_unknown(error) else 0)
         outcome = decode_bundle_outcome(response.content)
@@ -191,14 +136,17 @@ class UpdateForwarder:
         Raises:
             BrokerError: The leader refused the request, or is unreachable.
         """
-        response = await self._post(subpath, content, None if is_long else self._config.timeout_s)
+        response = await self._post_question(subpath, content, is_long=is_long)
         return response.content
 
     async def ask_to_write(self, subpath: str, content: bytes, *, is_long: bool = False) -> bytes:
         """Post like `ask`, and wait until the resulting changes have reached this broker."""
-        response = await self._post(subpath, content, None if is_long else self._config.timeout_s)
+        response = await self._post_question(subpath, content, is_long=is_long)
         await self._wait_for_last_record(response)
         return response.content
+
+    async def _post_question(self, subpath: str, content: bytes, *, is_long: bool) -> httpx.Response:
+        return await self._post(subpath, content, None if is_long else self._config.timeout_s)
 
     def check_may_forward(self) -> None:
         """Raise `UnsupportedOperation` if `follow.updates` forbids forwarding."""

@@ -14,9 +14,9 @@ from triplewire.broker.journal.receipts import encode_receipt_for_record
 from triplewire.broker.model import JournalReplayRequest, QuadDelta, UpdateResult
 from triplewire.broker.store.embedded import EmbeddedStore
 
+from .applied_records import AppliedRecordTracker
 from .copy_keeper import CopyKeeper, CopyProgress
 from .follower import ReplicationState
-from .forwarder import AppliedRecordTracker
 from .journal_state import JournalState
 from .snapshots import TopicContent
 from .topic import STATE_KEY, TopicPosition, read_next_record

@@ -1,7 +1,8 @@
-"""The life cycle of a plan's path indexes (see `path_index`): their loading, their updates and their limits.
+"""The life cycle of a plan's path indexes (see `path_index`): their instances, and the loading of their state.
 
 An instance brings its roots and their searches with its initial results. If they were loaded from a snapshot, the
 writes since then are applied to them alone, before they join the state that the plan's instances share.
+`path_writes` applies a write.
 
 If the first instance has too many roots, or they reach too much, the plan does without that index for as long as it has
 instances. Its table then searches after each changed link. An index that is in use is state like that of an operator:
@@ -11,13 +12,12 @@ a later instance that does not fit needs full evaluation, and so do all instance
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, TypeAlias
 
-from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import DatasetView, Row
 from triplewire.spu.analysis.analysis import QueryAnalyzer
 from triplewire.spu.units.unit import BackgroundLoad, StateUnavailable
@@ -25,8 +25,10 @@ from triplewire.spu.units.unit import BackgroundLoad, StateUnavailable
 from .network import Network
 from .parameters import ParameterRow, ParameterTable
 from .path_index import PathIndex, search_roots
+from .path_limits import TOO_LARGE_REASON, limit_growth
 from .path_roots import RootRules, find_root_rules
 from .path_state import InstanceKey, InstanceRoots, PathState, Reachabilities, group_by_origin
+from .path_writes import PathWrite
 from .paths import PathTable
 from .program import Outcome, Program
 from .rules import Lookup, PathSource, Plan, Rule, Source, list_links
@@ -37,9 +39,6 @@ from .tables import QuadTable
 _ROOT_RULE_STEPS = (1024, 4096, 16_384, 65_536)
 # An index that is in use must take each further instance, which would otherwise need full evaluation.
 _ROOT_RULE_STEPS_FOR_USED_INDEX = (*_ROOT_RULE_STEPS, 262_144, 1_048_576, 4_194_304)
-# For each changed pair, the rules get these steps and this share of a turn. That is several times its usual cost.
-_STEPS_PER_CHANGED_PAIR, _TURNS_PER_CHANGED_PAIR = 200, 0.02
-_TOO_LARGE = "what its paths reach is too large to store (limits.state_rows, limits.state_rows_per_query)"
 
 
 class _LoadedPath(NamedTuple):
@@ -154,6 +153,8 @@ class PlanPaths:
         loaded: dict[Lookup, _LoadedPath | None] = {}
         try:
             for lookup, rules in self.root_rules.items():
+                # `index.is_enabled` would not do: `admit` clears it for a moment on the core, while this may run in a
+                # background task.
                 if lookup in self._disabled_paths:
                     continue
                 index = self.indexes.get(lookup)
@@ -229,7 +230,7 @@ class PlanPaths:
                 paths.append((index, path))
                 room -= size
             elif index.state.roots_by_instance:
-                raise StateUnavailable(_TOO_LARGE)
+                raise StateUnavailable(TOO_LARGE_REASON)
             else:
                 index.is_enabled, index.state = False, PathState({})
                 self._disabled_paths.add(lookup)
@@ -239,64 +240,23 @@ class PlanPaths:
 
     def propagate(self, program: Program, run: Run, allowance: Allowance, only: ParameterRow | None) -> Outcome:
         """Bring the indexes up to date with a write, and then do what `Program.propagate` does."""
-        steps, extra_s = allowance
-        write_budget = run.budget.write_budget
+        indexes = [(self.root_rules[lookup], index) for lookup, index in self._list_enabled()]
         try:
-            with write_budget.lend_reserve() as reserve_s:
-                run.budget.restart(math.inf, extra_s + reserve_s)
-                try:
-                    pair_count = self._open_indexes(program, run, only)
-                except BrokerError as error:
-                    for index in self.indexes.values():
-                        index.state = PathState({})
-                    instances = program.list_instances() if only is None else [only]
-                    return Outcome({}, {}, dict.fromkeys(instances, error.with_traceback(None)))
-                if pair_count:
-                    steps += _STEPS_PER_CHANGED_PAIR * pair_count
-                    extra_s += min(_TURNS_PER_CHANGED_PAIR * pair_count * write_budget.limit_s, reserve_s)
-                return program.propagate(run, (steps, extra_s), only)
+            return PathWrite(indexes, self._network, program, run, only).propagate(allowance, self._find_max_size(only))
         finally:
             for index in self.indexes.values():
                 index.close()
             if only is None:
                 self._count_rows()
 
-    def _open_indexes(self, program: Program, run: Run, only: ParameterRow | None) -> int:
-        """Apply a write to the indexes, and return how many pairs the rules may have to read. Raises BrokerError."""
-        pair_count = 0
-        network, indexes = self._network, self._list_enabled()
-        instance_count = max((len(index.state.roots_by_instance) for _, index in indexes), default=0)
-        own_limit = network.limits.path_rows * instance_count + (0 if only is None else self._counted_size)
-        others_size = network.state_row_count - self._counted_size
-        max_size = min(own_limit, network.limits.state_rows - others_size)
-        with _limit_growth(network, lambda: sum(index.size for _, index in indexes), max(max_size, self._counted_size)):
-            for lookup, index in indexes:
-                has_changed_roots = self._update_roots(lookup, index.state, run, program, only)
-                index.open()
-                pair_count += index.size if has_changed_roots else len(index.read_changes())
-        return pair_count
-
-    def _update_roots(
-        self, lookup: Lookup, state: PathState, run: Run, program: Program, only: ParameterRow | None
-    ) -> bool:
-        """Apply a write to the roots of a path, and return whether it has changed any."""
-        changes: dict[InstanceKey, list[tuple[int, Row, int]]] = {}
-        common_changes: dict[int, list[tuple[Row, int]]] = {}
-        for column, rule in self.root_rules[lookup].items():
-            if not rule.body or not state.has_end(column):
-                continue
-            if only is None and (rows := program.try_compute_common_root_changes(rule, run)) is not None:
-                if rows:
-                    common_changes[column] = rows
-                continue
-            for row, weight in program.compute_root_changes(rule, run, only).items():
-                if weight:
-                    changes.setdefault(row[0].values, []).append((column, row[1:], weight))
-        for key, own_changes in changes.items():
-            state.change_roots(key, own_changes)
-        if common_changes:
-            state.change_common_roots(common_changes)
-        return bool(changes or common_changes)
+    def _find_max_size(self, only: ParameterRow | None) -> float:
+        """Return the number of rows that the indexes may have after a write."""
+        limits = self._network.limits
+        instance_count = max((len(index.state.roots_by_instance) for _, index in self._list_enabled()), default=0)
+        own_limit = limits.path_rows * instance_count + (0 if only is None else self._counted_size)
+        others_size = self._network.state_row_count - self._counted_size
+        max_size = min(own_limit, limits.state_rows - others_size)
+        return max(max_size, self._counted_size)  # Indexes that do not grow are never too large.
 
     def _count_rows(self) -> None:
         """Drop unused roots if they are many, and update the network's total of stored rows."""
@@ -315,32 +275,11 @@ def _search_missing_roots(
     missing = group_by_origin(root for root in roots.list_roots() if shared is None or not shared.has_root(*root))
     reachabilities: Reachabilities = {}
     try:
-        with _limit_growth(network, partial(_measure, reachabilities), network.limits.path_rows):
+        with limit_growth(network, partial(_measure, reachabilities), network.limits.path_rows):
             search_roots(table, missing, NEW, reachabilities)
     except StateUnavailable:
         return None
     return _LoadedPath(roots, reachabilities)
-
-
-@contextmanager
-def _limit_growth(network: Network, measure: Callable[[], int], max_size: float) -> Iterator[None]:
-    """Bound the memory of the searches in the block. Raise StateUnavailable if they store more than `max_size` rows."""
-    budget = network.budget
-    outer_check = budget.on_check
-
-    def check() -> None:
-        if outer_check is not None:
-            outer_check()
-        network.trim_caches()
-        if measure() > max_size:
-            raise StateUnavailable(_TOO_LARGE)
-
-    budget.on_check = check
-    try:
-        yield
-        check()
-    finally:
-        budget.on_check = outer_check
 
 
 def _measure(reachabilities: Reachabilities) -> int:

@@ -17,7 +17,8 @@ from support.running import RunningBroker
 from triplewire.broker.config import FollowConfig, PathsConfig
 from triplewire.broker.errors import BrokerRefused, ProtocolMismatch
 from triplewire.broker.model import Refusal, Update
-from triplewire.broker.replication.forwarder import AppliedRecordTracker, UpdateForwarder
+from triplewire.broker.replication.applied_records import AppliedRecordTracker
+from triplewire.broker.replication.forwarder import UpdateForwarder
 from triplewire.clients import Iri, cli, connect
 
 TAG_SETTINGS = '''

@@ -15,7 +15,8 @@ from triplewire.broker.values.units import (
 )
 from triplewire.clients.historic.unit_lines import measure_unit_fraction
 
-from .roles import find_unit_suffix, is_missing_value_marker
+from .missing_values import is_missing_value_marker
+from .roles import find_unit_suffix
 from .sheet import CsvSample
 
 # Symbols that are certainly units at the end of a column name, as in `Energy Wh` but not in `Phase A`.

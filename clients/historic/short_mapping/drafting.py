@@ -44,17 +44,12 @@ from .header_choice import doubt_header
 from .id_columns import has_id_for_each_row
 from .live_series import LiveSeries
 from .mapping_file import parse_toml_mapping
+from .missing_values import is_missing_value_marker
 from .number_settings import NumberSettings
 from .plain_tables import doubt_roles
 from .record_sample import RecordSample, open_record_sample
 from .register_table import read_table_below_header
-from .roles import (
-    ColumnRoles,
-    find_states,
-    find_unit_suffix,
-    is_missing_value_marker,
-    state_influxdb_roles,
-)
+from .roles import ColumnRoles, find_states, find_unit_suffix, state_influxdb_roles
 from .row_keys import RowKey, propose_row_key
 from .sensor_names import SensorNames, find_sensor_names
 from .sheet import CsvSample

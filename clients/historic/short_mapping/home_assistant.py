@@ -27,7 +27,7 @@ from .draft_doubts import Answer, Doubt, DoubtMarker
 from .draft_text import mark_guess, to_toml_string
 from .live_series import LiveSeries, match_entities
 from .mapping_file import find_format_by_suffix
-from .roles import is_missing_value_marker
+from .missing_values import is_missing_value_marker
 
 ENTITY_COLUMN: Final = "entity_id"
 STATE_COLUMN: Final = "state"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from .roles import is_missing_value_marker
+from .missing_values import is_missing_value_marker
 from .sheet import CsvSample
 
 _MAX_CELLS_PER_COLUMN: Final = 1000

@@ -16,8 +16,8 @@ from .cell_kinds import GROUPING_CHARACTERS, NUMBER_REGEX, split_unit_suffix
 from .corrections import DraftCorrections
 from .draft_doubts import Answer, Doubt, DoubtMarker
 from .draft_text import mark_guess, to_toml_string
+from .missing_values import find_extreme_codes, find_missing_value_markers, guess_missing_value_code
 from .record_sample import RecordSample
-from .roles import find_extreme_codes, find_missing_value_markers, guess_missing_value_code
 from .sheet import CsvSample
 
 _OTHER_MARK: Final = {".": ",", ",": "."}

@@ -30,14 +30,9 @@ from .id_columns import (
     list_sensor_columns,
     split_header,
 )
+from .missing_values import is_missing_value_marker
 from .record_sample import RecordSample
-from .roles import (
-    QUANTITY_HEADER_REGEX,
-    VALUE_HEADER_REGEX,
-    count_distinct_rows,
-    do_many_rows_share_key,
-    is_missing_value_marker,
-)
+from .roles import QUANTITY_HEADER_REGEX, VALUE_HEADER_REGEX, count_distinct_rows, do_many_rows_share_key
 from .row_keys import RowKey, list_value_named_columns
 from .sensor_names import SensorNames
 from .sheet import CsvSample

@@ -32,8 +32,8 @@ from triplewire.clients.historic.sources.csv_layout import ExpectedColumns
 from triplewire.clients.historic.sources.csv_text import decode_sample
 from triplewire.clients.historic.sources.unpacked import open_source_file, open_unpacked_files
 
+from .missing_values import is_missing_value_marker
 from .record_search import RecordList, find_records
-from .roles import is_missing_value_marker
 from .sheet import CsvSample
 from .upload_search import add_upload_rows, find_upload_path, read_messages_with_lists, select_upload_fields
 

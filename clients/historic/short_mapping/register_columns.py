@@ -17,7 +17,8 @@ from .corrections import ColumnRole, DraftCorrections
 from .descriptions import BOOLEAN_BY_TEXT
 from .drafted_times import list_time_candidates
 from .id_columns import LABEL_HEADER_REGEX, find_id_columns, has_id_for_each_row, has_iris, is_id_header, split_header
-from .roles import find_unit_suffix, is_missing_value_marker
+from .missing_values import is_missing_value_marker
+from .roles import find_unit_suffix
 from .sheet import CsvSample
 
 SINGLE_ROLES: Final = ("label", "latitude", "longitude", "altitude", "geometry")

@@ -6,17 +6,12 @@ A proposal may be wrong. `plain_tables.py` decides whether the user must confirm
 from __future__ import annotations
 
 import re
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from typing import Final
 
-from triplewire.broker.values.missing import (
-    DEFAULT_MISSING_VALUE_MARKERS,
-    build_missing_value_pattern,
-    parse_finite_number,
-)
 from triplewire.clients.historic.plan import TITLE_FIELD
 
 from .cell_kinds import NUMBER_REGEX, split_unit_suffix
@@ -29,6 +24,12 @@ from .id_columns import (
     is_id_header,
     is_sensor_or_place_header,
     list_sensor_columns,
+)
+from .missing_values import (
+    SINGLE_WORD_REGEX,
+    SPREADSHEET_ERROR_REGEX,
+    detect_missing_value_codes,
+    is_missing_value_marker,
 )
 from .sheet import CsvSample
 
@@ -51,17 +52,6 @@ _NON_MEASUREMENT_HEADER_REGEX: Final = re.compile(
 )
 # Such a column has flags if its values are single digits, and otherwise readings, as `air quality` does.
 _FLAG_HEADER_REGEX: Final = re.compile(r"(?i).*(?:quality|valid(?:ity)?|verification)")
-_MISSING_VALUE_TEXT_REGEX: Final = re.compile(build_missing_value_pattern(DEFAULT_MISSING_VALUE_MARKERS))
-# Common codes for "no value": runs of nines (-999, 9999.9), Campbell's logger codes, ceiling codes, and 16-bit
-# limits. A 32-bit float turns -99999.99 into -99999.992.
-_MISSING_VALUE_CODE_REGEX: Final = re.compile(
-    r"[+-]?(?:9{2,}(?:[.,]9*0*)?|9{3,}[.,]9[0-9]{2,}|(?:[67]999|77777|88888|3276[78]|65535)(?:[.,]0*)?)"
-)
-_MIN_OUTLIER_RATIO: Final = 100
-_MIN_NUMBERS_FOR_OUTLIERS: Final = 5
-_SINGLE_WORD_REGEX: Final = re.compile(r"[A-Za-z]{1,12}(?:_[a-z]{1,12})?")
-# Such as #DIV/0!, #NAME? and #WERT!, or LibreOffice's Err:502.
-_SPREADSHEET_ERROR_REGEX: Final = re.compile(r"#[A-Z][A-Z_/0]*[!?]|#NV|Err:[0-9]{3}")
 # 07005 is a station, and a very long number is a meter.
 _NUMERIC_IDENTIFIER_REGEX: Final = re.compile(r"0[0-9]+|[0-9]{11,}")
 _ROW_ID_REGEX: Final = re.compile(r"0|[1-9][0-9]*")
@@ -170,7 +160,7 @@ def propose_column_roles(
         text_value_columns=tuple(
             index for index in values or () if index not in numeric and _has_mostly_text(sheet, index)
         ),
-        missing_value_codes=_detect_missing_value_codes(
+        missing_value_codes=detect_missing_value_codes(
             [sheet.distinct_column_cells(index) for index in (candidates if quantities else {*numeric, *candidates})]
         ),
     )
@@ -275,43 +265,13 @@ def find_unit_suffix(cells: Iterable[str]) -> str:
     return suffixes.pop() if len(suffixes) == 1 else ""
 
 
-def is_missing_value_marker(cell: str) -> bool:
-    """Return whether a cell has a marker that means "no value" in any numeric column."""
-    return bool(_MISSING_VALUE_TEXT_REGEX.fullmatch(cell))
-
-
-def guess_missing_value_code(cells: Sequence[str]) -> str:
-    """Return a number such as -200 that may mean "no value": the only negative value, and a multiple of 100.
-
-    Else return "".
-    """
-    negatives = {number for number in _parse_numbers(cells) if number < 0}
-    match = re.fullmatch(r"(-[0-9]+00)(?:\.0*)?", str(min(negatives))) if len(negatives) == 1 else None
-    return match[1] if match else ""
-
-
-def _detect_missing_value_codes(columns: Sequence[Sequence[str]]) -> tuple[Decimal, ...]:
-    """Return the numbers, such as -999, that the file uses to mean "no value".
-
-    A code must be certain in one column or suspected in several. -99 and -100 are too often real values.
-    """
-    suspected = Counter(filter(None, map(guess_missing_value_code, columns)))
-    certain = [code for cells in columns for code in find_missing_value_markers(cells)]
-    codes = _parse_numbers((*certain, *(code for code, count in suspected.items() if count > 1)))
-    return tuple(code for code in codes if code <= -200)
-
-
-def _parse_numbers(cells: Iterable[str]) -> list[Decimal]:
-    return [number for cell in cells if (number := parse_finite_number(cell.replace(",", "."))) is not None]
-
-
 def _is_measurement_column(sheet: CsvSample, index: int, is_named_value: bool) -> bool:
     name = sheet.column_names[index]
     # Home Assistant has the numbers of one entity below the states of another, such as `on` and `off`.
     cells = [
         cell
         for cell in (sheet.distinct_column_cells(index) if is_named_value else sheet.filled_column_cells(index))
-        if not is_missing_value_marker(cell) and not _SPREADSHEET_ERROR_REGEX.fullmatch(cell)
+        if not is_missing_value_marker(cell) and not SPREADSHEET_ERROR_REGEX.fullmatch(cell)
     ]
     if is_named_value and any(map(NUMBER_REGEX.fullmatch, cells)):
         return True
@@ -330,46 +290,6 @@ def _is_measurement_column(sheet: CsvSample, index: int, is_named_value: bool) -
     non_numeric = [cell for cell in cells if not NUMBER_REGEX.fullmatch(cell)]
     number_count = len(cells) - len(non_numeric)
     has_one_marker_word = (
-        len(set(non_numeric)) == 1 and bool(_SINGLE_WORD_REGEX.fullmatch(non_numeric[0])) and number_count > 0
+        len(set(non_numeric)) == 1 and bool(SINGLE_WORD_REGEX.fullmatch(non_numeric[0])) and number_count > 0
     )
     return number_count > len(cells) / 2 or has_one_marker_word
-
-
-def find_missing_value_markers(cells: Sequence[str], file_codes: Sequence[Decimal] = ()) -> list[str]:
-    """Find the words and numbers, such as -999, that mean "no value" in a column, and return them as TOML values.
-
-    A number counts only if it is far from all measurements. The result is for the column's `nulls` setting.
-
-    `file_codes` from other columns are included if no measurement is near them, because they may occur later
-    in this column.
-    """
-    words = {
-        cell
-        for cell in cells
-        if (_SINGLE_WORD_REGEX.fullmatch(cell) or _SPREADSHEET_ERROR_REGEX.fullmatch(cell))
-        and not is_missing_value_marker(cell)
-    }
-    numbers = _parse_numbers(cells)
-    codes = {number for number in numbers if _MISSING_VALUE_CODE_REGEX.fullmatch(str(number))}
-    readings = [number for number in numbers if number not in codes and number not in file_codes]
-    markers = {code for code in codes if _is_far_from_readings(code, readings)}
-    markers |= {code for code in file_codes if all(code < 3 * number for number in readings)}
-    return [*(f'"{word}"' for word in sorted(words)), *map(str, sorted(markers))]
-
-
-def _is_far_from_readings(code: Decimal, readings: Sequence[Decimal]) -> bool:
-    if not readings:
-        return code < 0 or code >= 999  # A battery can stay at 99 percent.
-    return code < 2 * min(readings) if code < 0 else code > 2 * max(map(abs, readings))
-
-
-def find_extreme_codes(cells: Sequence[str]) -> list[str]:
-    """Return the least and the greatest number of a column, if their digits or their size suggest "no value"."""
-    numbers = sorted(set(_parse_numbers(cells)))
-    has_range = len(numbers) >= _MIN_NUMBERS_FOR_OUTLIERS
-    return [
-        str(number)
-        for number in dict.fromkeys(numbers[:1] + numbers[-1:])
-        if _MISSING_VALUE_CODE_REGEX.fullmatch(str(number))
-        or (has_range and abs(float(number)) > _MIN_OUTLIER_RATIO * max(-float(numbers[1]), float(numbers[-2])))
-    ]

@@ -9,14 +9,9 @@ from typing import Final
 
 from .corrections import DraftCorrections
 from .drafted_times import DetectedTimeColumns, complete_time_columns, detect_format_of_columns, list_time_candidates
+from .missing_values import is_missing_value_marker
 from .record_sample import RecordSample
-from .roles import (
-    VALUE_HEADER_REGEX,
-    ColumnRoles,
-    count_distinct_rows,
-    is_missing_value_marker,
-    propose_column_roles,
-)
+from .roles import VALUE_HEADER_REGEX, ColumnRoles, count_distinct_rows, propose_column_roles
 from .sheet import CsvSample
 
 _MAX_COMPARED_VALUE_COLUMNS: Final = 4

@@ -7,7 +7,7 @@ from typing import Final
 
 from .cell_kinds import NUMBER_REGEX
 from .drafted_times import has_only_dates, is_date, is_time_of_day, list_time_candidates
-from .roles import is_missing_value_marker
+from .missing_values import is_missing_value_marker
 from .sheet import CsvSample
 
 _YEAR_REGEX: Final = re.compile(r"(?:19|20)[0-9]{2}")

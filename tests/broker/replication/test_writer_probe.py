@@ -13,7 +13,8 @@ from support.streams import run_background_task
 from support.waiting import until, wait_until
 
 from triplewire.broker.config import FollowConfig, PathsConfig
-from triplewire.broker.replication.forwarder import AppliedRecordTracker, UpdateForwarder
+from triplewire.broker.replication.applied_records import AppliedRecordTracker
+from triplewire.broker.replication.forwarder import UpdateForwarder
 from triplewire.broker.replication.writer_probe import WriterProbe
 from triplewire.broker.wire.peers import PROTOCOL, PROTOCOL_HEADER
 

@@ -6,7 +6,7 @@ import pytest
 from pyoxigraph import Literal, NamedNode, Quad
 
 from triplewire.broker.model import QuadDelta, UpdateResult
-from triplewire.broker.replication.forwarder import AppliedRecordTracker
+from triplewire.broker.replication.applied_records import AppliedRecordTracker
 
 
 @pytest.mark.parametrize(("size", "keeps_first"), [(10, True), (100_000, False)])
