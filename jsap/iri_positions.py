@@ -33,9 +33,9 @@ _BRACKETS_OF_TRIPLES = frozenset({"{", "[", "<<", "<<(", "{|"})
 _CLOSING_BRACKETS = frozenset({"}", "]", ">>", ")>>", "|}", ")"})
 _TERM_KINDS = frozenset({"variable", "iri", "pname", "bnode", "string", "number"})
 _TERM_START_SYMBOLS = frozenset({"(", "[", "<<", "<<(", "^", "!", "-"})
-_SYMBOLS_BEFORE_PATH_STEP = frozenset({"(", "^", "!", "|", "/"})
+_SYMBOLS_BEFORE_PATH_ELEMENT = frozenset({"(", "^", "!", "|", "/"})
 _PATH_MODIFIERS = frozenset({"*", "+", "?"})
-_PATH_SYMBOLS = _SYMBOLS_BEFORE_PATH_STEP | _PATH_MODIFIERS | {")"}
+_PATH_SYMBOLS = _SYMBOLS_BEFORE_PATH_ELEMENT | _PATH_MODIFIERS | {")"}
 
 
 class _Position(Enum):
@@ -179,7 +179,7 @@ def _is_before_inverse_path(tokens: list[Token], index: int) -> bool:
         previous = tokens[position - 1].text
         if text == "^" and previous != "/":
             return True
-        is_step = position == index + 1 or previous in _SYMBOLS_BEFORE_PATH_STEP
+        is_step = position == index + 1 or previous in _SYMBOLS_BEFORE_PATH_ELEMENT
         if not is_step and text not in _PATH_SYMBOLS:
             break
     return False

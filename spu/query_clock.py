@@ -29,7 +29,7 @@ from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_TEMPLATE
 from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.spu.analysis.analysis import QueryAnalysis
-from triplewire.spu.analysis.occurrence import Anchor, GraphTraversalStep, QuadRoute
+from triplewire.spu.analysis.occurrence import Anchor, Hop, QuadRoute
 from triplewire.spu.analysis.timing import QueryTimeDependence, TimestampSource, find_timestamp_sources
 
 from .calendar_periods import next_calendar_period_start_ns
@@ -201,7 +201,7 @@ class QueryClock:
             for source in find_timestamp_sources(variables, [pattern]):
                 match anchors.get(index):
                     case Anchor(
-                        QuadRoute(0, [GraphTraversalStep([(NamedNode() as predicate, backwards)], False)]),
+                        QuadRoute(0, [Hop([(NamedNode() as predicate, backwards)], False)]),
                         constant,
                     ) if predicate.value != f"{RDF}type":
                         yield source, _SubjectLink(predicate, backwards), constant

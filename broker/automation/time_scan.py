@@ -28,7 +28,7 @@ from triplewire.broker.engine.core_thread import call_core_catching_errors
 from triplewire.broker.errors import BrokerError, StoreError
 from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
 from triplewire.broker.sparql.oxigraph.expressions import Recipe
-from triplewire.broker.sparql.oxigraph.marks import mark
+from triplewire.broker.sparql.oxigraph.markers import add_markers
 from triplewire.broker.sparql.oxigraph.results import Solutions
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -149,7 +149,7 @@ def _build_query(request: ScanRequest, store: OxigraphStore) -> str:
     cutoff_s = max(request.limit_s - rule.max_age_ns // NS_PER_SECOND, _EARLIEST_CUTOFF_S)
     cutoff = _EPOCH + timedelta(seconds=cutoff_s)
     # A comparison with another datatype is an error. Years after 9999 are valid only for Oxigraph.
-    time = mark(Recipe.VARIABLE_BASE, "?t")  # it may be an xsd:dateTimeStamp
+    time = add_markers(Recipe.VARIABLE_BASE, "?t")  # it may be an xsd:dateTimeStamp
     is_late = f"""COALESCE(
         {time} > "{cutoff.isoformat()}"^^<{XSD}dateTime> && {time} < "9999-01-01T00:00:00Z"^^<{XSD}dateTime>,
         ?t > "{cutoff.date().isoformat()}Z"^^<{XSD}date> && ?t < "9999-01-01Z"^^<{XSD}date>,

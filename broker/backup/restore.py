@@ -116,21 +116,21 @@ def create_restored_copy(
 
 @contextlib.contextmanager
 def _create_target(target: Path) -> Iterator[None]:
-    """Let the block fill `target`. Unlike a failed backup, a failed restore leaves no mark that blocks a retry."""
+    """Let the block fill `target`. Unlike a failed backup, a failed restore leaves no marker that blocks a retry."""
     with contextlib.ExitStack() as cleanup:
         is_new = not target.exists()
         with create_backup_directory(target, "nothing was restored"):
             if is_new:
                 cleanup.callback(target.rmdir)
-            cleanup.callback(_remove_mark_if_alone, target)
+            cleanup.callback(_remove_marker_if_alone, target)
             yield
         cleanup.pop_all()
 
 
-def _remove_mark_if_alone(target: Path) -> None:
-    mark = target / INCOMPLETE_BACKUP_FILE_NAME
-    if list(target.iterdir()) == [mark]:
-        mark.unlink()
+def _remove_marker_if_alone(target: Path) -> None:
+    marker = target / INCOMPLETE_BACKUP_FILE_NAME
+    if list(target.iterdir()) == [marker]:
+        marker.unlink()
 
 
 def accept_losses(source: Path, last_sequence: int, failures: list[str], *, partial: bool) -> list[str]:

@@ -9,7 +9,7 @@ from typing import Any
 from pyoxigraph import NamedNode
 
 from triplewire.broker.errors import ConfigError, InvalidSetting
-from triplewire.broker.values.iri_encoding import encode_iri_part
+from triplewire.broker.values.iri_encoding import encode_iri_component
 from triplewire.broker.values.namespaces import HISTORY
 from triplewire.broker.values.reading_vocabulary import build_vocabulary
 from triplewire.broker.values.units import is_same_unit
@@ -119,7 +119,7 @@ def find_value_ranges(history_name: str, config: Config) -> dict[str, tuple[floa
         if not input_.values and input_.history == history_name:  # it accepts any value of any quantity
             return {}
         for name, quantity in input_.values.items():
-            property_ = f"<{get_base(input_, config)}{encode_iri_part(name)}>"
+            property_ = f"<{get_base(input_, config)}{encode_iri_component(name)}>"
             bounds.setdefault(property_, []).extend(quantity.range or (-math.inf, math.inf))
     return {property_: (min(numbers), max(numbers)) for property_, numbers in bounds.items()}
 
@@ -130,14 +130,16 @@ def find_units(history_name: str, config: Config) -> dict[str, str]:
     for input_ in _select_recorded_inputs(history_name, config).values():
         for name, quantity in input_.values.items():
             if quantity.unit:
-                units.setdefault(get_base(input_, config) + encode_iri_part(name), quantity.unit)
+                units.setdefault(get_base(input_, config) + encode_iri_component(name), quantity.unit)
     return units
 
 
 def list_quantities(history_name: str, config: Config) -> list[str]:
     """Return the IRIs of the properties that the inputs of a history name."""
     inputs = _select_recorded_inputs(history_name, config).values()
-    return sorted({get_base(input_, config) + encode_iri_part(name) for input_ in inputs for name in input_.values})
+    return sorted(
+        {get_base(input_, config) + encode_iri_component(name) for input_ in inputs for name in input_.values}
+    )
 
 
 def describe_equal_histories(config: Config) -> list[str]:

@@ -1,4 +1,4 @@
-"""The mark and the checkpoint of a copy on disk, and the errors that cast doubt on it. copy_files.py explains them."""
+"""The watermark and the checkpoint of a copy on disk, and the errors that cast doubt on it (see copy_files.py)."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from typing import NamedTuple
 from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.disk_space import is_out_of_space
 
-# The fields of `CopyMark`. A CRC-32 follows. It fits into one sector, so a write is atomic.
-_MARK_STRUCT = struct.Struct("<16sq64sq64s")
-_SHORT_MARK_STRUCT = struct.Struct("<16sq64s")  # as version 1.2.0 wrote it
+# The fields of `CopyWatermark`. A CRC-32 follows. It fits into one sector, so a write is atomic.
+_WATERMARK_STRUCT = struct.Struct("<16sq64sq64s")
+_SHORT_WATERMARK_STRUCT = struct.Struct("<16sq64s")  # as version 1.2.0 wrote it
 NO_SEQUENCE = -1
 
 
@@ -21,7 +21,7 @@ class UnprovenCopy(Exception):
     """Error raised when the files may not be an earlier state of the journal. The message says why."""
 
 
-class CopyMark(NamedTuple):
+class CopyWatermark(NamedTuple):
     """The last record that the store may have, and the last confirmed one, each with its witness."""
 
     revision: str
@@ -32,7 +32,7 @@ class CopyMark(NamedTuple):
 
     @property
     def knows_confirmed_record(self) -> bool:
-        """Whether the mark says which of its records were confirmed."""
+        """Whether the watermark says which of its records were confirmed."""
         return self.confirmed_sequence != NO_SEQUENCE
 
     @property
@@ -43,22 +43,22 @@ class CopyMark(NamedTuple):
         return self.witness, self.sequence
 
     def encode(self) -> bytes:
-        """Encode the mark with a checksum."""
+        """Encode the watermark with a checksum."""
         revision, sequence, witness, confirmed_sequence, confirmed_witness = self
-        body = _MARK_STRUCT.pack(
+        body = _WATERMARK_STRUCT.pack(
             revision.encode(), sequence, witness.encode(), confirmed_sequence, confirmed_witness.encode()
         )
         return body + zlib.crc32(body).to_bytes(4, "little")
 
     @classmethod
-    def decode(cls, data: bytes) -> CopyMark:
-        """Decode a mark. Raise `ValueError` if it is damaged."""
+    def decode(cls, data: bytes) -> CopyWatermark:
+        """Decode a watermark. Raise `ValueError` if it is damaged."""
         body, checksum = data[:-4], int.from_bytes(data[-4:], "little")
-        if len(body) not in (_MARK_STRUCT.size, _SHORT_MARK_STRUCT.size) or zlib.crc32(body) != checksum:
+        if len(body) not in (_WATERMARK_STRUCT.size, _SHORT_WATERMARK_STRUCT.size) or zlib.crc32(body) != checksum:
             raise ValueError("the mark has a wrong checksum")
-        if len(body) == _SHORT_MARK_STRUCT.size:  # It does not say whether its record was confirmed.
-            body = _MARK_STRUCT.pack(*_SHORT_MARK_STRUCT.unpack(body), NO_SEQUENCE, b"")
-        revision, sequence, witness, confirmed_sequence, confirmed_witness = _MARK_STRUCT.unpack(body)
+        if len(body) == _SHORT_WATERMARK_STRUCT.size:  # It does not say whether its record was confirmed.
+            body = _WATERMARK_STRUCT.pack(*_SHORT_WATERMARK_STRUCT.unpack(body), NO_SEQUENCE, b"")
+        revision, sequence, witness, confirmed_sequence, confirmed_witness = _WATERMARK_STRUCT.unpack(body)
         return cls(
             revision.decode(),
             sequence,
@@ -87,10 +87,10 @@ class CopyCheckpoint(NamedTuple):
 
 
 class CopyEvidence(NamedTuple):
-    """The checkpoint and the mark of an earlier run. A field is None if its file is missing or damaged."""
+    """The checkpoint and the watermark of an earlier run. A field is None if its file is missing or damaged."""
 
     checkpoint: CopyCheckpoint | None = None
-    mark: CopyMark | None = None
+    watermark: CopyWatermark | None = None
 
 
 @contextlib.contextmanager

@@ -4,28 +4,30 @@
 
     DIR/journal-copy/store/        the Oxigraph store
     DIR/journal-copy/checkpoint    the records that the store certainly has
-    DIR/journal-copy/mark          the last record that the store may have, and the last confirmed one
+    DIR/journal-copy/mark          the watermark: the last record that the store may have, and the last confirmed one
     DIR/journal-copy/store.json    the position file, which tells whether the system went down (store_files.py)
     DIR/journal-copy.N.aside/      an earlier store, which may have records that the journal has lost
 
 Theory of operation. The store gets each record at once, but is flushed only now and then. After a kill, it therefore
-has all records up to the *checkpoint*, and any part of the later ones, up to the *mark*. The mark is written before the
-store. It has a *witness*, by which the journal's owner can tell whether it still has exactly those records: an epoch of
-the leader, or a checksum of the records in Kafka. If so, replaying the records from the checkpoint to at least the
-mark yields a state of the journal, whatever part of them the store had. Otherwise the store must be replaced.
+has all records up to the *checkpoint*, and any part of the later ones, up to the *watermark*. The watermark is written
+before the store. It has a *witness*, by which the journal's owner can tell whether it still has exactly those records:
+an epoch of the leader, or a checksum of the records in Kafka. If so, replaying the records from the checkpoint to at
+least the watermark yields a state of the journal, whatever part of them the store had. Otherwise the store must be
+replaced.
 
 The files can be the last copy of the dataset. So a replaced store is deleted only if the journal is known to have the
-last *confirmed* record, and is otherwise set aside. Only a writer on Kafka marks records that are not confirmed yet.
+last *confirmed* record, and is otherwise set aside. Only a writer on Kafka marks records that are not confirmed
+yet.
 
 A start on a full disk cannot replay anything. It opens the store read-only, and serves it if it is exactly the state
 after one of the marked records (whole_state.py).
 
-A mark is not synced, because that would delay each record. If the system goes down, the store can thus be ahead of the
-mark. Only its witness is then reliable, and only if it was written with `sync`.
+A watermark is not synced, because that would delay each record. If the system goes down, the store can thus be ahead of
+the watermark. Only its witness is then reliable, and only if it was written with `sync`.
 
 A rollback, or a difference to a new snapshot, changes the store without a record. It starts a new *revision*, which is
-a random name in the mark. A checkpoint counts only if it names the same revision, so even one that is being written
-meanwhile cannot vouch for the changed store.
+a random name in the watermark. A checkpoint counts only if it names the same revision, so even one that is being
+written meanwhile cannot vouch for the changed store.
 """
 
 from __future__ import annotations
@@ -53,7 +55,15 @@ from triplewire.broker.runtime.files import fsync_descriptor, fsync_folder, writ
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .checkpoint_restore import settle_checkpoint
-from .copy_evidence import NO_SEQUENCE, CopyCheckpoint, CopyEvidence, CopyMark, UnprovenCopy, blame_content, blame_files
+from .copy_evidence import (
+    NO_SEQUENCE,
+    CopyCheckpoint,
+    CopyEvidence,
+    CopyWatermark,
+    UnprovenCopy,
+    blame_content,
+    blame_files,
+)
 from .own_files import check_no_foreign_files, remove_temporary_files
 from .saved_copy import SavedCopy
 from .store_aside import AsideStores
@@ -87,8 +97,8 @@ class CopyFiles:
         self.store_path = self.path / "store"
         self.checkpoint_revision = ""
         self.aside_stores = AsideStores(self.path)
-        self._mark = CopyMark(secrets.token_hex(8))
-        self._mark_lock = threading.Lock()
+        self._watermark = CopyWatermark(secrets.token_hex(8))
+        self._watermark_lock = threading.Lock()
         self._checkpoint_lock = threading.Lock()
         self._inventory = StoreInventory()
         self._checkpoint_sequence = 0
@@ -104,7 +114,7 @@ class CopyFiles:
                 self._settle_checkpoint()
                 for leftover in (*self.path.glob(f"{DRAFT_PREFIX}*"), self.path / READER_STORE_COPIES_FOLDER):
                     shutil.rmtree(leftover, ignore_errors=True)
-                self._mark_descriptor = self._open_mark_file()
+                self._watermark_descriptor = self._open_watermark_file()
         except BaseException:
             self._directory_lock.release()
             raise
@@ -124,7 +134,7 @@ class CopyFiles:
                 mark_checkpoint_as_kept(self.store_path)
         settle_checkpoint(self.store_path)
 
-    def _open_mark_file(self) -> int:
+    def _open_watermark_file(self) -> int:
         self.path.mkdir(exist_ok=True)
         fsync_folder(self.path.parent)
         return os.open(self.path / "mark", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o666)
@@ -132,17 +142,17 @@ class CopyFiles:
     @property
     def revision(self) -> str:
         """The name of the present revision."""
-        return self._mark.revision
+        return self._watermark.revision
 
     def read_evidence(self) -> CopyEvidence:
-        """Read the checkpoint and the mark of an earlier run, whatever the state of its store."""
-        checkpoint = mark = None
+        """Read the checkpoint and the watermark of an earlier run, whatever the state of its store."""
+        checkpoint = watermark = None
         if self.store_path.exists():
             with contextlib.suppress(UnprovenCopy):
                 checkpoint, _ = self._read_checkpoint()
             with contextlib.suppress(UnprovenCopy):
-                mark = self._read_mark()
-        return CopyEvidence(checkpoint, mark)
+                watermark = self._read_watermark()
+        return CopyEvidence(checkpoint, watermark)
 
     def open_saved_copy(self, write_error: str = "") -> SavedCopy | None:
         """Open the store of an earlier run, or return None if there has been none.
@@ -157,12 +167,14 @@ class CopyFiles:
             return None
         with blame_files():
             position = read_journal_position(self.path)
-            mark = self._read_mark()
-            if position is None or mark.sequence == NO_SEQUENCE:
+            watermark = self._read_watermark()
+            if position is None or watermark.sequence == NO_SEQUENCE:
                 raise UnprovenCopy("the last run has given the files up, or has ended while it replaced their content")
             checkpoint, inventory = self._read_checkpoint()
-            is_mark_reliable = position.is_consistent_with_journal
-            if checkpoint.revision != mark.revision or (is_mark_reliable and mark.sequence < checkpoint.sequence):
+            is_watermark_reliable = position.is_consistent_with_journal
+            if checkpoint.revision != watermark.revision or (
+                is_watermark_reliable and watermark.sequence < checkpoint.sequence
+            ):
                 raise UnprovenCopy("the files have been changed since their last checkpoint")
             with blame_content():
                 damage = inventory.describe_damage(self.store_path)
@@ -171,18 +183,18 @@ class CopyFiles:
             if not write_error:
                 self.note_writing()
                 store = open_migrated_store(self.path)
-            elif is_mark_reliable:
+            elif is_watermark_reliable:
                 store = OxigraphStore.read_only(str(self.store_path))
             else:
                 raise OSError(write_error)
-        self._mark = mark
+        self._watermark = watermark
         self._inventory = inventory
         return SavedCopy(
             store,
             self.store_path,
             checkpoint,
-            mark,
-            is_mark_reliable=is_mark_reliable,
+            watermark,
+            is_watermark_reliable=is_watermark_reliable,
             may_lack_datatypes=not position.knows_long_numbers,
             write_error=write_error,
         )
@@ -199,8 +211,8 @@ class CopyFiles:
         self._inventory = replace(self._inventory, tables=tables)
 
     @blame_content()
-    def _read_mark(self) -> CopyMark:
-        return CopyMark.decode((self.path / "mark").read_bytes())
+    def _read_watermark(self) -> CopyWatermark:
+        return CopyWatermark.decode((self.path / "mark").read_bytes())
 
     @blame_content()
     def _read_checkpoint(self) -> tuple[CopyCheckpoint, StoreInventory]:
@@ -229,48 +241,48 @@ class CopyFiles:
             source.rename(self.store_path)
             fsync_folder(self.path)
 
-    def write_mark(self, sequence: int, witness: str, *, is_confirmed: bool = True, sync: bool = False) -> None:
+    def write_watermark(self, sequence: int, witness: str, *, is_confirmed: bool = True, sync: bool = False) -> None:
         """State that the store may have the records up to `sequence`, and no other changes since its checkpoint."""
-        with self._mark_lock, self._translate_errors():
+        with self._watermark_lock, self._translate_errors():
             confirmed = (sequence, witness)
             if not is_confirmed:
-                confirmed = (self._mark.confirmed_sequence, self._mark.confirmed_witness)
-            self._store_mark(CopyMark(self.revision, sequence, witness, *confirmed))
+                confirmed = (self._watermark.confirmed_sequence, self._watermark.confirmed_witness)
+            self._store_watermark(CopyWatermark(self.revision, sequence, witness, *confirmed))
             if sync:
-                fsync_descriptor(self._mark_descriptor)
+                fsync_descriptor(self._watermark_descriptor)
 
-    def confirm_mark(self, sequence: int, witness: str) -> None:
+    def confirm_watermark(self, sequence: int, witness: str) -> None:
         """State that the journal has confirmed the marked records up to `sequence`."""
-        with self._mark_lock, self._translate_errors():
-            self._store_mark(self._mark._replace(confirmed_sequence=sequence, confirmed_witness=witness))
+        with self._watermark_lock, self._translate_errors():
+            self._store_watermark(self._watermark._replace(confirmed_sequence=sequence, confirmed_witness=witness))
 
-    def lower_mark(self, sequence: int, witness: str) -> None:
+    def lower_watermark(self, sequence: int, witness: str) -> None:
         """State that the store has no part of the marked records after `sequence`."""
-        with self._mark_lock, self._translate_errors():
-            mark = self._mark
-            if mark.sequence > sequence:
-                confirmed = min((mark.confirmed_sequence, mark.confirmed_witness), (sequence, witness))
-                self._store_mark(CopyMark(mark.revision, sequence, witness, *confirmed))
+        with self._watermark_lock, self._translate_errors():
+            watermark = self._watermark
+            if watermark.sequence > sequence:
+                confirmed = min((watermark.confirmed_sequence, watermark.confirmed_witness), (sequence, witness))
+                self._store_watermark(CopyWatermark(watermark.revision, sequence, witness, *confirmed))
 
-    def _store_mark(self, mark: CopyMark) -> None:
-        self._mark = mark
-        os.pwrite(self._mark_descriptor, mark.encode(), 0)
+    def _store_watermark(self, watermark: CopyWatermark) -> None:
+        self._watermark = watermark
+        os.pwrite(self._watermark_descriptor, watermark.encode(), 0)
 
     def start_revision(self) -> None:
-        """Make the next mark revoke all checkpoints so far. This does not touch the disk."""
-        with self._mark_lock:
-            self._mark = self._mark._replace(revision=secrets.token_hex(8), sequence=NO_SEQUENCE, witness="")
+        """Make the next watermark revoke all checkpoints so far. This does not touch the disk."""
+        with self._watermark_lock:
+            self._watermark = self._watermark._replace(revision=secrets.token_hex(8), sequence=NO_SEQUENCE, witness="")
 
     def invalidate(self) -> None:
         """State durably that the store may be no state of the journal. A start then replaces it."""
         self.start_revision()
-        self.write_mark(NO_SEQUENCE, "", is_confirmed=False, sync=True)
+        self.write_watermark(NO_SEQUENCE, "", is_confirmed=False, sync=True)
 
     def write_checkpoint(self, checkpoint: CopyCheckpoint) -> None:
         """Store a checkpoint. The store must have been flushed since it had the record `checkpoint.sequence`."""
         with self._checkpoint_lock, self._translate_errors():
             self._inventory = self._inventory.update(self.store_path)
-            fsync_descriptor(self._mark_descriptor)
+            fsync_descriptor(self._watermark_descriptor)
             self._store_checkpoint(checkpoint)
             write_journal_position(self.path, checkpoint.sequence)
             self.checkpoint_revision = checkpoint.revision
@@ -293,32 +305,32 @@ class CopyFiles:
             yield
 
     def restore_if_lost(self) -> str:
-        """Restore the lock and the mark if they are gone, make a lost checkpoint due, and describe the loss."""
+        """Restore the lock and the watermark if they are gone, make a lost checkpoint due, and describe the loss."""
         loss = self._directory_lock.restore_if_lost()
-        with self._mark_lock, self._translate_errors():
-            if mark_loss := describe_file_loss(self.path / "mark", os.fstat(self._mark_descriptor)):
-                descriptor = self._open_mark_file()
-                os.dup2(descriptor, self._mark_descriptor, inheritable=False)
+        with self._watermark_lock, self._translate_errors():
+            if watermark_loss := describe_file_loss(self.path / "mark", os.fstat(self._watermark_descriptor)):
+                descriptor = self._open_watermark_file()
+                os.dup2(descriptor, self._watermark_descriptor, inheritable=False)
                 os.close(descriptor)
-                os.pwrite(self._mark_descriptor, self._mark.encode(), 0)
+                os.pwrite(self._watermark_descriptor, self._watermark.encode(), 0)
         for path in (self.path / "checkpoint", self.path / "store.json"):
             if self.checkpoint_revision and not path.exists():
                 self.checkpoint_revision = ""
                 loss = loss or f"{path} was deleted"
-        return loss or mark_loss
+        return loss or watermark_loss
 
     def close(self, *, is_store_flushed: bool) -> None:
-        """Release the directory. If the closed store has been flushed, the mark stays reliable after a reboot.
+        """Release the directory. If the closed store has been flushed, the watermark stays reliable after a reboot.
 
         This never raises: without the note, the next start treats the stop like a kill.
         """
-        with self._mark_lock:
+        with self._watermark_lock:
             if is_store_flushed and self.checkpoint_revision == self.revision:
                 with contextlib.suppress(OSError):
-                    fsync_descriptor(self._mark_descriptor)
+                    fsync_descriptor(self._watermark_descriptor)
                     write_journal_position(self.path, self._checkpoint_sequence, is_clean_shutdown=True)
-            os.close(self._mark_descriptor)
-            self._mark_descriptor = -1
+            os.close(self._watermark_descriptor)
+            self._watermark_descriptor = -1
         self._directory_lock.release()
 
     @contextlib.contextmanager

@@ -327,13 +327,13 @@ class Dataset:
                 add_implicitly_created_graphs(self.store, delta), self.last_sequence_number + 1, client
             )
             if self.disk_copy is not None:
-                self.disk_copy.mark(change.sequence_number, str(change.records_checksum), is_confirmed=False)
+                self.disk_copy.write_watermark(change.sequence_number, str(change.records_checksum), is_confirmed=False)
             try:
                 self._write_to_store(delta)
             except StoreError:
                 if self.disk_copy is not None:
                     witness = str(self.shared_journal_queue.records_checksum)
-                    self.disk_copy.withdraw_mark(self.last_sequence_number, witness)
+                    self.disk_copy.withdraw_watermark(self.last_sequence_number, witness)
                 raise
             self.shared_journal_queue.add(change)
             self.last_sequence_number = change.sequence_number

@@ -2,7 +2,7 @@
 
 This is the counterpart of disk_engine.py for a broker that has no journal to replay. It keeps the deltas since the last
 flush in memory instead. After a failed write, it reopens the files, completes those deltas, and undoes the rejected
-one. The mark covers a rejected delta for as long as the files may have a part of it (copy_files.py), so a restart
+one. The watermark covers a rejected delta for as long as the files may have a part of it (copy_files.py), so a restart
 repairs the store too.
 """
 
@@ -82,19 +82,19 @@ class DiskCopy:
         """Return a description of each current problem, by its name in the health report."""
         return {"updates": failure} if (failure := self._failure) else {}
 
-    def mark(self, sequence: int, witness: str, *, is_confirmed: bool = True, sync: bool = False) -> None:
+    def write_watermark(self, sequence: int, witness: str, *, is_confirmed: bool = True, sync: bool = False) -> None:
         """State that the store is about to get the records up to `sequence`. No earlier write may be in progress.
 
         Raises:
-            StoreError: The mark can't be written, or must still cover a rejected delta.
+            StoreError: The watermark can't be written, or must still cover a rejected delta.
         """
         self.check_has_not_failed()
-        self.files.write_mark(sequence, witness, is_confirmed=is_confirmed, sync=sync)
+        self.files.write_watermark(sequence, witness, is_confirmed=is_confirmed, sync=sync)
 
-    def withdraw_mark(self, sequence: int, witness: str) -> None:
-        """Take the mark back to `sequence` after a writer's own write has failed, because Kafka will never confirm it.
+    def withdraw_watermark(self, sequence: int, witness: str) -> None:
+        """Lower the watermark to `sequence` after a writer's own write has failed, which Kafka will never confirm.
 
-        The caller holds the write lock. The mark stays if the files may have a part of that write.
+        The caller holds the write lock. The watermark stays if the files may have a part of that write.
         """
         rejected = self._rejected_delta  # Only a new opening shows whether RocksDB's log has it.
         if (
@@ -102,10 +102,10 @@ class DiskCopy:
             or discard_if_tainted(store_files.open_read_only(self.files.store_path), rejected) is not None
         ):
             with contextlib.suppress(StoreError):
-                self.files.lower_mark(sequence, witness)
+                self.files.lower_watermark(sequence, witness)
 
     def write(self, delta: QuadDelta) -> None:
-        """Write a delta that the mark covers. The caller holds both locks of the store.
+        """Write a delta that the watermark covers. The caller holds both locks of the store.
 
         Raises:
             StoreError: The delta could not be written. No reader sees a part of it.

@@ -29,7 +29,7 @@ _REWRITE_CHECK_INTERVAL_S = 1.0
 _LARGE_DELTA_MIN_QUAD_COUNT = 50_000
 # This long after a large delta was written, its request has been answered and no other code refers to it.
 _DELAY_BEFORE_FREEING_DELTA_S = 2.0
-_QUADS_FREED_PER_STEP = 1000
+_QUADS_FREED_PER_BATCH = 1000
 _MAX_PAUSE_WITHOUT_ADVICE_S = 2.0
 
 
@@ -96,7 +96,7 @@ class DatasetMaintenance:
     def _free_deferred_quads(self) -> None:
         retained = self._quads_to_free
         while retained:
-            del retained[-_QUADS_FREED_PER_STEP:]
+            del retained[-_QUADS_FREED_PER_BATCH:]
 
     def describe_long_pause(self) -> str | None:
         """Return advice for the operator if the pause after a compaction would be long, or else None."""

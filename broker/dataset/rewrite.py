@@ -11,7 +11,7 @@ It works like a compaction in memory (compaction.py), so queries and updates con
 
 Only steps 4 and 5 hold up updates. A kill or a failure before the rename leaves the old store as it was. After the
 rename, a start or the recovery from the failure completes the exchange. Both stores have the same quads at that moment,
-so the position file and a copy's mark hold for either.
+so the position file and a copy's watermark hold for either.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The replay that brings the store of an earlier run up to its mark (copy_files.py), so that it may serve again."""
+"""The replay that brings the store of an earlier run up to its watermark (copy_files.py)."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from triplewire.broker.journal.recovery import NetDatasetChange
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .batch_writer import BatchWriter
-from .copy_evidence import CopyCheckpoint, CopyMark, blame_files
+from .copy_evidence import CopyCheckpoint, CopyWatermark, blame_files
 from .store_draft import StoreDraft
 from .store_files import (
     has_change,
@@ -21,7 +21,7 @@ from .whole_state import WholeStateFinder
 from .write_costs import estimate_disk_bytes_of_record, require_disk_space
 
 
-class StoreBehindMark(StoreError):
+class StoreBehindWatermark(StoreError):
     """Error raised when a read-only store lacks the marked records after `sequence`, and has no part of them."""
 
     def __init__(self, description: str, sequence: int) -> None:
@@ -30,10 +30,11 @@ class StoreBehindMark(StoreError):
 
 
 class SavedCopy(StoreDraft):
-    """The store that an earlier run has left. It may serve once it has replayed the records up to the mark.
+    """The store that an earlier run has left. It may serve once it has replayed the records up to the watermark.
 
     Attributes:
-        is_mark_reliable: False if the system went down, so that the store may also have records after the mark.
+        is_watermark_reliable: False if the system went down, so that the store may also have records after the
+            watermark.
         may_lack_datatypes: Whether version 1.2.0 wrote the store, and so changed derived datatypes such as `xsd:int`.
         write_error: Why the store was opened read-only, or an empty string.
     """
@@ -43,20 +44,20 @@ class SavedCopy(StoreDraft):
         store: OxigraphStore,
         path: Path,
         checkpoint: CopyCheckpoint,
-        mark: CopyMark,
+        watermark: CopyWatermark,
         *,
-        is_mark_reliable: bool,
+        is_watermark_reliable: bool,
         may_lack_datatypes: bool,
         write_error: str = "",
     ) -> None:
         super().__init__(store)
         self.checkpoint = checkpoint
-        self.mark = mark
-        self.is_mark_reliable = is_mark_reliable
+        self.watermark = watermark
+        self.is_watermark_reliable = is_watermark_reliable
         self.may_lack_datatypes = may_lack_datatypes
         self.write_error = write_error
         if write_error:
-            self.last_wanted_sequence = mark.sequence
+            self.last_wanted_sequence = watermark.sequence
         self._path = path
         self._quad_count = checkpoint.quad_count
         self._marked_change = NetDatasetChange()
@@ -65,11 +66,13 @@ class SavedCopy(StoreDraft):
 
     def check_room(self, records: Sequence[JournalRecord]) -> None:
         """Raise `StoreError` if the disk lacks the space for the records that the store cannot have yet."""
-        new_records = [record for record in records if record.sequence_number > self.mark.sequence]
+        new_records = [record for record in records if record.sequence_number > self.watermark.sequence]
         require_disk_space(self._path, sum(map(estimate_disk_bytes_of_record, new_records)))
 
     def apply_records(self, records: Sequence[JournalRecord]) -> None:
-        """Apply the next records after the checkpoint. Those up to the mark may wait for `complete_marked_records`.
+        """Apply the next records after the checkpoint.
+
+        Those up to the watermark may wait for `complete_marked_records`.
 
         Raises:
             UnprovenCopy: The store is damaged.
@@ -77,7 +80,7 @@ class SavedCopy(StoreDraft):
         """
         new_records = []
         for record in records:
-            if record.sequence_number <= self.mark.sequence:
+            if record.sequence_number <= self.watermark.sequence:
                 self._add_marked_record(record)
             else:
                 new_records.append(record)
@@ -96,10 +99,10 @@ class SavedCopy(StoreDraft):
                 self._state_finder.observe(self.store, record)
 
     def complete_marked_records(self) -> None:
-        """Write what the store lacks of the records up to the mark.
+        """Write what the store lacks of the records up to the watermark.
 
         Raises:
-            StoreBehindMark: The store is read-only, but may serve as an earlier state.
+            StoreBehindWatermark: The store is read-only, but may serve as an earlier state.
             UnprovenCopy, StoreError: As for `apply_records`.
         """
         if not self._marked_disk_bytes and not self._marked_change.is_present_by_graph:
@@ -108,7 +111,7 @@ class SavedCopy(StoreDraft):
             is_complete = has_change(self.store, self._marked_change)
             earlier_sequence = None if is_complete else self._state_finder.find_earlier_state(self.store)
         if earlier_sequence is not None:
-            raise StoreBehindMark(self.write_error, earlier_sequence)
+            raise StoreBehindWatermark(self.write_error, earlier_sequence)
         if not is_complete:
             if self.write_error:
                 raise StoreError(self.write_error)

@@ -51,7 +51,7 @@ def estimate_memory_in_place(delta: QuadDelta, tracker: DeletedQuadTracker) -> f
     long_bytes = _measure_long_insertions(delta)
     _, bytes_per_text_byte = _INSERTION_BYTES
     batch_bytes = long_bytes * bytes_per_text_byte * _compute_share_of_batch(len(delta.inserted))
-    return new_count * MIN_STORED_BYTES_PER_QUAD + long_bytes + batch_bytes + _estimate_other_steps(delta)
+    return new_count * MIN_STORED_BYTES_PER_QUAD + long_bytes + batch_bytes + _estimate_fixed_memory(delta)
 
 
 def estimate_memory_in_batches(delta: QuadDelta) -> float:
@@ -59,7 +59,7 @@ def estimate_memory_in_batches(delta: QuadDelta) -> float:
     count = _count_quads(delta)
     bytes_per_quad, bytes_per_text_byte = _SPARQL_UPDATE_BYTES
     transaction_bytes = count * bytes_per_quad + _measure_long_text(delta) * bytes_per_text_byte
-    return transaction_bytes * _compute_share_of_batch(count) + _estimate_other_steps(delta)
+    return transaction_bytes * _compute_share_of_batch(count) + _estimate_fixed_memory(delta)
 
 
 def estimate_memory_in_one_transaction(delta: QuadDelta, *, is_on_disk: bool) -> float:
@@ -72,7 +72,7 @@ def estimate_memory_in_one_transaction(delta: QuadDelta, *, is_on_disk: bool) ->
     if is_on_disk:
         default_count = sum(count_by_graph(quads).get(DefaultGraph(), 0) for quads in (delta.inserted, delta.deleted))
         needed_bytes += (_count_quads(delta) - default_count) * _BYTES_PER_QUAD_OF_NAMED_GRAPH_ON_DISK
-    return needed_bytes + _estimate_other_steps(delta)
+    return needed_bytes + _estimate_fixed_memory(delta)
 
 
 def estimate_disk_bytes(delta: QuadDelta) -> int:
@@ -106,7 +106,7 @@ def require_disk_space(store_path: Path, needed_bytes: int) -> None:
             )
 
 
-def _estimate_other_steps(delta: QuadDelta) -> float:
+def _estimate_fixed_memory(delta: QuadDelta) -> float:
     """Return the memory for a delta's record and its groups, which is the same however the store is written."""
     needed_bytes = 0
     for quads, weight in ((delta.inserted, delta.weigh_inserted()), (delta.deleted, delta.weigh_deleted())):

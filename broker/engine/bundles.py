@@ -1,6 +1,6 @@
-"""Applying the updates of a bundle (`broker/wire/bundles.py`) as a few series (`series.py`).
+"""Applying the updates of a bundle (`broker/wire/bundles.py`) as a few pipelines (`pipeline.py`).
 
-Other clients have their turn between two series, and each series is durable before the next one starts.
+Other clients have their turn between two pipelines, and each pipeline is durable before the next one starts.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from dataclasses import dataclass, field
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Update, UpdateResult
 
-from .series import UpdateSeries
+from .pipeline import UpdatePipeline
 
-# No further series starts after this time, so that slow updates do not add up to a client's time limit.
+# No further pipeline starts after this time, so that slow updates do not add up to a client's time limit.
 MAX_BUNDLE_S = 1.0
 
 
@@ -35,21 +35,21 @@ class BundleOutcome:
 
 
 async def apply_bundle(
-    updates: Sequence[Update], submit_series: Callable[[UpdateSeries], Awaitable[None]]
+    updates: Sequence[Update], submit_pipeline: Callable[[UpdatePipeline], Awaitable[None]]
 ) -> BundleOutcome:
-    """Pass updates to `submit_series` until all are applied, one fails, or `MAX_BUNDLE_S` is over."""
+    """Pass updates to `submit_pipeline` until all are applied, one fails, or `MAX_BUNDLE_S` is over."""
     results: list[UpdateResult] = []
     deadline = time.monotonic() + MAX_BUNDLE_S
     while len(results) < len(updates):
-        series = UpdateSeries(updates[len(results) :])
+        pipeline = UpdatePipeline(updates[len(results) :])
         try:
-            await submit_series(series)
+            await submit_pipeline(pipeline)
         except BrokerError as error:
-            return BundleOutcome(results, error, len(series.results))
-        results += series.results
-        if series.failure is not None:
-            assert isinstance(series.failure, BrokerError), "only the update of an input can be deferred"
-            return BundleOutcome(results, series.failure)
+            return BundleOutcome(results, error, len(pipeline.results))
+        results += pipeline.results
+        if pipeline.failure is not None:
+            assert isinstance(pipeline.failure, BrokerError), "only the update of an input can be deferred"
+            return BundleOutcome(results, pipeline.failure)
         if time.monotonic() >= deadline:
             break
     return BundleOutcome(results)

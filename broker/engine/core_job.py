@@ -12,7 +12,7 @@ from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import CoreRequest, CoreRequestOutcome, SubscriberId, UpdateResult
 from triplewire.broker.telemetry.tracing import Trace
 
-from .series import UpdateSeries
+from .pipeline import UpdatePipeline
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,7 +22,7 @@ class CoreCall:
     run: Callable[[], CoreRequestOutcome]
 
 
-JobRequest: TypeAlias = CoreRequest | CoreCall | UpdateSeries
+JobRequest: TypeAlias = CoreRequest | CoreCall | UpdatePipeline
 
 
 @dataclass(slots=True)

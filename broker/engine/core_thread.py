@@ -52,8 +52,8 @@ from .core_job import CoreCall, CoreJob, FinishedJob, JobRequest
 from .group_commit import GroupCommit
 from .held_updates import UPDATE_REQUESTS, HeldUpdates
 from .job_order import JobLanes
+from .pipeline import UpdatePipeline, execute_pipeline
 from .result_stream import call_on_loop
-from .series import UpdateSeries, execute_series
 
 log = logging.getLogger("triplewire.broker.scheduler")
 
@@ -241,8 +241,8 @@ class CoreThread:
         execute = self.executor.execute_request
         if job.trace is not None:
             execute = partial(execute, trace=job.trace)
-        if isinstance(job.request, UpdateSeries):
-            return execute_series(job.request, partial(_execute_update, execute), lambda: self.executor.holds_updates)
+        if isinstance(job.request, UpdatePipeline):
+            return execute_pipeline(job.request, partial(_execute_update, execute), lambda: self.executor.holds_updates)
         return call_core_catching_errors(f"{type(job.request).__name__} request", partial(execute, job.request))
 
     # --- back to the event loop ---------------------------------------------------------------------------------

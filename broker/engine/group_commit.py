@@ -32,8 +32,8 @@ from triplewire.broker.runtime.threads import WorkerThreads
 from triplewire.broker.store.protocol import Store
 
 from .core_job import CoreCall, CoreJob, FinishedJob
+from .pipeline import UpdatePipeline
 from .rollback import cancel_out_notifications, ends_rollback
-from .series import UpdateSeries
 
 log = logging.getLogger("triplewire.broker.scheduler")
 
@@ -109,10 +109,10 @@ class GroupCommit:
         # A refusal may rest on data that is out of date, so the next writer decides.
         if isinstance(outcome, RequestError) and isinstance(job.request, Update | GraphStoreWrite):
             outcome = NotTheJournalWriter(_REPLACED_WRITER_MESSAGE)
-        elif isinstance(job.request, UpdateSeries) and isinstance(job.request.failure, RequestError):
+        elif isinstance(job.request, UpdatePipeline) and isinstance(job.request.failure, RequestError):
             job.request.failure = NotTheJournalWriter(_REPLACED_WRITER_MESSAGE)
         self._jobs_awaiting_rollback.append((job, outcome))
-        if not isinstance(job.request, CoreCall | UpdateSeries) and ends_rollback(job.request):
+        if not isinstance(job.request, CoreCall | UpdatePipeline) and ends_rollback(job.request):
             self._finish_jobs_after_rollback()
 
     def _finish_jobs_after_rollback(self) -> None:

@@ -15,9 +15,9 @@ from collections.abc import Callable
 from triplewire.broker.model import GraphStoreWrite, Update
 
 from .core_job import CoreJob
-from .series import UpdateSeries
+from .pipeline import UpdatePipeline
 
-UPDATE_REQUESTS = (Update, UpdateSeries, GraphStoreWrite)
+UPDATE_REQUESTS = (Update, UpdatePipeline, GraphStoreWrite)
 
 
 class HeldUpdates:

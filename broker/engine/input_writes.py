@@ -1,8 +1,8 @@
 """Completing the updates of inputs that the store has deferred (`broker/readings/input_order.py`).
 
 The store has checked a whole message, or batch, before it asks for portions. The portions then go to the core in
-series, between which other clients have their turns. The sender gets one result, as if the message had been one write.
-If the portions are interrupted, the sender gets the error, and a repetition applies the rest
+pipelines, between which other clients have their turns. The sender gets one result, as if the message had been one
+write. If the portions are interrupted, the sender gets the error, and a repetition applies the rest
 (`readings/portion_keys.py`).
 
 Only the cuts of a batch go back to the input, which has the keys of the batch's messages.
@@ -23,7 +23,7 @@ from triplewire.broker.model import ElementOutcome, Portions, QuadDelta, Splitti
 from triplewire.broker.readings.portion_keys import build_finish, replace_with_portion_key
 from triplewire.broker.update.combined import select_elements
 
-from .series import MAX_SERIES_UPDATES, UpdateSeries, is_written
+from .pipeline import MAX_PIPELINE_UPDATES, UpdatePipeline, is_written
 
 
 class InputWriter:
@@ -31,16 +31,16 @@ class InputWriter:
 
     Args:
         submit_update: A function that passes an update to the core once.
-        submit_series: The same for a series. It must not refuse a series for a full queue.
+        submit_pipeline: The same for a pipeline. It must not refuse a pipeline for a full queue.
     """
 
     def __init__(
         self,
         submit_update: Callable[[Update], Awaitable[UpdateResult | None]],
-        submit_series: Callable[[UpdateSeries], Awaitable[None]],
+        submit_pipeline: Callable[[UpdatePipeline], Awaitable[None]],
     ) -> None:
         self._submit_update = submit_update
-        self._submit_series = submit_series
+        self._submit_pipeline = submit_pipeline
         self._claim_released = asyncio.Event()
 
     async def write(self, update: Update) -> UpdateResult | None:
@@ -50,18 +50,18 @@ class InputWriter:
         finally:
             self._release([update])
 
-    async def write_series(self, series: UpdateSeries) -> None:
-        """Do what `SeriesExecutor.submit_series` promises, and complete the update that was deferred, if any."""
+    async def write_pipeline(self, pipeline: UpdatePipeline) -> None:
+        """Do what `PipelineExecutor.submit_pipeline` promises, and complete the update that was deferred, if any."""
         try:
-            await self._submit_series(series)
-            if isinstance(series.failure, UpdateResult):
-                update = series.updates[len(series.results)]
-                result = await self._complete(update, series.failure)
+            await self._submit_pipeline(pipeline)
+            if isinstance(pipeline.failure, UpdateResult):
+                update = pipeline.updates[len(pipeline.results)]
+                result = await self._complete(update, pipeline.failure)
                 if result is not None and is_written(update, result):
-                    series.results.append(result)
-                    series.failure = None
+                    pipeline.results.append(result)
+                    pipeline.failure = None
         finally:
-            self._release(series.updates)
+            self._release(pipeline.updates)
 
     async def _complete(self, update: Update, result: UpdateResult | None) -> UpdateResult | None:
         while result is not None and isinstance(result.deferral, Wait):
@@ -86,11 +86,11 @@ class InputWriter:
 
     async def _write_portions(self, queue: _PortionQueue) -> UpdateResult:
         while updates := queue.peek():
-            series = UpdateSeries(updates)
-            await self._submit_series(series)
-            for result in series.results:
+            pipeline = UpdatePipeline(updates)
+            await self._submit_pipeline(pipeline)
+            for result in pipeline.results:
                 queue.finish_portion(result)
-            match series.failure:
+            match pipeline.failure:
                 case UpdateResult(deferral=Wait() as wait):
                     await self._wait(wait)
                 case UpdateResult() as result:  # an element no longer matches, and the input must set it aside first
@@ -132,8 +132,8 @@ class _PortionQueue:
             self.finish = build_finish(message, self._last_number + len(self._order))
 
     def peek(self) -> Sequence[Update]:
-        """Return the updates of the next portions, as many as a series can take."""
-        for number in range(len(self._updates), min(len(self._bounds) - 1, MAX_SERIES_UPDATES)):
+        """Return the updates of the next portions, as many as a pipeline can take."""
+        for number in range(len(self._updates), min(len(self._bounds) - 1, MAX_PIPELINE_UPDATES)):
             self._updates.append(self._build_update(self._bounds[number], self._bounds[number + 1]))
         return self._updates.copy()
 

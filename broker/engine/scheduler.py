@@ -13,7 +13,7 @@ it:
 - `write_admission.py` holds or refuses writes while the broker's triggers and outputs do not run.
 - `core_thread.py` runs those requests one at a time, and `group_commit.py` makes their writes durable.
 - `held_updates.py` lets updates wait on that thread until the triggers have caught up.
-- `series.py` lets several updates of one sender share a turn on that thread, as those of a bundle do (`bundles.py`).
+- `pipeline.py` lets several updates of one sender share a turn on that thread, as those of a bundle do (`bundles.py`).
 - `input_writes.py` applies a message of an input in portions.
 - `query_pool.py` runs queries on reader threads, independently of the write queue.
 - `inline.py` is the fast path that applies a short update on the event loop while the write queue is empty.
@@ -62,11 +62,11 @@ from .core_job import CoreCall
 from .core_thread import call_core_catching_errors
 from .counters import SchedulerStatistics
 from .input_writes import InputWriter
+from .pipeline import UpdatePipeline
 from .query_pool import QueryThreadPool
 from .result_stream import QueryResultStream
 from .resumable import LostConnectionRegistry, SendQueue
 from .send_queues import SendQueueRegistry
-from .series import UpdateSeries
 from .small_queries import SmallQueryEvaluator
 from .write_admission import WriteAdmission
 from .write_queue import WriteQueue
@@ -122,7 +122,7 @@ class Scheduler:
         self.update_latency_histogram = self._write_queue.update_latency_histogram
         self.write_admission = WriteAdmission(config.timeout_s)
         self._internal_subscribers: set[SubscriberId] = set()
-        self._input_writer = InputWriter(self._submit_input_update, self._submit_input_series)
+        self._input_writer = InputWriter(self._submit_input_update, self._submit_input_pipeline)
         self._is_closing = False
 
     # --- updates and subscriptions ------------------------------------------------------------------------------
@@ -171,22 +171,22 @@ class Scheduler:
         """Apply the updates of a bundle in order, up to the first that fails. `bulk` is as for `submit`."""
         if bulk:
             updates = [replace(update, is_bulk=True) for update in updates]
-        return await apply_bundle(updates, partial(self._submit_bundle_series, bulk=bulk))
+        return await apply_bundle(updates, partial(self._submit_bundle_pipeline, bulk=bulk))
 
-    async def _submit_bundle_series(self, series: UpdateSeries, *, bulk: bool) -> None:
+    async def _submit_bundle_pipeline(self, pipeline: UpdatePipeline, *, bulk: bool) -> None:
         if self._is_remote:  # its writes can outlast their turn on the core thread
-            result = await self.submit(series.updates[0], bulk=bulk)
+            result = await self.submit(pipeline.updates[0], bulk=bulk)
             assert result is not None
-            series.results.append(result)
+            pipeline.results.append(result)
         else:
             await self._admit_write()
-            self._write_queue.check_capacity(series)
-            await self._write_queue.enqueue(series, bulk=bulk)
+            self._write_queue.check_capacity(pipeline)
+            await self._write_queue.enqueue(pipeline, bulk=bulk)
 
-    async def submit_series(self, series: UpdateSeries) -> None:
-        """Implement `SeriesExecutor`. The store must be the embedded one."""
-        self._write_queue.check_capacity(series)
-        await self._input_writer.write_series(series)
+    async def submit_pipeline(self, pipeline: UpdatePipeline) -> None:
+        """Implement `PipelineExecutor`. The store must be the embedded one."""
+        self._write_queue.check_capacity(pipeline)
+        await self._input_writer.write_pipeline(pipeline)
 
     async def _admit_write(self) -> None:
         if not self.write_admission.is_open:
@@ -197,9 +197,9 @@ class Scheduler:
         await self._admit_write()
         return self.try_update_inline(update) or await self._write_queue.enqueue(update)
 
-    async def _submit_input_series(self, series: UpdateSeries) -> None:
+    async def _submit_input_pipeline(self, pipeline: UpdatePipeline) -> None:
         await self._admit_write()
-        await self._write_queue.enqueue(series)
+        await self._write_queue.enqueue(pipeline)
 
     def enqueue_update(self, update: Update) -> asyncio.Future[UpdateResult | None]:
         """Queue an update and return the future of its result, for callers that are not coroutines.

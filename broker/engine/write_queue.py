@@ -53,12 +53,19 @@ from .core import RequestExecutor
 from .core_job import CoreJob, JobRequest
 from .core_thread import CoreThread
 from .counters import SchedulerStatistics
+from .pipeline import UpdatePipeline
 from .result_stream import call_on_loop
 from .send_queues import SendQueueRegistry
-from .series import UpdateSeries
 from .tick_timer import ClockTickTimer
 
-_REQUESTS_THAT_MAY_WRITE = (Update, UpdateSeries, GraphStoreWrite, HistoryEditRequest, JournalReplayRequest, ClockTick)
+_REQUESTS_THAT_MAY_WRITE = (
+    Update,
+    UpdatePipeline,
+    GraphStoreWrite,
+    HistoryEditRequest,
+    JournalReplayRequest,
+    ClockTick,
+)
 
 
 class WriteQueue:
@@ -221,12 +228,12 @@ class WriteQueue:
         self._send_queues.enqueue_messages(outcome.subscriber_messages, job.trace)
         self._statistics.notification_count += len(outcome.subscriber_messages)
         if outcome.update_result is not None and outcome.update_result.deferral is None:
-            update_count = len(job.request.results) if isinstance(job.request, UpdateSeries) else 1
+            update_count = len(job.request.results) if isinstance(job.request, UpdatePipeline) else 1
             self._statistics.update_count += update_count
             latency_s = time.monotonic() - job.enqueued_at
             for _ in range(update_count):
                 self.update_latency_histogram.observe(latency_s)
-        if isinstance(job.request, UpdateSeries) and isinstance(job.request.failure, BrokerError):
+        if isinstance(job.request, UpdatePipeline) and isinstance(job.request.failure, BrokerError):
             self._statistics.failed_request_count += 1
         if job.disk_sync_error is not None:
             self._fail_job_future(job, job.disk_sync_error)

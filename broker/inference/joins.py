@@ -1,12 +1,12 @@
 """Finding the solutions of a clause's items, in an order that the data decides.
 
-Theory of operation. A join passes batches of *rows* through a tree of steps. A row is a tuple. It begins with None, the
-join's constants and the values that the caller has given, and each step appends to it: a pattern appends the whole
-matched fact, and an expression its value. The position of each variable is fixed when the step is built.
+Theory of operation. A join passes batches of *rows* through a tree of operators. A row is a tuple. It begins with None,
+the join's constants and the values that the caller has given, and each operator appends to it: a pattern appends the
+whole matched fact, and an expression its value. The position of each variable is fixed when the operator is built.
 
 Tests and fully known patterns come as early as they can. Wherever several patterns could come next, the join looks them
 up for each row, and continues with the one that has the fewest matches. So neither the spelling of a rule nor any
-statistics decide the order. The steps behind such a choice are built when a row first takes them.
+statistics decide the order. The operators behind such a choice are built when a row first takes them.
 
 A *relaxed* join takes each `Exists` as both true and false. It finds every solution that the items can have had before
 a negated pattern changed.
@@ -85,7 +85,7 @@ class _Layout(NamedTuple):
 
 
 class Result:
-    """The last step of a join, which knows where its rows have their values.
+    """The last operator of a join, which knows where its rows have their values.
 
     Attributes:
         output_getters: For each of the join's outputs, the function that takes it from a row.
@@ -97,7 +97,7 @@ class Result:
         self._premise_getters = [layout.create_getter(atom) for atom in join.premises]
 
     def run(self, rows: list[Row], _: Search) -> Iterator[Batch]:
-        """Implement `_Step`."""
+        """Implement `_Operator`."""
         yield self, rows
 
     def list_premises(self, row: Row) -> list[Fact]:
@@ -108,7 +108,7 @@ class Result:
 Batch: TypeAlias = tuple[Result, list[Row]]
 
 
-class _Step(Protocol):
+class _Operator(Protocol):
     def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
         """Yield the solutions that extend some rows, in batches that are not empty."""
 
@@ -145,15 +145,15 @@ class Join:
         return tuple({term: None for terms in groups for term in terms if not is_variable(term)})
 
     @cached_property
-    def _first_step(self) -> _Step:
+    def _first_operator(self) -> _Operator:
         layout = _Layout({}, 1, self._items).append(self._constants)
-        return self.build_step(layout.append(self._start, unchecked=self._constants))
+        return self.build_operator(layout.append(self._start, unchecked=self._constants))
 
     def solve(self, starts: Iterable[tuple[str, ...]], search: Search) -> Iterator[Batch]:
         """Yield the solutions for each tuple of given values. The graph must not change meanwhile."""
         prefix = (None, *self._constants)
         for batch in split_into_batches(starts):
-            yield from self._first_step.run([prefix + start for start in batch], search)
+            yield from self._first_operator.run([prefix + start for start in batch], search)
 
     def select_unsolved(
         self, starts: Iterable[_StartT], search: Search, accept: Callable[[_StartT, Result, Row], bool] | None = None
@@ -188,8 +188,8 @@ class Join:
                 return False
         return True
 
-    def build_step(self, layout: _Layout) -> _Step:
-        """Return the step that comes next for the rows of a layout."""
+    def build_operator(self, layout: _Layout) -> _Operator:
+        """Return the operator that comes next for the rows of a layout."""
         known = layout.positions
         for item in layout.remaining:
             if isinstance(item, Same) and (item.terms[0] in known or item.terms[1] in known):
@@ -208,20 +208,20 @@ class Join:
         options = [_Match(atom, layout, self) for atom in connected or atoms]
         return options[0] if len(options) == 1 else _Choice(options)
 
-    def _build_equality(self, item: Same, layout: _Layout) -> _Step:
+    def _build_equality(self, item: Same, layout: _Layout) -> _Operator:
         positions = [layout.positions[term] for term in item.terms if term in layout.positions]
         if len(positions) == len(item.terms):
-            return _Equality(*positions, next_step=self.build_step(layout))
+            return _Equality(*positions, next_operator=self.build_operator(layout))
         aliases = dict.fromkeys(item.terms, positions[0])
-        return self.build_step(layout._replace(positions={**layout.positions, **aliases}))
+        return self.build_operator(layout._replace(positions={**layout.positions, **aliases}))
 
-    def _build_test(self, item: Compute | Exists, layout: _Layout) -> _Step:
-        next_step = self.build_step(layout.append([item.target], unchecked=[item.target]))
+    def _build_test(self, item: Compute | Exists, layout: _Layout) -> _Operator:
+        next_operator = self.build_operator(layout.append([item.target], unchecked=[item.target]))
         if isinstance(item, Compute):
-            return _Computation(item, layout.create_getter(item.arguments), next_step)
+            return _Computation(item, layout.create_getter(item.arguments), next_operator)
         if self.is_relaxed:
-            return _BothTruths(next_step)
-        return _Existence(item, layout.create_getter(item.arguments), next_step)
+            return _BothTruths(next_operator)
+        return _Existence(item, layout.create_getter(item.arguments), next_operator)
 
 
 # For each of some rows, the facts that match a pattern, or None if they are many and have not been read.
@@ -229,7 +229,7 @@ _Matches: TypeAlias = Sequence[Collection[Fact] | None]
 
 
 class _Match:
-    """A step that looks up one pattern."""
+    """An operator that looks up one pattern."""
 
     def __init__(self, atom: Atom, layout: _Layout, join: Join) -> None:
         self._get_lookup = layout.create_getter(atom)
@@ -239,8 +239,8 @@ class _Match:
         self._join = join
 
     @cached_property
-    def _next_step(self) -> _Step:
-        return self._join.build_step(self._layout.finish(self._atom).append(self._atom))
+    def _next_operator(self) -> _Operator:
+        return self._join.build_operator(self._layout.finish(self._atom).append(self._atom))
 
     def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
         return self.extend(rows, self.look_up(rows, search, FIRST_PAGE_FACTS), search)
@@ -259,20 +259,20 @@ class _Match:
                 extended.append(row + fact)  # noqa: PERF401 - a comprehension is slower for one or two facts
             if len(extended) >= _ROWS_PER_BATCH:
                 search.count_steps(len(extended))
-                yield from self._next_step.run(extended, search)
+                yield from self._next_operator.run(extended, search)
                 extended = []
         if extended:
-            yield from self._next_step.run(extended, search)
+            yield from self._next_operator.run(extended, search)
 
     def _run_pages(self, row: Row, search: Search) -> Iterator[Batch]:
         for facts in search.graph.iter_pages(self._get_lookup(row)):
             search.count_steps(len(facts) or _ROWS_PER_BATCH)  # an empty page had only hidden facts
             if facts:
-                yield from self._next_step.run([row + fact for fact in facts], search)
+                yield from self._next_operator.run([row + fact for fact in facts], search)
 
 
 class _Choice:
-    """A step that passes each row to the pattern with the fewest matches."""
+    """An operator that passes each row to the pattern with the fewest matches."""
 
     def __init__(self, options: list[_Match]) -> None:
         self._options = options
@@ -313,24 +313,24 @@ class _Choice:
 
 
 class _Equality:
-    """A step that keeps the rows with equal terms at two positions."""
+    """An operator that keeps the rows with equal terms at two positions."""
 
-    def __init__(self, *positions: int, next_step: _Step) -> None:
+    def __init__(self, *positions: int, next_operator: _Operator) -> None:
         self._first, self._second = positions
-        self._next_step = next_step
+        self._next_operator = next_operator
 
     def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
         first, second = self._first, self._second
-        return _continue(self._next_step, [row for row in rows if row[first] == row[second]], search)
+        return _continue(self._next_operator, [row for row in rows if row[first] == row[second]], search)
 
 
 class _Computation:
-    """A step that appends the value of an expression."""
+    """An operator that appends the value of an expression."""
 
-    def __init__(self, item: Compute, get_arguments: Callable[[Row], Any], next_step: _Step) -> None:
+    def __init__(self, item: Compute, get_arguments: Callable[[Row], Any], next_operator: _Operator) -> None:
         self._item = item
         self._get_arguments = get_arguments
-        self._next_step = next_step
+        self._next_operator = next_operator
 
     def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
         search.count_steps(_STEPS_PER_EXPRESSION * len(rows))
@@ -339,16 +339,16 @@ class _Computation:
         rows = [(*row, values[each]) for row, each in zip(rows, arguments, strict=True)]
         if not self._item.may_fail:
             rows = [row for row in rows if row[-1] != UNBOUND]
-        return _continue(self._next_step, rows, search)
+        return _continue(self._next_operator, rows, search)
 
 
 class _Existence:
-    """A step that appends whether a pattern has a solution."""
+    """An operator that appends whether a pattern has a solution."""
 
-    def __init__(self, item: Exists, get_arguments: Callable[[Row], Any], next_step: _Step) -> None:
+    def __init__(self, item: Exists, get_arguments: Callable[[Row], Any], next_operator: _Operator) -> None:
         self._joins = [Join(item.arguments, branch) for branch in item.branches]
         self._get_arguments = get_arguments
-        self._next_step = next_step
+        self._next_operator = next_operator
 
     def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
         arguments = list(map(self._get_arguments, rows))
@@ -356,18 +356,18 @@ class _Existence:
         for join in self._joins:
             unsolved = set(join.select_unsolved(unsolved, search))
         rows = [(*row, FALSE if each in unsolved else TRUE) for row, each in zip(rows, arguments, strict=True)]
-        return self._next_step.run(rows, search)
+        return self._next_operator.run(rows, search)
 
 
 class _BothTruths:
-    """The step for an `Exists` in a relaxed join."""
+    """The operator for an `Exists` in a relaxed join."""
 
-    def __init__(self, next_step: _Step) -> None:
-        self._next_step = next_step
+    def __init__(self, next_operator: _Operator) -> None:
+        self._next_operator = next_operator
 
     def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
-        return self._next_step.run([(*row, truth) for row in rows for truth in (TRUE, FALSE)], search)
+        return self._next_operator.run([(*row, truth) for row in rows for truth in (TRUE, FALSE)], search)
 
 
-def _continue(step: _Step, rows: list[Row], search: Search) -> Iterator[Batch]:
-    return step.run(rows, search) if rows else iter(())
+def _continue(operator: _Operator, rows: list[Row], search: Search) -> Iterator[Batch]:
+    return operator.run(rows, search) if rows else iter(())

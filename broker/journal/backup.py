@@ -141,18 +141,18 @@ def verify_backup(out: Path) -> BackupResult:
 def create_backup_directory(out: Path, failure: str = "no backup was made") -> Iterator[None]:
     """Create `out` for the block to fill, and mark it as incomplete until all its files are durable.
 
-    If the block fails, its files are removed. Only the mark stays, so that no broker starts on the empty directory.
+    If the block fails, its files are removed. Only the marker stays, so that no broker starts on the empty directory.
 
     Raises:
         StoreError: `out` is not empty, or the block has raised an `OSError`, whose message follows `failure`.
     """
-    mark = out / INCOMPLETE_BACKUP_FILE_NAME
+    marker = out / INCOMPLETE_BACKUP_FILE_NAME
     if out.exists() and any(out.iterdir()):
-        hint = "; it holds an incomplete backup or restore, which you can delete" if mark.exists() else ""
+        hint = "; it holds an incomplete backup or restore, which you can delete" if marker.exists() else ""
         raise StoreError(f"{out} already exists and is not empty{hint}")
     try:
         out.mkdir(parents=True, exist_ok=True)
-        write_and_fsync(mark, b"")
+        write_and_fsync(marker, b"")
         fsync_folder(out)
         try:
             yield
@@ -160,7 +160,7 @@ def create_backup_directory(out: Path, failure: str = "no backup was made") -> I
         except BaseException:
             _remove_copied_files(out)
             raise
-        mark.unlink()
+        marker.unlink()
         fsync_folder(out)
     except OSError as error:
         raise StoreError(f"{failure}: {error.filename or out}: {error.strerror}") from error

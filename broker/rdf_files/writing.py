@@ -8,18 +8,18 @@ from typing import IO, Final
 from pyoxigraph import Literal, Quad, RdfFormat, Triple, serialize
 
 from triplewire.broker.wire.serializers import PREFIXED_FORMATS
-from triplewire.broker.wire.xml_output import find_non_xml_part, write_rdf_xml
+from triplewire.broker.wire.xml_output import describe_non_xml_term, write_rdf_xml
 
 from .plain_json import JSON_LD_FORMATS
 
-# The formats for which `find_inexpressible_part` finds nothing.
+# The formats for which `describe_inexpressible_term` finds nothing.
 LOSSLESS_FORMATS: Final = (RdfFormat.N_TRIPLES, RdfFormat.N_QUADS, RdfFormat.TURTLE, RdfFormat.TRIG)
 
 
-def find_inexpressible_part(quad: Quad | Triple, format_: RdfFormat) -> str | None:
+def describe_inexpressible_term(quad: Quad | Triple, format_: RdfFormat) -> str | None:
     """Describe the part of a triple that a format cannot express, or return None. The graph's name is ignored."""
     if format_ == RdfFormat.RDF_XML:
-        return find_non_xml_part(quad)
+        return describe_non_xml_term(quad)
     if isinstance(quad.object, Triple) and format_ in (*JSON_LD_FORMATS, RdfFormat.N3):
         return f"the triple term in a value of {quad.subject} {quad.predicate}"
     if format_ == RdfFormat.N3 and isinstance(quad.object, Literal) and quad.object.direction is not None:

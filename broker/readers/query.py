@@ -61,7 +61,7 @@ class ValidatedQuery:
     incomplete_patterns: Sequence[Probe] = ()  # the patterns of its plan, if some lack figures or have stale ones
     now_ns: int = 0  # the value of NOW(), in nanoseconds since 1970; 0 means the system clock
     expected_keys: Mapping[str, set[str]] | None = None  # see `EXPECTED_KEYS_OPTION`
-    marked_text: MarkedText | None = None  # `text` with its marks, if it has any
+    marked_text: MarkedText | None = None  # `text` with its markers, if it has any
     top_rows: TopRowsPlan | None = None  # a quicker way to the results of `text`
     fallback: ValidatedQuery | None = None  # the same query without the hash joins that need much memory
 

@@ -1,6 +1,6 @@
 """The steps that keep the files of a follower or a broker on Kafka a provable copy of the journal.
 
-`broker/dataset/copy_files.py` explains the evidence: the checkpoint, the mark and its witness, and revisions. The
+`broker/dataset/copy_files.py` explains the evidence: the checkpoint, the watermark and its witness, and revisions. The
 leader and Kafka differ only in the witness, and in the details that a checkpoint needs. For a dataset in memory, there
 is never a saved copy, and nothing to mark.
 """
@@ -17,7 +17,7 @@ from typing import NamedTuple, TypeVar
 from triplewire.broker.dataset.copy_evidence import CopyCheckpoint, CopyEvidence, UnprovenCopy
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.disk_copy import DiskCopy
-from triplewire.broker.dataset.saved_copy import SavedCopy, StoreBehindMark
+from triplewire.broker.dataset.saved_copy import SavedCopy, StoreBehindWatermark
 from triplewire.broker.dataset.store_draft import DiskStoreDraft, StoreDraft, create_draft
 from triplewire.broker.dataset.store_files import open_store
 from triplewire.broker.dataset.write_costs import estimate_disk_bytes, require_disk_space
@@ -51,7 +51,7 @@ class CopyProgress(NamedTuple):
 
 
 class CopyKeeper:
-    """The keeper of a dataset's marks and checkpoints, for the event loop.
+    """The keeper of a dataset's watermarks and checkpoints, for the event loop.
 
     `read_progress` returns None while the dataset is not known to be a state of the journal.
     """
@@ -70,7 +70,7 @@ class CopyKeeper:
     # --- the start ------------------------------------------------------------------------------------------------
 
     async def read_evidence(self) -> CopyEvidence:
-        """Return the checkpoint and the mark of an earlier run, even if its store cannot be used."""
+        """Return the checkpoint and the watermark of an earlier run, even if its store cannot be used."""
         if self._copy is None:
             return CopyEvidence()
         return await asyncio.to_thread(self._copy.files.read_evidence)
@@ -93,7 +93,7 @@ class CopyKeeper:
         log.warning("opening %s read-only: %s", self._copy.files.path, write_error)
         try:
             return await self._resume(self._copy, catch_up, write_error)
-        except StoreBehindMark as error:
+        except StoreBehindWatermark as error:
             last_sequence = error.sequence
         return await self._resume(self._copy, catch_up, write_error, last_sequence)
 
@@ -155,7 +155,7 @@ class CopyKeeper:
             await asyncio.to_thread(
                 self._install_files, self._copy, draft, quad_count, sequence, supersedes_files=supersedes_files
             )
-            self.mark(sequence, witness)
+            self.write_watermark(sequence, witness)
             self._copy.start(draft.write_error if isinstance(draft, SavedCopy) else "")
         draft.close()
         return quad_count
@@ -171,23 +171,23 @@ class CopyKeeper:
             draft = StoreDraft(open_store(copy.files.store_path))
         self._dataset.set_initial_store(draft.store, quad_count, sequence, deleted_bytes)
 
-    # --- marks ----------------------------------------------------------------------------------------------------
+    # --- watermarks -----------------------------------------------------------------------------------------------
 
-    def mark(self, sequence: int, witness: str) -> None:
+    def write_watermark(self, sequence: int, witness: str) -> None:
         """Announce confirmed records up to `sequence`, before the store gets them. Raise `StoreError` if that fails."""
         if self._copy is not None:
-            self._copy.mark(sequence, witness)
+            self._copy.write_watermark(sequence, witness)
 
     def confirm(self, sequence: int, witness: str) -> None:
         """Note that Kafka has committed this broker's own records up to `sequence`, before their senders learn that."""
         if self._copy is not None:
-            with contextlib.suppress(StoreError):  # the next mark fails too, and refuses its write
-                self._copy.files.confirm_mark(sequence, witness)
+            with contextlib.suppress(StoreError):  # the next watermark fails too, and refuses its write
+                self._copy.files.confirm_watermark(sequence, witness)
 
-    async def mark_durably(self, sequence: int, witness: str) -> None:
-        """Do the same as `mark`, so that the witness also survives a power loss."""
+    async def write_watermark_durably(self, sequence: int, witness: str) -> None:
+        """Do the same as `write_watermark`, so that the witness also survives a power loss."""
         if self._copy is not None:
-            await asyncio.to_thread(self._copy.mark, sequence, witness, sync=True)
+            await asyncio.to_thread(self._copy.write_watermark, sequence, witness, sync=True)
 
     async def prepare_replacement(self, delta: QuadDelta, *, supersedes_files: bool) -> None:
         """Announce the delta to another snapshot, before the store gets it. `supersedes_files` is as for `install`.
@@ -212,7 +212,7 @@ class CopyKeeper:
         if self._copy is not None:
             self._is_set_aside = False
             self._copy.files.start_revision()
-            self._copy.mark(sequence, witness)
+            self._copy.write_watermark(sequence, witness)
 
     # --- checkpoints ----------------------------------------------------------------------------------------------
 
@@ -256,7 +256,8 @@ class CopyKeeper:
         encode_details = progress.capture_details()
 
         def write() -> None:
-            # The count and the details may include later records. The mark covers those, and a rollback revokes them.
+            # The count and the details may include later records. The watermark covers those, and a rollback revokes
+            # them.
             with self._dataset.store_lock:
                 counted_sequence = self._dataset.last_sequence_number
                 quad_count = self._dataset.deleted_quad_tracker.current_quad_count

@@ -22,7 +22,7 @@ from aiokafka.errors import InconsistentGroupProtocolError, KafkaError
 
 from triplewire.broker.outbound.kafka import close_consumer, describe_error, rejoin_group
 from triplewire.broker.runtime.backoff import Backoff
-from triplewire.broker.wire.peers import PROTOCOL, UPGRADE_STEP
+from triplewire.broker.wire.peers import PROTOCOL, UPGRADE_ADVICE
 from triplewire.clients.kafka.journal import KafkaJournalTopics
 
 from .follower import MAX_RETRY_DELAY_S
@@ -97,7 +97,9 @@ class WriterElection:
                     backoff.reset()
                     await self._store_progress()
             except InconsistentGroupProtocolError:
-                self.last_error = f"a broker of another version uses the topic {self._partition.topic}: {UPGRADE_STEP}"
+                self.last_error = (
+                    f"a broker of another version uses the topic {self._partition.topic}: {UPGRADE_ADVICE}"
+                )
                 await self.leave()
             except Exception as error:  # noqa: BLE001 - reported in /health, and retried
                 self.last_error = f"cannot take part in the election: {describe_error(error, self._topics.acls)}"

@@ -194,8 +194,10 @@ class Follower:
             supersedes_files = True
             if fetched is None:
                 fetched = await self._fetch_dataset(await stack.enter_async_context(self.copy_keeper.open_draft()))
-                mark = (await self.copy_keeper.read_evidence()).mark
-                supersedes_files = mark is not None and await self._supersedes(fetched, *mark.last_possibly_confirmed)
+                watermark = (await self.copy_keeper.read_evidence()).watermark
+                supersedes_files = watermark is not None and await self._supersedes(
+                    fetched, *watermark.last_possibly_confirmed
+                )
             sequence = fetched.last_sequence_number
             quad_count = await self.copy_keeper.install(
                 fetched.draft, sequence, fetched.journal_epoch_id, supersedes_files=supersedes_files
@@ -215,28 +217,30 @@ class Follower:
 
     async def _continue_saved_copy(self, saved: SavedCopy) -> _FetchedDataset:
         """Have the leader confirm the records that the files may have, and replay all records after the checkpoint."""
-        checkpoint, epoch = saved.checkpoint, saved.mark.witness
+        checkpoint, epoch = saved.checkpoint, saved.watermark.witness
         if not checkpoint.details.isdigit():
             raise UnprovenCopy("the files are not the copy of a leader")
-        marked_sequence = max(saved.mark.sequence, checkpoint.sequence)
+        marked_sequence = max(saved.watermark.sequence, checkpoint.sequence)
         fetched = _FetchedDataset(saved, checkpoint.sequence, epoch, None, int(checkpoint.details))
         try:
-            if marked_sequence > checkpoint.sequence and saved.is_mark_reliable:
+            if marked_sequence > checkpoint.sequence and saved.is_watermark_reliable:
                 async with self._open_record_feed(epoch, marked_sequence) as response:
                     epoch = _read_epoch(response)
             async with self._open_record_feed(epoch, checkpoint.sequence) as response:
                 if saved.may_lack_datatypes and response.headers.get(DERIVED_LITERALS_HEADER) == "true":
                     raise UnprovenCopy("an earlier version has written the files, and may have changed datatypes")
                 # Within one epoch, the journal has lost no record, however far the files have got.
-                if _read_epoch(response) != epoch and not saved.is_mark_reliable:
+                if _read_epoch(response) != epoch and not saved.is_watermark_reliable:
                     raise UnprovenCopy("the system went down, and the leader has restarted too")
                 if _read_epoch(response) != epoch and marked_sequence > checkpoint.sequence:
                     raise LeaderUnavailable("the leader has just restarted")
-                await self.copy_keeper.mark_durably(marked_sequence, _read_epoch(response))
+                await self.copy_keeper.write_watermark_durably(marked_sequence, _read_epoch(response))
                 await self._apply_existing_records(
                     response,
                     fetched,
-                    lambda sequence: self.copy_keeper.mark(max(sequence, marked_sequence), _read_epoch(response)),
+                    lambda sequence: self.copy_keeper.write_watermark(
+                        max(sequence, marked_sequence), _read_epoch(response)
+                    ),
                 )
         except ResyncRequired as reason:
             raise UnprovenCopy(
@@ -318,7 +322,7 @@ class Follower:
             self._leader_journal_epoch_id, self.replication_state.applied_sequence_number
         ) as response:
             if (epoch := _read_epoch(response)) != self._leader_journal_epoch_id:
-                await self.copy_keeper.mark_durably(self.replication_state.applied_sequence_number, epoch)
+                await self.copy_keeper.write_watermark_durably(self.replication_state.applied_sequence_number, epoch)
                 self._leader_journal_epoch_id = epoch
             self.replication_state.connected = self.replication_state.is_catching_up = True
             self.replication_state.connection_count += 1
@@ -378,7 +382,7 @@ class Follower:
                     )
                     self.replication_state.leader_time_ms = max(self.replication_state.leader_time_ms, message.time_ms)
                     self.replication_state.note_received(message.sequence_number, message.time_ms)
-                    self.copy_keeper.mark(message.sequence_number, self._leader_journal_epoch_id)
+                    self.copy_keeper.write_watermark(message.sequence_number, self._leader_journal_epoch_id)
                     pending.append((message, scheduler.enqueue_replicated_delta(change)))
                     if len(pending) > self._config.waiting:
                         await self._wait_for_pending_records(pending, self._config.waiting // 2)

@@ -25,7 +25,7 @@ from triplewire.broker.model import CoreRequest, GraphStoreWrite, HistoryEditReq
 from triplewire.broker.model.shared_state import StateChanges
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE, build_traceparent_headers
 from triplewire.broker.values.redaction import redact_url_credentials
-from triplewire.broker.wire.peers import PROTOCOL, PROTOCOL_HEADER, PROTOCOL_HEADERS, UPGRADE_STEP
+from triplewire.broker.wire.peers import PROTOCOL, PROTOCOL_HEADER, PROTOCOL_HEADERS, UPGRADE_ADVICE
 
 from .applied_records import AppliedRecordTracker
 from .leader import create_leader_client
@@ -41,7 +41,7 @@ from .write_format import (
 )
 
 STATE_SUBPATH = "/state"
-_STEP_TIMEOUT_S = 0.02
+_TIMEOUT_PER_PORTION_S = 0.02
 
 
 class UpdateForwarder:
@@ -102,8 +102,8 @@ class UpdateForwarder:
 
     async def _forward_write(self, write: ForwardedWrite, *, bulk: bool) -> UpdateResult | None:
         elements = write.elements if isinstance(write, Update) else None
-        step_count = 0 if elements is None else len(elements.times)  # at most
-        timeout_s = self._config.timeout_s + _STEP_TIMEOUT_S * step_count
+        portion_count = 0 if elements is None else len(elements.times)  # at most
+        timeout_s = self._config.timeout_s + _TIMEOUT_PER_PORTION_S * portion_count
         response = await self._post(WRITE_SUBPATH, encode_write(write), timeout_s, bulk=bulk)
         result = decode_result(response.content)
         local_result: UpdateResult | None
@@ -203,7 +203,7 @@ def _error_from_response(response: httpx.Response) -> BrokerError:
     except (ValueError, KeyError, TypeError):
         return EndpointError(f"the leader answered {response.status_code} {response.text[:200]}")
     if error.code == NotFound.code and response.request.url.path.endswith(WRITE_SUBPATH):
-        return ProtocolMismatch(f"the leader takes no writes in the format of protocol {PROTOCOL}: {UPGRADE_STEP}")
+        return ProtocolMismatch(f"the leader takes no writes in the format of protocol {PROTOCOL}: {UPGRADE_ADVICE}")
     return error
 
 

@@ -135,7 +135,7 @@ class LocalCopy:
                 future = None
                 if record is not None:
                     self.progress.note_received(sequence, record.time_ms)
-                    self.keeper.mark(sequence, position.witness)
+                    self.keeper.write_watermark(sequence, position.witness)
                     future = self._enqueue(
                         JournalReplayRequest(
                             record.to_quad_delta(),
@@ -171,7 +171,8 @@ class LocalCopy:
         outcomes = await asyncio.gather(*futures, self._enqueue(end_of_rollback), return_exceptions=True)
         self.needs_reload |= any(isinstance(outcome, BaseException) for outcome in outcomes)
         if writes and not self.needs_reload:
-            # After a failure, the old mark still covers the writes, and the next mark revokes the checkpoints.
+            # After a failure, the old watermark still covers the writes, and the next watermark revokes the
+            # checkpoints.
             with contextlib.suppress(StoreError):
                 self.keeper.start_revision(self.position.sequence, self.position.witness)
         for _ in writes:

@@ -10,8 +10,8 @@ other brokers apply the messages from the topic (local_copy.py), and forward the
 One task makes these transitions. Other tasks check the topics (integrity.py), take part in the election, and resign if
 a takeover does not succeed (writer_watchdog.py), so that a request that hangs in one of them never delays the others.
 
-Safety does not depend on the election. A new writer fences its predecessor, commits a mark, and reads the topic up to
-that mark, so it has everything that was ever committed.
+Safety does not depend on the election. A new writer fences its predecessor, commits a marker, and reads the topic up to
+that marker, so it has everything that was ever committed.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ from .topic import (
     JournalProducer,
     JournalRepublished,
     TopicPosition,
-    create_protocol_mark,
+    create_protocol_marker,
     find_offset_before_record,
 )
 from .topic_admin import REFUSALS, TopicAdmin, warn_about_weak_replication
@@ -210,15 +210,15 @@ class KafkaReplica:
                 raise
             return await self._keep_saved_copy(saved, content, content.damage)
 
-        def mark(position: TopicPosition) -> None:
-            if position.sequence > saved.mark.sequence:
-                self.copy_keeper.mark(position.sequence, position.witness)
+        def write_watermark(position: TopicPosition) -> None:
+            if position.sequence > saved.watermark.sequence:
+                self.copy_keeper.write_watermark(position.sequence, position.witness)
 
         try:
-            await content.catch_up(self._topics, survey, mark)
+            await content.catch_up(self._topics, survey, write_watermark)
         except JournalTopicDamaged as error:  # The newest snapshot may be later than the damage.
             raise UnprovenCopy(error.description) from error
-        if content.position.sequence < min(saved.mark.sequence, saved.last_wanted_sequence):
+        if content.position.sequence < min(saved.watermark.sequence, saved.last_wanted_sequence):
             raise KafkaError("the topic has changed during the start")
         if not saved.write_error:
             self._check_has_reached(content, progress)
@@ -230,15 +230,15 @@ class KafkaReplica:
         await asyncio.to_thread(saved.accept_without_replay)
         content.damage = damage
         log.warning("repair: serving this broker's own files, because %s", damage)
-        mark, position = saved.mark, content.position
-        if mark.sequence > position.sequence or not saved.is_mark_reliable:
+        watermark, position = saved.watermark, content.position
+        if watermark.sequence > position.sequence or not saved.is_watermark_reliable:
             log.warning(
                 "repair: the broker was not stopped in order, so its last update may be incomplete, and the "
                 "idempotency keys and the shared state are those of record %d",
                 position.sequence,
             )
-        if mark.sequence > position.sequence:
-            content.position = position._replace(sequence=mark.sequence, records_checksum=int(mark.witness))
+        if watermark.sequence > position.sequence:
+            content.position = position._replace(sequence=watermark.sequence, records_checksum=int(watermark.witness))
         return content
 
     def _check_has_reached(self, content: TopicContent, progress: TopicPosition) -> None:
@@ -343,7 +343,7 @@ class KafkaReplica:
     def _describe_resignation(self) -> str:
         """Describe why this broker has resigned, or return "" if it has not, or if it has seen a commit since.
 
-        Each takeover commits a mark, so the description ends as soon as any broker becomes the writer.
+        Each takeover commits a marker, so the description ends as soon as any broker becomes the writer.
         """
         if self._resignation is None:
             return ""
@@ -358,7 +358,7 @@ class KafkaReplica:
         while True:
             async with self._transition_lock:
                 try:
-                    await self._take_step()
+                    await self._advance()
                     self._transition_error = ""
                     backoff.reset()
                     continue
@@ -372,7 +372,7 @@ class KafkaReplica:
             if self.writer is None:
                 await asyncio.sleep(backoff.next_delay_s())
 
-    async def _take_step(self) -> None:
+    async def _advance(self) -> None:
         if (writer := self.writer) is not None:
             has_failed = writer.ended.is_set() or self.copy.has_failed_store
             is_elected = self.election.is_elected
@@ -424,11 +424,13 @@ class KafkaReplica:
             async with asyncio.timeout(2 * KAFKA_TIMEOUT_S):
                 await self.election.confirm_still_elected()
                 await producer.start()
-                (mark_offset,) = await producer.send(self._topics.journal_records_partition, [create_protocol_mark()])
-                if mark_offset < copy.position.next_offset:
+                (marker_offset,) = await producer.send(
+                    self._topics.journal_records_partition, [create_protocol_marker()]
+                )
+                if marker_offset < copy.position.next_offset:
                     raise describe_lost_records(survey, copy.position.sequence)  # noqa: TRY301 - the handler only cleans up
                 await producer.commit()
-            await self._read_up_to(mark_offset)
+            await self._read_up_to(marker_offset)
             if copy.position.sequence < known_sequence:
                 raise describe_lost_records(survey, known_sequence)  # noqa: TRY301
             await self._close_consumer()

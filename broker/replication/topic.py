@@ -3,11 +3,12 @@
 The topic has one partition. A message without a key is a journal record. The other messages have one of these keys:
 
 - `state`: a piece of the stream of changes to the shared state (journal_state.py).
-- `mark`: random bytes. The writer commits a mark when it needs Kafka's confirmation and has nothing else to commit.
+- `mark`: random bytes. The writer commits such a *marker* when it needs Kafka's confirmation and has nothing else to
+  commit.
 - `republished`: the number of a new *generation* of the journal, which starts from a snapshot (integrity.py). If the
-  value is no number, it is a *protocol mark*.
+  value is no number, it is a *protocol marker*.
 
-A protocol mark precedes the records of each writer, and follows each snapshot. So a broker with an earlier protocol
+A protocol marker precedes the records of each writer, and follows each snapshot. So a broker with an earlier protocol
 (`broker/wire/peers.py`) stops before it serves anything that it could misread. Version 1.2 ignores unknown keys, but
 fails on this one, and quotes the value in its error.
 
@@ -32,13 +33,13 @@ from triplewire.broker.errors import JournalTopicDamaged, StoreError
 from triplewire.broker.journal.quad_lines import WRITER_VERSION
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.outbound.kafka import close_producer
-from triplewire.broker.wire.peers import PROTOCOL, UPGRADE_STEP, check_protocol
+from triplewire.broker.wire.peers import PROTOCOL, UPGRADE_ADVICE, check_protocol
 from triplewire.clients.kafka.journal import KafkaJournalTopics, parse_journal_record_message, read_message_batches
 
 from .topic_admin import MAX_MESSAGE_BYTES
 
 STATE_KEY = b"state"
-MARK_KEY = b"mark"
+MARKER_KEY = b"mark"
 REPUBLISHED_KEY = b"republished"
 KAFKA_TIMEOUT_S = 10.0  # for one request, and for a commit
 MAX_BATCH_BYTES = 512 * 1024
@@ -60,14 +61,14 @@ class TopicMessage(NamedTuple):
     value: bytes
 
 
-def create_mark() -> TopicMessage:
+def create_marker() -> TopicMessage:
     """Create a message that means nothing, and differs from all others."""
-    return TopicMessage(MARK_KEY, secrets.token_hex(8).encode())
+    return TopicMessage(MARKER_KEY, secrets.token_hex(8).encode())
 
 
-def create_protocol_mark() -> TopicMessage:
-    """Create a mark that no broker with an earlier protocol reads past."""
-    text = f"protocol {PROTOCOL} ({secrets.token_hex(8)}): a newer version uses this topic; {UPGRADE_STEP}"
+def create_protocol_marker() -> TopicMessage:
+    """Create a marker that no broker with an earlier protocol reads past."""
+    text = f"protocol {PROTOCOL} ({secrets.token_hex(8)}): a newer version uses this topic; {UPGRADE_ADVICE}"
     return TopicMessage(REPUBLISHED_KEY, text.encode())
 
 
@@ -104,7 +105,7 @@ class TopicPosition(NamedTuple):
 
     @property
     def witness(self) -> str:
-        """The witness for a mark of this position's records (`broker/dataset/copy_files.py`)."""
+        """The witness for a watermark of this position's records (`broker/dataset/copy_files.py`)."""
         return str(self.records_checksum)
 
     def advance(self, offset: int, key: bytes | None, value: bytes, sequence: int) -> TopicPosition:
@@ -139,7 +140,7 @@ def read_next_record(message: Any, position: TopicPosition, *, allow_repeat: boo
     """
     if message.key == REPUBLISHED_KEY:
         if not message.value.isdigit():
-            _check_protocol_mark(message)
+            _check_protocol_marker(message)
         elif int(message.value) > position.generation:
             raise JournalRepublished
     if message.key is not None:
@@ -156,7 +157,7 @@ def read_next_record(message: Any, position: TopicPosition, *, allow_repeat: boo
     return record
 
 
-def _check_protocol_mark(message: Any) -> None:
+def _check_protocol_marker(message: Any) -> None:
     protocol = int(message.value.split()[1])
     if protocol > int(PROTOCOL):  # what earlier versions have written stays readable
         check_protocol(str(protocol), f"the writer of the topic {message.topic}", "this broker")

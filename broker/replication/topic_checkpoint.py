@@ -1,8 +1,9 @@
 """Checkpoints for a broker on Kafka, which verify that its files match an earlier state of the topic.
 
 Offsets and sequence numbers prove nothing, because a truncated or recreated topic grows again. So the topic must still
-have the messages at which the checkpoint was taken, and the records that follow must have the checksum in the mark.
-A writer also marks the records that Kafka has yet to confirm. If one of them was never committed, the checksum differs.
+have the messages at which the checkpoint was taken, and the records that follow must have the checksum in the
+watermark. A writer also marks the records that Kafka has yet to confirm. If one of them was never committed, the
+checksum differs.
 
 A start asks two questions. `describe_loss` tells whether the topic lacks a confirmed record of the files, which may
 then be its last copy. `prove` tells whether the files can be brought up to date, or must be rebuilt.
@@ -16,7 +17,7 @@ import zlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from triplewire.broker.dataset.copy_evidence import CopyEvidence, CopyMark, UnprovenCopy
+from triplewire.broker.dataset.copy_evidence import CopyEvidence, CopyWatermark, UnprovenCopy
 from triplewire.broker.dataset.saved_copy import SavedCopy
 from triplewire.broker.errors import JournalTopicDamaged
 from triplewire.broker.journal.receipts import decode_receipts, encode_receipts
@@ -44,18 +45,18 @@ def encode_topic_details(
 
 @dataclass(slots=True)
 class SavedTopic:
-    """The position in the topic `name` at which an earlier run has written its checkpoint, and its later mark.
+    """The position in the topic `name` at which an earlier run has written its checkpoint, and its later watermark.
 
     Attributes:
         encoded_content: The idempotency keys and the shared state at `position`.
-        is_same_revision: Whether the mark's witnesses continue the checksum of `position`.
+        is_same_revision: Whether the watermark's witnesses continue the checksum of `position`.
     """
 
     name: str
     position: TopicPosition
     time_ms: int
     encoded_content: bytes
-    mark: CopyMark
+    watermark: CopyWatermark
     is_same_revision: bool
 
     @classmethod
@@ -70,14 +71,14 @@ class SavedTopic:
             name, position = fields["topic"], TopicPosition(**fields["position"])
         except (ValueError, KeyError, TypeError):
             return None
-        mark = evidence.mark or CopyMark("")
+        watermark = evidence.watermark or CopyWatermark("")
         content = checkpoint.details[len(header) :]
-        return cls(name, position, fields["time_ms"], content, mark, mark.revision == checkpoint.revision)
+        return cls(name, position, fields["time_ms"], content, watermark, watermark.revision == checkpoint.revision)
 
     @property
     def confirmed_sequence(self) -> int:
         """The last record that Kafka is known to have committed."""
-        return max(self.position.sequence, self.mark.confirmed_sequence)
+        return max(self.position.sequence, self.watermark.confirmed_sequence)
 
     def restore_content(self, saved: SavedCopy, *, skips_damage: bool) -> TopicContent:
         """Return the content of the topic as of the checkpoint."""
@@ -111,7 +112,7 @@ class SavedTopic:
 
         Another generation may have begun before the files' last record, and have other records with the same numbers.
         """
-        if not self.mark.knows_confirmed_record and self.mark.sequence > self.position.sequence:
+        if not self.watermark.knows_confirmed_record and self.watermark.sequence > self.position.sequence:
             return False
         is_same_journal = (self.name, self.position.generation) == (survey.journal_topic.name, survey.generation)
         return is_same_journal and not content.damage and content.position.sequence >= self.confirmed_sequence
@@ -129,24 +130,24 @@ class SavedTopic:
             UnprovenCopy: The topic does not show that.
             KafkaError, OSError: Kafka is unavailable.
         """
-        position, mark = self.position, self.mark
+        position, watermark = self.position, self.watermark
         if self.name != survey.journal_topic.name:
             raise UnprovenCopy(f"the files are a copy of another topic, {self.name}")
         if survey.generation != position.generation:
             raise UnprovenCopy("the topic has been republished or restored")
         if position.anchor_offset < survey.journal_range.start:
             raise UnprovenCopy(f"the topic has been pruned, and no longer reaches back to record {position.sequence}")
-        if not saved.is_mark_reliable:
+        if not saved.is_watermark_reliable:
             raise UnprovenCopy("the system went down while the broker was running")
-        if (mark.sequence, mark.witness) == (mark.confirmed_sequence, mark.confirmed_witness):
+        if (watermark.sequence, watermark.witness) == (watermark.confirmed_sequence, watermark.confirmed_witness):
             return
-        if await _find_witness(topics, position, mark.sequence) != mark.witness:
+        if await _find_witness(topics, position, watermark.sequence) != watermark.witness:
             raise UnprovenCopy(
-                f"the files may have a write up to record {mark.sequence} that Kafka has never confirmed"
+                f"the files may have a write up to record {watermark.sequence} that Kafka has never confirmed"
             )
 
     async def _has_confirmed_records(self, topics: KafkaJournalTopics, survey: TopicSurvey) -> bool:
-        position, manifest, mark = self.position, survey.manifest, self.mark
+        position, manifest, watermark = self.position, survey.manifest, self.watermark
         if position.anchor_offset < survey.journal_range.start:  # Pruned messages can be recognized only by number.
             if manifest is None or manifest.sequence < position.sequence:
                 return False
@@ -158,8 +159,8 @@ class SavedTopic:
         if position.next_offset > survey.journal_range.stop or not await self._has_last_messages(topics):
             return False
         witness = await _find_witness(topics, position, self.confirmed_sequence)
-        if self.is_same_revision and mark.confirmed_sequence >= position.sequence:
-            return witness == mark.confirmed_witness
+        if self.is_same_revision and watermark.confirmed_sequence >= position.sequence:
+            return witness == watermark.confirmed_witness
         return witness is not None
 
     async def _has_last_messages(self, topics: KafkaJournalTopics) -> bool:

@@ -30,8 +30,8 @@ from .topic import (
     JournalProducer,
     TopicMessage,
     TopicPosition,
-    create_mark,
-    create_protocol_mark,
+    create_marker,
+    create_protocol_marker,
     split_into_messages,
 )
 from .topic_admin import TopicAdmin
@@ -72,7 +72,7 @@ class JournalWriter:
             self._queued_state.append(b"".join(encode_state_changes(namespace, changes)))
 
     async def confirm(self) -> None:
-        """Commit what is queued, or else a mark, which proves that no other broker has become the writer."""
+        """Commit what is queued, or else a marker, which proves that no other broker has become the writer."""
         if self.ended.is_set():
             raise NotTheJournalWriter("this broker is no longer the writer")
         self._queue.check_is_writer()
@@ -141,9 +141,9 @@ class JournalWriter:
             messages += [TopicMessage(None, write.encoded_record) for write in writes]
             # A broker that starts from the snapshot needs a later message that no other topic has, for its checkpoint.
             if manifest is not None:
-                messages.append(create_protocol_mark())
+                messages.append(create_protocol_marker())
             elif not messages:
-                messages.append(create_mark())
+                messages.append(create_marker())
             try:
                 offsets, manifest_offset = await self._send_transaction(messages, manifest)
             except Exception as error:
@@ -153,7 +153,7 @@ class JournalWriter:
             position = self._copy.position
             for offset, (key, value) in zip(offsets, messages, strict=True):
                 position = position.advance(offset, key, value, position.sequence + (key is None))
-            if manifest is not None and not (writes or state):  # its own mark must not make the next snapshot due
+            if manifest is not None and not (writes or state):  # its own marker must not make the next snapshot due
                 position = position._replace(total_bytes=self._copy.position.total_bytes)
             self._copy.move_to(position)
             if writes:
@@ -264,7 +264,7 @@ async def publish_dataset(
     try:
         async with asyncio.timeout(3 * KAFKA_TIMEOUT_S):
             await producer.start()
-            offset, _ = await producer.send(topics.journal_records_partition, [first_message, create_protocol_mark()])
+            offset, _ = await producer.send(topics.journal_records_partition, [first_message, create_protocol_marker()])
             manifest_offset = await _send_manifest(topics, producer, replace(manifest, offset=offset + 1))
             await producer.commit()
     finally:

@@ -24,7 +24,7 @@ from triplewire.broker.rights import hash_token
 from .roles import Role
 
 _PREFIX = "invitation:"
-_ADMIN_MARK = "admin."
+_ADMIN_PREFIX = "admin."
 _SECRET_BYTES = 32
 
 
@@ -51,16 +51,16 @@ class Invitation:
             return None
         role, expires_at, accepted_at, digest = secret_hash.removeprefix(_PREFIX).split(":")
         return cls(
-            Role.ADMIN if digest.startswith(_ADMIN_MARK) else Role(role),
+            Role.ADMIN if digest.startswith(_ADMIN_PREFIX) else Role(role),
             int(expires_at),
-            digest.removeprefix(_ADMIN_MARK),
+            digest.removeprefix(_ADMIN_PREFIX),
             int(accepted_at) if accepted_at else None,
         )
 
     def format(self) -> str:
         """Return the text to store as the client's `secret_hash`."""
         accepted_at = "" if self.accepted_at is None else self.accepted_at
-        mark = _ADMIN_MARK if self.role is Role.ADMIN else ""
+        mark = _ADMIN_PREFIX if self.role is Role.ADMIN else ""
         return f"{_PREFIX}{self.role.data_role.value}:{self.expires_at}:{accepted_at}:{mark}{self.digest}"
 
     def accept(self, code: str, now: float) -> Invitation | None:

@@ -29,8 +29,8 @@ from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .placeholders import IRI_NAMESPACE
 
-_MARK = f"<{IRI_NAMESPACE}graph-scan>"
-_MARKED_PATTERN = re.compile(rf"{_MARK} (\S+) ([01]) (.*?) {_MARK}", re.DOTALL)
+_MARKER = f"<{IRI_NAMESPACE}graph-scan>"
+_MARKED_PATTERN = re.compile(rf"{_MARKER} (\S+) ([01]) (.*?) {_MARKER}", re.DOTALL)
 _ABSOLUTE_IRI = re.compile(r"<([A-Za-z][A-Za-z0-9+.-]*:.*)>")
 _BASE_DECLARATION = re.compile(r"BASE <([^>]*)>")
 _MIN_SKIPPED_QUADS = 256  # reading fewer costs no more than the choice
@@ -57,8 +57,8 @@ class GraphScan(NamedTuple):
     repeats_work: bool
 
     def format_marked(self) -> str:
-        """Write the pattern with its mark. The result is not SPARQL until the mark is removed."""
-        return f"{_MARK} {self.graph_variable} {self.repeats_work:d} {self.pattern} {_MARK}"
+        """Write the pattern with its marker. The result is not SPARQL until the marker is removed."""
+        return f"{_MARKER} {self.graph_variable} {self.repeats_work:d} {self.pattern} {_MARKER}"
 
     def choose_text(self, store: OxigraphStore, base_iri: str | None = None) -> str:
         """Return the spelling of the pattern that is cheaper in this store. Raise `OSError` if the store fails."""
@@ -106,7 +106,7 @@ class MarkedText(NamedTuple):
 
     @classmethod
     def parse(cls, text: str) -> MarkedText:
-        """Split a text at its marks. Only the process that has written the marks can do that."""
+        """Split a text at its markers. Only the process that has written the markers can do that."""
         parts: list[str | GraphScan] = []
         position = 0
         for match in _MARKED_PATTERN.finditer(text):
@@ -123,14 +123,14 @@ class MarkedText(NamedTuple):
         return "".join([part if isinstance(part, str) else part.choose_text(store, base_iri) for part in self.parts])
 
 
-def has_marks(text: str) -> bool:
+def has_markers(text: str) -> bool:
     """Check whether a text has a marked pattern."""
-    return _MARK in text
+    return _MARKER in text
 
 
-def remove_marks(text: str) -> str:
+def remove_markers(text: str) -> str:
     """Return a text with each marked pattern as it was written."""
-    return _MARKED_PATTERN.sub(r"\3", text) if _MARK in text else text
+    return _MARKED_PATTERN.sub(r"\3", text) if _MARKER in text else text
 
 
 def _has_solutions(store: OxigraphStore, pattern: str, count: int, base_iri: str | None = None) -> bool:

@@ -24,7 +24,7 @@ from .guard import check_query_limits
 from .long_texts import contains_any
 from .parser import ParsedSparql, parse_query
 from .prologue import Prologue
-from .sort_keys import SORT_COLUMN_PREFIX, SORT_KEY_FUNCTION, encode_key_part, name_sort_column
+from .sort_keys import SORT_COLUMN_PREFIX, SORT_KEY_FUNCTION, encode_key_component, name_sort_column
 from .tree import VOLATILE_FUNCTIONS, Select, SortKey, Variable
 from .workarounds.columns import select_star_columns
 
@@ -72,9 +72,9 @@ class _Condition(NamedTuple):
     def format_order(self) -> str:
         return f"DESC({self.value})" if self.is_descending else self.value
 
-    def format_key_part(self) -> str:
+    def format_key_component(self) -> str:
         call = f"{SORT_KEY_FUNCTION}({self.value}, {str(self.is_descending).lower()})"
-        return f'COALESCE({call}, "{encode_key_part(None, self.is_descending)}")'
+        return f'COALESCE({call}, "{encode_key_component(None, self.is_descending)}")'
 
 
 @lru_cache(maxsize=256)
@@ -140,7 +140,7 @@ class _OrderedSelect:
     def _group_with_first_key(self) -> str:
         """Compare several values as one sort key, because SPARQL has no MIN of tuples."""
         key = f"?{name_sort_column(len(self._select.order_by), is_descending=False)}"
-        parts = ", ".join(condition.format_key_part() for condition in self._conditions)
+        parts = ", ".join(condition.format_key_component() for condition in self._conditions)
         first = _Condition(f"MIN(CONCAT({parts}))", key, key, is_descending=False, follows_from_row=False)
         values = " ".join(condition.format_column() for condition in self._conditions)
         return self._group_by_row(values, first.format_column()) + self._format_slice([first])

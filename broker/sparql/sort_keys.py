@@ -106,10 +106,10 @@ def find_sort_columns(variables: tuple[str, ...]) -> tuple[SortColumn, ...]:
 
 def encode_sort_key(row: Row, columns: Sequence[SortColumn]) -> str:
     """Return the key of a row. It needs no escapes in JSON."""
-    return "".join([encode_key_part(row[position], is_descending) for position, is_descending in columns])
+    return "".join([encode_key_component(row[position], is_descending) for position, is_descending in columns])
 
 
-def encode_key_part(term: Term | None, is_descending: bool) -> str:
+def encode_key_component(term: Term | None, is_descending: bool) -> str:
     """Return the part of a key that stands for the value of one condition."""
     data = encode_conditions((term,), (is_descending,))
     return b2a_base64(data, newline=False).translate(_TO_ASCENDING_BASE64, b"=").decode()
@@ -124,9 +124,9 @@ def encode_conditions(terms: Row, descending: Sequence[bool]) -> bytes:
     return key
 
 
-def compute_key_part(term: Term, is_descending: Term) -> Literal:
-    """Implement `SORT_KEY_FUNCTION`, which is `encode_key_part` inside a query."""
-    return Literal(encode_key_part(term, is_descending == Literal(True)))
+def compute_key_component(term: Term, is_descending: Term) -> Literal:
+    """Implement `SORT_KEY_FUNCTION`, which is `encode_key_component` inside a query."""
+    return Literal(encode_key_component(term, is_descending == Literal(True)))
 
 
 def encode_term(term: Term | None) -> bytes:

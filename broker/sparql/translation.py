@@ -17,7 +17,7 @@ from typing import NamedTuple
 from triplewire.broker.errors import SparqlSyntaxError
 
 from . import placeholders
-from .graph_scans import MarkedText, has_marks, remove_marks
+from .graph_scans import MarkedText, has_markers, remove_markers
 from .joins.figures import Figures, FigureSource, NeededFigures, PatternKey, Storage
 from .joins.plan import GroupPlan
 from .joins.query import LargeRanking, QueryJoins
@@ -99,11 +99,11 @@ class TranslatedQuery:
             now: The value of NOW(), in nanoseconds since 1970. With 0, Oxigraph reads the clock.
             values: A VALUES block to put at the start of the WHERE clause.
         """
-        return remove_marks(self._fill_in(now, values))
+        return remove_markers(self._fill_in(now, values))
 
     def build_marked_text(self, now: int = 0, values: str = "") -> MarkedText | None:
-        """Build the same text as `build_text` with the marks of `graph_scans`, or return None if it has none."""
-        return MarkedText.parse(self._fill_in(now, values)) if has_marks(self.text_with_placeholders) else None
+        """Build the same text as `build_text` with the markers of `graph_scans`, or return None if it has none."""
+        return MarkedText.parse(self._fill_in(now, values)) if has_markers(self.text_with_placeholders) else None
 
     def _fill_in(self, now: int, values: str) -> str:
         text = self.text_with_placeholders
@@ -121,7 +121,7 @@ class _Options(NamedTuple):
     storage: Storage | None
 
     @property
-    def lists_large_parts(self) -> bool:
+    def lists_rankings_and_scan_chains(self) -> bool:
         """Whether the translation lists its large rankings and scan chains."""
         return self.storage is not None and not self.given
 
@@ -184,7 +184,9 @@ def translate_query_for_oxigraph(
     if renamed := rename_shadowing_variables(parsed):
         parsed = parse_query(renamed, defaults)
     joins = QueryJoins(parsed, given, merges_graphs=merges_graphs)
-    needed = None if find_figures is None else joins.list_needed_figures(for_rankings=options.lists_large_parts)
+    needed = (
+        None if find_figures is None else joins.list_needed_figures(for_rankings=options.lists_rankings_and_scan_chains)
+    )
     figures_by_key = _index_figures(needed, _read_figures(needed, (), find_figures))
     count = partial(_count_matches, needed, (), find_figures)
     return _rewrite(
@@ -257,7 +259,7 @@ def _translate_shape(
         if any(map(_starts_inside_placeholder, walk(parsed.syntax_tree))) or rename_shadowing_variables(parsed):
             return None
         joins = QueryJoins(parsed, options.given, merges_graphs=options.merges_graphs)
-        needed = joins.list_needed_figures(for_rankings=options.lists_large_parts)
+        needed = joins.list_needed_figures(for_rankings=options.lists_rankings_and_scan_chains)
         translated = _rewrite(parsed, joins, _index_figures(needed, figures), options, lambda _: hash_joins)
         parts = placeholders.split_at_constants(translated.text_with_placeholders)
         patterns = list_pattern_placeholders(walk(parsed.syntax_tree, services=False))
@@ -296,7 +298,7 @@ def _rewrite(
     marks_scans = any(isinstance(name, str) for name in parsed.graph_names) and not parsed.syntax_tree.dataset_clauses
     scanned_storage = options.storage if marks_scans else None
     group_plans = joins.plan(figures, marks_scans=scanned_storage is not None)
-    large_rankings, chains = _list_large_parts(parsed.syntax_tree, joins, group_plans, figures, options)
+    large_rankings, chains = _list_rankings_and_scan_chains(parsed.syntax_tree, joins, group_plans, figures, options)
     hash_joins = {chain.group_offset: count for chain, count in zip(chains, choose_joins(chains), strict=False)}
     plans = PlanWriter(
         parsed, group_plans, rewriter, patterns, scanned_storage=scanned_storage, hash_join_counts=hash_joins
@@ -381,7 +383,7 @@ class _ExpressionRewriter:
         self._instants.rewrite(node)
 
 
-def _list_large_parts(
+def _list_rankings_and_scan_chains(
     query: Select,
     joins: QueryJoins,
     plans: Sequence[GroupPlan],
@@ -389,7 +391,7 @@ def _list_large_parts(
     options: _Options,
 ) -> tuple[tuple[LargeRanking, ...], tuple[ScanChain, ...]]:
     """Return the `large_rankings` and the `scan_chains` of a planned query."""
-    if figures is None or options.storage is None or not options.lists_large_parts:
+    if figures is None or options.storage is None or not options.lists_rankings_and_scan_chains:
         return (), ()
     chains = find_scan_chains(query, plans, figures) if options.storage is Storage.DISK else ()
     return joins.list_large_rankings(plans, options.storage), chains

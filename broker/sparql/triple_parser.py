@@ -220,12 +220,12 @@ class TripleParser(TermParser):
         return alternatives[0] if len(alternatives) == 1 else AlternativePath(tuple(alternatives))
 
     def _read_path_sequence(self) -> PropertyPath:
-        steps = [self._read_path_step()]
+        steps = [self._read_path_element()]
         while self.accept("/"):
-            steps.append(self._read_path_step())
+            steps.append(self._read_path_element())
         return steps[0] if len(steps) == 1 else SequencePath(tuple(steps))
 
-    def _read_path_step(self) -> PropertyPath:
+    def _read_path_element(self) -> PropertyPath:
         is_inverse = self.accept("^")
         if self.accept("!"):
             path: PropertyPath = self._read_negated_property_set()

@@ -234,7 +234,7 @@ class EmbeddedStore:
                 self.derivers.check_violations(delta, rights)
             raise WriteDeferred(deferral)
         else:
-            delta = self._add_late_marks(update, elements, plan, delta)
+            delta = self._add_late_notes(update, elements, plan, delta)
             self._write_delta(delta, before_write, update)
         return delta
 
@@ -246,13 +246,13 @@ class EmbeddedStore:
             return None
         return DeclaredReadings(elements, self.match_quads) if DeclaredReadings.can_handle(elements) else None
 
-    def _add_late_marks(self, update: Update, elements: Elements, plan: ElementPlan, delta: QuadDelta) -> QuadDelta:
+    def _add_late_notes(self, update: Update, elements: Elements, plan: ElementPlan, delta: QuadDelta) -> QuadDelta:
         """Extend a delta by the notes from which alarm rules judge its late readings, even after a kill."""
         rules = self.input_order.rules
-        if rules is None or not delta.displaced or not (marks := rules.record_late_readings(elements, plan)):
+        if rules is None or not delta.displaced or not (notes := rules.record_late_readings(elements, plan)):
             return delta
-        marks = {quad for quad in marks if quad not in self.dataset.store}
-        marked = replace(plan.delta, inserted={*plan.delta.inserted, *marks})
+        notes = {quad for quad in notes if quad not in self.dataset.store}
+        marked = replace(plan.delta, inserted={*plan.delta.inserted, *notes})
         marked = add_implicitly_created_graphs(self.dataset.store, marked)
         return self.derivers.add_consequences(marked, update.rights).with_elements(plan.outcomes, delta.displaced)
 

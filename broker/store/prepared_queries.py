@@ -45,7 +45,7 @@ from .query_slots import (
 
 _MAX_QUADS_PER_QUERY = 1000
 # In a join, every match leads to another lookup.
-_MAX_QUADS_PER_JOIN_STEP = 50
+_MAX_QUADS_PER_JOIN_STAGE = 50
 
 
 class PreparedQueryCache:
@@ -181,7 +181,7 @@ class PreparedQuery:
             keyed_rows.append((sort_key, tuple([slots[slot] for slot in self.column_term_indexes])))
             return quad_budget
         pattern = self.triple_patterns[depth]
-        max_quads = _MAX_QUADS_PER_QUERY if len(self.triple_patterns) == 1 else _MAX_QUADS_PER_JOIN_STEP
+        max_quads = _MAX_QUADS_PER_QUERY if len(self.triple_patterns) == 1 else _MAX_QUADS_PER_JOIN_STAGE
         quads = pattern.find_quads(match_quads, slots, max_quads)
         if quads is None or len(quads) > quad_budget:
             raise _NeedsFullQueryEngineError

@@ -24,7 +24,7 @@ FAILED_REQUEST_LOG_EXTRA = {"is_failure": True}
 
 _TEXT_FORMAT = "%(asctime)s %(levelname)s %(name)s %(message)s"
 _TRACEBACK_MARGIN = "  | "
-_steps_to_finish: list[Callable[[], object]] = []
+_callbacks_to_finish: list[Callable[[], object]] = []
 
 
 def configure_logging(level: str, log_format: str) -> None:
@@ -38,16 +38,16 @@ def configure_logging(level: str, log_format: str) -> None:
     handler.setFormatter(JsonLinesFormatter() if log_format == "json" else TextFormatter(_TEXT_FORMAT))
     repetition_filter = RepetitionFilter()
     handler.addFilter(repetition_filter)
-    _steps_to_finish[:] = [repetition_filter.report_omitted_lines]
+    _callbacks_to_finish[:] = [repetition_filter.report_omitted_lines]
     if isinstance(stream, QueuedWriter):
-        _steps_to_finish.append(stream.wait_until_written)
+        _callbacks_to_finish.append(stream.wait_until_written)
     atexit.register(finish_log)
     logging.basicConfig(level=level.upper(), handlers=[handler])
 
 
 def finish_log() -> None:
     """Write the lines that are counted or queued. Wait only briefly if the output is blocked."""
-    for step in _steps_to_finish:
+    for step in _callbacks_to_finish:
         step()
 
 

@@ -159,17 +159,17 @@ class _BlockWriter:
 
     def __init__(self, take_block: Callable[[bytes], None]) -> None:
         self._take_block = take_block
-        self._parts: list[bytes] = []
+        self._pieces: list[bytes] = []
         self._size = 0
 
     def write(self, data: bytes) -> int:
         self._size += len(data)
         if self._size < BYTES_PER_BLOCK or LINE_END not in data:
-            self._parts.append(data)
+            self._pieces.append(data)
             return len(data)
         end = data.rindex(LINE_END) + len(LINE_END)
-        block = b"".join([*self._parts, data[:end]])
-        self._parts = [data[end:]]
+        block = b"".join([*self._pieces, data[:end]])
+        self._pieces = [data[end:]]
         self._size = len(data) - end
         self._take_block(block)
         return len(data)
@@ -180,4 +180,4 @@ class _BlockWriter:
     def finish(self) -> None:
         """Pass on the last block."""
         if self._size:
-            self._take_block(b"".join(self._parts))
+            self._take_block(b"".join(self._pieces))

@@ -249,7 +249,7 @@ class _ParameterizedUpdate:
     Each operation is paired with the text of its WHERE clause, split at the placeholders.
     """
 
-    operations_and_where_parts: tuple[
+    operations_and_where_texts: tuple[
         tuple[InsertOrDeleteDataOperation | ModifyOperation, placeholders.TextsAndConstantIndexes], ...
     ]
 
@@ -264,7 +264,7 @@ class _ParameterizedUpdate:
         return tuple(
             [
                 _bind_operation_constants(operation, where, constants)
-                for operation, where in self.operations_and_where_parts
+                for operation, where in self.operations_and_where_texts
             ]
         )
 

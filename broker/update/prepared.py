@@ -164,9 +164,9 @@ class PreparedOperation:
     blank_node_slots: Sequence[int]
     delete_template: Sequence[_QuadToBuild]
     insert_template: Sequence[_QuadToBuild]
-    quads_per_solution: int  # of those two templates, which lack the shared parts
-    shared_delete_parts: Sequence[_SharedPart]
-    shared_insert_parts: Sequence[_SharedPart]
+    quads_per_solution: int  # of those two templates, which lack the shared fragments
+    shared_delete_fragments: Sequence[_SharedFragment]
+    shared_insert_fragments: Sequence[_SharedFragment]
 
     @classmethod
     def compile(
@@ -192,10 +192,10 @@ class PreparedOperation:
             QuadTemplate.from_quad_block(block or tree.QuadBlock(()), base_iri)
             for block in (node.delete_template, node.insert_template)
         ]
-        delete, delete_parts = split_template(delete)
-        insert, insert_parts = split_template(insert)
-        shared_delete_parts = [_SharedPart(part, table, graph) for part in delete_parts]
-        shared_insert_parts = [_SharedPart(part, table, graph) for part in insert_parts]
+        delete, delete_fragments = split_template(delete)
+        insert, insert_fragments = split_template(insert)
+        shared_delete_fragments = [_SharedFragment(fragment, table, graph) for fragment in delete_fragments]
+        shared_insert_fragments = [_SharedFragment(fragment, table, graph) for fragment in insert_fragments]
         delete_slots = [table.find_quad_slots(quad, graph) for quad in delete.quads]
         insert_slots = [table.find_quad_slots(quad, graph) for quad in insert.quads]
         if delete.blank_node_variables or parameter_count + len(table.initial_values) > _MAX_SLOTS:
@@ -210,8 +210,8 @@ class PreparedOperation:
             delete_template=[(quad, compiler.lookups_by_object_slot.get(quad[2])) for quad in delete_slots],
             insert_template=[(quad, None) for quad in insert_slots],
             quads_per_solution=len(delete_slots) + len(insert_slots),
-            shared_delete_parts=shared_delete_parts,
-            shared_insert_parts=shared_insert_parts,
+            shared_delete_fragments=shared_delete_fragments,
+            shared_insert_fragments=shared_insert_fragments,
         )
 
     def run(self, operation: SplitOperation, overlay: StoreOverlay) -> tuple[set[Quad], set[Quad]]:
@@ -229,13 +229,13 @@ class PreparedOperation:
             for slots in solutions:
                 slots[slot] = BlankNode()
         deleted, graphs = _fill_template(self.delete_template, solutions)
-        for part in self.shared_delete_parts:
-            part.fill(solutions, overlay, deleted, graphs)
+        for fragment in self.shared_delete_fragments:
+            fragment.fill(solutions, overlay, deleted, graphs)
         if deleted:
             overlay.delete(deleted, graphs)
         inserted, graphs = _fill_template(self.insert_template, solutions)
-        for part in self.shared_insert_parts:
-            part.fill(solutions, overlay, inserted, graphs)
+        for fragment in self.shared_insert_fragments:
+            fragment.fill(solutions, overlay, inserted, graphs)
         if inserted:
             overlay.insert(inserted, graphs)
         return deleted, inserted
@@ -262,15 +262,15 @@ class PreparedOperation:
         return solutions
 
 
-class _SharedPart:
-    """A compiled part of a template that many solutions may fill in the same way (`template_fragments.py`)."""
+class _SharedFragment:
+    """A compiled fragment of a template that many solutions may fill in the same way (`template_fragments.py`)."""
 
-    def __init__(self, part: QuadTemplate, table: SlotTable, graph: TemplateTerm) -> None:
-        self._template = [(table.find_quad_slots(quad, graph), None) for quad in part.quads]
-        self._variable_slots = [table.find_slot(TemplateVariable(name)) for name in part.variables]
+    def __init__(self, fragment: QuadTemplate, table: SlotTable, graph: TemplateTerm) -> None:
+        self._template = [(table.find_quad_slots(quad, graph), None) for quad in fragment.quads]
+        self._variable_slots = [table.find_slot(TemplateVariable(name)) for name in fragment.variables]
 
     def fill(self, solutions: list[Slots], overlay: StoreOverlay, quads: set[Quad], graphs: list[Any]) -> None:
-        """Add the part's quads for all solutions to `quads`, and their graphs to `graphs`."""
+        """Add the fragment's quads for all solutions to `quads`, and their graphs to `graphs`."""
         if len(solutions) > 1:
             overlay.spend(len(solutions))
             solution_by_values = {tuple([slots[slot] for slot in self._variable_slots]): slots for slots in solutions}

@@ -18,7 +18,7 @@ from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import INTEGER_DATATYPES, is_well_formed
 
 from .literals import compare_terms, has_datatype
-from .paths import PropertyPath, Step
+from .paths import Hop, PropertyPath
 from .shapes import Condition, Failure, Shape, ValidationContext, Wildcard
 from .shapes_graph import MalformedValue, ShapesGraph
 from .vocabulary import sh
@@ -262,23 +262,23 @@ def _build_unique_language(parameter: Parameter) -> Condition | None:
 def _build_set_relation(
     words: str, select_failures: Callable[[frozenset[Term], _Values], Iterable[Term]], parameter: Parameter
 ) -> Condition:
-    step = Step(parameter.to_iri())
+    hop = Hop(parameter.to_iri())
 
     def find_failures(context: ValidationContext, focus: Term, values: _Values) -> Iterator[Failure]:
-        return map(Failure, select_failures(context.data.follow(focus, step), values))
+        return map(Failure, select_failures(context.data.follow(focus, hop), values))
 
-    return Condition(parameter.component, f"{words} {parameter.text}", find_failures, focus_lookups=[step])
+    return Condition(parameter.component, f"{words} {parameter.text}", find_failures, focus_lookups=[hop])
 
 
 def _build_order(comparison: _Comparison, parameter: Parameter) -> Condition:
-    step = Step(parameter.to_iri())
+    hop = Hop(parameter.to_iri())
 
     def find_failures(context: ValidationContext, focus: Term, values: _Values) -> Iterator[Failure]:
-        bounds = context.data.follow(focus, step)
+        bounds = context.data.follow(focus, hop)
         return (Failure(value) for value in values for bound in bounds if not _holds(context, value, comparison, bound))
 
     expectation = f"{_COMPARISON_WORDS[comparison]} the value of {parameter.text}"
-    return Condition(parameter.component, expectation, find_failures, focus_lookups=[step])
+    return Condition(parameter.component, expectation, find_failures, focus_lookups=[hop])
 
 
 # --- other shapes (4.6, 4.7) ----------------------------------------------------------------------------------------
@@ -370,7 +370,7 @@ def _build_closed(parameter: Parameter) -> Condition | None:
     def find_failures(context: ValidationContext, _focus: Term, values: _Values) -> Iterator[Failure]:
         for value in values:
             for predicate in context.data.list_predicates(value) - allowed:
-                yield from (Failure(object_, predicate) for object_ in context.data.follow(value, Step(predicate)))
+                yield from (Failure(object_, predicate) for object_ in context.data.follow(value, Hop(predicate)))
 
     expectation = "only the properties that the shape lists"
     condition = Condition(parameter.component, expectation, find_failures, value_lookups=[Wildcard.ALL_PROPERTIES])

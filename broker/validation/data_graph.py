@@ -28,21 +28,21 @@ from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.model import GraphName, Term
 from triplewire.broker.store.computation import STEPS_PER_CHECKPOINT
 
-from .paths import Step
+from .paths import Hop
 from .reachability import find_reachable
 from .vocabulary import SUBCLASS_OF, TYPE
 
-# For a node and a step from it, the nodes at the other end.
-_Links: TypeAlias = dict[Term, dict[Step, set[Term]]]
+# For a node and a hop from it, the nodes at the other end.
+_Links: TypeAlias = dict[Term, dict[Hop, set[Term]]]
 # A subject, a predicate and an object. None matches any term.
 TriplePattern: TypeAlias = tuple[Term | None, NamedNode | None, Term | None]
 
-TO_TYPE = Step(TYPE)
-TO_SUPERCLASS = Step(SUBCLASS_OF)
+TO_TYPE = Hop(TYPE)
+TO_SUPERCLASS = Hop(SUBCLASS_OF)
 _FIRST_PAGE_QUADS = 64
 _PAGE_GROWTH_FACTOR = 8
 _MAX_CACHED_LOOKUPS = 100_000
-_NO_LINKS: dict[Step, set[Term]] = {}
+_NO_LINKS: dict[Hop, set[Term]] = {}
 
 
 class StoreReader:
@@ -107,8 +107,8 @@ class GraphChanges:
         subject, predicate, object_ = quad.subject, quad.predicate, quad.object
         if is_added or not self.hides_stored:
             links = self.added if is_added else self.removed
-            links.setdefault(subject, {}).setdefault(Step(predicate), set()).add(object_)
-            links.setdefault(object_, {}).setdefault(Step(predicate, is_inverse=True), set()).add(subject)
+            links.setdefault(subject, {}).setdefault(Hop(predicate), set()).add(object_)
+            links.setdefault(object_, {}).setdefault(Hop(predicate, is_inverse=True), set()).add(subject)
 
 
 class DataGraph:
@@ -119,66 +119,61 @@ class DataGraph:
         self.count_steps = reader.count_steps
         self.reader = reader
         self.name = name
-        self._ends: dict[tuple[Term, Step], frozenset[Term]] = {}
+        self._ends: dict[tuple[Term, Hop], frozenset[Term]] = {}
         self._classes_by_types: dict[frozenset[Term], set[Term]] = {}
 
     def view_before_changes(self) -> DataGraph:
         """Return the graph as it is stored."""
         return DataGraph(self.reader, self.name, GraphChanges())
 
-    def list_changed_steps(self) -> Iterable[tuple[Term, Step]]:
-        """Yield each node with each step from it whose ends can differ from the stored ones."""
+    def list_changed_hops(self) -> Iterable[tuple[Term, Hop]]:
+        """Yield each node with each hop from it whose ends can differ from the stored ones."""
         changes = self.changes
         return (
-            (node, step)
-            for links in (changes.added, changes.removed)
-            for node, steps in links.items()
-            for step in steps
+            (node, hop) for links in (changes.added, changes.removed) for node, hops in links.items() for hop in hops
         )
 
-    def _match_stored(self, node: Term | None, step: Step, limit: int = -1) -> list[Quad]:
+    def _match_stored(self, node: Term | None, hop: Hop, limit: int = -1) -> list[Quad]:
         if self.changes.hides_stored:
             return []
-        subject, object_ = (None, node) if step.is_inverse else (node, None)
-        return self.reader.match(subject, step.predicate, object_, self.name, limit)
+        subject, object_ = (None, node) if hop.is_inverse else (node, None)
+        return self.reader.match(subject, hop.predicate, object_, self.name, limit)
 
-    def follow(self, node: Term, step: Step) -> frozenset[Term]:
-        """Return the nodes to which one step leads from a node."""
-        ends = self._ends.get((node, step))
+    def follow(self, node: Term, hop: Hop) -> frozenset[Term]:
+        """Return the nodes to which one hop leads from a node."""
+        ends = self._ends.get((node, hop))
         if ends is not None:
             self.count_steps(1 + len(ends))
             return ends
-        quads = self._match_stored(node, step)
-        ends = frozenset([quad.subject for quad in quads] if step.is_inverse else [quad.object for quad in quads])
-        if removed := self.changes.removed.get(node, _NO_LINKS).get(step):
+        quads = self._match_stored(node, hop)
+        ends = frozenset([quad.subject for quad in quads] if hop.is_inverse else [quad.object for quad in quads])
+        if removed := self.changes.removed.get(node, _NO_LINKS).get(hop):
             ends -= removed
-        if added := self.changes.added.get(node, _NO_LINKS).get(step):
+        if added := self.changes.added.get(node, _NO_LINKS).get(hop):
             ends |= added
         if len(self._ends) > _MAX_CACHED_LOOKUPS:
             self._ends.clear()
-        self._ends[node, step] = ends
+        self._ends[node, hop] = ends
         return ends
 
-    def can_follow(self, node: Term, step: Step) -> bool:
-        """Return whether a step leads anywhere from a node, without reading all its ends."""
-        if step in self.changes.added.get(node, _NO_LINKS):
+    def can_follow(self, node: Term, hop: Hop) -> bool:
+        """Return whether a hop leads anywhere from a node, without reading all its ends."""
+        if hop in self.changes.added.get(node, _NO_LINKS):
             return True
-        removed_count = len(self.changes.removed.get(node, _NO_LINKS).get(step, ()))
-        return len(self._match_stored(node, step, removed_count + 1)) > removed_count
+        removed_count = len(self.changes.removed.get(node, _NO_LINKS).get(hop, ()))
+        return len(self._match_stored(node, hop, removed_count + 1)) > removed_count
 
-    def list_starts(self, step: Step) -> set[Term]:
-        """Return all nodes from which a step leads anywhere, and possibly some from which it did before the changes."""
-        starts: set[Term] = {
-            quad.object if step.is_inverse else quad.subject for quad in self._match_stored(None, step)
-        }
+    def list_starts(self, hop: Hop) -> set[Term]:
+        """Return all nodes from which a hop leads anywhere, and possibly some from which it did before the changes."""
+        starts: set[Term] = {quad.object if hop.is_inverse else quad.subject for quad in self._match_stored(None, hop)}
         self.count_steps(len(self.changes.added))
-        return starts | {node for node, steps in self.changes.added.items() if step in steps}
+        return starts | {node for node, hops in self.changes.added.items() if hop in hops}
 
     def list_predicates(self, node: Term) -> set[NamedNode]:
         """Return the properties of a node, and possibly some that it had before the changes."""
         stored = [] if self.changes.hides_stored else self.reader.match(node, None, None, self.name)
         added = self.changes.added.get(node, _NO_LINKS)
-        return {quad.predicate for quad in stored} | {step.predicate for step in added if not step.is_inverse}
+        return {quad.predicate for quad in stored} | {hop.predicate for hop in added if not hop.is_inverse}
 
     def find_classes(self, node: Term) -> set[Term]:
         """Return the types of a node, and all their superclasses."""
@@ -193,8 +188,8 @@ class DataGraph:
         subclasses = self._follow_hierarchy(classes, TO_SUPERCLASS.reverse())
         return {instance for subclass in subclasses for instance in self.follow(subclass, TO_TYPE.reverse())}
 
-    def _follow_hierarchy(self, classes: Iterable[Term], step: Step) -> set[Term]:
-        return find_reachable(classes, lambda node: self.follow(node, step))
+    def _follow_hierarchy(self, classes: Iterable[Term], hop: Hop) -> set[Term]:
+        return find_reachable(classes, lambda node: self.follow(node, hop))
 
     def describes(self, node: Term) -> bool:
         """Return whether a node is the subject of a triple. The changes must have counted its triples."""
@@ -214,22 +209,22 @@ class DataGraph:
         """Return whether fewer than `size` triples are stored."""
         return len(self.reader.match(None, None, None, self.name, size)) < size
 
-    def index_steps(self, can_notice: Callable[[NamedNode], bool]) -> dict[Term, set[Step]]:
-        """Return all subjects, and the objects of the properties that pass `can_notice`, with those steps from them.
+    def index_hops(self, can_notice: Callable[[NamedNode], bool]) -> dict[Term, set[Hop]]:
+        """Return all subjects, and the objects of the properties that pass `can_notice`, with those hops from them.
 
-        The result can include nodes and steps that the changes remove.
+        The result can include nodes and hops that the changes remove.
         """
-        steps_by_node: dict[Term, set[Step]] = {node: set() for node in self.changes.growth_by_subject}
+        hops_by_node: dict[Term, set[Hop]] = {node: set() for node in self.changes.growth_by_subject}
         for quad in () if self.changes.hides_stored else self.reader.match(None, None, None, self.name):
             self.count_steps(1)
-            steps = steps_by_node.setdefault(quad.subject, set())
+            hops = hops_by_node.setdefault(quad.subject, set())
             if can_notice(predicate := quad.predicate):
-                steps.add(Step(predicate))
-                steps_by_node.setdefault(quad.object, set()).add(Step(predicate, is_inverse=True))
-        for node, added_steps in self.changes.added.items():
+                hops.add(Hop(predicate))
+                hops_by_node.setdefault(quad.object, set()).add(Hop(predicate, is_inverse=True))
+        for node, added_hops in self.changes.added.items():
             self.count_steps(1)
-            steps_by_node.setdefault(node, set()).update(added_steps)
-        return steps_by_node
+            hops_by_node.setdefault(node, set()).update(added_hops)
+        return hops_by_node
 
 
 class MergedGraph(DataGraph):
@@ -244,22 +239,22 @@ class MergedGraph(DataGraph):
         """Return the union as it is stored."""
         return MergedGraph(self._named.view_before_changes(), self._default.view_before_changes())
 
-    def list_changed_steps(self) -> Iterable[tuple[Term, Step]]:
-        """Yield the changed steps of both graphs."""
-        return chain(self._named.list_changed_steps(), self._default.list_changed_steps())
+    def list_changed_hops(self) -> Iterable[tuple[Term, Hop]]:
+        """Yield the changed hops of both graphs."""
+        return chain(self._named.list_changed_hops(), self._default.list_changed_hops())
 
-    def follow(self, node: Term, step: Step) -> frozenset[Term]:
-        """Return the nodes to which one step leads from a node in either graph."""
-        named_ends, default_ends = self._named.follow(node, step), self._default.follow(node, step)
+    def follow(self, node: Term, hop: Hop) -> frozenset[Term]:
+        """Return the nodes to which one hop leads from a node in either graph."""
+        named_ends, default_ends = self._named.follow(node, hop), self._default.follow(node, hop)
         return named_ends | default_ends if named_ends and default_ends else named_ends or default_ends
 
-    def can_follow(self, node: Term, step: Step) -> bool:
-        """Return whether a step leads anywhere from a node in either graph."""
-        return self._named.can_follow(node, step) or self._default.can_follow(node, step)
+    def can_follow(self, node: Term, hop: Hop) -> bool:
+        """Return whether a hop leads anywhere from a node in either graph."""
+        return self._named.can_follow(node, hop) or self._default.can_follow(node, hop)
 
-    def list_starts(self, step: Step) -> set[Term]:
-        """Return the starts of a step in both graphs."""
-        return self._named.list_starts(step) | self._default.list_starts(step)
+    def list_starts(self, hop: Hop) -> set[Term]:
+        """Return the starts of a hop in both graphs."""
+        return self._named.list_starts(hop) | self._default.list_starts(hop)
 
     def list_predicates(self, node: Term) -> set[NamedNode]:
         """Return the properties of a node in both graphs."""

@@ -2,7 +2,7 @@
 
 Theory of operation. A check starts at its focus node, moves along the paths of property shapes, and makes *lookups* at
 the nodes that it reaches. If its results change, then one of its lookups has a new answer. Take the first such lookup:
-the steps that lead to it have not changed, so they can be retraced in the new data.
+the hops that lead to it have not changed, so they can be retraced in the new data.
 
 The shapes are therefore compiled to one automaton, whose transitions point backwards. Its states are the lookups, the
 states of the paths, the constraints and the shapes. A change starts it at each node for which a lookup has a new
@@ -24,7 +24,7 @@ from pyoxigraph import NamedNode
 from triplewire.broker.model import Term
 
 from .data_graph import TO_SUPERCLASS, TO_TYPE, DataGraph
-from .paths import END_STATE, START_STATE, Step
+from .paths import END_STATE, START_STATE, Hop
 from .reachability import find_reachable
 from .shapes import Check, Constraint, Lookup, Shape, Wildcard
 from .vocabulary import SUBCLASS_OF, TYPE
@@ -35,32 +35,32 @@ _MAX_CACHED_STATE_SETS = 4096
 
 
 class _Readers(NamedTuple):
-    """The dependents of some states at a node: constraints at that node, and further states one step away."""
+    """The dependents of some states at a node: constraints at that node, and further states one hop away."""
 
     constraints_by_shape: dict[Shape, list[Constraint]]
-    states_by_step: dict[Step, _States]
+    states_by_hop: dict[Hop, _States]
 
 
 class DependencyIndex:
     """The backward automaton of some shapes."""
 
     def __init__(self, shapes: Sequence[Shape]) -> None:
-        self._transitions: dict[Hashable, list[tuple[Step | None, Hashable]]] = {}
+        self._transitions: dict[Hashable, list[tuple[Hop | None, Hashable]]] = {}
         self._shapes_by_target_lookup: dict[Hashable, list[Shape]] = {}
         self._shapes_by_target_node: dict[Term, list[Shape]] = {}
         self._find_readers = lru_cache(maxsize=_MAX_CACHED_STATE_SETS)(self._collect_readers)
         for shape in shapes:
             self._add_shape(shape)
         lookups = [*self._transitions, *self._shapes_by_target_lookup]
-        self._target_steps = [lookup for lookup in self._shapes_by_target_lookup if isinstance(lookup, Step)]
+        self._target_hops = [lookup for lookup in self._shapes_by_target_lookup if isinstance(lookup, Hop)]
         self._uses_classes = any(isinstance(lookup, NamedNode) for lookup in lookups)
         self._has_closed_shapes = Wildcard.ALL_PROPERTIES in self._transitions
-        self._predicates = {lookup.predicate for lookup in lookups if isinstance(lookup, Step)}
+        self._predicates = {lookup.predicate for lookup in lookups if isinstance(lookup, Hop)}
         if self._uses_classes:
             self._predicates |= {TYPE, SUBCLASS_OF}
 
-    def _link(self, state: Hashable, reader: Hashable, step: Step | None = None) -> None:
-        self._transitions.setdefault(state, []).append((step, reader))
+    def _link(self, state: Hashable, reader: Hashable, hop: Hop | None = None) -> None:
+        self._transitions.setdefault(state, []).append((hop, reader))
 
     def _add_shape(self, shape: Shape) -> None:
         if not shape.constraints:
@@ -70,10 +70,10 @@ class DependencyIndex:
         for node in shape.target_nodes:
             self._shapes_by_target_node.setdefault(node, []).append(shape)
         for state, transitions in enumerate(() if shape.path is None else shape.path.transitions):
-            for step, next_state in transitions:
-                self._link((shape, next_state), (shape, state), None if step is None else step.reverse())
-                if step is not None:
-                    self._link(step, (shape, state))
+            for hop, next_state in transitions:
+                self._link((shape, next_state), (shape, state), None if hop is None else hop.reverse())
+                if hop is not None:
+                    self._link(hop, (shape, state))
         for constraint in shape.constraints:
             condition = constraint.condition
             self._link(constraint, shape)
@@ -85,17 +85,17 @@ class DependencyIndex:
 
     def _collect_readers(self, states: _States) -> _Readers:
         constraints_by_shape: dict[Shape, list[Constraint]] = {}
-        states_by_step: dict[Step, set[Hashable]] = {}
+        states_by_hop: dict[Hop, set[Hashable]] = {}
         for state in find_reachable(states, self._list_readers_at_same_node):
             if isinstance(state, Constraint) and state.shape.has_targets:
                 constraints_by_shape.setdefault(state.shape, []).append(state)
-            for step, reader in self._transitions.get(state, ()):
-                if step is not None:
-                    states_by_step.setdefault(step, set()).add(reader)
-        return _Readers(constraints_by_shape, {step: frozenset(readers) for step, readers in states_by_step.items()})
+            for hop, reader in self._transitions.get(state, ()):
+                if hop is not None:
+                    states_by_hop.setdefault(hop, set()).add(reader)
+        return _Readers(constraints_by_shape, {hop: frozenset(readers) for hop, readers in states_by_hop.items()})
 
     def _list_readers_at_same_node(self, state: Hashable) -> list[Hashable]:
-        return [reader for step, reader in self._transitions.get(state, ()) if step is None]
+        return [reader for hop, reader in self._transitions.get(state, ()) if hop is None]
 
     def can_notice(self, predicate: NamedNode) -> bool:
         """Return whether a triple with this property can affect a check."""
@@ -110,12 +110,12 @@ class DependencyIndex:
         """Return whether a shape selects its targets by a lookup."""
         return lookup in self._shapes_by_target_lookup
 
-    def list_checks_of_node(self, node: Term, data: DataGraph, steps: Iterable[Step] | None = None) -> list[Check]:
-        """Return the checks of one node. The caller can save lookups by giving all `steps` that lead from the node."""
-        if steps is None:
-            steps = [step for step in self._target_steps if data.can_follow(node, step)]
+    def list_checks_of_node(self, node: Term, data: DataGraph, hops: Iterable[Hop] | None = None) -> list[Check]:
+        """Return the checks of one node. The caller can save lookups by giving all `hops` that lead from the node."""
+        if hops is None:
+            hops = [hop for hop in self._target_hops if data.can_follow(node, hop)]
         shapes = set(self._shapes_by_target_node.get(node, ()))
-        for lookup in (*steps, *(data.find_classes(node) if self._uses_classes else ())):
+        for lookup in (*hops, *(data.find_classes(node) if self._uses_classes else ())):
             shapes.update(self._shapes_by_target_lookup.get(lookup, ()))
         return _list_checks(node, shapes)
 
@@ -123,7 +123,7 @@ class DependencyIndex:
         """Yield every check of a graph once, and possibly some for nodes that are no targets."""
         shapes_by_node = {node: set(shapes) for node, shapes in self._shapes_by_target_node.items()}
         for lookup, shapes in self._shapes_by_target_lookup.items():
-            for node in data.list_starts(lookup) if isinstance(lookup, Step) else ():
+            for node in data.list_starts(lookup) if isinstance(lookup, Hop) else ():
                 data.count_steps(1)
                 shapes_by_node.setdefault(node, set()).update(shapes)
         for node in data.list_starts(TO_TYPE) if self._uses_classes else ():
@@ -135,21 +135,21 @@ class DependencyIndex:
 
     def find_affected_checks(self, data: DataGraph) -> set[Check]:
         """Return the checks whose results can differ before and after the changes of a graph."""
-        return self.find_differing_checks(data, data.view_before_changes(), data.list_changed_steps())
+        return self.find_differing_checks(data, data.view_before_changes(), data.list_changed_hops())
 
     def find_differing_checks(
-        self, data: DataGraph, other: DataGraph, differing_steps: Iterable[tuple[Term, Step]]
+        self, data: DataGraph, other: DataGraph, differing_hops: Iterable[tuple[Term, Hop]]
     ) -> set[Check]:
-        """Return the checks whose results can differ between two graphs. The steps are retraced in `data`."""
+        """Return the checks whose results can differ between two graphs. The hops are retraced in `data`."""
         checks: set[Check] = set()
         starts: set[tuple[Term, _States]] = set()
-        for node, lookup in self._list_differing_lookups(data, other, differing_steps):
+        for node, lookup in self._list_differing_lookups(data, other, differing_hops):
             data.count_steps(1)
             if lookup in self._transitions:
                 starts.add((node, frozenset([lookup])))
             shapes = self._shapes_by_target_lookup.get(lookup)
             if shapes and not (
-                isinstance(lookup, Step) and data.can_follow(node, lookup) and other.can_follow(node, lookup)
+                isinstance(lookup, Hop) and data.can_follow(node, lookup) and other.can_follow(node, lookup)
             ):
                 checks.update(_list_checks(node, set(shapes)))
 
@@ -159,24 +159,24 @@ class DependencyIndex:
             for shape, constraints in readers.constraints_by_shape.items():
                 if shape.is_target(node, data):
                     checks.update([Check(node, constraint) for constraint in constraints])
-            for step, next_states in readers.states_by_step.items():
-                yield from ((next_node, next_states) for next_node in data.follow(node, step))
+            for hop, next_states in readers.states_by_hop.items():
+                yield from ((next_node, next_states) for next_node in data.follow(node, hop))
 
         find_reachable(starts, retrace)
         return checks
 
     def _list_differing_lookups(
-        self, data: DataGraph, other: DataGraph, differing_steps: Iterable[tuple[Term, Step]]
+        self, data: DataGraph, other: DataGraph, differing_hops: Iterable[tuple[Term, Hop]]
     ) -> Iterator[tuple[Term, Lookup]]:
         retyped_nodes: set[Term] = set()
         moved_classes: set[Term] = set()
-        for node, step in differing_steps:
-            yield node, step
-            if self._has_closed_shapes and not step.is_inverse:
+        for node, hop in differing_hops:
+            yield node, hop
+            if self._has_closed_shapes and not hop.is_inverse:
                 yield node, Wildcard.ALL_PROPERTIES
-            if step == TO_TYPE:
+            if hop == TO_TYPE:
                 retyped_nodes.add(node)
-            elif step == TO_SUPERCLASS:
+            elif hop == TO_SUPERCLASS:
                 moved_classes.add(node)
         if not self._uses_classes:
             return

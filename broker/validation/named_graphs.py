@@ -23,7 +23,7 @@ from .counts import find_report_source
 from .data_graph import DataGraph, MergedGraph, TriplePattern
 from .dependencies import DependencyIndex
 from .interpreter import Interpreter, Result
-from .paths import Step
+from .paths import Hop
 from .shapes import Check
 from .vocabulary import sh
 
@@ -51,7 +51,7 @@ class NamedGraphInterpreter:
     def _is_own(self, check: Check) -> bool:
         return (
             self._named.describes(check.node)
-            or any(self._named.can_follow(check.node, step) for step in _list_object_targets(check))
+            or any(self._named.can_follow(check.node, hop) for hop in _list_object_targets(check))
             or _is_own_in_every_graph(check, self._default)
         )
 
@@ -59,18 +59,18 @@ class NamedGraphInterpreter:
 def list_all_checks(index: DependencyIndex, named: DataGraph, default: DataGraph) -> Iterator[Check]:
     """Yield once each check that can have a result in the report of a named graph."""
     union = MergedGraph(named, default)
-    steps_by_node = named.index_steps(index.can_notice)
+    hops_by_node = named.index_hops(index.can_notice)
     for node in index.target_nodes:
-        steps_by_node.setdefault(node, set())
-    shared_steps: list[tuple[Term, Step]] = []
-    for node, steps in steps_by_node.items():
+        hops_by_node.setdefault(node, set())
+    shared_hops: list[tuple[Term, Hop]] = []
+    for node, hops in hops_by_node.items():
         if default.may_mention(node):
-            shared_steps += [(node, step) for step in steps]
+            shared_hops += [(node, hop) for hop in hops]
             yield from index.list_checks_of_node(node, union)
         else:
-            yield from index.list_checks_of_node(node, union, steps)
+            yield from index.list_checks_of_node(node, union, hops)
     yield from (
-        check for check in index.find_differing_checks(default, union, shared_steps) if check.node not in steps_by_node
+        check for check in index.find_differing_checks(default, union, shared_hops) if check.node not in hops_by_node
     )
 
 
@@ -81,10 +81,10 @@ def find_affected_checks(index: DependencyIndex, named: DataGraph, default: Data
     nodes = _find_newly_described_or_dropped(named)
     nodes.update(
         node
-        for node, step in named.list_changed_steps()
-        if step.is_inverse
-        and index.is_target_lookup(step)
-        and named.can_follow(node, step) != previous.can_follow(node, step)
+        for node, hop in named.list_changed_hops()
+        if hop.is_inverse
+        and index.is_target_lookup(hop)
+        and named.can_follow(node, hop) != previous.can_follow(node, hop)
     )
     for node in filter(default.may_mention, nodes):
         checks.update(index.list_checks_of_node(node, default))
@@ -112,7 +112,7 @@ class DefaultGraphChange:
         for check, results in outcomes:
             if results:
                 self._patterns.add((check.node, None, None))
-                self._patterns.update((None, step.predicate, check.node) for step in _list_object_targets(check))
+                self._patterns.update((None, hop.predicate, check.node) for hop in _list_object_targets(check))
                 self._concerns_all_graphs |= _is_own_in_every_graph(check, self._default)
             yield check, results
 
@@ -129,9 +129,9 @@ class DefaultGraphChange:
         return graphs.union(map(find_report_source, reports))
 
 
-def _list_object_targets(check: Check) -> list[Step]:
-    """Return the steps for the values of `sh:targetObjectsOf` in the shape of a check."""
-    return [step for step in check.constraint.shape.target_lookups if isinstance(step, Step) and step.is_inverse]
+def _list_object_targets(check: Check) -> list[Hop]:
+    """Return the hops for the values of `sh:targetObjectsOf` in the shape of a check."""
+    return [hop for hop in check.constraint.shape.target_lookups if isinstance(hop, Hop) and hop.is_inverse]
 
 
 def _is_own_in_every_graph(check: Check, default: DataGraph) -> bool:

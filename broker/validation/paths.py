@@ -16,21 +16,21 @@ from .vocabulary import FIRST, NIL, REST, sh
 
 START_STATE, END_STATE = 0, 1
 _MAX_PATH_DEPTH = 50
-_MAX_PATH_PARTS = 1000
+_MAX_PATH_NODES = 1000
 _SEQUENCE = "sequence"
 _SUFFIXES = {"zeroOrMorePath": "*", "oneOrMorePath": "+", "zeroOrOnePath": "?"}
 _OPERATORS = ("inversePath", "alternativePath", *_SUFFIXES)
 
 
-class Step(NamedTuple):
+class Hop(NamedTuple):
     """One move along a property: from a subject to its objects, or the inverse."""
 
     predicate: NamedNode
     is_inverse: bool = False
 
-    def reverse(self) -> Step:
-        """Return the step that leads back."""
-        return Step(self.predicate, not self.is_inverse)
+    def reverse(self) -> Hop:
+        """Return the hop that leads back."""
+        return Hop(self.predicate, not self.is_inverse)
 
 
 class _Operation(NamedTuple):
@@ -49,7 +49,7 @@ class PropertyPath:
         predicate: The property, if the path is nothing more.
         text: The path in SPARQL's syntax, with the prefixes of the shapes files.
         sparql: The same with full IRIs.
-        transitions: For each state of the automaton, the next states, each with its step or None for no move.
+        transitions: For each state of the automaton, the next states, each with its hop or None for no move.
 
     Raises:
         MalformedValue: The node is not a path.
@@ -60,13 +60,13 @@ class PropertyPath:
         self.predicate = node if isinstance(node, NamedNode) else None
         self.text = _format(graph.format_term, self._expression)
         self.sparql = _format(str, self._expression)
-        self.transitions: list[list[tuple[Step | None, int]]] = [[], []]
+        self.transitions: list[list[tuple[Hop | None, int]]] = [[], []]
         self._connect(self._expression, START_STATE, END_STATE, is_inverse=False)
 
     def _connect(self, expression: _Expression, start: int, end: int, *, is_inverse: bool) -> None:
         """Add the states that lead from `start` to `end` along a path, by Thompson's construction."""
         if isinstance(expression, NamedNode):
-            self.transitions[start].append((Step(expression, is_inverse), end))
+            self.transitions[start].append((Hop(expression, is_inverse), end))
             return
         operator, operands = expression
         if operator == _SEQUENCE:
@@ -88,15 +88,15 @@ class PropertyPath:
         self.transitions.append([])
         return len(self.transitions) - 1
 
-    def find_values(self, focus: Term, follow: Callable[[Term, Step], Collection[Term]]) -> Collection[Term]:
-        """Return the nodes to which the path leads from a node. `follow` takes one step in the data."""
+    def find_values(self, focus: Term, follow: Callable[[Term, Hop], Collection[Term]]) -> Collection[Term]:
+        """Return the nodes to which the path leads from a node. `follow` takes one hop in the data."""
         if self.predicate is not None:
-            return follow(focus, Step(self.predicate))
+            return follow(focus, Hop(self.predicate))
 
         def advance(position: tuple[Term, int]) -> Iterator[tuple[Term, int]]:
             node, state = position
-            for step, next_state in self.transitions[state]:
-                for next_node in (node,) if step is None else follow(node, step):
+            for hop, next_state in self.transitions[state]:
+                for next_node in (node,) if hop is None else follow(node, hop):
                     yield next_node, next_state
 
         return {node for node, state in find_reachable([(focus, START_STATE)], advance) if state == END_STATE}
@@ -129,9 +129,9 @@ class PropertyPath:
 
 
 def _parse(graph: ShapesGraph, node: Term, depth: int, part_numbers: Iterator[int]) -> _Expression:
-    if depth > _MAX_PATH_DEPTH or next(part_numbers) > _MAX_PATH_PARTS:
+    if depth > _MAX_PATH_DEPTH or next(part_numbers) > _MAX_PATH_NODES:
         raise MalformedValue(
-            f"the path contains itself, or has more than {_MAX_PATH_DEPTH} levels or {_MAX_PATH_PARTS} parts"
+            f"the path contains itself, or has more than {_MAX_PATH_DEPTH} levels or {_MAX_PATH_NODES} parts"
         )
     if isinstance(node, NamedNode) and node != NIL:
         return node

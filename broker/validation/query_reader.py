@@ -20,7 +20,7 @@ from triplewire.broker.values.namespaces import OWL
 
 from .components import Parameter
 from .omissions import Cause, Omissions
-from .paths import Step
+from .paths import Hop
 from .prebinding import (
     UnsupportedFeature,
     bind_focus_nodes,
@@ -200,7 +200,7 @@ def _list_core_target_patterns(shape: Shape) -> Iterator[str]:
     if nodes := sorted(str(node) for node in shape.target_nodes if not isinstance(node, BlankNode)):
         yield f"VALUES ?this {{ {' '.join(nodes)} }}"
     for lookup in shape.target_lookups:
-        if isinstance(lookup, Step):
+        if isinstance(lookup, Hop):
             yield f"[] {lookup.predicate} ?this" if lookup.is_inverse else f"?this {lookup.predicate} []"
         else:
             yield f"?this a/{SUBCLASS_OF}* {lookup}"

@@ -187,7 +187,7 @@ class QueryResults:
             named = DataGraph(reader, evaluation.source, undoing.get(evaluation.source) or GraphChanges())
             views.append(MergedGraph(named, default))
             if shared_rows := self._get_default(evaluation).rows_by_focus:
-                nodes = {node for node, _ in views[-1].list_changed_steps() if node in shared_rows}
+                nodes = {node for node, _ in views[-1].list_changed_hops() if node in shared_rows}
         with contextlib.suppress(EvaluationTooSlow):
             if isinstance(query := evaluation.query, TargetQuery):
                 nodes.update(*map(query.find_affected_nodes, views))
@@ -237,7 +237,7 @@ class QueryResults:
                 growth_by_source[evaluation.source] += growth
                 self._result_counts[evaluation.source] += growth
                 self.result_count += growth
-        for stored, correct in chain(self._revise_headers(growth_by_source), self._revise_marks(outdated)):
+        for stored, correct in chain(self._revise_headers(growth_by_source), self._revise_markers(outdated)):
             inserted |= correct - stored
             deleted |= stored - correct
         self._last_delta = QuadDelta(inserted, deleted)
@@ -290,26 +290,26 @@ class QueryResults:
             old_count = self._counts.by_source[source] + self._counts.omitted_by_source.get(source, 0)
             yield report.build_header(old_count), report.build_header(old_count + growth)
 
-    def _revise_marks(self, outdated: Iterable[Evaluation]) -> Iterator[tuple[set[Quad], set[Quad]]]:
+    def _revise_markers(self, outdated: Iterable[Evaluation]) -> Iterator[tuple[set[Quad], set[Quad]]]:
         """Yield the stored and the correct quads with which reports say that they are pending or incomplete."""
         late = {dependent for evaluation in outdated for dependent in self._list_dependents(evaluation)}
-        marks: dict[SourceGraph, set[Quad]] = {source: set() for source in self._marked_sources}
+        markers: dict[SourceGraph, set[Quad]] = {source: set() for source in self._marked_sources}
         problems: dict[Evaluation, str] = {}
         for evaluation in [*self._unsettled, *late]:
             default, report = self._get_default(evaluation), DerivedKind.REPORT.name_graph(evaluation.source)
             if problem := evaluation.problem or default.error:
                 problems[evaluation] = f"{evaluation.query.location}: {problem:.300}"
-                mark = Quad(report, FAILURE, Literal(problems[evaluation]), report)
-                marks.setdefault(evaluation.source, set()).add(mark)
+                marker = Quad(report, FAILURE, Literal(problems[evaluation]), report)
+                markers.setdefault(evaluation.source, set()).add(marker)
             is_loading = not (evaluation.is_loaded and default.is_loaded) and not problem
             if is_loading or evaluation in late or self._can_advance(evaluation):
-                marks.setdefault(evaluation.source, set()).add(build_pending_mark(report))
+                markers.setdefault(evaluation.source, set()).add(build_pending_marker(report))
             elif not problem:
                 self._unsettled.pop(evaluation, None)
         self.problems = problems
-        self.is_pending = any(quad.predicate == PENDING for quads in marks.values() for quad in quads)
-        self._marked_sources = {source for source, quads in marks.items() if quads}
-        for source, quads in marks.items():
+        self.is_pending = any(quad.predicate == PENDING for quads in markers.values() for quad in quads)
+        self._marked_sources = {source for source, quads in markers.items() if quads}
+        for source, quads in markers.items():
             report, match = DerivedKind.REPORT.name_graph(source), self._dataset.match_quads
             yield {*match(report, PENDING, None, report), *match(report, FAILURE, None, report)}, quads
 
@@ -317,7 +317,7 @@ class QueryResults:
         return StoreReader(self._dataset, lambda _location: None)
 
 
-def build_pending_mark(report: NamedNode) -> Quad:
+def build_pending_marker(report: NamedNode) -> Quad:
     """Return the quad with which a report says that the results of some queries are still to come."""
     return Quad(report, PENDING, Literal(True), report)
 

@@ -32,7 +32,7 @@ from .extensions import (
     list_missing_imports,
 )
 from .omissions import Cause, Omissions
-from .paths import PropertyPath, Step
+from .paths import Hop, PropertyPath
 from .pattern_warning import warn_of_patterns_on_rewritten_literals
 from .query_reader import QueryReader
 from .recursion import MAX_SHAPE_DEPTH, find_negated_recursion, find_too_deep_references, mark_cycles
@@ -336,11 +336,11 @@ class _ShapeReader:
         shape.target_nodes = frozenset(nodes).difference(
             map(self._graph.to_stored_term, self._skip_expressions(node, "targetNode"))
         )
-        lookups: list[Step | NamedNode] = [node] if isinstance(node, NamedNode) and node in self._classes else []
+        lookups: list[Hop | NamedNode] = [node] if isinstance(node, NamedNode) and node in self._classes else []
         lookups += self._read_values(node, "targetClass", Parameter.to_iri)[0]
         for name in "targetSubjectsOf", "targetObjectsOf":
             predicates, _ = self._read_values(node, name, Parameter.to_iri)
-            lookups += [Step(predicate, is_inverse=name == "targetObjectsOf") for predicate in predicates]
+            lookups += [Hop(predicate, is_inverse=name == "targetObjectsOf") for predicate in predicates]
         shape.target_lookups = lookups
 
     def _read_constraints(self, node: Term, shape: Shape, name: str) -> None:

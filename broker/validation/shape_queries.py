@@ -21,7 +21,7 @@ from triplewire.broker.update.canonical import canonicalize_quads
 from .data_graph import DataGraph
 from .dependencies import DependencyIndex
 from .interpreter import Interpreter, Result
-from .paths import Step
+from .paths import Hop
 from .reachability import find_reachable
 from .recursion import list_references
 from .report import make_query_tag
@@ -52,7 +52,7 @@ class ShapeQuery(ABC):
         self.tag = make_query_tag(constraint.key)
         self._target_nodes = {node for shape in targeted_shapes for node in shape.target_nodes}
         lookups = (lookup for shape in targeted_shapes for lookup in shape.target_lookups)
-        self._object_targets = [lookup for lookup in lookups if isinstance(lookup, Step) and lookup.is_inverse]
+        self._object_targets = [lookup for lookup in lookups if isinstance(lookup, Hop) and lookup.is_inverse]
 
     @abstractmethod
     def find_results(
@@ -64,7 +64,7 @@ class ShapeQuery(ABC):
         """Return whether a focus node is one of a named graph's own targets, as data_graph.py defines them."""
         return (
             named.describes(node)
-            or any(named.can_follow(node, step) for step in self._object_targets)
+            or any(named.can_follow(node, hop) for hop in self._object_targets)
             or (node in self._target_nodes and not default.describes(node))
         )
 

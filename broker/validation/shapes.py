@@ -12,7 +12,7 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.model import Term
 
 from .data_graph import DataGraph
-from .paths import PropertyPath, Step
+from .paths import Hop, PropertyPath
 from .patterns import PatternMatcher
 
 
@@ -22,9 +22,9 @@ class Wildcard(Enum):
     ALL_PROPERTIES = "all properties"
 
 
-# A question that a constraint or a target asks about a node: where a step leads, whether the node is an instance of a
+# A question that a constraint or a target asks about a node: where a hop leads, whether the node is an instance of a
 # class, or which properties it has.
-Lookup: TypeAlias = Step | NamedNode | Wildcard
+Lookup: TypeAlias = Hop | NamedNode | Wildcard
 
 
 class ValidationContext(Protocol):
@@ -96,7 +96,7 @@ class Shape:
     Attributes:
         name: The shape's IRI, or a blank node whose label is the same after a restart.
         location: The file and the name of the shape, for errors.
-        target_lookups: The classes whose instances are targets, and the steps whose starts are.
+        target_lookups: The classes whose instances are targets, and the hops whose starts are.
         cycle: If the shape refers to itself, all shapes that take part in that recursion.
     """
 
@@ -107,7 +107,7 @@ class Shape:
     path: PropertyPath | None = None
     constraints: list[Constraint] = field(default_factory=list)
     target_nodes: frozenset[Term] = frozenset()
-    target_lookups: Sequence[Step | NamedNode] = ()
+    target_lookups: Sequence[Hop | NamedNode] = ()
     cycle: frozenset[Shape] = frozenset()
 
     @property
@@ -118,7 +118,7 @@ class Shape:
     def is_target(self, node: Term, data: DataGraph) -> bool:
         """Return whether a node is one of the shape's targets."""
         return node in self.target_nodes or any(
-            data.can_follow(node, lookup) if isinstance(lookup, Step) else lookup in data.find_classes(node)
+            data.can_follow(node, lookup) if isinstance(lookup, Hop) else lookup in data.find_classes(node)
             for lookup in self.target_lookups
         )
 

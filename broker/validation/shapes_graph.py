@@ -24,7 +24,7 @@ from .reachability import find_reachable
 from .vocabulary import FIRST, NIL, REST, SUBCLASS_OF, TYPE, sh
 
 SHAPES_SETTING = "validation.shapes"
-_IRI_PARTS_PATTERN = re.compile(r"(.*[/#:])([\w.-]+)")
+_NAMESPACE_AND_NAME_PATTERN = re.compile(r"(.*[/#:])([\w.-]+)")
 _BARE_DATATYPES = frozenset(NamedNode(XSD + name) for name in ("integer", "decimal", "double", "float", "boolean"))
 
 
@@ -164,7 +164,7 @@ class ShapesGraph:
             return term.value
         if isinstance(term, Literal) and term.language is None and str(term).endswith(">"):
             return f"{Literal(term.value)}^^{self.format_term(term.datatype)}"
-        parts = _IRI_PARTS_PATTERN.fullmatch(term.value) if isinstance(term, NamedNode) else None
+        parts = _NAMESPACE_AND_NAME_PATTERN.fullmatch(term.value) if isinstance(term, NamedNode) else None
         return f"{self._prefixes[parts[1]]}:{parts[2]}" if parts and parts[1] in self._prefixes else str(term)
 
     def locate(self, node: Term) -> str:

@@ -49,7 +49,7 @@ from .counts import ResultCounts, find_report_source
 from .data_graph import StoreReader
 from .dependencies import DependencyIndex
 from .evaluation import Evaluation
-from .query_results import QueryResults, build_pending_mark
+from .query_results import QueryResults, build_pending_marker
 from .reader import LoadedShapes
 from .refusal import find_refusal
 from .report import find_query_digest, get_query_tag
@@ -280,7 +280,7 @@ class ShapeValidator:
             change.deleted.discard(Quad(report, conforms, Literal(False), report))
         sources = {find_report_source(quad.graph_name) for quad in change.inserted if quad.predicate == conforms}
         new_sources = [source for source in sources if source is not None and source not in self._counts.by_source]
-        marks = (build_pending_mark(DerivedKind.REPORT.name_graph(s)) for s in (*new_sources, *unfollowed_sources))
+        marks = (build_pending_marker(DerivedKind.REPORT.name_graph(s)) for s in (*new_sources, *unfollowed_sources))
         change.inserted.update(mark for mark in marks if mark not in store)
 
     def _amend_delta(self, delta: QuadDelta, change: ReportChange, ended_sources: Iterable[SourceGraph]) -> QuadDelta:

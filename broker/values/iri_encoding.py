@@ -5,7 +5,7 @@ from __future__ import annotations
 from urllib.parse import quote
 
 
-def encode_iri_part(text: str) -> str:
+def encode_iri_component(text: str) -> str:
     """Percent-encode spaces and reserved characters, but not letters such as `ü` (R2RML, section 7.3)."""
     if text.isascii():
         return text if text.isalnum() else quote(text, safe="")

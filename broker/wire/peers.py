@@ -11,11 +11,11 @@ from triplewire.broker.errors import ProtocolMismatch
 PROTOCOL = "2"
 PROTOCOL_HEADER = "Triplewire-Protocol"
 PROTOCOL_HEADERS = {PROTOCOL_HEADER: PROTOCOL}
-UPGRADE_STEP = "stop all brokers of this dataset, install the same version on each, and start them again"
+UPGRADE_ADVICE = "stop all brokers of this dataset, install the same version on each, and start them again"
 
 
 def check_protocol(protocol: str | None, peer: str, own_name: str) -> None:
     """Raise `ProtocolMismatch` unless a peer has this version's protocol. The names are for the message."""
     if protocol != PROTOCOL:
         version = "is Triplewire 1.2 or earlier" if protocol is None else f"has protocol {protocol:.20}"
-        raise ProtocolMismatch(f"{peer} {version}, but {own_name} has protocol {PROTOCOL}: {UPGRADE_STEP}")
+        raise ProtocolMismatch(f"{peer} {version}, but {own_name} has protocol {PROTOCOL}: {UPGRADE_ADVICE}")

@@ -49,14 +49,14 @@ def _make_error(part: str) -> InexpressibleInXml:
     return InexpressibleInXml(f"{INEXPRESSIBLE_MESSAGE_START}{part}; ask for another format")
 
 
-def find_non_xml_part(triple: Quad | Triple) -> str | None:
+def describe_non_xml_term(triple: Quad | Triple) -> str | None:
     """Describe the part of a triple that RDF/XML cannot express, or return None."""
     if not _is_xml_predicate(triple.predicate.value):
         return f"the predicate {triple.predicate}"
     object_ = triple.object
     if isinstance(object_, Literal) and _NON_XML_CHARACTER_REGEX.search(object_.value):
         return f"the control character in a value of {triple.subject} {triple.predicate}"
-    return find_non_xml_part(object_) if isinstance(object_, Triple) else None
+    return describe_non_xml_term(object_) if isinstance(object_, Triple) else None
 
 
 @lru_cache(maxsize=4096)
@@ -81,7 +81,7 @@ def write_rdf_xml(triples: Iterable[Quad | Triple], file: IO[bytes]) -> None:
 
 
 def _check_and_adapt(triple: Quad | Triple) -> Any:
-    if (part := find_non_xml_part(triple)) is not None:
+    if (part := describe_non_xml_term(triple)) is not None:
         raise _make_error(part)
     return _adapt_to_xml(triple.triple if isinstance(triple, Quad) else triple)
 

@@ -30,7 +30,7 @@ from triplewire.broker.model.derived_graphs import (
 )
 from triplewire.broker.rdf_files.chunks import CHUNK_BYTES, open_chunks
 from triplewire.broker.rdf_files.line_spool import LineSpool, join_into_blocks
-from triplewire.broker.rdf_files.writing import LOSSLESS_FORMATS, find_inexpressible_part, write_quads
+from triplewire.broker.rdf_files.writing import LOSSLESS_FORMATS, describe_inexpressible_term, write_quads
 from triplewire.broker.wire.lenient_terms import create_lenient_iri
 from triplewire.broker.wire.serializers import select_prefixes_for_lines
 
@@ -72,7 +72,7 @@ class ExportContent:
                     )
         if format_ not in LOSSLESS_FORMATS:
             for quad in _parse_trig_lines(self._select_as_trig_lines()):
-                if (part := find_inexpressible_part(quad, format_)) is not None:
+                if (part := describe_inexpressible_term(quad, format_)) is not None:
                     raise click.ClickException(f"{format_.name} cannot express {part}: export Turtle, TriG or N-Quads")
 
     def write(self, file: IO[bytes], format_: RdfFormat, prefixes: Mapping[str, str]) -> None:

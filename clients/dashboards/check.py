@@ -60,14 +60,14 @@ def check_dashboard(document: object) -> CheckResult:
         version = _quote(document["version"])
         return CheckResult(errors=[f"it has format version {version}, and this program reads version 1"])
     result = CheckResult()
-    result.dashboard = _PartReader(result).read_object("dashboard", document)
+    result.dashboard = _ObjectReader(result).read_object("dashboard", document)
     if result.dashboard.get("variables") == []:
         del result.dashboard["variables"]
     return result
 
 
 @dataclass(frozen=True, slots=True)
-class _PartReader:
+class _ObjectReader:
     """The reader of one part of a dashboard. It adds the part's problems to `result`, each starting with `subject`."""
 
     result: CheckResult
@@ -116,7 +116,7 @@ class _PartReader:
 
     def _read_item(self, kind: str, items: list[Any], index: int) -> dict[str, Any] | None:
         item = items[index]
-        reader = _PartReader(self.result, f"{describe_item(kind, index, item)}: ")
+        reader = _ObjectReader(self.result, f"{describe_item(kind, index, item)}: ")
         if not isinstance(item, dict):
             self.result.errors.append(f"{reader.subject}it must be an object")
             return None

@@ -23,7 +23,7 @@ from .conflicts import ValueConflicts
 from .errors import HistoryError
 from .plan import MappingPlan, TimeFormat
 
-DOUBT_MARK: Final = "# doubt:"
+DOUBT_MARKER: Final = "# doubt:"
 GUESSED_SENSOR_REASON: Final = "the file has no column for the sensor, and another device can get the same name"
 _GUESSED_SENSOR_REGEX: Final = re.compile(rf'(?m)^sensor = "(sensor/[^"]*)"\s+# guess: {GUESSED_SENSOR_REASON}')
 # Releases before 2.0 marked the same doubts as guesses, and their drafts are still in use. They always guessed UTC, so

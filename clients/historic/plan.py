@@ -71,12 +71,13 @@ class SourceFieldReference:
 
     Attributes:
         name: The column name, the path as written, or the template of a joined value.
-        json_path_steps: The steps of a path, or empty for a column. A step is a member name, a 0-based index, or None
+        json_path_segments: The steps of a path, or empty for a column. A step is a member name, a 0-based index, or
+            None
             for all elements (`[*]`), which gives a term for each value and a quad for each combination. A
             missing member is null. An object or array in place of a value rejects the row.
         value_format: Parsing that is applied before the value enters a template or lookup, so that equal
             instants give equal texts.
-        concatenated_parts: The columns and separators of a value that spans several columns, such as a date and a
+        concatenated_pieces: The columns and separators of a value that spans several columns, such as a date and a
             time. The value is null if any of the columns is null.
         missing_value_markers: Texts and numbers that mean "no value", such as `-999`, and are read as null. Case
             and whitespace are ignored, and numbers are compared by value. If there are any markers, a native
@@ -86,9 +87,9 @@ class SourceFieldReference:
     """
 
     name: str
-    json_path_steps: tuple[str | int | None, ...] = ()
+    json_path_segments: tuple[str | int | None, ...] = ()
     value_format: ValueFormat | None = None
-    concatenated_parts: tuple[str | SourceFieldReference, ...] = ()
+    concatenated_pieces: tuple[str | SourceFieldReference, ...] = ()
     missing_value_markers: tuple[str, ...] = ()
     is_id: bool = False
     is_trimmed: bool = False
@@ -411,7 +412,7 @@ def list_optional_fields(mapping: MappingPlan, source_name: str) -> list[SourceF
         for rule in mapping.rules
         if rule.source_name == source_name
         for reference in rule.skip_if_null_fields
-        if not reference.concatenated_parts
+        if not reference.concatenated_pieces
     }
     return list(fields_by_cell.values())
 

@@ -118,9 +118,9 @@ def _serialize_expression(value: object) -> str:
             name = "SourceFieldReference"
             fields: dict[str, object] = {
                 "name": value.name,
-                "json_path_steps": value.json_path_steps,
+                "json_path_steps": value.json_path_segments,
                 "value_format": value.value_format,
-                "concatenated_parts": value.concatenated_parts,
+                "concatenated_parts": value.concatenated_pieces,
                 "missing_value_markers": value.missing_value_markers,
             }
             if isinstance(value, plan.FilteredField):

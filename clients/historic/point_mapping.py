@@ -90,7 +90,7 @@ def _find_key(objects: dict[str, TermMap], history: History) -> tuple[TermMap, .
 def _check_single_values(objects: dict[str, TermMap]) -> None:
     for term in objects.values():
         for field in list_field_references(term.expression):
-            if None in field.json_path_steps:
+            if None in field.json_path_segments:
                 raise MappingError(f"{field.name} has several values in a row, and a point has one: use an `iterator`")
 
 

@@ -10,14 +10,14 @@ from .plan import ConstantTerm, SourceFieldReference, StringTemplate
 
 _TEMPLATE_TOKEN_REGEX = re.compile(r"\\(?P<escaped>[{}\\])|\{(?P<reference>(?:[^{}\\]|\\[{}\\])*)\}|(?P<text>[^{}\\]+)")
 _TEMPLATE_ESCAPE_REGEX = re.compile(r"\\([{}\\])")
-_JSON_PATH_STEP_REGEX = re.compile(
+_JSON_PATH_SEGMENT_REGEX = re.compile(
     r"""\.(?P<name>[^.\[\]'"*\s][^.\[\]'"*]*)"""
     r"""|\[\s*'(?P<single>(?:[^'\\]|\\.)*)'\s*\]|\[\s*"(?P<double>(?:[^"\\]|\\.)*)"\s*\]"""
     r"""|\[\s*(?P<index>0|[1-9][0-9]{0,8})\s*\]|(?P<all>\.\*|\[\s*\*\s*\])""",
     re.VERBOSE,
 )
 
-JsonPathSteps = tuple[str | int | None, ...]
+JsonPathSegments = tuple[str | int | None, ...]
 
 
 def parse_template(text: str, parse_reference: Callable[[str], SourceFieldReference]) -> StringTemplate | ConstantTerm:
@@ -64,7 +64,7 @@ def _append_template_token(
         parts.append(literal)
 
 
-def parse_json_path(text: str) -> JsonPathSteps:
+def parse_json_path(text: str) -> JsonPathSegments:
     """Parse a JSONPath (RFC 9535) without filters, slices or `..` into its steps. `$` has no steps.
 
     `$.a.b`, `a.b` and `$['a']["b"]` all give (`a`, `b`). `[0]` selects one element, and `[*]` and `.*` select
@@ -79,23 +79,23 @@ def parse_json_path(text: str) -> JsonPathSteps:
     remaining = (
         remaining[1:] if remaining.startswith("$") else remaining if remaining.startswith("[") else f".{remaining}"
     )
-    steps: list[str | int | None] = []
+    segments: list[str | int | None] = []
     while remaining:
         if remaining.startswith(".["):
             remaining = remaining[1:]
-        step = _JSON_PATH_STEP_REGEX.match(remaining)
-        if step is None:
+        segment = _JSON_PATH_SEGMENT_REGEX.match(remaining)
+        if segment is None:
             raise MappingProblem(f"{text!r} is not a supported JSONPath at {remaining!r}")
-        steps.append(_parse_json_path_step(step))
-        remaining = remaining[step.end() :]
-    return tuple(steps)
+        segments.append(_parse_json_path_segment(segment))
+        remaining = remaining[segment.end() :]
+    return tuple(segments)
 
 
-def _parse_json_path_step(step: re.Match[str]) -> str | int | None:
-    if step["all"] is not None:
+def _parse_json_path_segment(segment: re.Match[str]) -> str | int | None:
+    if segment["all"] is not None:
         return None
-    if step["index"] is not None:
-        return int(step["index"])
-    if step["name"] is not None:
-        return step["name"].rstrip()
-    return re.sub(r"\\(.)", r"\1", step["single"] if step["single"] is not None else step["double"])
+    if segment["index"] is not None:
+        return int(segment["index"])
+    if segment["name"] is not None:
+        return segment["name"].rstrip()
+    return re.sub(r"\\(.)", r"\1", segment["single"] if segment["single"] is not None else segment["double"])

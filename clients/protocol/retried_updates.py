@@ -36,23 +36,23 @@ class RetriedUpdateFlows:
     def __init__(self, flows: SparqlRequestFlows, settings: ClientSettings) -> None:
         self._flows = flows
         self._settings = settings
-        # The broker refuses a number that is lower than an applied one, so concurrent updates need separate series.
+        # The broker refuses a number that is lower than an applied one, so concurrent updates need separate sequences.
         # They are kept by process ID, because a forked child must not repeat the keys of its parent.
-        self._idle_key_series: dict[int, list[Iterator[str]]] = {}
+        self._idle_key_sequences: dict[int, list[Iterator[str]]] = {}
         self._url_with_counts: str | None = None  # of the last update, if the server has counted its quads
 
     def update(self, url: str, update: Update, method: Method) -> HttpFlow[QuadCounts | None]:
         """Apply an update once, and return its counts if they are known. Raise the last error if that is impossible."""
-        idle_series = self._idle_key_series.setdefault(os.getpid(), [])
+        idle_sequences = self._idle_key_sequences.setdefault(os.getpid(), [])
         try:
-            keys = idle_series.pop()
+            keys = idle_sequences.pop()
         except IndexError:
             keys = _generate_keys()
         try:
             update = replace(update, idempotency_key=update.idempotency_key or next(keys))
             counts = yield from self._send_until_applied(url, update, method)
         finally:
-            idle_series.append(keys)
+            idle_sequences.append(keys)
         self._url_with_counts = None if counts is None else url
         return counts
 

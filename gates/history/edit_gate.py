@@ -28,7 +28,7 @@ from triplewire.broker.errors import (
     UnsupportedMediaType,
     UpdateOutcomeUnknown,
 )
-from triplewire.broker.history.edit.edits import Edit, EditKind, encode_arguments, encode_backfill_parts
+from triplewire.broker.history.edit.edits import Edit, EditKind, encode_arguments, encode_backfill_chunks
 from triplewire.broker.history.history import History
 from triplewire.broker.history.points import Value
 from triplewire.broker.history.read.edit_list import list_edits
@@ -156,7 +156,7 @@ class HistoryEditGate:
         counts.update(omitted_counts)
         # One part at a time, so that a backfill takes little of the history's queue.
         for number, arguments in enumerate(parts):
-            counts.update(await self._apply(history, replace(edit, part=number, arguments=arguments)))
+            counts.update(await self._apply(history, replace(edit, chunk=number, arguments=arguments)))
         return {**counts, "edit": edit.id if parts else None}
 
     async def _apply(self, history: History, edit: Edit, *, is_dry_run: bool = False) -> dict[str, int]:
@@ -214,7 +214,7 @@ def _prepare_backfill(history: History, body: bytes, *, is_csv: bool) -> tuple[l
     omitted_counts = {"expired": expired_count}
     if definition.value_ranges:
         omitted_counts["out_of_range"] = _remove_out_of_range(values_by_key, definition.value_ranges)
-    return list(encode_backfill_parts(values_by_key)), omitted_counts
+    return list(encode_backfill_chunks(values_by_key)), omitted_counts
 
 
 def _remove_out_of_range(values_by_key: dict[str, dict[int, Value]], ranges: Mapping[str, tuple[float, float]]) -> int:

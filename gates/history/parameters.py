@@ -24,8 +24,8 @@ from triplewire.broker.history.read.intervals import (
     FIRST_MONDAY,
     FixedIntervals,
     Intervals,
+    IntervalsWithinDays,
     Months,
-    PartsOfDays,
 )
 from triplewire.broker.history.read.meter_summaries import METER_AGGREGATES
 from triplewire.broker.history.read.newest_ranges import NEWEST, NewestRange
@@ -304,7 +304,7 @@ def _parse_intervals(parameters: UrlParameters, zone: tzinfo) -> Intervals | Non
     if not is_aligned:
         return FixedIntervals(length_us, zone)
     if length_us < DAY_US:
-        return PartsOfDays(length_us, zone)
+        return IntervalsWithinDays(length_us, zone)
     if length_us % DAY_US:
         raise _invalid("every", text, "whole days or less than a day with align=calendar")
     return FixedIntervals(length_us, zone, 0 if length_us % (7 * DAY_US) else FIRST_MONDAY)

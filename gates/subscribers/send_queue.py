@@ -575,7 +575,7 @@ class BoundedSendQueue:
             if self.token_expires_at <= self.wall_clock():
                 self.on_token_expiry()
                 continue
-            if self._steps is not None and self._steps.mark is None:
+            if self._steps is not None and self._steps.marker is None:
                 self._begin_step(self._steps)
             delta = self._peek_delta()
             if delta is not None and not is_ready_to_send(delta):

@@ -2,11 +2,11 @@
 
 The write queue delivers all messages of an update in one turn of the event loop. Between two turns, the end of a send
 queue is therefore such a point. Before the queue sends a message, it marks its current end with a `StepMessage`, unless
-an earlier mark is still queued. Later changes are not coalesced into the messages before the mark, so even a client
+an earlier marker is still queued. Later changes are not coalesced into the messages before the marker, so even a client
 that never catches up receives whole steps.
 
-A `StepMessage` in the queue that is not the current mark is skipped. It serves to begin a step that has no other
-messages, or it is a mark that was withdrawn because notifications before it are being withheld.
+A `StepMessage` in the queue that is not the current marker is skipped. It serves to begin a step that has no other
+messages, or it is a marker that was withdrawn because notifications before it are being withheld.
 """
 
 from __future__ import annotations
@@ -18,37 +18,37 @@ class StepTracker:
     """The state of one connection's steps.
 
     Attributes:
-        mark: The queued end of the step that is being sent, or None.
+        marker: The queued end of the step that is being sent, or None.
         is_requested: Whether an entry is queued only to begin the next step.
         sync_id: The ID of the last sync request whose changes have all been queued.
         behind_spuids: The subscriptions that wait for a background evaluation, as of the end of the queue.
         is_lagging: Whether the broker lags behind its leader, if the client has asked to be told.
     """
 
-    __slots__ = ("_last_mark", "behind_spuids", "is_lagging", "is_requested", "mark", "sync_id")
+    __slots__ = ("_last_marker", "behind_spuids", "is_lagging", "is_requested", "marker", "sync_id")
 
     def __init__(self) -> None:
-        self.mark: StepMessage | None = None
+        self.marker: StepMessage | None = None
         self.is_requested = False
         self.sync_id: int | None = None
         self.behind_spuids: frozenset[str] = frozenset()
         self.is_lagging = False
-        self._last_mark = StepMessage(self.sync_id, self.behind_spuids, self.is_lagging)
+        self._last_marker = StepMessage(self.sync_id, self.behind_spuids, self.is_lagging)
 
     def begin_step(self) -> StepMessage:
-        """Return the mark to append to the queue."""
+        """Return the marker to append to the queue."""
         self.is_requested = False
-        self.mark = StepMessage(self.sync_id, self.behind_spuids, self.is_lagging)
-        return self.mark
+        self.marker = StepMessage(self.sync_id, self.behind_spuids, self.is_lagging)
+        return self.marker
 
     def end_step(self, entry: StepMessage) -> StepMessage | None:
         """Return the message for an entry that leaves the queue, without what the client knows, or None to skip it."""
-        if entry is not self.mark:
+        if entry is not self.marker:
             self.is_requested = False
             return None
-        previous = self._last_mark
-        self._last_mark = entry
-        self.mark = None
+        previous = self._last_marker
+        self._last_marker = entry
+        self.marker = None
         return StepMessage(
             None if entry.sync_id == previous.sync_id else entry.sync_id,
             None if entry.behind_spuids == previous.behind_spuids else entry.behind_spuids,

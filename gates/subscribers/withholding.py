@@ -97,7 +97,7 @@ class WithholdingSendQueue(BoundedSendQueue):
         if self._is_connection_lost or self._has_overflowed:
             return
         if self._steps is not None:
-            self._steps.mark = None
+            self._steps.marker = None
         for spuid, failure in failures.items():
             if spuid not in self._withheld_by_subscription_id:
                 self._withheld_by_subscription_id[spuid] = WithheldNotifications(

@@ -104,7 +104,7 @@ class LinearTimeExpression(NamedTuple):
 
     Attributes:
         is_computed: Whether the value has further summands.
-        other_parts: The parts of the expression that are no sums, and that may use NOW() in their own way.
+        other_summands: The parts of the expression that are no sums, and that may use NOW() in their own way.
         zone: The zone to which NOW() is adjusted, or None if that is no constant.
         zone_offset_ns: The part of `offset_ns` that is added before the adjustment.
     """
@@ -114,7 +114,7 @@ class LinearTimeExpression(NamedTuple):
     variable: str = ""
     offset_ns: int = 0
     is_computed: bool = False
-    other_parts: tuple[Expression, ...] = ()
+    other_summands: tuple[Expression, ...] = ()
     zone: tzinfo | None = UTC
     zone_offset_ns: int = 0
 
@@ -127,7 +127,7 @@ class LinearTimeExpression(NamedTuple):
             self.variable or other.variable,
             self.offset_ns + sign * other.offset_ns,
             self.is_computed or other.is_computed or bool(self.variable and other.variable),
-            self.other_parts + other.other_parts,
+            self.other_summands + other.other_summands,
             with_now.zone,
             with_now.zone_offset_ns,
         )
@@ -164,7 +164,7 @@ def find_time_threshold(condition: Expression, aliases: _Aliases) -> TimeThresho
 
 def find_calendar_time(expression: Expression, aliases: _Aliases) -> LinearTimeExpression | None:
     """Return the time of which an expression such as `HOURS(NOW())` reads a part, or None for any other expression."""
-    _, time = _match_date_part_function(expression)
+    _, time = _match_date_field_function(expression)
     value = None if time is None else to_linear_time_expression(time, aliases)
     return value if value is not None and value.is_shifted_now else None
 
@@ -216,8 +216,8 @@ class _NowUsageFinder:
         value = to_linear_time_expression(bind.expression, self._variables_derived_from_now)
         if not value.now_coefficient or bind.variable in self._variables_derived_from_now:
             return False
-        self._variables_derived_from_now[bind.variable] = value._replace(other_parts=())
-        expressions += value.other_parts
+        self._variables_derived_from_now[bind.variable] = value._replace(other_summands=())
+        expressions += value.other_summands
         return True
 
     def _is_alias_used_outside_expressions(self, nodes: list[TreeNode]) -> bool:
@@ -243,12 +243,12 @@ class _NowUsageFinder:
         difference = _subtract_comparison_sides(expression, aliases)
         if difference is not None and abs(difference.now_coefficient) == 1:
             self._computed_comparisons.append(expression)
-            parts = difference.other_parts
+            parts = difference.other_summands
         elif difference is not None and not difference.now_coefficient and not difference.is_computed:
-            parts = difference.other_parts
+            parts = difference.other_summands
         elif (time := find_calendar_time(expression, aliases)) is not None:
-            self._record_calendar_period(_match_date_part_function(expression)[0], time)
-            parts = time.other_parts
+            self._record_calendar_period(_match_date_field_function(expression)[0], time)
+            parts = time.other_summands
         elif isinstance(expression, Variable):
             return expression.name not in aliases
         elif isinstance(expression, FunctionCall) and expression.name == "NOW":
@@ -264,7 +264,7 @@ class _NowUsageFinder:
             self._calendar_periods.add(CalendarPeriod(unit or "day", time.offset_ns, time.zone, time.zone_offset_ns))
 
 
-def _match_date_part_function(expression: Expression) -> tuple[str | None, Expression | None]:
+def _match_date_field_function(expression: Expression) -> tuple[str | None, Expression | None]:
     """Match an expression such as `HOURS(time)`, and return its calendar unit and its `time` argument.
 
     The unit is None for a function of the time zone. Both are None for any other expression.
@@ -305,8 +305,8 @@ def to_linear_time_expression(expression: Expression, aliases: _Aliases) -> Line
             time = to_linear_time_expression(argument, aliases)
             if time.is_shifted_now:
                 zone = None if time.zone is None else _read_zone(expression)
-                other_parts = time.other_parts if zone is not None else (*time.other_parts, zone_argument)
-                return time._replace(zone=zone, zone_offset_ns=time.offset_ns, other_parts=other_parts)
+                other_summands = time.other_summands if zone is not None else (*time.other_summands, zone_argument)
+                return time._replace(zone=zone, zone_offset_ns=time.offset_ns, other_summands=other_summands)
         case Term() if (length_ns := _read_fixed_duration(expression)) is not None:
             return LinearTimeExpression(offset_ns=length_ns)
         case BinaryOperationChain(operators, [first, *rest]) if operators[0] in {"+", "-"}:
@@ -314,7 +314,7 @@ def to_linear_time_expression(expression: Expression, aliases: _Aliases) -> Line
             for operator, operand in zip(operators, rest, strict=True):
                 total = total.add_or_subtract(to_linear_time_expression(operand, aliases), 1 if operator == "+" else -1)
             return total
-    return LinearTimeExpression(is_computed=True, other_parts=(expression,))
+    return LinearTimeExpression(is_computed=True, other_summands=(expression,))
 
 
 def _read_fixed_duration(term: Term) -> int | None:

@@ -83,10 +83,10 @@ class JoinEdge(NamedTuple):
     @property
     def traversal_cost(self) -> int:
         """An estimate of how many terms following the edge yields."""
-        step_cost = max(
+        hop_cost = max(
             _OBJECT_TO_SUBJECT_COST if backwards else _SUBJECT_TO_OBJECT_COST for _, backwards in self.predicates
         )
-        return step_cost + _REPEATED_PATH_COST if self.is_repeated_path else step_cost
+        return hop_cost + _REPEATED_PATH_COST if self.is_repeated_path else hop_cost
 
 
 class JoinScope(NamedTuple):
@@ -114,33 +114,33 @@ def property_path_to_join_edges(
 
     The chain may link more terms than the path does. It is empty if an end is a triple term or the path is too complex.
     """
-    steps = _approximate_steps(path)
-    if not isinstance(source, str | Constant) or not isinstance(target, str | Constant) or not steps:
+    hops = _approximate_hops(path)
+    if not isinstance(source, str | Constant) or not isinstance(target, str | Constant) or not hops:
         return []
-    nodes = [source, *(f"_:|{next(_inner_node_numbers)}" for _ in steps[1:]), target]
-    return [JoinEdge(*ends, *step, context) for ends, step in zip(pairwise(nodes), steps, strict=True)]
+    nodes = [source, *(f"_:|{next(_inner_node_numbers)}" for _ in hops[1:]), target]
+    return [JoinEdge(*ends, *hop, context) for ends, hop in zip(pairwise(nodes), hops, strict=True)]
 
 
-def _approximate_steps(path: PropertyPath) -> list[tuple[DirectedPredicates, bool]]:
-    """Return the predicates of each step that a path takes, and whether the step repeats. Return [] if that varies."""
+def _approximate_hops(path: PropertyPath) -> list[tuple[DirectedPredicates, bool]]:
+    """Return the predicates of each hop that a path takes, and whether the hop repeats. Return [] if that varies."""
     match path:
         case PredicatePath(predicate):
             return [(((None if isinstance(predicate, str) else predicate, False),), False)]
         case NegatedPropertySet(forward, backward):
             return [(((None, False),) * bool(forward) + ((None, True),) * bool(backward), False)]
         case InversePath(inner):
-            return [(_reverse(predicates), repeats) for predicates, repeats in reversed(_approximate_steps(inner))]
+            return [(_reverse(predicates), repeats) for predicates, repeats in reversed(_approximate_hops(inner))]
         case RepeatedPath(inner):
-            steps = _approximate_steps(inner)
-            return [(steps[0][0], True)] if len(steps) == 1 else []
+            hops = _approximate_hops(inner)
+            return [(hops[0][0], True)] if len(hops) == 1 else []
         case SequencePath(paths):
-            parts = list(map(_approximate_steps, paths))
+            parts = list(map(_approximate_hops, paths))
             return list(chain(*parts)) if all(parts) else []
         case AlternativePath(paths):  # `a/b|c/d` becomes `(a|c)/(b|d)`
-            parts = list(map(_approximate_steps, paths))
+            parts = list(map(_approximate_hops, paths))
             if len(set(map(len, parts))) > 1 or any(repeats for _, repeats in chain(*parts)):
                 return []
-            return [(tuple(chain(*(predicates for predicates, _ in step))), False) for step in zip(*parts, strict=True)]
+            return [(tuple(chain(*(predicates for predicates, _ in hop))), False) for hop in zip(*parts, strict=True)]
 
 
 def _reverse(predicates: DirectedPredicates) -> DirectedPredicates:
@@ -179,6 +179,6 @@ def _iter_cheapest_join_paths(starts: Iterable[str], scopes: Sequence[JoinScope]
                 heappush(queue, (cost, next(tiebreaker), level + 1, path))
         for edge in scopes[level].join_edges:
             if path.end in (edge.source, edge.target):
-                step = edge if edge.source == path.end else edge.reverse()
-                longer_path = JoinPath(path.start_variable, (*path.edges, step), step.target)
-                heappush(queue, (cost + step.traversal_cost, next(tiebreaker), level, longer_path))
+                hop = edge if edge.source == path.end else edge.reverse()
+                longer_path = JoinPath(path.start_variable, (*path.edges, hop), hop.target)
+                heappush(queue, (cost + hop.traversal_cost, next(tiebreaker), level, longer_path))

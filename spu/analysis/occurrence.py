@@ -64,12 +64,12 @@ class GraphSet:
         return self.named_graphs is None or graph in self.named_graphs
 
 
-class GraphTraversalStep(NamedTuple):
-    """One step through the RDF data, from a term to the terms that certain predicates link it to.
+class Hop(NamedTuple):
+    """One hop through the RDF data, from a term to the terms that certain predicates link it to.
 
     Attributes:
         predicates: Pairs of a predicate (None for any) and whether to follow it backward, from object to subject.
-        is_repeated_path: Whether the step is taken any number of times, including zero.
+        is_repeated_path: Whether the hop is taken any number of times, including zero.
         graph: The graph to search, or None for any.
     """
 
@@ -79,10 +79,10 @@ class GraphTraversalStep(NamedTuple):
 
 
 class QuadRoute(NamedTuple):
-    """Steps through the data that start at the term of a changed quad at `start_position`, where 0 is the subject."""
+    """Hops through the data that start at the term of a changed quad at `start_position`, where 0 is the subject."""
 
     start_position: int
-    steps: tuple[GraphTraversalStep, ...]
+    hops: tuple[Hop, ...]
 
 
 class Anchor(NamedTuple):

@@ -12,7 +12,7 @@ from triplewire.broker.rights import DEFAULT_GRAPH, resolve_readable_dataset
 from triplewire.broker.sparql.tree import Constant
 
 from .join_paths import GraphContext, JoinPath
-from .occurrence import GraphSet, GraphTraversalStep, QuadRoute, TriplePatternTerm, parse_canonical_term
+from .occurrence import GraphSet, Hop, QuadRoute, TriplePatternTerm, parse_canonical_term
 from .shape_analysis import QueryShapeAnalysis
 
 _NO_GRAPHS = frozenset[NamedNode]()
@@ -56,19 +56,19 @@ class ConstantResolver:
         return GraphSet(named, graph_variable=Variable(context.graph_variable) if context.graph_variable else None)
 
     def resolve_route(self, path: JoinPath, variable_names: tuple[str | None, ...]) -> QuadRoute:
-        """Turn a join path into steps through the data.
+        """Turn a join path into hops through the data.
 
         `variable_names` are those of the pattern at which it starts.
         """
-        steps = [
-            GraphTraversalStep(
+        hops = [
+            Hop(
                 tuple((self._resolve_predicate(predicate), backwards) for predicate, backwards in edge.predicates),
                 edge.is_repeated_path,
                 self.resolve_graphs(edge.graph_context).single_graph,
             )
             for edge in path.edges
         ]
-        return QuadRoute(variable_names.index(path.start_variable), tuple(steps))
+        return QuadRoute(variable_names.index(path.start_variable), tuple(hops))
 
     def _resolve_predicate(self, constant: Constant | None) -> NamedNode | None:
         predicate = None if constant is None else self.resolve_constant(constant)

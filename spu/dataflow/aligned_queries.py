@@ -36,7 +36,7 @@ _CHOICES = frozenset({FullEvaluationReason.GROUP_CONCAT, FullEvaluationReason.SA
 # These separate the texts until they are sorted. No client can know them.
 _ROW_MARKER, _CELL_MARKER = (f'"|{secrets.token_hex(8)}"' for _ in range(2))
 # Each rewritten call repeats the arguments of its partners, and the result must stay within `limits.operators`.
-_MAX_REPEATED_PARTS = 450
+_MAX_REPEATED_NODES = 450
 
 
 def align_choices(analysis: QueryAnalysis, derived: Query | None = None) -> Query:
@@ -69,7 +69,7 @@ def _align_calls(grouping: Grouping, text: str) -> Iterator[tuple[int, int, str]
         numbers = sorted({grouping.find_argument(call) or 0 for call in calls})
         arguments = [grouping.arguments[number] for number in numbers]
         # The pattern of an EXISTS can have changes of its own, which would overlap.
-        if any(call.exists_patterns for call in calls) or len(calls) * _count_parts(arguments) > _MAX_REPEATED_PARTS:
+        if any(call.exists_patterns for call in calls) or len(calls) * _count_nodes(arguments) > _MAX_REPEATED_NODES:
             continue
         texts = [text[argument.start_offset : argument.end_offset] for argument in arguments]
         for call in calls:
@@ -85,7 +85,7 @@ def _list_partners(grouping: Grouping) -> list[list[FunctionCall]]:
     return [samples, [call for call in concats if not call.distinct], *([call] for call in concats if call.distinct)]
 
 
-def _count_parts(arguments: list[Expression]) -> int:
+def _count_nodes(arguments: list[Expression]) -> int:
     return sum(1 for argument in arguments for _ in argument.subexpressions())
 
 

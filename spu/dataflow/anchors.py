@@ -21,7 +21,7 @@ from pyoxigraph import NamedNode
 
 from triplewire.broker.model import Term
 from triplewire.broker.values.namespaces import RDF
-from triplewire.spu.analysis.occurrence import Anchor, GraphTraversalStep, QuadRoute
+from triplewire.spu.analysis.occurrence import Anchor, Hop, QuadRoute
 from triplewire.spu.pattern_index import AnchoredPattern, WildcardQuadPattern, list_graph_masks
 
 from .rules import (
@@ -37,22 +37,22 @@ from .rules import (
     list_slots,
 )
 
-_MAX_STEPS = 2  # a longer route costs about as much as the join that it would spare
+_MAX_HOPS = 2  # a longer route costs about as much as the join that it would spare
 _MAX_WAYS_PER_SLOT = 4
 _RDF_TYPE = NamedNode(f"{RDF}type")
 _QUAD_POSITIONS = (0, 2)  # of a table's first two columns
 
 
 class _Way(NamedTuple):
-    """The steps that lead from the value of a slot to a constant, in every solution."""
+    """The hops that lead from the value of a slot to a constant, in every solution."""
 
-    steps: tuple[GraphTraversalStep, ...]
+    hops: tuple[Hop, ...]
     constant: Term
 
     @property
     def rank(self) -> tuple[int, bool]:
         """A key by which the better ways sort first. A class usually has many members."""
-        return len(self.steps), self.steps[-1].predicates[0][0] == _RDF_TYPE
+        return len(self.hops), self.hops[-1].predicates[0][0] == _RDF_TYPE
 
 
 _WaysBySlot: TypeAlias = Mapping[Slot, list[_Way]]
@@ -100,24 +100,24 @@ def _find_ways(body: Body, constants: Mapping[Slot, Term], inherited: _WaysBySlo
     """Return the best ways from each variable of a body to a constant."""
     links = list(_list_links(body))
     ways = {slot: slot_ways.copy() for slot, slot_ways in inherited.items()}
-    for start, step, end in links:
+    for start, hop, end in links:
         if end in constants:
-            ways.setdefault(start, []).append(_Way((step,), constants[end]))
-    for length in range(1, _MAX_STEPS):
-        for start, step, end in links:
-            for way in [way for way in ways.get(end, ()) if len(way.steps) == length]:
-                ways.setdefault(start, []).append(_Way((step, *way.steps), way.constant))
+            ways.setdefault(start, []).append(_Way((hop,), constants[end]))
+    for length in range(1, _MAX_HOPS):
+        for start, hop, end in links:
+            for way in [way for way in ways.get(end, ()) if len(way.hops) == length]:
+                ways.setdefault(start, []).append(_Way((hop, *way.hops), way.constant))
     return {slot: sorted(each, key=lambda way: way.rank)[:_MAX_WAYS_PER_SLOT] for slot, each in ways.items()}
 
 
-def _list_links(body: Body) -> Iterator[tuple[Slot, GraphTraversalStep, Slot]]:
-    """Yield each step that a lookup of the body itself takes from a variable, between the slots at its ends."""
+def _list_links(body: Body) -> Iterator[tuple[Slot, Hop, Slot]]:
+    """Yield each hop that a lookup of the body itself takes from a variable, between the slots at its ends."""
     for item in body:
         match item:
             case Lookup(QuadSource(NamedNode() as predicate, graphs), (subject, object_, *_)):
                 for start, end, is_backwards in ((subject, object_, False), (object_, subject, True)):
                     if start >= 0:
-                        yield start, GraphTraversalStep(((predicate, is_backwards),), False, graphs.single_graph), end
+                        yield start, Hop(((predicate, is_backwards),), False, graphs.single_graph), end
 
 
 def _choose_anchors(lookup: Lookup, ways: _WaysBySlot) -> tuple[Anchor, ...]:
@@ -129,7 +129,7 @@ def _choose_anchors(lookup: Lookup, ways: _WaysBySlot) -> tuple[Anchor, ...]:
     ]
     candidates.sort(key=lambda candidate: candidate[0].rank)
     return tuple(
-        Anchor(QuadRoute(position, way.steps), way.constant)
+        Anchor(QuadRoute(position, way.hops), way.constant)
         for way, position in candidates
-        if len(way.steps) == len(candidates[0][0].steps)
+        if len(way.hops) == len(candidates[0][0].hops)
     )

@@ -76,7 +76,7 @@ BodyFunction: TypeAlias = Callable[..., Iterator[tuple[Any, ...]]]
 
 _MAX_NESTED_LOOPS = 16  # Python allows 20 in one function
 _MAX_INDENTATION = 90  # and 100 levels of indentation
-_EXPRESSION_PARTS_PER_STEP = 4
+_EXPRESSION_NODES_PER_STEP = 4
 _MAX_UNCOMPARED_BUCKET_SIZE = 4  # reading another bucket from the store would cost more than it can save
 _STATE_ARGUMENT = "state"
 
@@ -85,8 +85,8 @@ class JoinTooComplex(StateUnavailable):
     """A join has no order in which its items can run, or is nested more deeply than Python allows."""
 
 
-class Step(NamedTuple):
-    """An item of a join that is being compiled. This is unrelated to the steps that `Budget` counts.
+class JoinItem(NamedTuple):
+    """An item of a join that is being compiled.
 
     Attributes:
         item: The item.
@@ -105,17 +105,17 @@ class _Route(NamedTuple):
 
     Attributes:
         given: The slots whose values the join takes.
-        steps: The steps that lead from there to the slots `targets`.
-        targets: The slots for whose distinct values the steps `checks` run.
-        checks: The step whose matches the detour finds, or nothing if the caller checks the values itself.
+        join_items: The join_items that lead from there to the slots `targets`.
+        targets: The slots for whose distinct values the join_items `checks` run.
+        checks: The join_item whose matches the detour finds, or nothing if the caller checks the values itself.
         columns: The slots of a match.
         is_bucket: Whether a match with one column is a bare value.
     """
 
     given: Sequence[Slot]
-    steps: Sequence[Step]
+    join_items: Sequence[JoinItem]
     targets: Sequence[Slot]
-    checks: Sequence[Step]
+    checks: Sequence[JoinItem]
     columns: Sequence[Slot]
     is_bucket: bool
 
@@ -162,15 +162,15 @@ class Compiler:
         index = self._paths.get(lookup) if self._paths else None
         return index or self.tables[lookup.source]
 
-    def compile_join(self, start: Sequence[Slot], steps: Iterable[Step], head: Sequence[Slot]) -> JoinFunction:
-        """Return a function that joins weighted rows with `steps`, and adds up the resulting rows of `head`.
+    def compile_join(self, start: Sequence[Slot], join_items: Iterable[JoinItem], head: Sequence[Slot]) -> JoinFunction:
+        """Return a function that joins weighted rows with `join_items`, and adds up the resulting rows of `head`.
 
         Each input row has one value for each slot in `start`. Raises JoinTooComplex.
         """
         writer = _FunctionWriter(self, "run, rows, out")
         writer.write("spend(len(rows))")
         writer.write_loop(start, "rows", is_free=True, suffix=", weight")
-        writer.write_steps(steps, head)
+        writer.write_items(join_items, head)
         writer.write(f"key = {writer.format_row(head)}; out[key] = out.get(key, 0) + weight")
         return self._define(writer.finish("{}"))  # type: ignore[no-any-return]  # the code has this signature
 
@@ -188,7 +188,7 @@ class Compiler:
 
     def _compile_branch(self, body: Body, given: Sequence[Slot], wanted: Sequence[Slot]) -> BodyFunction:
         writer = self._start_generator(given)
-        writer.write_steps([Step(item, _STATE_ARGUMENT) for item in body], wanted)
+        writer.write_items([JoinItem(item, _STATE_ARGUMENT) for item in body], wanted)
         writer.write(f"yield {writer.format_row(wanted)}")
         return self._define(writer.finish("yield from {}"))  # type: ignore[no-any-return]  # the code has this signature
 
@@ -205,7 +205,7 @@ class Compiler:
             yield
 
     def _compile_route(self, route: _Route) -> Callable[..., Iterator[Any]] | None:
-        """Return the generator function of a detour, or None if the route's steps cannot run by themselves."""
+        """Return the generator function of a detour, or None if the route's items cannot run by themselves."""
         writer = self._start_generator(route.given)
         try:
             writer.write_route(route)
@@ -280,7 +280,7 @@ class _FunctionWriter:
         self._indentation = 1
         self._loop_count = 0
         self._inner_function_calls: list[tuple[int, str]] = []
-        self._steps: list[Step] = []
+        self._items: list[JoinItem] = []
         self._has_checked_thresholds = False
         self._is_detour = False
 
@@ -350,24 +350,24 @@ class _FunctionWriter:
             if slot is not None:
                 self._assign(slot, name)
 
-    def write_steps(self, steps: Iterable[Step], wanted: Sequence[Slot]) -> None:
-        """Write the required steps, and as many of the others as it takes to give the slots `wanted` their values."""
-        self._steps = list(steps)
-        while any(step.is_required for step in self._steps) or not all(slot in self.names for slot in wanted):
-            if not self._steps:
+    def write_items(self, join_items: Iterable[JoinItem], wanted: Sequence[Slot]) -> None:
+        """Write the required items, and as many of the others as it takes to give the slots `wanted` their values."""
+        self._items = list(join_items)
+        while any(join_item.is_required for join_item in self._items) or not all(slot in self.names for slot in wanted):
+            if not self._items:
                 raise JoinTooComplex("the join cannot be compiled")
             self._check_thresholds_early()
-            position, cost = self._order.choose([step.item for step in self._steps], self.names.keys())
+            position, cost = self._order.choose([join_item.item for join_item in self._items], self.names.keys())
             if cost == math.inf or self._indentation > _MAX_INDENTATION:
                 raise JoinTooComplex("the join cannot be compiled")
-            self._write_step(self._steps.pop(position))
+            self._write_item(self._items.pop(position))
 
-    def _write_step(self, step: Step) -> None:
-        match item := step.item:
+    def _write_item(self, join_item: JoinItem) -> None:
+        match item := join_item.item:
             case Lookup(ValuesSource(), slots):
                 self._write_list_join(slots[0], slots[1:])
             case Lookup():
-                self._write_lookup(step, item)
+                self._write_lookup(join_item, item)
             case ParameterLookup():
                 self._write_parameter_lookup()
             case Equal(left, right):
@@ -376,7 +376,7 @@ class _FunctionWriter:
             case Filter(Call(name, [operand, int(list_slot)])) if name == IN_LIST and list_slot not in self.names:
                 self._write_cost(operand)
                 self._write_list_search(list_slot, None, self._expressions.write_value(operand))
-                self._write_step(step)
+                self._write_item(join_item)
             case Filter(expression):
                 self._write_cost(expression)
                 self._write_skip_if(f"not {self._expressions.write_truth(expression)}")
@@ -384,32 +384,32 @@ class _FunctionWriter:
                 self._write_cost(expression)
                 self._write_value(target, self._expressions.write_value(expression))
             case TimeTest() | TimedCompute():
-                self._write_timed_item(step, item)
+                self._write_timed_item(join_item, item)
             case Union() | Exists() | Distinct():
-                self._write_nested_item(step, item)
+                self._write_nested_item(join_item, item)
 
-    def _write_timed_item(self, step: Step, item: TimeTest | TimedCompute) -> None:
+    def _write_timed_item(self, join_item: JoinItem, item: TimeTest | TimedCompute) -> None:
         if isinstance(item, TimeTest):
             function, slots = self._name_object(self._compiler.get_time_test(item)), [item.timestamp]
         else:
             function = self._name_object(self._compiler.get_timed_function(item))
             slots = list_expression_slots(item.expression)
-        arguments = ", ".join(["run", str(step.state), *(self.names[slot] for slot in slots)])
+        arguments = ", ".join(["run", str(join_item.state), *(self.names[slot] for slot in slots)])
         self._write_value(item.target, f"{function}({arguments})")
 
     def _write_cost(self, expression: Expression) -> None:
-        if steps := sum(1 for _ in walk_expression(expression)) // _EXPRESSION_PARTS_PER_STEP:
+        if steps := sum(1 for _ in walk_expression(expression)) // _EXPRESSION_NODES_PER_STEP:
             self.write(f"spend({steps})")
 
-    def _write_nested_item(self, step: Step, item: Union | Exists | Distinct) -> None:
+    def _write_nested_item(self, join_item: JoinItem, item: Union | Exists | Distinct) -> None:
         given = tuple(slot for slot in item.slots if slot in self.names and slot not in self._compiler.constants)
         wanted = [slot for slot in item.slots if slot not in self.names]
-        arguments = ", ".join(["run", str(step.state), *(self.names[slot] for slot in given)])
+        arguments = ", ".join(["run", str(join_item.state), *(self.names[slot] for slot in given)])
         solutions = f"{self._name_object(self._compiler.compile_body(item, given))}({arguments})"
         if isinstance(item, Exists):
             self._write_value(item.target, f"{self._name_object(BOOLEANS)}[next({solutions}, None) is not None]")
         elif isinstance(item, Union):
-            self.write_loop(wanted, self._add_detour(solutions, step, wanted))
+            self.write_loop(wanted, self._add_detour(solutions, join_item, wanted))
         elif wanted:
             self.write_loop(wanted, f"set({solutions})")
         else:
@@ -417,30 +417,34 @@ class _FunctionWriter:
 
     # --- tables -------------------------------------------------------------------------------------------------
 
-    def _write_lookup(self, step: Step, lookup: Lookup) -> None:
+    def _write_lookup(self, join_item: JoinItem, lookup: Lookup) -> None:
         source, slots = lookup.source, lookup.slots
         known = [position for position, slot in enumerate(slots) if slot in self.names]
         unknown = [slot for slot in slots if slot not in self.names]
         assert not isinstance(source, ValuesSource), "`_write_list_join` writes those lookups"
         if isinstance(source, OperatorSource):
-            self._write_bag_loop(f"{self.names[INSTANCE]}.state.operators[{source.number}]", slots, f"{step.state}, ")
+            self._write_bag_loop(
+                f"{self.names[INSTANCE]}.state.operators[{source.number}]", slots, f"{join_item.state}, "
+            )
         elif not unknown and _has_distinct_rows(source):
             # A path is searched from its variable end, from which it usually reaches few terms.
             probed = 0 if isinstance(source, PathSource) and slots[0] < 0 else 1
             known.remove(probed)
-            self._write_skip_if(f"{self.names[slots[probed]]} not in {self._format_bucket(step, known)}")
-        elif self._is_selective_lookup(step, unknown) and (
-            others := [other for other in self._steps if self._is_selective_lookup(other, unknown)]
+            self._write_skip_if(f"{self.names[slots[probed]]} not in {self._format_bucket(join_item, known)}")
+        elif self._is_selective_lookup(join_item, unknown) and (
+            others := [other for other in self._items if self._is_selective_lookup(other, unknown)]
         ):
             # Several lookups can find the same term, and any of them may have very many matches. So the code iterates
-            # over the smallest bucket, and all these lookups remain as steps that check the term.
-            candidates = self._format_candidates([step, *others])
-            self.write_loop(unknown, self._add_detour(candidates, step, unknown, others), is_bucket=True)
-            self._steps.append(step._replace(is_required=True))
+            # over the smallest bucket, and all these lookups remain as items that check the term.
+            candidates = self._format_candidates([join_item, *others])
+            self.write_loop(unknown, self._add_detour(candidates, join_item, unknown, others), is_bucket=True)
+            self._items.append(join_item._replace(is_required=True))
         elif isinstance(source, QuadSource):
-            self.write_loop(unknown, self._add_detour(self._format_bucket(step, known), step, unknown), is_bucket=True)
+            self.write_loop(
+                unknown, self._add_detour(self._format_bucket(join_item, known), join_item, unknown), is_bucket=True
+            )
         else:
-            self.write_loop(unknown, self._format_bucket(step, known), is_bucket=True)
+            self.write_loop(unknown, self._format_bucket(join_item, known), is_bucket=True)
 
     def _write_bag_loop(self, bag: str, slots: Sequence[Slot], first_arguments: str = "") -> None:
         """Write a loop over the matching rows of an operator or a list."""
@@ -448,12 +452,12 @@ class _FunctionWriter:
         rows = f"{bag}.find({first_arguments}{known}, {self.format_row(slots[position] for position in known)})"
         self.write_loop([None if position in known else slot for position, slot in enumerate(slots)], rows)
 
-    def _is_selective_lookup(self, step: Step, unknown: list[Slot]) -> bool:
-        """Check whether a step goes from one end of a pattern to the other, and `unknown` has that end and its graph.
+    def _is_selective_lookup(self, join_item: JoinItem, unknown: list[Slot]) -> bool:
+        """Check whether an item goes from one end of a pattern to the other, and `unknown` has that end and its graph.
 
         A lookup of the members of a class does not count, because it is expected to find too many.
         """
-        item = step.item
+        item = join_item.item
         return (
             isinstance(item, Lookup)
             and isinstance(item.source, QuadSource)
@@ -463,12 +467,12 @@ class _FunctionWriter:
             and self._order.estimate(item, self.names.keys()) < MEMBERS_OF_CLASS
         )
 
-    def _format_candidates(self, steps: Sequence[Step]) -> str:
+    def _format_candidates(self, join_items: Sequence[JoinItem]) -> str:
         """Return code for the smallest bucket of several lookups. The size of a large bucket is unknown."""
-        first, *others = (self._format_bucket(step, known=None) for step in steps)
+        first, *others = (self._format_bucket(join_item, known=None) for join_item in join_items)
         buckets = ", ".join([first, *others])
         candidates = f"{self._name_object(list_candidates)}(run.budget, {buckets})"
-        sources = [step.item.source for step in steps if isinstance(step.item, Lookup)]
+        sources = [join_item.item.source for join_item in join_items if isinstance(join_item.item, Lookup)]
         if not all(isinstance(source, QuadSource) and _has_distinct_rows(source) for source in sources):
             return candidates
         smallest = next(self._new_names)
@@ -476,41 +480,43 @@ class _FunctionWriter:
         self.write(f"if len({smallest}) > {_MAX_UNCOMPARED_BUCKET_SIZE}: {smallest} = min({buckets}, key=len)")
         return f"({smallest} if len({smallest}) < {sys.maxsize} else {candidates})"
 
-    def _format_bucket(self, step: Step, known: Sequence[int] | None) -> str:
+    def _format_bucket(self, join_item: JoinItem, known: Sequence[int] | None) -> str:
         """Return code for the bucket whose key has the columns `known`, or all that have values if that is None."""
-        assert isinstance(step.item, Lookup)
-        slots = step.item.slots
+        assert isinstance(join_item.item, Lookup)
+        slots = join_item.item.slots
         positions = tuple([at for at, slot in enumerate(slots) if slot in self.names] if known is None else known)
-        table_views = self._compiler.get_table(step.item).get_views(positions)
-        window = self._compiler.windows.get(step.item)
+        table_views = self._compiler.get_table(join_item.item).get_views(positions)
+        window = self._compiler.windows.get(join_item.item)
         views = self._name_object(table_views if window is None else window.narrow_views(positions, table_views))
-        return f"{views}[{step.state}][{self._format_key([slots[position] for position in positions])}]"
+        return f"{views}[{join_item.state}][{self._format_key([slots[position] for position in positions])}]"
 
     # --- detours ------------------------------------------------------------------------------------------------
 
-    def _add_detour(self, matches: str, step: Step, columns: Sequence[Slot], compared: Sequence[Step] = ()) -> str:
-        """Return code that narrows a step's `matches` if the remaining steps have a detour, or else `matches` itself.
+    def _add_detour(
+        self, matches: str, join_item: JoinItem, columns: Sequence[Slot], compared: Sequence[JoinItem] = ()
+    ) -> str:
+        """Return code that narrows an item's `matches` if the remaining items have a detour, or else `matches` itself.
 
-        If the step's bucket was `compared` with those of other steps, `matches` are only distinct candidates.
+        If the item's bucket was `compared` with those of other items, `matches` are only distinct candidates.
         """
         if self._is_detour:  # detours within detours would multiply the code
             return matches
         # A lookup in the same bucket is no shorter, such as that of a second resident of one country.
-        excluded = {self._identify_bucket(other.item) for other in (step, *compared)} - {None}
-        others = [other for other in self._steps if self._identify_bucket(other.item) not in excluded]
+        excluded = {self._identify_bucket(other.item) for other in (join_item, *compared)} - {None}
+        others = [other for other in self._items if self._identify_bucket(other.item) not in excluded]
         items = [other.item for other in others]
         for target in columns:
             if positions := find_detour(self._order, target, items, self.names.keys()):
                 break
         else:
             return matches
-        steps = [others[position]._replace(is_required=False) for position in positions]
-        slots = {slot for other in (step, *steps) for slot in self._order.get_slots(other.item)}
+        join_items = [others[position]._replace(is_required=False) for position in positions]
+        slots = {slot for other in (join_item, *join_items) for slot in self._order.get_slots(other.item)}
         given = [slot for slot in self.names if slot in slots and slot not in self._compiler.constants]
-        targets, checks = (columns, []) if compared else ([target], [step._replace(is_required=True)])
-        route = _Route(given, steps, targets, checks, columns, is_bucket=isinstance(step.item, Lookup))
+        targets, checks = (columns, []) if compared else ([target], [join_item._replace(is_required=True)])
+        route = _Route(given, join_items, targets, checks, columns, is_bucket=isinstance(join_item.item, Lookup))
         narrow = self._name_object(self._compiler.create_detour(route).narrow)
-        return f"{narrow}({', '.join([matches, 'run', str(step.state), *(self.names[slot] for slot in given)])})"
+        return f"{narrow}({', '.join([matches, 'run', str(join_item.state), *(self.names[slot] for slot in given)])})"
 
     def _identify_bucket(self, item: Item) -> tuple[Source, tuple[str | None, ...]] | None:
         """Return a lookup's table and the names of its known columns, or None for any other item."""
@@ -521,13 +527,13 @@ class _FunctionWriter:
         self._is_detour = True
         kept_slots = {*self.names, *route.targets}
         self.write("seen = set()")
-        self.write_steps(route.steps, route.targets)
+        self.write_items(route.join_items, route.targets)
         self._write_skip_if(f"{self.format_row(route.targets)} in seen")
         self.write(f"seen.add({self.format_row(route.targets)})")
         # The check runs once for each candidate, so it must not depend on the values through which that was found.
         for slot in self.names.keys() - kept_slots:
             del self.names[slot]
-        self.write_steps(route.checks, route.columns)
+        self.write_items(route.checks, route.columns)
         self.write(f"yield {self._format_key(route.columns) if route.is_bucket else self.format_row(route.columns)}")
 
     # --- parameters ---------------------------------------------------------------------------------------------
@@ -566,8 +572,8 @@ class _FunctionWriter:
     def _find_threshold(self) -> tuple[Threshold, str] | None:
         """Find a remaining filter that compares a known value with a varying parameter. Return it and the value."""
         varying = self._order.varying_positions
-        for step in self._steps:
-            match step.item:
+        for join_item in self._items:
+            match join_item.item:
                 case Filter(Call(name, [int(left), int(right)])) if name in MIRRORED_OPERATORS:
                     for symbol, value, parameter in ((name, left, right), (MIRRORED_OPERATORS[name], right, left)):
                         if value in self.names and parameter in varying and parameter not in self.names:
@@ -581,8 +587,8 @@ class _FunctionWriter:
         """
         if self._has_checked_thresholds or INSTANCE in self.names or len(self._order.varying_positions) != 1:
             return
-        has_parameters = any(isinstance(step.item, ParameterLookup) for step in self._steps)
-        has_lookups = any(isinstance(step.item, Lookup) for step in self._steps)
+        has_parameters = any(isinstance(join_item.item, ParameterLookup) for join_item in self._items)
+        has_lookups = any(isinstance(join_item.item, Lookup) for join_item in self._items)
         if has_parameters and has_lookups and self._find_threshold() is not None:
             self._has_checked_thresholds = True
             self._write_skip_if(f"not {self._format_instances({})}")

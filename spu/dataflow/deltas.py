@@ -31,7 +31,7 @@ from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Row
 from triplewire.broker.model.alarm_terms import is_key_property
 
-from .codegen import Compiler, JoinFunction, Step
+from .codegen import Compiler, JoinFunction, JoinItem
 from .functions import BOOLEANS
 from .parameters import ParameterRow
 from .rules import (
@@ -71,7 +71,7 @@ class _DeltaTerm:
         start: The slots to which a changed row gives values.
         read_start: A function that returns the changed rows.
         keys: The change keys without which `read_start` has no rows.
-        steps: The other items of the join.
+        join_items: The other items of the join.
         function: The compiled join for all instances.
         function_for_instance: The compiled join for one instance, which the caller prepends to each changed row.
         function_to_instances: The part of the join that finds the instances which a changed row can affect.
@@ -83,13 +83,13 @@ class _DeltaTerm:
         self.start = start
         self.read_start = read_start
         self.keys = keys
-        self.steps: list[Step] = []
+        self.join_items: list[JoinItem] = []
         self.function: JoinFunction | None = None
         self.function_for_instance: JoinFunction | None = None
         self.function_to_instances: JoinFunction | None = None
 
 
-class TermPart(NamedTuple):
+class TermSlice(NamedTuple):
     """A term with some of the rows at which it starts, or with all if `rows` is None."""
 
     term: _DeltaTerm
@@ -102,7 +102,7 @@ class _TermSum:
     `context` is empty for a rule's own body. For a nested body, it has the other items of the enclosing bodies.
     """
 
-    def __init__(self, compiler: Compiler, body: Body, context: Sequence[Step], head: Sequence[Slot]) -> None:
+    def __init__(self, compiler: Compiler, body: Body, context: Sequence[JoinItem], head: Sequence[Slot]) -> None:
         self._compiler = compiler
         self.head = head
         self._terms_by_changed_keys: dict[tuple[Hashable, ...], list[_DeltaTerm]] = {}
@@ -116,7 +116,7 @@ class _TermSum:
     def compile_ahead(self) -> Iterator[None]:
         """Compile the functions that `compute` needs for all instances, and yield after each."""
         for term in self._terms:
-            term.function = term.function or self._compiler.compile_join(term.start, term.steps, self.head)
+            term.function = term.function or self._compiler.compile_join(term.start, term.join_items, self.head)
             yield
         for item, candidates in self._nested_sums:
             self._compiler.compile_body(item, tuple(candidates.head))
@@ -130,16 +130,16 @@ class _TermSum:
             if not rows:
                 continue
             if run.instance is None:
-                term.function = term.function or self._compiler.compile_join(term.start, term.steps, self.head)
+                term.function = term.function or self._compiler.compile_join(term.start, term.join_items, self.head)
                 term.function(run, rows, out)
             else:
                 self._run_for_instance(term, run, rows, out)
         return out
 
-    def compute_parts(self, run: Run, parts: Iterable[TermPart]) -> RowChanges:
-        """Run parts of terms for `run.instance`, and return the sum of their rows."""
+    def compute_slices(self, run: Run, slices: Iterable[TermSlice]) -> RowChanges:
+        """Run slices of terms for `run.instance`, and return the sum of their rows."""
         out: RowChanges = {}
-        for term, rows in parts:
+        for term, rows in slices:
             self._run_for_instance(term, run, term.read_start(run) if rows is None else rows, out)
         return out
 
@@ -155,25 +155,29 @@ class _TermSum:
     def _run_for_instance(self, term: _DeltaTerm, run: Run, rows: WeightedRows, out: RowChanges) -> None:
         run.budget.spend(len(rows))
         term.function_for_instance = term.function_for_instance or self._compiler.compile_join(
-            (INSTANCE, *term.start), term.steps, self.head
+            (INSTANCE, *term.start), term.join_items, self.head
         )
         term.function_for_instance(run, [((run.instance, *row), weight) for row, weight in rows], out)
 
-    def _list_terms(self, body: Body, context: Sequence[Step]) -> Iterator[_DeltaTerm]:
+    def _list_terms(self, body: Body, context: Sequence[JoinItem]) -> Iterator[_DeltaTerm]:
         for position, item in enumerate(body):
             if not isinstance(item, Lookup | Union | Exists | Distinct | TimeTest | TimedCompute):
                 continue
             before, after = body[:position], body[position + 1 :]
-            steps = [*(Step(other, NEW) for other in before), *(Step(other, OLD) for other in after), *context]
+            join_items = [
+                *(JoinItem(other, NEW) for other in before),
+                *(JoinItem(other, OLD) for other in after),
+                *context,
+            ]
             if isinstance(item, Union):
                 for branch in item.branches:
-                    yield from self._list_terms(branch, steps)
-            elif (term := self._create_term(item, steps)) is not None:
-                term.steps = steps
+                    yield from self._list_terms(branch, join_items)
+            elif (term := self._create_term(item, join_items)) is not None:
+                term.join_items = join_items
                 yield term
 
     def _create_term(
-        self, item: Lookup | Exists | Distinct | TimeTest | TimedCompute, steps: Sequence[Step]
+        self, item: Lookup | Exists | Distinct | TimeTest | TimedCompute, join_items: Sequence[JoinItem]
     ) -> _DeltaTerm | None:
         compiler = self._compiler
         match item:
@@ -192,8 +196,8 @@ class _TermSum:
                 inputs = tuple(slot for slot in item.slots if slot not in compiler.constants)
                 needs_instance = any(slot < 0 for slot in inputs)
                 context = [
-                    step._replace(is_required=_rules_out_most(step.item, needs_instance=needs_instance))
-                    for step in steps
+                    join_item._replace(is_required=_rules_out_most(join_item.item, needs_instance=needs_instance))
+                    for join_item in join_items
                 ]
                 candidates = _TermSum(compiler, item.body, context, inputs)
                 self._nested_sums.append((item, candidates))
@@ -316,35 +320,38 @@ class CompiledRule:
         run.instance = instance
         return _repeat_until_complete(self._terms.compute, run)
 
-    def split_changes(self, run: Run) -> tuple[list[TermPart], dict[ParameterRow, list[TermPart]]]:
-        """Divide the work of `compute_changes` by instance, for `compute_parts`.
+    def split_changes(self, run: Run) -> tuple[list[TermSlice], dict[ParameterRow, list[TermSlice]]]:
+        """Divide the work of `compute_changes` by instance, for `compute_slices`.
 
         Returns:
-            The parts that every instance must run, and the further parts of each instance. A changed row is in the
+            The slices that every instance must run, and the further slices of each instance. A changed row is in the
                 former unless a few steps suffice to find the instances that it can affect.
         """
         run.instance = None
-        common_parts: list[TermPart] = []
-        own_parts: dict[ParameterRow, list[TermPart]] = {}
+        common_slices: list[TermSlice] = []
+        own_slices: dict[ParameterRow, list[TermSlice]] = {}
         for term in self._terms.find_changed_terms(run):
             try:
                 rows = _repeat_until_complete(term.read_start, run)
                 rows_by_instance = self._group_by_reached_instance(term, rows, run)
             except BrokerError:
-                common_parts.append(TermPart(term, None))
+                common_slices.append(TermSlice(term, None))
                 continue
             for instance, own_rows in rows_by_instance.items():
-                parts = common_parts if instance is None else own_parts.setdefault(instance, [])
-                parts.append(TermPart(term, own_rows))
-        return common_parts, own_parts
+                slices = common_slices if instance is None else own_slices.setdefault(instance, [])
+                slices.append(TermSlice(term, own_rows))
+        return common_slices, own_slices
 
     def _group_by_reached_instance(
         self, term: _DeltaTerm, rows: WeightedRows, run: Run
     ) -> Mapping[ParameterRow | None, WeightedRows]:
         """Group a term's changed rows by the instances that they can affect, or under None if those are unknown."""
         if term.function_to_instances is None:
-            steps = [step._replace(is_required=isinstance(step.item, ParameterLookup)) for step in term.steps]
-            term.function_to_instances = self._compiler.compile_join(term.start, steps, (INSTANCE,))
+            join_items = [
+                join_item._replace(is_required=isinstance(join_item.item, ParameterLookup))
+                for join_item in term.join_items
+            ]
+            term.function_to_instances = self._compiler.compile_join(term.start, join_items, (INSTANCE,))
         join = term.function_to_instances
 
         def find_instances(row: tuple[Any, ...]) -> RowChanges | None:
@@ -360,10 +367,10 @@ class CompiledRule:
                 rows_by_instance.setdefault(instance, []).append((row, weight))
         return rows_by_instance
 
-    def compute_parts(self, run: Run, instance: ParameterRow, parts: Sequence[TermPart]) -> RowChanges:
-        """Return the change of the rule's rows for one instance, from the parts that `split_changes` gave it."""
+    def compute_slices(self, run: Run, instance: ParameterRow, slices: Sequence[TermSlice]) -> RowChanges:
+        """Return the change of the rule's rows for one instance, from the slices that `split_changes` gave it."""
         run.instance = instance
-        return _repeat_until_complete(partial(self._terms.compute_parts, parts=parts), run)
+        return _repeat_until_complete(partial(self._terms.compute_slices, slices=slices), run)
 
     def evaluate(self, run: Run, instance: ParameterRow, key: Row = (), limit: RowLimit | None = None) -> RowChanges:
         """Return the rule's current rows for one instance. With `limit`, stop after that many rows.
@@ -372,8 +379,8 @@ class CompiledRule:
         """
         functions = self._functions_by_key_length
         if len(key) not in functions:
-            steps = [Step(item, NEW) for item in self._body]
-            functions[len(key)] = self._compiler.compile_join(self._head[: 1 + len(key)], steps, self._head)
+            join_items = [JoinItem(item, NEW) for item in self._body]
+            functions[len(key)] = self._compiler.compile_join(self._head[: 1 + len(key)], join_items, self._head)
 
         def find_rows(run: Run) -> RowChanges:
             rows: RowChanges = {} if limit is None else _LimitedRows(limit)

@@ -39,12 +39,12 @@ def create_store_function(call: Call, arguments: list[Expression], base_declarat
     because the list is not a term.
     """
 
-    def format_part(part: Expression) -> str:
+    def format_operand(part: Expression) -> str:
         if not isinstance(part, Call) or part in arguments or part.name == IN_LIST:
             if part not in arguments:
                 arguments.append(part)
             return f"?a{arguments.index(part)}"
-        operands = list(map(format_part, part.arguments))
+        operands = list(map(format_operand, part.arguments))
         if part.name in {"IN", "NOT IN"}:
             return f"({operands[0]} {part.name} ({', '.join(operands[1:])}))"
         if part.name in _INFIX_OPERATORS and len(operands) > 1:
@@ -53,7 +53,7 @@ def create_store_function(call: Call, arguments: list[Expression], base_declarat
             return f"({f' {part.name} '.join(operands)})"
         return f"({part.name}({', '.join(operands)}))"
 
-    text = format_part(call)
+    text = format_operand(call)
     is_cheap = all(is_cheap_function(part.name) for part in walk_expression(call) if isinstance(part, Call))
     uses_now = Call("NOW", ()) in arguments
     return get_store_function(text, len(arguments), None if is_cheap or uses_now else base_declaration)

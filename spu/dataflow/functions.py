@@ -54,14 +54,14 @@ ARITHMETIC_OPERATORS: dict[str, Callable[[Any, Any], Any]] = {
 }
 TYPE_TESTS = {"ISIRI": NamedNode, "ISURI": NamedNode, "ISBLANK": BlankNode, "ISLITERAL": Literal}
 # The places of the parts in an xsd:dateTime with a year of four digits.
-_TIMESTAMP_PARTS = {
+_TIMESTAMP_FIELDS = {
     "YEAR": slice(4),
     "MONTH": slice(5, 7),
     "DAY": slice(8, 10),
     "HOURS": slice(11, 13),
     "MINUTES": slice(14, 16),
 }
-ACCESSORS = frozenset({"STR", "DATATYPE", *_TIMESTAMP_PARTS})
+ACCESSORS = frozenset({"STR", "DATATYPE", *_TIMESTAMP_FIELDS})
 
 _RESOURCE_TYPES = (NamedNode, BlankNode)
 _MAX_REMEMBERED_VALUES, _MAX_REMEMBERED_CHARS = 10_000, 400
@@ -332,7 +332,7 @@ def _calculate_with_doubles(symbol: str, left: float, right: float) -> Term | No
 @lru_cache
 def get_accessor(name: str) -> Callable[[Run, Term | None], Term | None]:
     """Return the function for one of the `ACCESSORS`."""
-    read_in_store, span = get_store_function(f"{name}(?a0)", 1), _TIMESTAMP_PARTS.get(name)
+    read_in_store, span = get_store_function(f"{name}(?a0)", 1), _TIMESTAMP_FIELDS.get(name)
 
     def read(run: Run, term: Term | None) -> Term | None:
         if term is None:

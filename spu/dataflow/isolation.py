@@ -31,15 +31,15 @@ def compute_changes_separately(
     budget = run.budget
     max_steps, extra_s = allowance
     budget.restart(max_steps, extra_s)
-    common_parts, own_parts = rule.split_changes(run)
-    pending = [instance for instance in instances if common_parts or instance in own_parts]
+    common_slices, own_slices = rule.split_changes(run)
+    pending = [instance for instance in instances if common_slices or instance in own_slices]
     budget.restart(2 * max_steps, extra_s + _EXTRA_S_PER_INSTANCE * len(pending))
     steps: float = STEPS_PER_CHECK  # so the first round does not depend on the clock
     while pending:
         unfinished = []
         for instance in pending:
-            parts = [*common_parts, *own_parts.get(instance, ())]
-            compute = partial(rule.compute_parts, run, instance, parts)
+            slices = [*common_slices, *own_slices.get(instance, ())]
+            compute = partial(rule.compute_slices, run, instance, slices)
             try:
                 changes = budget.attempt(steps if len(pending) > 1 else math.inf, compute)
             except BrokerError as error:

@@ -18,9 +18,11 @@ from .paths import PathTable
 from .rules import Plan, Source
 from .run import Run
 from .tables import QuadTable
-from .windows import WindowIndex, WindowPart
+from .windows import WindowIndex, WindowPartition
 
-LoadedWindows: TypeAlias = Sequence[tuple[WindowIndex, WindowPart | None]]  # None for a part that is too large
+LoadedWindows: TypeAlias = Sequence[
+    tuple[WindowIndex, WindowPartition | None]
+]  # None for a partition that is too large
 
 
 class PlanWindows:
@@ -37,43 +39,43 @@ class PlanWindows:
         self._counted_size = 0
 
     def add(self, values: Sequence[ParameterValue]) -> None:
-        """Count an instance as a user of its parts."""
+        """Count an instance as a user of its partitions."""
         for index in self.indexes.values():
             index.add_user(values)
 
     def remove(self, values: Sequence[ParameterValue]) -> None:
-        """Undo one call of `add`, and free the parts that have no user left."""
+        """Undo one call of `add`, and free the partitions that have no user left."""
         for index in self.indexes.values():
             index.remove_user(values)
         self._enforce_limits()
 
     def list_missing(self, values: Sequence[ParameterValue]) -> list[WindowIndex]:
-        """List the indexes that lack the part for an instance."""
-        return [index for index in self.indexes.values() if index.needs_part(values)]
+        """List the indexes that lack the partition for an instance."""
+        return [index for index in self.indexes.values() if index.needs_partition(values)]
 
     def load(self, query: Query, values: Sequence[ParameterValue], dataset: DatasetView) -> LoadedWindows:
-        """Read an instance's missing parts from the store. Raises BrokerError."""
+        """Read an instance's missing partitions from the store. Raises BrokerError."""
         limits = self._network.limits
         max_rows = int(min(limits.state_rows_per_query, limits.result_rows))
-        parts = []
+        partitions = []
         for index in self.list_missing(values):
             where = index.format_where(values, dataset.now_ns)
             links = SourceQuery.create(query, self._analyze(query).parse(query), "?origin ?event ?graph", where)
-            part = None
+            partition = None
             with suppress(RequestTooLarge):
                 rows = dataset.evaluate(links.build(f"LIMIT {max_rows + 1}")).rows
                 if len(rows) <= max_rows:
-                    part = index.build_part(values, rows)
-            parts.append((index, part))
-        return parts
+                    partition = index.build_partition(values, rows)
+            partitions.append((index, partition))
+        return partitions
 
-    def install(self, values: Sequence[ParameterValue], parts: LoadedWindows) -> None:
-        """Add loaded parts. If they come from a snapshot, the caller must replay the later writes next."""
-        for index, part in parts:
-            if part is None:
+    def install(self, values: Sequence[ParameterValue], partitions: LoadedWindows) -> None:
+        """Add loaded partitions. If they come from a snapshot, the caller must replay the later writes next."""
+        for index, partition in partitions:
+            if partition is None:
                 index.disable()
-            elif index.needs_part(values):  # another instance may have loaded it in the meantime
-                index.install_part(values, part)
+            elif index.needs_partition(values):  # another instance may have loaded it in the meantime
+                index.install_partition(values, partition)
         self._enforce_limits()
 
     @contextmanager

@@ -10,8 +10,9 @@ its events, although only the recent ones can pass the filter. So the planner ma
 the join reads a `WindowIndex` in place of the table. The filter still runs. The index may therefore have older events
 too, but it must have every recent one, and no link that the table lacks.
 
-All instances of a plan share the index. If the link has a parameter as its origin or graph, the index has a *part* for
-each subscribed value, and otherwise it has one part. A part is read from the store when its first instance is loaded.
+All instances of a plan share the index. If the link has a parameter as its origin or graph, the index has a *partition*
+for each subscribed value, and otherwise it has one partition. A partition is read from the store when its first
+instance is loaded.
 
 An index is *disabled*, and the join reads the table, if the index exceeds a limit on state or if an event has very many
 origins. The planner has then probably taken a sensor for the event, as in `?o :by ?s . ?s :lastSeen ?t`.
@@ -40,8 +41,8 @@ from .tables import Positions, QuadTable, Views, make_picker
 
 _Event: TypeAlias = Any  # a term, or inside GRAPH a pair of the term and the graph
 _Copies: TypeAlias = tuple[int, int]  # of one link, in the old and the new state; a union of graphs can have several
-WindowPart: TypeAlias = dict[Term | None, dict[_Event, _Copies]]  # by origin
-_PartKey: TypeAlias = tuple[Any, Any]  # the origin and the graph, or None for a variable
+WindowPartition: TypeAlias = dict[Term | None, dict[_Event, _Copies]]  # by origin
+_PartitionKey: TypeAlias = tuple[Any, Any]  # the origin and the graph, or None for a variable
 
 _NO_COPIES, _ONE_COPY = (0, 0), (1, 1)
 _MAX_ORIGINS_OF_EVENT = 64
@@ -51,7 +52,7 @@ class WindowIndex:
     """The recent events of one link, by their origins. An argument `values` has the parameters of an instance.
 
     Attributes:
-        size: The number of links in all parts.
+        size: The number of links in all partitions.
     """
 
     def __init__(self, link: Lookup, plan: Plan) -> None:
@@ -66,44 +67,44 @@ class WindowIndex:
         positions = {slot: position for position, slot in enumerate(plan.parameters)}
         self._origin_parameter = positions.get(link.slots[self._origin_column])
         self._graph_parameter = positions.get(link.slots[2]) if self._graph_columns else None
-        self._parts: dict[_PartKey, WindowPart] = {}
+        self._partitions: dict[_PartitionKey, WindowPartition] = {}
         self._is_disabled = False
-        self._user_counts: Counter[_PartKey] = Counter()
-        self._open_links: list[tuple[WindowPart, Term, _Event, int]] = []  # each with its copies after `close`
+        self._user_counts: Counter[_PartitionKey] = Counter()
+        self._open_links: list[tuple[WindowPartition, Term, _Event, int]] = []  # each with its copies after `close`
 
-    # --- parts --------------------------------------------------------------------------------------------------
+    # --- partitions --------------------------------------------------------------------------------------------------
 
-    def _get_part_key(self, values: Sequence[ParameterValue]) -> _PartKey:
+    def _get_partition_key(self, values: Sequence[ParameterValue]) -> _PartitionKey:
         return (
             None if self._origin_parameter is None else values[self._origin_parameter],
             None if self._graph_parameter is None else values[self._graph_parameter],
         )
 
-    def find_part(self, origin: Term | None, graph: Term | None) -> WindowPart | None:
-        """Return the part that has an origin's events in a graph, or in all graphs if `graph` is None."""
-        return self._parts.get(
+    def find_partition(self, origin: Term | None, graph: Term | None) -> WindowPartition | None:
+        """Return the partition that has an origin's events in a graph, or in all graphs if `graph` is None."""
+        return self._partitions.get(
             (None if self._origin_parameter is None else origin, None if self._graph_parameter is None else graph)
         )
 
-    def needs_part(self, values: Sequence[ParameterValue]) -> bool:
-        """Check whether an instance's part has yet to be loaded."""
-        return not self._is_disabled and self._get_part_key(values) not in self._parts
+    def needs_partition(self, values: Sequence[ParameterValue]) -> bool:
+        """Check whether an instance's partition has yet to be loaded."""
+        return not self._is_disabled and self._get_partition_key(values) not in self._partitions
 
     def add_user(self, values: Sequence[ParameterValue]) -> None:
-        """Count an instance as a user of its part."""
-        self._user_counts[self._get_part_key(values)] += 1
+        """Count an instance as a user of its partition."""
+        self._user_counts[self._get_partition_key(values)] += 1
 
     def remove_user(self, values: Sequence[ParameterValue]) -> None:
-        """Undo one call of `add_user`, and free the part if it has no user left."""
-        key = self._get_part_key(values)
+        """Undo one call of `add_user`, and free the partition if it has no user left."""
+        key = self._get_partition_key(values)
         self._user_counts[key] -= 1
         if not self._user_counts[key]:
             del self._user_counts[key]
-            self.size -= _count_links(self._parts.pop(key, {}))
+            self.size -= _count_links(self._partitions.pop(key, {}))
 
     def format_where(self, values: Sequence[ParameterValue], now_ns: int) -> str:
-        """Write a WHERE clause for the links in an instance's part. It has the variables ?origin, ?event and ?graph."""
-        origin, graph = self._get_part_key(values)
+        """Write a WHERE clause for the links in an instance's partition, with ?origin, ?event and ?graph."""
+        origin, graph = self._get_partition_key(values)
         ends = ["?event", "?event"]
         ends[self._origin_column] = "?origin" if origin is None else str(origin)
         link = f"{ends[0]} {self._source.predicate} {ends[1]}"
@@ -117,34 +118,34 @@ class WindowIndex:
             time += f" FILTER(COALESCE(<{XSD}dateTime>(?time) >= {format_now_literal(min(since_ns, now_ns))}, true))"
         return f"{{ {link} FILTER EXISTS {{ {time} }} }}"
 
-    def build_part(self, values: Sequence[ParameterValue], rows: Sequence[Row]) -> WindowPart | None:
-        """Create an instance's part from the solutions of `format_where`, or return None if it would be of no use."""
+    def build_partition(self, values: Sequence[ParameterValue], rows: Sequence[Row]) -> WindowPartition | None:
+        """Create an instance's partition from the solutions of `format_where`, or return None if it is of no use."""
         if max(Counter(row[1:] for row in rows).values(), default=0) > _MAX_ORIGINS_OF_EVENT:
             return None
-        given_origin, given_graph = self._get_part_key(values)
-        part: WindowPart = {}
+        given_origin, given_graph = self._get_partition_key(values)
+        partition: WindowPartition = {}
         for (origin, term, graph), count in Counter(rows).items():
             event = (term, graph or given_graph) if self._graph_columns else term
-            part.setdefault(given_origin if origin is None else origin, {})[event] = _repeat_count(count)
-        return part
+            partition.setdefault(given_origin if origin is None else origin, {})[event] = _repeat_count(count)
+        return partition
 
-    def install_part(self, values: Sequence[ParameterValue], part: WindowPart) -> None:
-        """Add an instance's part."""
-        self._parts[self._get_part_key(values)] = part
-        self.size += _count_links(part)
+    def install_partition(self, values: Sequence[ParameterValue], partition: WindowPartition) -> None:
+        """Add an instance's partition."""
+        self._partitions[self._get_partition_key(values)] = partition
+        self.size += _count_links(partition)
 
     def disable(self) -> None:
-        """Drop all parts, and accept no further ones."""
+        """Drop all partitions, and accept no further ones."""
         self._is_disabled = True
         self._open_links = []
-        self._parts = {}
+        self._partitions = {}
         self.size = 0
 
     # --- changes ------------------------------------------------------------------------------------------------
 
     def open(self, run: Run, tables: Mapping[Source, QuadTable | PathTable]) -> None:
         """Store the old and the new links of each event that may have entered or left the window."""
-        if not self._parts:
+        if not self._partitions:
             return
         links, times = tables[self._source], tables[self._window.time_source]
         assert isinstance(links, QuadTable)
@@ -162,14 +163,14 @@ class WindowIndex:
                 self.disable()
                 return
             for origin, copies in _count_copies(origins[OLD][event], new_origins).items():
-                part = self.find_part(origin, event[1] if self._graph_columns else None)
-                if part is None:
+                partition = self.find_partition(origin, event[1] if self._graph_columns else None)
+                if partition is None:
                     continue
-                bucket = part.setdefault(origin, {})
+                bucket = partition.setdefault(origin, {})
                 self.size += event not in bucket
                 bucket[event] = copies
                 remains = copies[NEW] and self._has_recent(timestamps[event], run.times_ns[NEW])
-                self._open_links.append((part, origin, event, copies[NEW] if remains else 0))
+                self._open_links.append((partition, origin, event, copies[NEW] if remains else 0))
 
     def _find_moved_events(self, times: QuadTable, columns: Positions, now_ns: int) -> set[_Event]:
         """Return the events whose times have changed, except where one recent time has replaced another."""
@@ -194,14 +195,14 @@ class WindowIndex:
 
     def close(self) -> None:
         """Forget the old state, and drop the events that have left the window."""
-        for part, origin, event, count in self._open_links:
+        for partition, origin, event, count in self._open_links:
             if count:
-                part[origin][event] = _repeat_count(count)
+                partition[origin][event] = _repeat_count(count)
                 continue
-            del part[origin][event]
+            del partition[origin][event]
             self.size -= 1
-            if not part[origin]:
-                del part[origin]
+            if not partition[origin]:
+                del partition[origin]
         self._open_links = []
 
     # --- lookups ------------------------------------------------------------------------------------------------
@@ -224,10 +225,10 @@ class _WindowView:
 
     def __getitem__(self, key: Any) -> Collection[Any]:
         origin, graph = key if self._is_by_graph else (key, None)
-        part = self._index.find_part(origin, graph)
-        if part is None or (self._is_by_graph and graph is None):
+        partition = self._index.find_partition(origin, graph)
+        if partition is None or (self._is_by_graph and graph is None):
             return self._table_views[self._state][key]
-        return _WindowBucket(part.get(origin, {}), self._state, graph)
+        return _WindowBucket(partition.get(origin, {}), self._state, graph)
 
 
 class _WindowBucket(Collection[Any]):
@@ -275,5 +276,5 @@ def _repeat_count(count: int) -> _Copies:
     return _ONE_COPY if count == 1 else (count, count)  # nearly all links share one tuple, which saves memory
 
 
-def _count_links(part: WindowPart) -> int:
-    return sum(map(len, part.values()))
+def _count_links(partition: WindowPartition) -> int:
+    return sum(map(len, partition.values()))

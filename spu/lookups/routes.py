@@ -11,7 +11,7 @@ from functools import lru_cache
 from pyoxigraph import Literal, NamedNode, Quad, Triple
 
 from triplewire.broker.model import GraphName, QuadDelta, QuadMatcher, Term
-from triplewire.spu.analysis.occurrence import GraphTraversalStep, QuadRoute
+from triplewire.spu.analysis.occurrence import Hop, QuadRoute
 
 from .neighbors import Link, LinkPath, NeighborCache
 
@@ -23,7 +23,7 @@ class LookupLimitExceeded(Exception):
 
 
 class RouteWalker:
-    """Traversal of the RDF graph along fixed steps from the changed quads.
+    """Traversal of the RDF graph along fixed hops from the changed quads.
 
     It serves one write, and sees the stored quads together with the inserted ones.
     """
@@ -33,27 +33,27 @@ class RouteWalker:
         self._neighbors = neighbors
         self._match_quads = match
         self.remaining_visits = 0
-        self._traversal_step_cache: dict[tuple[GraphTraversalStep, Term], tuple[Term, ...]] = {}
+        self._hop_cache: dict[tuple[Hop, Term], tuple[Term, ...]] = {}
         self._quad_delta = delta
         # Built on first use, because most deltas need no lookup.
         self._inserted_quads_by_subject: dict[Term, list[Quad]] = {}
         self._inserted_quads_by_object: dict[Term, list[Quad]] = {}
 
     def follow_route(self, quad: Quad, route: QuadRoute) -> Iterable[Term]:
-        """Follow the steps of `route` through the data from a changed quad, and return the terms at their end.
+        """Follow the hops of `route` through the data from a changed quad, and return the terms at their end.
 
         Raises:
             LookupLimitExceeded: The lookup visits too many terms.
         """
         start = (quad.subject, quad.predicate, quad.object)[route.start_position]
         terms: Collection[Term] = (start,)
-        for hop in route.steps:
+        for hop in route.hops:
             path = self._find_cached_path(hop)
-            terms = {term: None for item in terms for term in self._follow_traversal_step(hop, path, item)}
+            terms = {term: None for item in terms for term in self._follow_hop(hop, path, item)}
         return terms
 
-    def _find_cached_path(self, hop: GraphTraversalStep) -> Link | LinkPath | None:
-        """Return the path by which the neighbor cache knows a step, unless the write changes where the step leads."""
+    def _find_cached_path(self, hop: Hop) -> Link | LinkPath | None:
+        """Return the path by which the neighbor cache knows a hop, unless the write changes where the hop leads."""
         delta = self._quad_delta
         for predicate, _ in hop.predicates:
             if predicate is None or delta.is_large or predicate in delta.group_by_predicate():
@@ -65,24 +65,22 @@ class RouteWalker:
         if self.remaining_visits < 0:
             raise LookupLimitExceeded
 
-    def _follow_traversal_step(
-        self, hop: GraphTraversalStep, path: Link | LinkPath | None, term: Term
-    ) -> Iterable[Term]:
+    def _follow_hop(self, hop: Hop, path: Link | LinkPath | None, term: Term) -> Iterable[Term]:
         if path is not None and self._neighbors is not None:
             cached_terms = self._neighbors.follow(term, path, self._match_quads)
             if cached_terms is not None:
                 self._count_visits(len(cached_terms))
                 return cached_terms
-        terms = self._traversal_step_cache.get((hop, term))
+        terms = self._hop_cache.get((hop, term))
         if terms is None:
-            terms = self._traversal_step_cache[hop, term] = tuple(
+            terms = self._hop_cache[hop, term] = tuple(
                 self._transitively_linked_terms(hop, term)
                 if hop.is_repeated_path
                 else self._terms_linked_by_predicates(hop, term)
             )
         return terms
 
-    def _transitively_linked_terms(self, hop: GraphTraversalStep, term: Term) -> Iterable[Term]:
+    def _transitively_linked_terms(self, hop: Hop, term: Term) -> Iterable[Term]:
         """Return `term` and all terms reachable from it by following the predicates of `hop` any number of times."""
         visited = {term: None}
         pending = [term]
@@ -93,7 +91,7 @@ class RouteWalker:
                     pending.append(neighbor)
         return visited
 
-    def _terms_linked_by_predicates(self, hop: GraphTraversalStep, term: Term) -> Iterator[Term]:
+    def _terms_linked_by_predicates(self, hop: Hop, term: Term) -> Iterator[Term]:
         for predicate, backwards in hop.predicates:
             for quad in self._quads_linked_to_term(term, predicate, hop.graph, backwards=backwards):
                 self._count_visits(1)
@@ -116,8 +114,8 @@ class RouteWalker:
 
 
 @lru_cache(maxsize=1024)
-def _to_link_path(hop: GraphTraversalStep) -> Link | LinkPath | None:
-    """Express a step as links. Return None if it follows any predicate, or searches any graph."""
+def _to_link_path(hop: Hop) -> Link | LinkPath | None:
+    """Express a hop as links. Return None if it follows any predicate, or searches any graph."""
     links = []
     for predicate, backwards in hop.predicates:
         if predicate is None or hop.graph is None:

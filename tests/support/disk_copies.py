@@ -8,7 +8,7 @@ import re
 
 import httpx
 
-from triplewire.broker.dataset.copy_evidence import CopyMark
+from triplewire.broker.dataset.copy_evidence import CopyWatermark
 
 from .following import dataset, following
 from .running import RunningBroker
@@ -19,7 +19,7 @@ def list_disk_options(directory):
 
 
 def read_marked_sequence(directory):
-    return CopyMark.decode((directory / "journal-copy/mark").read_bytes()).sequence
+    return CopyWatermark.decode((directory / "journal-copy/mark").read_bytes()).sequence
 
 
 def read_store(store):

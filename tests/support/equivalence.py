@@ -37,7 +37,7 @@ from triplewire.broker.model import (
     Update,
 )
 from triplewire.broker.sparql import tree
-from triplewire.broker.sparql.sort_keys import encode_key_part
+from triplewire.broker.sparql.sort_keys import encode_key_component
 from triplewire.broker.sparql.tree import FunctionCall
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.numbers import parse_number
@@ -395,4 +395,4 @@ def _list_sort_keys(rows, variables, select):
     keys = [key.expression for key in select.order_by] if select else []
     if not keys or not all(isinstance(key, tree.Variable) and key.name in variables for key in keys):
         return list(rows)
-    return [[encode_key_part(row[variables.index(key.name)], False) for key in keys] for row in rows]
+    return [[encode_key_component(row[variables.index(key.name)], False) for key in keys] for row in rows]

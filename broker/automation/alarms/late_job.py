@@ -1,6 +1,6 @@
 """The job that judges late readings, for the alarm rules that set `late` (`late/`).
 
-The job is an ordinary client of the writer's scheduler. A stretch that is not complete waits, and its marks stay, until
+The job is an ordinary client of the writer's scheduler. A stretch that is not complete waits, and its notes stay, until
 more readings fill it in, or until none has arrived for it for `MAX_BACKLOG_PAUSE_S`. Only the page for a running
 stretch does not wait.
 """
@@ -21,7 +21,7 @@ import pyoxigraph
 from pyoxigraph import NamedNode
 
 from triplewire.broker.automation.alarms.late.corrections import find_alarm, is_urgent, plan_ends, plan_stretch
-from triplewire.broker.automation.alarms.late.marks import Mark, Period, StoredAlarm
+from triplewire.broker.automation.alarms.late.notes import Note, Period, StoredAlarm
 from triplewire.broker.automation.alarms.late.rule import LateRule
 from triplewire.broker.automation.alarms.late.stretches import JudgedPoint, Stretch, find_stretches
 from triplewire.broker.engine.scheduler import Scheduler
@@ -107,8 +107,8 @@ class LateAlarmJob:
         self._scheduler = scheduler
         self._store = store
         self._warn = warn
-        self._seen_at: dict[Mark, float] = {}  # monotonic times
-        self._due_at: dict[NamedNode, float] = {}  # when to judge a key again that has no new mark
+        self._seen_at: dict[Note, float] = {}  # monotonic times
+        self._due_at: dict[NamedNode, float] = {}  # when to judge a key again that has no new note
         self._errors: dict[NamedNode, str] = {}
 
     def reads_same_history(self, rule: AlarmRule) -> bool:
@@ -116,24 +116,24 @@ class LateAlarmJob:
         return rule.late is not None and rule.late.source == self._late.source
 
     async def run(self) -> None:
-        """Judge the keys that have marks, until canceled."""
+        """Judge the keys that have notes, until canceled."""
         while True:
             now = time.monotonic()
-            marks_by_key = await self._read(self._late.marks.list_marks)
+            notes_by_key = await self._read(self._late.notes.list_notes)
             scan_s = time.monotonic() - now
             earlier = self._seen_at
-            self._seen_at = {mark: earlier.get(mark, now) for marks in marks_by_key.values() for mark in marks}
-            self._due_at = {key: due_at for key, due_at in self._due_at.items() if key in marks_by_key}
-            self._errors = {key: error for key, error in self._errors.items() if key in marks_by_key}
-            for key, marks in marks_by_key.items():
-                if self._due_at.get(key, now) <= now or any(mark not in earlier for mark in marks):
-                    await self._attempt(key, marks)
+            self._seen_at = {note: earlier.get(note, now) for notes in notes_by_key.values() for note in notes}
+            self._due_at = {key: due_at for key, due_at in self._due_at.items() if key in notes_by_key}
+            self._errors = {key: error for key, error in self._errors.items() if key in notes_by_key}
+            for key, notes in notes_by_key.items():
+                if self._due_at.get(key, now) <= now or any(note not in earlier for note in notes):
+                    await self._attempt(key, notes)
             self.problem = next(iter(self._errors.values()), "")
             await asyncio.sleep(max(_POLL_INTERVAL_S, min(_REST_TO_SCAN_RATIO * scan_s, _RETRY_DELAY_S)))
 
-    async def _attempt(self, key: NamedNode, marks: Sequence[Mark]) -> None:
+    async def _attempt(self, key: NamedNode, notes: Sequence[Note]) -> None:
         try:
-            await self._judge(key, marks)
+            await self._judge(key, notes)
         except BrokerError as error:
             if not self._errors:
                 log.warning("%s cannot judge the late readings of %s: %.500s", self._rule.path, key, error.description)
@@ -142,61 +142,61 @@ class LateAlarmJob:
         else:
             self._errors.pop(key, None)
 
-    async def _judge(self, key: NamedNode, marks: Sequence[Mark]) -> None:
+    async def _judge(self, key: NamedNode, notes: Sequence[Note]) -> None:
         late = self._late
-        for alarm in await self._read(partial(late.marks.list_uncleared_alarms, key)):
+        for alarm in await self._read(partial(late.notes.list_uncleared_alarms, key)):
             await self._write(late.write_clear(key, alarm))
-        period = Period(min(mark.period.start for mark in marks), max(mark.period.end for mark in marks))
+        period = Period(min(note.period.start for note in notes), max(note.period.end for note in notes))
         points = await self._read_points(key, period)
         if not any(period.start <= point.time <= period.end for point in points):
             await self._check_history(key, period)
-        # The points can include late readings whose marks are newer than `marks`.
-        present_marks = await self._read(partial(late.marks.list_marks, only_key=key))
-        alarms = await self._read(partial(late.marks.list_alarms, key))
+        # The points can include late readings whose notes are newer than `notes`.
+        present_notes = await self._read(partial(late.notes.list_notes, only_key=key))
+        alarms = await self._read(partial(late.notes.list_alarms, key))
         stretches = list(find_stretches(points, timedelta(microseconds=self._rule.delay_ns // 1000)))
-        if updates := list(plan_ends(late, key, alarms, points, present_marks.get(key, ()))):
-            await self._correct_ends(key, marks, stretches, updates)
+        if updates := list(plan_ends(late, key, alarms, points, present_notes.get(key, ()))):
+            await self._correct_ends(key, notes, stretches, updates)
         else:
-            await self._correct_stretches(key, marks, stretches, alarms)
+            await self._correct_stretches(key, notes, stretches, alarms)
 
     async def _correct_ends(
-        self, key: NamedNode, marks: Sequence[Mark], stretches: Sequence[Stretch], updates: Sequence[str]
+        self, key: NamedNode, notes: Sequence[Note], stretches: Sequence[Stretch], updates: Sequence[str]
     ) -> None:
-        """Apply the updates that end alarms earlier. All marks stay, because those alarms may have hidden stretches."""
+        """Apply the updates that end alarms earlier. All notes stay, because those alarms may have hidden stretches."""
         # An all-clear must not leave a key without a page while it is unknown whether its next alarm is already due.
         if stretches and stretches[-1].is_running and not stretches[-1].is_certain:
-            self._due_at[key] = self._compute_due_time(stretches[-1], marks)
+            self._due_at[key] = self._compute_due_time(stretches[-1], notes)
             if self._due_at[key] > time.monotonic():
                 return
         self._due_at[key] = await self._write_corrections(updates)
 
     async def _correct_stretches(
-        self, key: NamedNode, marks: Sequence[Mark], stretches: Sequence[Stretch], alarms: Sequence[StoredAlarm]
+        self, key: NamedNode, notes: Sequence[Note], stretches: Sequence[Stretch], alarms: Sequence[StoredAlarm]
     ) -> None:
-        """Give each marked stretch its alarm, and delete the marks that need no further work."""
-        remaining_marks: set[Mark] = set()
+        """Give each noted stretch its alarm, and delete the notes that need no further work."""
+        remaining_notes: set[Note] = set()
         self._due_at[key] = math.inf
         for stretch in stretches:
-            own_marks = _select_marks(marks, stretch)
+            own_notes = _select_notes(notes, stretch)
             alarm = find_alarm(alarms, stretch)
-            if not own_marks or not (updates := plan_stretch(self._late, key, alarm, stretch)):
+            if not own_notes or not (updates := plan_stretch(self._late, key, alarm, stretch)):
                 continue
-            due_at = self._compute_due_time(stretch, own_marks)
+            due_at = self._compute_due_time(stretch, own_notes)
             if due_at <= time.monotonic() or is_urgent(alarm, stretch):
                 due_at = await self._write_corrections(updates)
                 if alarm is None and not stretch.is_running:  # the triggers cannot have interfered with a late alarm
                     continue
-            remaining_marks.update(own_marks)
+            remaining_notes.update(own_notes)
             self._due_at[key] = min(self._due_at[key], due_at)
         # This comes last, so that a kill at any earlier point has the key judged again.
-        if finished_marks := set(marks) - remaining_marks:
-            await self._write(self._late.write_mark_removal(finished_marks))
+        if finished_notes := set(notes) - remaining_notes:
+            await self._write(self._late.write_note_removal(finished_notes))
 
-    def _compute_due_time(self, stretch: Stretch, marks: Sequence[Mark]) -> float:
+    def _compute_due_time(self, stretch: Stretch, notes: Sequence[Note]) -> float:
         """Return the monotonic time until which a stretch waits for further late readings."""
         if stretch.is_complete:
             return -math.inf
-        seen_times = map(self._seen_at.__getitem__, _select_marks(marks, stretch))
+        seen_times = map(self._seen_at.__getitem__, _select_notes(notes, stretch))
         return max(seen_times, default=-math.inf) + MAX_BACKLOG_PAUSE_S
 
     async def _write_corrections(self, updates: Sequence[str]) -> float:
@@ -248,8 +248,8 @@ class LateAlarmJob:
         return await asyncio.to_thread(read_with_lock)
 
 
-def _select_marks(marks: Sequence[Mark], stretch: Stretch) -> list[Mark]:
-    return [mark for mark in marks if mark.period.overlaps(stretch.points[0].time, stretch.end.time)]
+def _select_notes(notes: Sequence[Note], stretch: Stretch) -> list[Note]:
+    return [note for note in notes if note.period.overlaps(stretch.points[0].time, stretch.end.time)]
 
 
 def _parse_rows(tsv: bytes) -> list[Any]:

@@ -63,7 +63,7 @@ class StoredAlarms:
     def plan_removal(self, now_ns: int) -> QuadChanges:
         """Return the changes that clear the open alarms and delete the pending ones. Cleared alarms stay."""
         now = Literal(format_date_time(now_ns), datatype=NamedNode(f"{XSD}dateTime"))
-        changes = QuadChanges(self._list_pending_quads() + self._list_mark_quads(), [])
+        changes = QuadChanges(self._list_pending_quads() + self._list_note_quads(), [])
         for alarm in self._list_alarms(self._terms.open_for):
             for property_ in (self._terms.open_for, MISSING_SINCE, SEEN_BEFORE_MISSING, SEEN_WHILE_MISSING):
                 changes.deleted.extend(self._match(alarm, property_, None))
@@ -75,12 +75,12 @@ class StoredAlarms:
         """Return the changes that move the alarms to the rule's graph, and delete the state that it has no use for."""
         changes = QuadChanges([] if rule.delay_ns else self._list_pending_quads(), [])
         if rule.late is None:
-            changes.deleted.extend(self._list_mark_quads())
+            changes.deleted.extend(self._list_note_quads())
         if rule.graph == self._graph:
             return changes
         moved_quads = self._list_pending_quads() if rule.delay_ns else []
         if rule.late is not None:
-            moved_quads += self._list_mark_quads()
+            moved_quads += self._list_note_quads()
         for alarm in self._list_alarms(RULE, self._terms.rule):
             moved_quads += self._match(alarm, None, None)
             moved_quads += self._match(None, OPEN_ALARM, alarm)
@@ -96,8 +96,8 @@ class StoredAlarms:
         alarms = self._list_alarms(self._terms.pending_for)
         return [quad for alarm in alarms for quad in self._match(alarm, None, None)]
 
-    def _list_mark_quads(self) -> list[Quad]:
-        return [quad for mark in self._list_alarms(self._terms.late_for) for quad in self._match(mark, None, None)]
+    def _list_note_quads(self) -> list[Quad]:
+        return [quad for note in self._list_alarms(self._terms.late_for) for quad in self._match(note, None, None)]
 
     def _list_alarms(self, property_: NamedNode, object_: NamedNode | None = None) -> list[NamedNode]:
         # A client that may only append could give any subject this property, to have that subject deleted.

@@ -31,7 +31,7 @@ from triplewire.broker.history.storage.series import SeriesTable
 from triplewire.broker.runtime.guarded_database import GuardedDatabase
 from triplewire.broker.runtime.sqlite import insert_rows
 
-from .edits import UNDO_DAYS, Edit, EditKind, EditOutcome, decode_backfill_part, encode_backfill_parts
+from .edits import UNDO_DAYS, Edit, EditKind, EditOutcome, decode_backfill_chunk, encode_backfill_chunks
 from .tombstones import Tombstones
 
 log = logging.getLogger("triplewire.broker.history")
@@ -98,10 +98,10 @@ class Editing:
         execute("RELEASE edit")
         return outcome
 
-    def _apply_and_list(self, edit: Edit, time_ms: int, earlier_parts: tuple[int, str] | None) -> dict[str, int]:
-        """Apply an edit, and enter it in the table `edits`. `earlier_parts` is the row of a backfill in progress."""
+    def _apply_and_list(self, edit: Edit, time_ms: int, earlier_chunks: tuple[int, str] | None) -> dict[str, int]:
+        """Apply an edit, and enter it in the table `edits`. `earlier_chunks` is the row of a backfill in progress."""
         execute, arguments = self.database.execute, json.loads(edit.arguments)
-        number, totals = earlier_parts or (
+        number, totals = earlier_chunks or (
             execute("INSERT INTO edits VALUES (NULL, ?, ?, ?, '{}')", (edit.id, edit.kind.value, time_ms)).lastrowid,
             "{}",
         )
@@ -182,10 +182,10 @@ class Editing:
             execute(f"DELETE {_OF_OLD_KEY}", names)
         return {"moved": moved_count, "dropped": total_count - moved_count}
 
-    def _backfill(self, number: int, edit: Edit, part: list[Any], end_us: int) -> dict[str, int]:
+    def _backfill(self, number: int, edit: Edit, chunk: list[Any], end_us: int) -> dict[str, int]:
         counts = {"stored": 0, "replaced": 0, "skipped": 0}
         runs: list[tuple[str, int, list[Point]]] = []
-        for key, all_points in decode_backfill_part(part):
+        for key, all_points in decode_backfill_chunk(chunk):
             series = self.series.find_or_add(key)
             present_point = self._find_present_point(series)
             series_end_us = end_us if present_point is None else min(end_us, present_point[0])
@@ -207,7 +207,7 @@ class Editing:
         texts = [edit.arguments]
         if added_count < counts["stored"] + counts["skipped"]:
             values_by_key = {key: {point[0]: point[1:] for point in points} for key, points in added_points}
-            texts = list(encode_backfill_parts(values_by_key))
+            texts = list(encode_backfill_chunks(values_by_key))
         rows = [(edit.id, zlib.compress(text.encode(), level=1)) for text in texts]
         insert_rows(self.database, "INSERT INTO added_points", rows)
         return counts
@@ -268,7 +268,7 @@ class Editing:
         """Yield the keys and the added points for each record of a backfill."""
         sql = "SELECT points FROM added_points WHERE edit_id = ?"
         for (compressed,) in self.database.execute(sql, (edit_id,)).fetchall():
-            yield list(decode_backfill_part(json.loads(zlib.decompress(compressed))))
+            yield list(decode_backfill_chunk(json.loads(zlib.decompress(compressed))))
 
     def _remove_added_points(self, edit_id: str) -> int:
         """Delete the points that a backfill has added, unless they have changed since, and return their number."""

@@ -30,8 +30,8 @@ UNDO_DAYS = 7
 # The counts for the client, or the reason why this broker's history has not applied the edit.
 EditOutcome: TypeAlias = dict[str, int] | BrokerError
 
-# A part of a backfill is one record. The core thread compresses it, and a Kafka topic accepts about 1 MB.
-_MAX_PART_BYTES = 300_000
+# A chunk of a backfill is one record. The core thread compresses it, and a Kafka topic accepts about 1 MB.
+_MAX_CHUNK_BYTES = 300_000
 _BYTES_PER_POINT = 40
 
 
@@ -51,7 +51,7 @@ class Edit:
     Attributes:
         history: The name of the history.
         id: A random text. A history recognizes a repeated record by this ID, and a client passes it to undo the edit.
-        part: The number of this record among those of a backfill.
+        chunk: The number of this record among those of a backfill.
         graphs: The graphs that the client may both read and write, or None for all.
         key_column_count: The number of terms in a key of the history for which the edit was made.
         has_time: Whether that history has `time`.
@@ -60,7 +60,7 @@ class Edit:
 
     history: str
     id: str
-    part: int = 0
+    chunk: int = 0
     kind: EditKind
     graphs: GraphSet
     key_column_count: int
@@ -72,7 +72,7 @@ class Edit:
         head = {
             "history": self.history,
             "id": self.id,
-            "part": self.part,
+            "part": self.chunk,
             "kind": self.kind,
             "graphs": None if self.graphs is None else sorted(self.graphs),
             "key_columns": self.key_column_count,
@@ -91,7 +91,7 @@ class Edit:
             return cls(
                 history=str(head["history"]),
                 id=str(head["id"]),
-                part=int(head["part"]),
+                chunk=int(head["part"]),
                 kind=EditKind(head["kind"]),
                 graphs=None if head["graphs"] is None else frozenset(head["graphs"]),
                 key_column_count=head["key_columns"],
@@ -119,13 +119,13 @@ def encode_arguments(arguments: Any) -> str:
     return json.dumps(arguments, separators=(",", ":"), allow_nan=False)
 
 
-def encode_backfill_parts(values_by_key: Mapping[str, Mapping[int, Value]]) -> Iterator[str]:
-    """Split a backfill into parts that each fit into a record, and yield the arguments of each part as JSON.
+def encode_backfill_chunks(values_by_key: Mapping[str, Mapping[int, Value]]) -> Iterator[str]:
+    """Split a backfill into chunks that each fit into a record, and yield the arguments of each chunk as JSON.
 
-    A part is a list of `[key, steps, types, numbers, texts]`. The last four are columns with an item for each point.
+    A chunk is a list of `[key, steps, types, numbers, texts]`. The last four are columns with an item for each point.
     The first step is a time, and each further step is the difference from the previous time.
     """
-    part: list[Any] = []
+    chunk: list[Any] = []
     size = 0
     for key, values in values_by_key.items():
         times = sorted(values)
@@ -134,19 +134,19 @@ def encode_backfill_parts(values_by_key: Mapping[str, Mapping[int, Value]]) -> I
         start = 0
         size += len(key)
         while start < len(times):
-            end = bisect_left(offsets, offsets[start] + _MAX_PART_BYTES - size, start + 1, len(times))
+            end = bisect_left(offsets, offsets[start] + _MAX_CHUNK_BYTES - size, start + 1, len(times))
             steps = list(map(sub, times[start:end], [0, *times[start:end]]))
-            part.append([key, steps, *zip(*sorted_values[start:end], strict=True)])
+            chunk.append([key, steps, *zip(*sorted_values[start:end], strict=True)])
             size += offsets[end] - offsets[start]
             start = end
-            if size >= _MAX_PART_BYTES:
-                yield encode_arguments(part)
-                part, size = [], 0
-    if part:
-        yield encode_arguments(part)
+            if size >= _MAX_CHUNK_BYTES:
+                yield encode_arguments(chunk)
+                chunk, size = [], 0
+    if chunk:
+        yield encode_arguments(chunk)
 
 
-def decode_backfill_part(part: list[Any]) -> Iterator[tuple[str, list[Point]]]:
+def decode_backfill_chunk(chunk: list[Any]) -> Iterator[tuple[str, list[Point]]]:
     """Yield each key in the parsed arguments of a backfill, with its points in the order of their times."""
-    for key, steps, *columns in part:
+    for key, steps, *columns in chunk:
         yield key, list(zip(accumulate(steps), *columns, strict=True))

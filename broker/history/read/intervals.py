@@ -58,7 +58,7 @@ class FixedIntervals:
 
 
 @dataclass(frozen=True, slots=True)
-class PartsOfDays:
+class IntervalsWithinDays:
     """Intervals that start again at each midnight in `zone`, so that the last one of a day can be shorter."""
 
     length_us: int

@@ -129,12 +129,12 @@ class HistoryWriter:
         with self._condition:
             if self._error or self._is_closing or self._queued_bytes >= MAX_QUEUE_BYTES // 2:
                 raise Overloaded(f"the history {edit.history} cannot store points at the moment (see /health)")
-            self._awaited_edits[edit.id, edit.part] = future
+            self._awaited_edits[edit.id, edit.chunk] = future
         try:
             yield future
         finally:
             with self._condition:
-                self._awaited_edits.pop((edit.id, edit.part), None)
+                self._awaited_edits.pop((edit.id, edit.chunk), None)
 
     def wait_for_room(self) -> None:
         """Block while the queue is full. Raise `Overloaded` if it stays full, and at once if it cannot advance."""
@@ -263,7 +263,7 @@ class HistoryWriter:
                 self._next_save_at = time.monotonic() + _SAVE_INTERVAL_S
         with self._condition:
             for edit, outcome in outcomes:
-                if (future := self._awaited_edits.pop((edit.id, edit.part), None)) is not None:
+                if (future := self._awaited_edits.pop((edit.id, edit.chunk), None)) is not None:
                     future.set_result(outcome)
         comparison_count = sum(change.is_comparison for change in changes)
         self._remove_from_queue(len(changes), sum(map(estimate_bytes, changes)), comparison_count)

@@ -2,12 +2,12 @@
 
 Triggers enter the day of each changed point in `stale_days`, in the transaction of the change. They are part of the
 file, so they also run under an older broker. A reader takes the points of a stale day in place of its row in
-`day_totals`. So no result depends on when the totals are refreshed, which the history's thread does in small steps.
+`day_totals`. So no result depends on when the totals are refreshed, which the history's thread does in small slices.
 
 An edit of many points marks each of their days once instead (`bypass_trigger`).
 
 A file from before the totals starts with all its series in `unlisted_series`. Such a series is read without totals,
-until a step has listed its days as stale.
+until a slice has listed its days as stale.
 
 The column `day` is the time at which the day starts.
 """
@@ -32,7 +32,7 @@ from .packed_points import Point
 SeriesDay: TypeAlias = tuple[int, int]
 BEFORE_ALL_DAYS: SeriesDay = (-1, 0)
 
-_STEP_S = 0.05  # new points and reads wait for a step
+_SLICE_S = 0.05  # new points and reads wait for a slice
 _MAX_DAYS_PER_STATEMENT = 64
 # Dropping and creating a trigger costs about as much as running it this often.
 _MIN_POINTS_TO_BYPASS_TRIGGER = 500
@@ -151,13 +151,13 @@ def has_day_totals(connection: sqlite3.Connection, series: int) -> bool:
 
 
 def refresh_day_totals(connection: sqlite3.Connection, after: SeriesDay, end_us: int) -> SeriesDay | None:
-    """Take one step of a pass over the stale days that start before `end_us`, within the caller's transaction.
+    """Run one slice of a pass over the stale days that start before `end_us`, within the caller's transaction.
 
     Returns:
-        The value of `after` for the next step, or None if the pass is complete.
+        The value of `after` for the next slice, or None if the pass is complete.
     """
     execute = connection.execute
-    ends_at = time.monotonic() + _STEP_S
+    ends_at = time.monotonic() + _SLICE_S
     while (series := execute("SELECT min(series) FROM unlisted_series").fetchone()[0]) is not None:
         execute(_LIST_DAYS_SQL, {"series": series})
         execute("DELETE FROM unlisted_series WHERE series = ?", (series,))

@@ -11,7 +11,7 @@ from typing import IO, Final, cast
 
 from pyoxigraph import RdfFormat, parse
 
-from .rewriter import LINE_MARK, Rewriter
+from .rewriter import LINE_MARKER, Rewriter
 
 _CHUNK_BYTES: Final = 64 << 10
 
@@ -64,7 +64,7 @@ class RdfXmlReader:
 
     def _split_into_tags(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
         for chunk in chunks:
-            text, *parts = chunk.split(LINE_MARK.encode())
+            text, *parts = chunk.split(LINE_MARKER.encode())
             yield text
             for line_number, tag in zip(parts[::2], parts[1::2], strict=True):
                 self.line_number = int(line_number)

@@ -12,7 +12,7 @@ from .xml_input import XmlInput, XmlLimitExceeded
 from .xml_literal import XmlLiteralWriter
 
 # If lines are marked, each tag follows the number of its line, which stands between two of these characters.
-LINE_MARK: Final = "\x05"
+LINE_MARKER: Final = "\x05"
 _MAX_CACHED_ELEMENTS: Final = 5000
 _XML_LITERAL: Final = Content.XML_LITERAL  # looking up a member of an enum is slow
 _ESCAPES: Final = ((b"&", b"&amp;"), (b"<", b"&lt;"), (b'"', b"&quot;"), (b"\r", b"&#13;"))
@@ -27,7 +27,7 @@ class Rewriter:
         self._is_lenient = is_lenient
         self._marks_lines = marks_lines
         self._xml = XmlInput()
-        self._parts: list[str] = []
+        self._pieces: list[str] = []
         self._open_elements = [Element(base_iri)]
         # By the names in a tag: a function that returns the values on which its translation depends.
         self._value_getters: dict[tuple[str, ...], Callable[[dict[str, str]], object]] = {}
@@ -39,8 +39,8 @@ class Rewriter:
         """Yield the plain XML for the chunks of a document. Raise the errors of `RdfXmlReader.read`."""
         try:
             for _ in self._xml.feed(chunks):
-                data = self._xml.names.restore("".join(self._parts)).encode()
-                self._parts.clear()
+                data = self._xml.names.restore("".join(self._pieces)).encode()
+                self._pieces.clear()
                 for character, escape in _ESCAPES:
                     data = data.replace(character, escape)
                 yield data.translate(_MARKUP_TABLE)
@@ -58,7 +58,7 @@ class Rewriter:
         is_watched = literal is not None or self._marks_lines or self._xml.has_attribute_defaults
         parser.StartElementHandler = self._start_watched_element if is_watched else self._start_element
         parser.EndElementHandler = self._end_watched_element if is_watched else self._end_element
-        parser.CharacterDataHandler = literal.write_text if literal else self._parts.append
+        parser.CharacterDataHandler = literal.write_text if literal else self._pieces.append
         parser.CommentHandler = literal.write_comment if literal else None
         parser.ProcessingInstructionHandler = literal.write_instruction if literal else None
 
@@ -74,12 +74,12 @@ class Rewriter:
         tag = element.start_template % attributes
         if "\n" in tag or "\t" in tag:  # a parser would read these as spaces
             tag = tag.replace("\n", f"{AMPERSAND}#10;").replace("\t", f"{AMPERSAND}#9;")
-        self._parts.append(tag)
+        self._pieces.append(tag)
         if element.content is _XML_LITERAL:
-            self._set_handlers(XmlLiteralWriter(self._xml, element.namespaces, self._parts.append))
+            self._set_handlers(XmlLiteralWriter(self._xml, element.namespaces, self._pieces.append))
 
     def _end_element(self, _: str) -> None:
-        self._parts.append(self._open_elements.pop().end_tag)
+        self._pieces.append(self._open_elements.pop().end_tag)
 
     def _translate(self, names: tuple[str, ...], attributes: dict[str, str]) -> Element:
         self._check_depth(len(self._open_elements))  # a cached element always has the same depth
@@ -129,4 +129,4 @@ class Rewriter:
 
     def _mark_line(self) -> None:
         if self._marks_lines:
-            self._parts.append(f"{LINE_MARK}{self._xml.line_number}{LINE_MARK}")
+            self._pieces.append(f"{LINE_MARKER}{self._xml.line_number}{LINE_MARKER}")

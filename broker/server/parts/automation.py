@@ -271,7 +271,7 @@ class AutomationPart(Part[AutomationSections]):
             yield
 
     async def end_updates(self) -> None:
-        """Stop judging late readings. Their marks stay for the next start."""
+        """Stop judging late readings. Their notes stay for the next start."""
         self._is_running = False
         if self._late_jobs is not None:
             await self._late_jobs.stop()

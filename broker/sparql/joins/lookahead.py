@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator
 from triplewire.broker.sparql.tree import calls_volatile_function
 
 from .operands import Element, GroupOperands, Operand, list_matched_variables, list_variables, split_into_components
-from .plan import Step
+from .plan import Stage
 from .scopes import is_safe_in_lateral, list_mentioned_variables
 from .search import JoinFunction, PartialPlan, estimate_cost, order_run
 
@@ -71,16 +71,16 @@ def _find_leading_operands(
             connected += component
     if len(connected) > _MAX_OPERANDS:
         return []
-    new_steps = order_run(plan, connected, join).steps[len(plan.steps) :]
-    order = list(_list_operands(new_steps))
+    new_stages = order_run(plan, connected, join).stages[len(plan.stages) :]
+    order = list(_list_operands(new_stages))
     while order and order[-1] not in run:
         order.pop()
     return [operand for operand in order if operand not in run]
 
 
-def _list_operands(steps: Iterable[Step]) -> Iterator[Operand]:
-    for step in steps:
-        if isinstance(step.operand, list):
-            yield from _list_operands(step.operand)
+def _list_operands(stages: Iterable[Stage]) -> Iterator[Operand]:
+    for stage in stages:
+        if isinstance(stage.operand, list):
+            yield from _list_operands(stage.operand)
         else:
-            yield step.operand
+            yield stage.operand

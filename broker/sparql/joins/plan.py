@@ -23,20 +23,20 @@ class JoinMethod(Enum):
     NOT_EXISTS = auto()  # lookups that stop at the first match of a negated OPTIONAL
 
 
-class Step(NamedTuple):
+class Stage(NamedTuple):
     """One join of a plan.
 
     Attributes:
         operand: The right side of the join. A list is a sub-plan, which is evaluated on its own for a hash join.
-        method: How the operand is combined with the rows of the earlier steps.
+        method: How the operand is combined with the rows of the earlier stages.
         inner_plans: The plans of the groups inside the operand.
-        early_conditions: The conditions to apply after this step, which Oxigraph itself would apply last.
+        early_conditions: The conditions to apply after this stage, which Oxigraph itself would apply last.
         rows: The estimated number of rows that pass the early conditions.
         known_variables: For a triple pattern, the variables that have values when it is evaluated.
         joined_exists: For a BIND, the EXISTS in its expression that are joined with the rows before it.
     """
 
-    operand: Operand | list[Step]
+    operand: Operand | list[Stage]
     method: JoinMethod
     inner_plans: tuple[GroupPlan, ...] = ()
     early_conditions: Conditions = frozenset()
@@ -50,18 +50,18 @@ class GroupPlan(NamedTuple):
 
     Attributes:
         group: The group.
-        steps: The group's elements other than FILTER, in the order of evaluation.
+        stages: The group's elements other than FILTER, in the order of evaluation.
         filters: The group's FILTER elements, except those that a NOT EXISTS replaces.
         inner_plans: The plans of its sub-SELECT, and of the EXISTS in its filters.
         estimate: The estimate for one evaluation.
-        moved_values: The VALUES block from the end of the query, if a step has taken it.
+        moved_values: The VALUES block from the end of the query, if a stage has taken it.
         is_joined_with_values: Whether a VALUES block remains at the end of the query, to be joined with the group.
-        joined_exists: The EXISTS in the filters that are joined with the rows of the steps.
+        joined_exists: The EXISTS in the filters that are joined with the rows of the stages.
         exists_after_where: For a WHERE clause, the EXISTS in the later clauses that are joined with its rows.
     """
 
     group: GroupGraphPattern
-    steps: tuple[Step, ...]
+    stages: tuple[Stage, ...]
     filters: list[Element]
     inner_plans: tuple[GroupPlan, ...]
     estimate: Estimate
@@ -79,13 +79,13 @@ def index_plans(plans: Iterable[GroupPlan]) -> dict[int, GroupPlan]:
         for plan in plans:
             plan_by_offset[plan.group.start_offset] = plan
             add_plans(plan.inner_plans)
-            add_plans_of_steps(plan.steps)
+            add_plans_of_stages(plan.stages)
 
-    def add_plans_of_steps(steps: Iterable[Step]) -> None:
-        for step in steps:
-            add_plans(step.inner_plans)
-            if isinstance(step.operand, list):
-                add_plans_of_steps(step.operand)
+    def add_plans_of_stages(stages: Iterable[Stage]) -> None:
+        for stage in stages:
+            add_plans(stage.inner_plans)
+            if isinstance(stage.operand, list):
+                add_plans_of_stages(stage.operand)
 
     add_plans(plans)
     return plan_by_offset

@@ -21,7 +21,7 @@ from .figures import Figures, PatternKey
 from .lookahead import list_movable_operands, order_run_with_lookahead
 from .negation import find_negations
 from .operands import Element, GroupOperands, Operand, OperandReader, Pattern, list_variables
-from .plan import GroupPlan, JoinMethod, Step
+from .plan import GroupPlan, JoinMethod, Stage
 from .scopes import is_safe_in_lateral, list_inner_groups, list_mentioned_variables
 from .search import OperandPlan, PartialPlan
 from .seeds import FilterSeed, list_sample_values
@@ -172,14 +172,14 @@ class JoinPlanner:
                 moved.update(newly_moved)
             elif isinstance(part.node, tree.OptionalPattern):
                 plan = self._add_optional(plan, part, is_negated=id(part.node) in negations)
-                if plan.steps[-1].method is JoinMethod.NOT_EXISTS:
+                if plan.stages[-1].method is JoinMethod.NOT_EXISTS:
                     filters = [element for element in filters if element.node is not negations[id(part.node)]]
             else:
                 plan = self._add_bind_or_minus(plan, part, group)
         expressions = [element.node.expression for element in filters if isinstance(element.node, tree.Filter)]
-        exists = self._plan_expressions(expressions, plan, group, expressions if plan.steps else ())
+        exists = self._plan_expressions(expressions, plan, group, expressions if plan.stages else ())
         estimate = plan._replace(work=plan.work + exists.work).summarize()
-        return GroupPlan(group, plan.finish_steps(), filters, exists.plans, estimate, joined_exists=exists.joined)
+        return GroupPlan(group, plan.finish_stages(), filters, exists.plans, estimate, joined_exists=exists.joined)
 
     def _list_conditions(self, group: GroupGraphPattern, outer: _OuterScope) -> Conditions:
         """List the conditions that the plan of a group should apply early."""
@@ -245,7 +245,7 @@ class JoinPlanner:
         inner = self._plan_group(group, _OuterScope(plan.given, is_in_exists=not plan.can_hash))
         method = JoinMethod.HASH_JOIN
         work, matches, *_ = plan.estimate_hash_join(inner.estimate)
-        if is_negated or (plan.steps and self._can_look_up(optional, plan)):
+        if is_negated or (plan.stages and self._can_look_up(optional, plan)):
             lookup = self._plan_group(group, _OuterScope(plan.bindings, is_in_exists=is_negated or not plan.can_hash))
             lookup_work = plan.estimate_work_of_lookups(lookup.estimate)
             if not plan.prefers_hash_join(inner.estimate, lookup_work):
@@ -253,15 +253,15 @@ class JoinPlanner:
                 method = JoinMethod.NOT_EXISTS if is_negated else JoinMethod.LOOKUPS
                 work = lookup_work
                 matches = lookup.estimate.rows
-        step = Step(optional, method, (inner,))
+        stage = Stage(optional, method, (inner,))
         if method is JoinMethod.NOT_EXISTS:
-            return plan.add_step(step, frozenset(), Estimate(work, 1, {}))
+            return plan.add_stage(stage, frozenset(), Estimate(work, 1, {}))
         new_bindings = {
             name: Binding(inner.estimate.bindings.get(name, Binding()).domain, is_always_bound=False)
             for name in optional.variables.difference(plan.bindings)
         }
         # An OPTIONAL keeps each row, also one without a match.
-        return plan.add_step(step, optional.variables, Estimate(work, max(matches, 1), new_bindings))
+        return plan.add_stage(stage, optional.variables, Estimate(work, max(matches, 1), new_bindings))
 
     def _add_bind_or_minus(self, plan: PartialPlan, element: Element, group: GroupGraphPattern) -> PartialPlan:
         """Extend a plan by a BIND or a MINUS. Both stay in place, and are assumed to keep the number of rows."""
@@ -274,7 +274,7 @@ class JoinPlanner:
                 inner_plans: tuple[GroupPlan, ...] = ()
                 added = Estimate(0, 1, {name: Binding(values=(constant,))})
             case tree.Bind(expression, name):
-                joinable = [expression] if plan.steps else []
+                joinable = [expression] if plan.stages else []
                 inner_plans, joined_exists, work = self._plan_expressions([expression], plan, group, joinable)
                 binding = Binding(max(plan.rows, 1), is_always_bound=False, is_computed=True)
                 added = Estimate(plan.rows + work, 1, {name: binding})
@@ -283,8 +283,8 @@ class JoinPlanner:
                 outer = _OuterScope(plan.given, is_in_exists=not plan.can_hash)
                 inner_plans = (self._plan_group(node.group_pattern, outer),)
                 added = Estimate(inner_plans[0].estimate.work + plan.rows, 1, {})
-        step = Step(element, JoinMethod.AS_WRITTEN, inner_plans, joined_exists=joined_exists)
-        return plan.add_step(step, element.variables, added)
+        stage = Stage(element, JoinMethod.AS_WRITTEN, inner_plans, joined_exists=joined_exists)
+        return plan.add_stage(stage, element.variables, added)
 
     # --- the operands of a run ----------------------------------------------------------------------------------
 
@@ -295,29 +295,29 @@ class JoinPlanner:
             raise CannotPlan
         variables = frozenset(list_variables(operand))
         if isinstance(operand, FilterSeed) and operand.variable in plan.bindings:
-            # The variable is already bound, so the seed adds no step. It still reduces the rows, because Oxigraph
+            # The variable is already bound, so the seed adds no stage. It still reduces the rows, because Oxigraph
             # applies the FILTER itself as early as it can.
             seed = self._plan_operand(operand, plan.given, plan).estimate
             return plan._replace(rows=plan.rows * estimate_matches_per_row(plan.bindings, seed))
-        if not plan.steps:
+        if not plan.stages:
             first = self._plan_operand(operand, plan.given, plan)
-            step = Step(operand, JoinMethod.AS_WRITTEN, first.inner_plans, known_variables=plan.given)
-            return plan.add_step(step, variables, first.estimate)
+            stage = Stage(operand, JoinMethod.AS_WRITTEN, first.inner_plans, known_variables=plan.given)
+            return plan.add_stage(stage, variables, first.estimate)
         if not self._can_look_up(operand, plan):
             standalone = self._plan_operand(operand, plan.given, plan)
-            step = Step(operand, JoinMethod.HASH_JOIN, standalone.inner_plans, known_variables=plan.given)
-            return plan.add_step(step, variables, plan.estimate_hash_join(standalone.estimate))
+            stage = Stage(operand, JoinMethod.HASH_JOIN, standalone.inner_plans, known_variables=plan.given)
+            return plan.add_stage(stage, variables, plan.estimate_hash_join(standalone.estimate))
         lookup = self._plan_operand(operand, plan.bindings, plan)
         work = plan.estimate_work_of_lookups(lookup.estimate)
-        step = Step(operand, JoinMethod.LOOKUPS, lookup.inner_plans, known_variables=plan.bindings)
+        stage = Stage(operand, JoinMethod.LOOKUPS, lookup.inner_plans, known_variables=plan.bindings)
         # Each lookup of a plain pattern reads only the quads that it returns. So a hash join saves time only on disk,
         # where `scan_chains` decides by exact counts.
         if not (isinstance(operand, Pattern) and tree.is_plain_triple_pattern(operand.triple)):
             standalone = self._plan_operand(operand, plan.given, plan)
             if plan.prefers_hash_join(standalone.estimate, work):
-                step = Step(operand, JoinMethod.HASH_JOIN, standalone.inner_plans, known_variables=plan.given)
+                stage = Stage(operand, JoinMethod.HASH_JOIN, standalone.inner_plans, known_variables=plan.given)
                 work = plan.estimate_hash_join(standalone.estimate).work
-        return plan.add_step(step, variables, lookup.estimate._replace(work=work))
+        return plan.add_stage(stage, variables, lookup.estimate._replace(work=work))
 
     def _can_look_up(self, operand: Operand, plan: PartialPlan) -> bool:
         """Check that an operand may be joined to a plan by lookups, which are written as LATERAL."""

@@ -22,7 +22,7 @@ from triplewire.broker.sparql.tree import Constant, Expression, PredicatePath, S
 
 from .figures import Figures, PatternKey, to_graph_key
 from .operands import Element, Pattern
-from .plan import GroupPlan, JoinMethod, Step
+from .plan import GroupPlan, JoinMethod, Stage
 from .scopes import list_mentioned_variables
 
 _MIN_ROWS = 20_000  # fewer lookups take little time, because they mostly read cached blocks
@@ -32,7 +32,7 @@ _BYTES_PER_ROW, _BYTES_PER_SLOT, _MIN_SLOTS = 200, 40, 4
 
 
 class ScanChain(NamedTuple):
-    """The patterns of a group's first steps, with the group's offset, and the number of variables after each step."""
+    """The patterns of a group's first stages, with the group's offset, and the number of variables after each stage."""
 
     group_offset: int
     keys: tuple[PatternKey, ...]
@@ -50,7 +50,7 @@ def find_scan_chains(
     tests = [test for node in filters for test in node.expression.conjuncts()]
     chains = []
     for group_plan in _list_fully_read_groups_of_select(query, plan, is_read_fully=query.form != "ASK"):
-        links = list(_list_chained_patterns(group_plan.steps, tests))
+        links = list(_list_chained_patterns(group_plan.stages, tests))
         if len(links) > 1 and figures[links[0][0]].size >= _MIN_ROWS / 4:  # the figure can be too small
             keys, variable_counts = zip(*links, strict=True)
             chains.append(ScanChain(group_plan.group.start_offset, keys, variable_counts))
@@ -114,15 +114,15 @@ def _list_fully_read_groups(plan: GroupPlan, *, is_read_fully: bool) -> Iterator
             return
     if is_read_fully:
         yield plan
-    for step in filter(_is_evaluated_once, plan.steps):
-        for inner_plan in step.inner_plans:
+    for stage in filter(_is_evaluated_once, plan.stages):
+        for inner_plan in stage.inner_plans:
             yield from _list_fully_read_groups(inner_plan, is_read_fully=is_read_fully)
 
 
-def _is_evaluated_once(step: Step) -> bool:
-    if step.method not in {JoinMethod.AS_WRITTEN, JoinMethod.HASH_JOIN}:
+def _is_evaluated_once(stage: Stage) -> bool:
+    if stage.method not in {JoinMethod.AS_WRITTEN, JoinMethod.HASH_JOIN}:
         return False
-    match step.operand:
+    match stage.operand:
         case Element(tree.NamedGraphPattern(str(), group)):  # these are evaluated for each graph (`workarounds.graphs`)
             return not any(isinstance(node, tree.SubSelect | tree.Values) for node in tree.walk(group))
         case Element(tree.Bind()):  # its inner plans are those of EXISTS
@@ -130,11 +130,11 @@ def _is_evaluated_once(step: Step) -> bool:
     return True
 
 
-def _list_chained_patterns(steps: Sequence[Step], tests: Sequence[Expression]) -> Iterator[tuple[PatternKey, int]]:
+def _list_chained_patterns(stages: Sequence[Stage], tests: Sequence[Expression]) -> Iterator[tuple[PatternKey, int]]:
     """Yield the patterns of a scan chain, each with the number of variables that the chain has bound with it."""
     bound: set[str] = set()
-    for step in steps:
-        pattern = step.operand
+    for stage in stages:
+        pattern = stage.operand
         if not isinstance(pattern, Pattern) or not pattern.variables:
             return
         subject, path, object_ = pattern.triple
@@ -142,7 +142,11 @@ def _list_chained_patterns(steps: Sequence[Step], tests: Sequence[Expression]) -
             return
         if bound:
             is_linked = subject in bound or object_ in bound
-            if step.method is not JoinMethod.LOOKUPS or not is_linked or any(_can_apply(test, bound) for test in tests):
+            if (
+                stage.method is not JoinMethod.LOOKUPS
+                or not is_linked
+                or any(_can_apply(test, bound) for test in tests)
+            ):
                 return
         elif isinstance(subject, Constant) and isinstance(object_, Constant):
             return

@@ -14,7 +14,7 @@ from triplewire.broker.sparql.tree import Values
 from .conditions import Condition, Conditions, estimate_kept_share
 from .estimates import Bindings, Estimate, estimate_matches_per_row, join_bindings
 from .operands import Element, Operand, list_variables, split_into_components
-from .plan import GroupPlan, JoinMethod, Step
+from .plan import GroupPlan, JoinMethod, Stage
 
 _BEAM_WIDTH = 4  # the number of partial orders that the search keeps after each round
 _MAX_BEAM_WIDTH = 6  # including the orders that it keeps for their conditions
@@ -25,23 +25,23 @@ _WORK_OF_TEST = 1  # the work of testing one row against a condition
 # The estimates assume that each word of a list matches half of the rows. That overestimates the cost of a plan that
 # searches first, so such a plan is chosen unless it seems more expensive by this factor.
 _WORD_LIST_BONUS = 2
-# A condition is applied early only if later steps multiply the rows by more than this factor, because the original
+# A condition is applied early only if later stages multiply the rows by more than this factor, because the original
 # FILTER tests the remaining rows again, and a test can be expensive.
 _MIN_GROWTH_AFTER_EARLY_CONDITION = 2
 
 
 class PartialPlan(NamedTuple):
-    """The first steps of a group, with their estimated work and rows.
+    """The first stages of a group, with their estimated work and rows.
 
     Attributes:
         given: The variables that have values from outside the group.
-        bindings: The given variables, and those of the steps.
+        bindings: The given variables, and those of the stages.
         can_hash: Whether Oxigraph uses hash tables in this group. Inside EXISTS, it compares all pairs of rows.
-        conditions: The conditions that are applied as soon as the steps have bound their variables.
-        scope: The variables that the steps can bind.
-        steps: The steps so far.
-        work: The estimated index lookups and quads read of all steps.
-        rows: The estimated number of rows after the last step.
+        conditions: The conditions that are applied as soon as the stages have bound their variables.
+        scope: The variables that the stages can bind.
+        stages: The stages so far.
+        work: The estimated index lookups and quads read of all stages.
+        rows: The estimated number of rows after the last stage.
         applied_conditions: The conditions that those rows have passed, including the conditions of inner groups.
     """
 
@@ -50,20 +50,20 @@ class PartialPlan(NamedTuple):
     can_hash: bool
     conditions: Conditions
     scope: frozenset[str] = frozenset()
-    steps: tuple[Step, ...] = ()
+    stages: tuple[Stage, ...] = ()
     work: float = 0
     rows: float = 1
     applied_conditions: Conditions = frozenset()
 
     @classmethod
     def start(cls, given: Bindings, conditions: Conditions, *, can_hash: bool) -> PartialPlan:
-        """Return the plan of a group before its first step."""
+        """Return the plan of a group before its first stage."""
         return cls(given, given, can_hash, conditions)
 
-    def add_step(self, step: Step, variables: frozenset[str], added: Estimate) -> PartialPlan:
-        """Return a copy of the plan with another step, which can bind `variables`.
+    def add_stage(self, stage: Stage, variables: frozenset[str], added: Estimate) -> PartialPlan:
+        """Return a copy of the plan with another stage, which can bind `variables`.
 
-        `added.work` is the step's work for all rows together, and `added.rows` is its number of matches for each row.
+        `added.work` is the stage's work for all rows together, and `added.rows` is its number of matches for each row.
         """
         rows = self.rows * added.rows
         applied = self.applied_conditions
@@ -78,22 +78,22 @@ class PartialPlan(NamedTuple):
             self.can_hash,
             self.conditions,
             self.scope | variables,
-            (*self.steps, step),
+            (*self.stages, stage),
             self.work + added.work,
             rows,
             applied,
         )
         return _apply_conditions(longer) if self.conditions else longer
 
-    def finish_steps(self) -> tuple[Step, ...]:
-        """Return the steps of a complete plan, with only those early conditions after which the rows multiply."""
+    def finish_stages(self) -> tuple[Stage, ...]:
+        """Return the stages of a complete plan, with only those early conditions after which the rows multiply."""
         max_rows = self.rows / _MIN_GROWTH_AFTER_EARLY_CONDITION
         return tuple(
-            step if step.rows < max_rows else step._replace(early_conditions=frozenset()) for step in self.steps
+            stage if stage.rows < max_rows else stage._replace(early_conditions=frozenset()) for stage in self.stages
         )
 
     def summarize(self) -> Estimate:
-        """Return the estimate of one evaluation of the steps."""
+        """Return the estimate of one evaluation of the stages."""
         bindings = {name: self.bindings[name] for name in self.scope}
         return Estimate(max(self.work, 1), self.rows, bindings, self.applied_conditions)
 
@@ -126,7 +126,7 @@ class PartialPlan(NamedTuple):
 
 
 def _apply_conditions(plan: PartialPlan) -> PartialPlan:
-    """Apply the conditions that a plan's last step makes testable, and return the plan with updated estimates."""
+    """Apply the conditions that a plan's last stage makes testable, and return the plan with updated estimates."""
     testable: set[Condition] = set()
     early: set[Condition] = set()
     for condition in filter(set(plan.bindings).issuperset, plan.conditions - plan.applied_conditions):
@@ -139,9 +139,9 @@ def _apply_conditions(plan: PartialPlan) -> PartialPlan:
         return plan
     applied = plan.applied_conditions | testable
     rows = plan.rows / estimate_kept_share(plan.applied_conditions) * estimate_kept_share(applied)
-    last_step = plan.steps[-1]._replace(early_conditions=frozenset(early), rows=rows)
+    last_stage = plan.stages[-1]._replace(early_conditions=frozenset(early), rows=rows)
     work = plan.work + _WORK_OF_TEST * plan.rows
-    return plan._replace(steps=(*plan.steps[:-1], last_step), work=work, rows=rows, applied_conditions=applied)
+    return plan._replace(stages=(*plan.stages[:-1], last_stage), work=work, rows=rows, applied_conditions=applied)
 
 
 class OperandPlan(NamedTuple):
@@ -197,7 +197,7 @@ def _join_component(plan: PartialPlan, operands: list[Operand], join: JoinFuncti
     """Extend a plan by a component: join its operands one by one, or evaluate it on its own and hash join the rows."""
     one_by_one = _order_component(plan, operands, join)
     is_cross_product = all(plan.scope.isdisjoint(list_variables(operand)) for operand in operands)
-    if not plan.steps or (len(operands) == 1 and not is_cross_product):
+    if not plan.stages or (len(operands) == 1 and not is_cross_product):
         return one_by_one
     empty_plan = PartialPlan.start(plan.given, plan.conditions, can_hash=plan.can_hash)
     standalone = _order_component(empty_plan, operands, join)
@@ -208,11 +208,11 @@ def _try_hash_join(left: PartialPlan, right: PartialPlan, by_lookups: PartialPla
     """Return the hash join of two plans, or None unless it beats `by_lookups`, a plan of the same operands."""
     estimate = right.summarize()
     hash_join = left.estimate_hash_join(estimate)
-    joined = left.add_step(Step(list(right.steps), JoinMethod.HASH_JOIN), right.scope, hash_join)
+    joined = left.add_stage(Stage(list(right.stages), JoinMethod.HASH_JOIN), right.scope, hash_join)
     work_of_tests = joined.work - left.work - hash_join.work  # for the conditions that need both sides
-    if not right.steps or not left.prefers_hash_join(estimate, by_lookups.work - left.work - work_of_tests):
+    if not right.stages or not left.prefers_hash_join(estimate, by_lookups.work - left.work - work_of_tests):
         return None
-    return by_lookups._replace(steps=joined.steps, work=joined.work)  # both methods give the same rows and bindings
+    return by_lookups._replace(stages=joined.stages, work=joined.work)  # both methods give the same rows and bindings
 
 
 def _order_component(plan: PartialPlan, operands: list[Operand], join: JoinFunction) -> PartialPlan:
@@ -236,8 +236,8 @@ def _order_component(plan: PartialPlan, operands: list[Operand], join: JoinFunct
         partial_orders.update(candidates)
         plans = _select_beam(candidates)
     (best,) = plans.values()  # after the last round, the only key is the set of all positions
-    if plan.steps:
-        return best  # each order begins with those steps, so no two can be joined
+    if plan.stages:
+        return best  # each order begins with those stages, so no two can be joined
     return min([best, *_join_halves(partial_orders, best, len(operands))], key=estimate_cost)
 
 
@@ -259,7 +259,7 @@ def _join_halves(
             continue
         if joined := _try_hash_join(filtered, rest, best):
             # Oxigraph stores the left side and streams the right one, which a LIMIT can then stop early.
-            yield joined._replace(steps=(*rest.steps, Step(list(filtered.steps), JoinMethod.HASH_JOIN)))
+            yield joined._replace(stages=(*rest.stages, Stage(list(filtered.stages), JoinMethod.HASH_JOIN)))
 
 
 def _select_beam(candidates: dict[frozenset[int], PartialPlan]) -> dict[frozenset[int], PartialPlan]:

@@ -23,7 +23,7 @@ from .conditions import Conditions, list_selective_tests
 from .exists import JoinedExists
 from .figures import Storage
 from .operands import Element, Operand, Pattern
-from .plan import GroupPlan, JoinMethod, Step, index_plans
+from .plan import GroupPlan, JoinMethod, Stage, index_plans
 from .scopes import find_barriers
 from .seeds import FilterSeed
 
@@ -75,7 +75,7 @@ class PlanWriter:
 
     def write_group(self, group: GroupGraphPattern) -> None:
         """Replace the content of a group with its plan, or add its barriers. Call this after all edits inside it."""
-        if (plan := self._plan_by_offset.get(group.start_offset)) and plan.steps:
+        if (plan := self._plan_by_offset.get(group.start_offset)) and plan.stages:
             self._write_plan(plan)
         elif positions := self._barrier_positions_by_offset.get(group.start_offset):
             self._write_barriers(group, positions)
@@ -106,15 +106,15 @@ class PlanWriter:
     def _write_plan(self, plan: GroupPlan) -> None:
         group = plan.group
         parts: list[str] = []
-        steps = plan.steps
+        stages = plan.stages
         if join_count := self._hash_join_counts.get(group.start_offset):
-            parts.append(self._format_scan_chain(steps[: 1 + join_count]))
-            steps = steps[1 + join_count :]
-        for step in steps:
-            parts += (self._exists_texts[joined.node] for joined in step.joined_exists)
-            parts.append(self._format_step(step))
-            if step.early_conditions:
-                parts = ["{", *parts, *self._format_early_filters(group, step.early_conditions), "}"]
+            parts.append(self._format_scan_chain(stages[: 1 + join_count]))
+            stages = stages[1 + join_count :]
+        for stage in stages:
+            parts += (self._exists_texts[joined.node] for joined in stage.joined_exists)
+            parts.append(self._format_stage(stage))
+            if stage.early_conditions:
+                parts = ["{", *parts, *self._format_early_filters(group, stage.early_conditions), "}"]
         parts += (self._exists_texts[joined.node] for joined in plan.joined_exists)
         parts += map(self._get_text, plan.filters)
         if plan.is_joined_with_values:
@@ -124,36 +124,38 @@ class PlanWriter:
             # A block with one empty row changes no result.
             self._rewriter.replace(block.start_offset, block.end_offset, "VALUES ( ) { ( ) }")
 
-    def _format_scan_chain(self, steps: Sequence[Step]) -> str:
+    def _format_scan_chain(self, stages: Sequence[Stage]) -> str:
         """Write hash joins of triple patterns, in a sub-SELECT so that their rows need no room for other variables."""
-        hashed = [step._replace(method=JoinMethod.HASH_JOIN, known_variables=()) for step in steps[1:]]
-        text = " ".join(map(self._format_step, [steps[0], *hashed]))
-        names = sorted({name for step in steps if isinstance(step.operand, Pattern) for name in step.operand.variables})
+        hashed = [stage._replace(method=JoinMethod.HASH_JOIN, known_variables=()) for stage in stages[1:]]
+        text = " ".join(map(self._format_stage, [stages[0], *hashed]))
+        names = sorted(
+            {name for stage in stages if isinstance(stage.operand, Pattern) for name in stage.operand.variables}
+        )
         columns = [self._variable_by_blank_node[name] if name.startswith("_:") else f"?{name}" for name in names]
         return f"{{ SELECT {' '.join(columns)} {{ {text} }} }}"
 
     def _format_early_filters(self, group: GroupGraphPattern, conditions: Conditions) -> Iterator[str]:
         for test in list_selective_tests(group):
             if frozenset(test.variables) in conditions:
-                # If a BIND has failed, a later step can still bind its variable. The original FILTER then decides.
+                # If a BIND has failed, a later stage can still bind its variable. The original FILTER then decides.
                 is_unbound = " || ".join(f"! BOUND ( ?{name} )" for name in sorted(test.variables))
                 yield f"FILTER ( {is_unbound} || {self._rewriter.text_of(test)} )"
 
-    def _format_step(self, step: Step) -> str:
-        match step.method, step.operand:
+    def _format_stage(self, stage: Stage) -> str:
+        match stage.method, stage.operand:
             case JoinMethod.NOT_EXISTS, Element(tree.OptionalPattern(group)):
                 return f"FILTER NOT EXISTS {self._rewriter.text_of(group)}"
             case JoinMethod.HASH_JOIN, Element(tree.OptionalPattern(group)) as optional:
-                if step.inner_plans[0].steps:
+                if stage.inner_plans[0].stages:
                     self._rewriter.enclose_content(group, "", _BARRIER)
                 return self._get_text(optional)
-        if isinstance(step.operand, list):
-            text = " ".join(map(self._format_step, step.operand))
+        if isinstance(stage.operand, list):
+            text = " ".join(map(self._format_stage, stage.operand))
         else:
-            text = self._format_operand(step.operand, step.known_variables)
-        if step.method is JoinMethod.HASH_JOIN:
+            text = self._format_operand(stage.operand, stage.known_variables)
+        if stage.method is JoinMethod.HASH_JOIN:
             return f"{_BARRIER} {{ {text} {_BARRIER} }}"  # the first barrier ends the left side
-        if step.method is JoinMethod.LOOKUPS:
+        if stage.method is JoinMethod.LOOKUPS:
             return f"LATERAL {{ {text} }}"
         return text
 
@@ -193,7 +195,7 @@ def _list_joined_exists(
 ) -> Iterator[tuple[tree.Exists, tuple[JoinedExists, GroupGraphPattern | None]]]:
     """Yield each EXISTS that is joined, with the WHERE clause whose rows it tests if it is outside that clause."""
     for plan in plans:
-        for joined in (*plan.joined_exists, *(each for step in plan.steps for each in step.joined_exists)):
+        for joined in (*plan.joined_exists, *(each for stage in plan.stages for each in stage.joined_exists)):
             yield joined.node, (joined, None)
         for joined in plan.exists_after_where:
             yield joined.node, (joined, plan.group)

@@ -21,8 +21,8 @@ the query has. So other datasets cost what they do in Oxigraph.
 | `store`       | The store.                                                       |
 | `literals`    | Wrapping and unwrapping terms.                                   |
 | `texts`       | Wrapping the constants of SPARQL, and scanning RDF documents.    |
-| `marks`       | The marks that a translation puts around such operands.          |
-| `expressions` | The recipes that replace those marks.                            |
+| `markers`     | The markers that a translation puts around such operands.        |
+| `expressions` | The recipes that replace those markers.                          |
 | `functions`   | The Python functions that the recipes call.                      |
 | `results`     | Unwrapping the results of queries, as terms and as serializations. |
 

@@ -1,8 +1,8 @@
 """The recipes by which Oxigraph computes with wrapped literals and long numbers.
 
 Theory of operation. `workarounds.operands` finds on the parser's tree which operands need a value, and marks each with
-a recipe (see `marks`). A store that has neither kind of literal only drops the marks. Any other applies the recipes for
-the kinds that it has. For `?v > 51`, that gives about
+a recipe (see `markers`). A store that has neither kind of literal only drops the markers. Any other applies the recipes
+for the kinds that it has. For `?v > 51`, that gives about
 
     IF(STRSTARTS(STR(DATATYPE(?v)), "urn:x-triplewire:wrapped:"), xsd:integer(STR(?v)), ?v) > 51
 
@@ -24,7 +24,7 @@ from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES, RANGE_BY_DATATY
 
 from . import functions
 from .literals import WRAPPER_PREFIX, LiteralKinds
-from .marks import apply_recipes, format_start_mark, split_at_marks
+from .markers import apply_recipes, format_start_marker, split_at_markers
 from .texts import wrap_constants
 
 # The empty graphs by which a store remembers its kinds of literals. No request can name a blank node.
@@ -56,7 +56,7 @@ class Recipe(StrEnum):
 
 _WRAPPED, _LONG = LiteralKinds.WRAPPED, LiteralKinds.LONG
 _CREATED_KINDS = {Recipe.STRDT: _WRAPPED | _LONG, Recipe.LONG_RESULT: _LONG, Recipe.SERVICE: _WRAPPED | _LONG}
-_SERVICE_MARK = format_start_mark(Recipe.SERVICE)
+_SERVICE_MARKER = format_start_marker(Recipe.SERVICE)
 _MARKERS_TEXT = ", ".join(f'BNODE("{graph.value}")' for graph in MARKER_GRAPHS.values())
 
 
@@ -91,14 +91,14 @@ def prepare_text(sparql: str, kinds: LiteralKinds) -> tuple[str, LiteralKinds]:
 
     Return the new text, and `kinds` with those that the text has, computes or fetches.
     """
-    if _SERVICE_MARK in sparql:
-        pieces = split_at_marks(sparql)
+    if _SERVICE_MARKER in sparql:
+        pieces = split_at_markers(sparql)
         for index in range(0, len(pieces), 2):
             if not index or pieces[index - 1] != Recipe.SERVICE:
                 pieces[index], _ = wrap_constants(pieces[index])
     else:
         sparql, text_kinds = wrap_constants(sparql)
-        pieces = split_at_marks(sparql)
+        pieces = split_at_markers(sparql)
         if text_kinds:
             kinds |= text_kinds
     for recipe in _CREATED_KINDS.keys() & pieces[1::2]:

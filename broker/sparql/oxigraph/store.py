@@ -29,7 +29,7 @@ _POSSIBLY_LONG_OBJECTS_QUERY = (
 class OxigraphStore:
     """A store in memory, or on disk at `path`. The methods have the arguments and errors of `pyoxigraph.Store`.
 
-    An expression computes with derived literals and long numbers only where it has `marks`, as a translation does.
+    An expression computes with derived literals and long numbers only where it has `markers`, as a translation does.
     """
 
     def __init__(self, path: str | None = None, *, is_read_only: bool = False) -> None:

@@ -15,7 +15,7 @@ from triplewire.broker.sparql.graph_scans import MarkedText
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.oxigraph.expressions import Recipe
 from triplewire.broker.sparql.oxigraph.functions import convert_to_base
-from triplewire.broker.sparql.oxigraph.marks import mark
+from triplewire.broker.sparql.oxigraph.markers import add_markers
 from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.sort_keys import encode_conditions, encode_term
@@ -185,7 +185,7 @@ def _format_bound_test(key: str, bound: Term, *, is_descending: bool) -> str:
     if isinstance(bound, NamedNode):
         test = f"IF ( ISIRI ( {key} ) , ! ( STR ( {key} ) {operator} {Literal(bound.value)} ) , {test} )"
     elif isinstance(bound, Literal) and (comparable := _widen_bound(bound, is_descending=is_descending)) is not None:
-        test = f"! ( {mark(Recipe.VARIABLE_VALUE, key)} {operator} {convert_to_base(comparable)} ) , {test}"
+        test = f"! ( {add_markers(Recipe.VARIABLE_VALUE, key)} {operator} {convert_to_base(comparable)} ) , {test}"
     return f"COALESCE( {test} , true )"
 
 

@@ -24,7 +24,7 @@ from typing import Any
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.sparql.oxigraph.expressions import Recipe
-from triplewire.broker.sparql.oxigraph.marks import mark
+from triplewire.broker.sparql.oxigraph.markers import add_markers
 from triplewire.broker.sparql.tree import Expression, FunctionCall, TreeNode
 from triplewire.broker.values.long_numbers import is_long_number, round_long_number, round_to_decimal
 from triplewire.broker.values.namespaces import XSD, XSD_STRING
@@ -70,8 +70,8 @@ def _build_integer_template(datatype: str, conversion: Recipe | None) -> str:
         return f"COALESCE( {integer} , {_TO_ROUNDED_INTEGER} ( {{0}} , <{datatype}> ) )"
     integer = f"COALESCE( {integer} , {_TO_INTEGER} ( {{0}} , <{datatype}> ) )"
     if conversion is None and datatype in RANGE_BY_DATATYPE:
-        return mark(Recipe.STRDT, "STRDT( ", f"STR( {integer} ) , <{datatype}>", " )")
-    return mark(Recipe.LONG_RESULT, integer)
+        return add_markers(Recipe.STRDT, "STRDT( ", f"STR( {integer} ) , <{datatype}>", " )")
+    return add_markers(Recipe.LONG_RESULT, integer)
 
 
 def format_range_test(integer: str, datatype: str) -> str:

@@ -11,7 +11,7 @@ from pyoxigraph import NamedNode
 from triplewire.broker.sparql.internal_graphs import skip_needless_filters
 from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions, check_results
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
-from triplewire.broker.sparql.sort_keys import SORT_KEY_FUNCTION, compute_key_part
+from triplewire.broker.sparql.sort_keys import SORT_KEY_FUNCTION, compute_key_component
 
 from .casts import CAST_FUNCTIONS
 from .choices import CHOICE_FUNCTIONS
@@ -45,7 +45,7 @@ WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
     REPLACE_FUNCTION: compute_replace,
     REPLACEMENT_FUNCTION: convert_replacement,
     SOLUTION_KEY_FUNCTION: compute_solution_key,
-    SORT_KEY_FUNCTION: compute_key_part,
+    SORT_KEY_FUNCTION: compute_key_component,
     TIME_SUM_FUNCTION: compute_time_sum,
     TRANSLATION_FUNCTION: translate_rare_pattern,
 }

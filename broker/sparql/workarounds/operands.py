@@ -13,7 +13,13 @@ from collections.abc import Iterable, Sequence
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.oxigraph.expressions import Recipe
 from triplewire.broker.sparql.oxigraph.literals import WRAPPER_PREFIX, is_wrapped_datatype
-from triplewire.broker.sparql.oxigraph.marks import END_MARK, NEXT_PART, format_start_mark, mark, split_at_marks
+from triplewire.broker.sparql.oxigraph.markers import (
+    END_MARKER,
+    NEXT_MARKER,
+    add_markers,
+    format_start_marker,
+    split_at_markers,
+)
 from triplewire.broker.sparql.parser import SparqlTextRewriter
 from triplewire.broker.values.long_numbers import MIN_LONG_NUMBER_CHARS
 from triplewire.broker.values.namespaces import XSD
@@ -56,7 +62,7 @@ def spell_constant(text: str) -> str:
 
 def is_variable_text(text: str) -> bool:
     """Check whether the text of a variable still is one, and no other workaround has put an expression in its place."""
-    plain = "".join(split_at_marks(text)[::2]).strip("() ")
+    plain = "".join(split_at_markers(text)[::2]).strip("() ")
     return plain.startswith(("?", "$")) and " " not in plain
 
 
@@ -113,13 +119,13 @@ class OperandMarker:
         if isinstance(expression, tree.Term) and _is_short_derived_literal(expression.constant):
             rewriter.replace_expression(expression, _format_base_constant(expression.constant))
         elif not isinstance(expression, tree.Variable):
-            rewriter.replace(start, end, mark(conversion, text))
+            rewriter.replace(start, end, add_markers(conversion, text))
         elif key := self._sort_keys.get(expression):  # also the name of a column, which ORDER BY may use
             direction = rewriter.text_between(key.start_offset, start)
-            rewriter.replace(key.start_offset, end, mark(Recipe.SORT_KEY, direction, text))
+            rewriter.replace(key.start_offset, end, add_markers(Recipe.SORT_KEY, direction, text))
         else:
             rewriter.replace(
-                start, end, mark(_VARIABLE_RECIPES[conversion] if is_variable_text(text) else conversion, text)
+                start, end, add_markers(_VARIABLE_RECIPES[conversion] if is_variable_text(text) else conversion, text)
             )
 
     def _is_variable(self, expression: tree.Expression) -> bool:
@@ -130,14 +136,16 @@ class OperandMarker:
         rewriter = self._rewriter
         first, last = call.arguments[0].start_offset, call.arguments[-1].end_offset
         brackets, name, opening = rewriter.text_between(call.start_offset, first).partition(call.name)
-        rewriter.replace(call.start_offset, first, f"{brackets}( {format_start_mark(recipe)}{name}{opening}{NEXT_PART}")
+        rewriter.replace(
+            call.start_offset, first, f"{brackets}( {format_start_marker(recipe)}{name}{opening}{NEXT_MARKER}"
+        )
         closing = rewriter.text_between(last, call.end_offset)
-        rewriter.replace(last, call.end_offset, f"{NEXT_PART}){END_MARK}{closing}")
+        rewriter.replace(last, call.end_offset, f"{NEXT_MARKER}){END_MARKER}{closing}")
 
     def _mark_equality(self, expression: tree.Expression, recipe: Recipe) -> None:
         operand, *entries = map(self._rewriter.text_of, expression.children)
         if isinstance(expression, tree.BinaryOperationChain):
-            text = mark(recipe, operand, f" {expression.operators[0]} ", *entries)
+            text = add_markers(recipe, operand, f" {expression.operators[0]} ", *entries)
         else:
             assert isinstance(expression, tree.FunctionCall)
             text = format_membership(operand, entries, expression.name, recipe)
@@ -149,7 +157,7 @@ def hide_marker_graphs(group: tree.GroupGraphPattern, rewriter: SparqlTextRewrit
     for element in group.elements:
         match element:
             case tree.NamedGraphPattern(str(name), inner) if not _needs_quad(inner):
-                rewriter.enclose_content(group, "", mark(f"{Recipe.GRAPH}:?{name}"))
+                rewriter.enclose_content(group, "", add_markers(f"{Recipe.GRAPH}:?{name}"))
 
 
 def format_membership(
@@ -157,7 +165,7 @@ def format_membership(
 ) -> str:
     """Write IN or NOT IN with at least one entry, so that it also compares long numbers."""
     parts = [part for entry in entries for part in (entry, " , ")]
-    return mark(recipe, operand, f" {operator} ( ", *parts[:-1], " )")
+    return add_markers(recipe, operand, f" {operator} ( ", *parts[:-1], " )")
 
 
 def _find_converted_operands(node: tree.TreeNode) -> tuple[Sequence[tree.Expression], Recipe]:

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.oxigraph.expressions import Recipe
 from triplewire.broker.sparql.oxigraph.functions import RESTORE_FUNCTION
-from triplewire.broker.sparql.oxigraph.marks import mark
+from triplewire.broker.sparql.oxigraph.markers import add_markers
 from triplewire.broker.sparql.parser import SparqlTextRewriter
 
 from .patterns import GroupContext
@@ -43,10 +43,10 @@ def rewrite_service(
         inner_columns.append(f"( COALESCE( {RESTORE_FUNCTION} ( ?{name} , {datatype} ) , ?{name} ) AS {restored} )")
         outer_columns.append(f"( {restored} AS ?{name} )")
     if binds:
-        text = mark(Recipe.SERVICE, f"{head} {{ {pattern} {' '.join(binds)} }}")
+        text = add_markers(Recipe.SERVICE, f"{head} {{ {pattern} {' '.join(binds)} }}")
         text = f"{{ SELECT {' '.join(outer_columns)} {{ SELECT {' '.join(inner_columns)} {{ {text} }} }} }}"
     else:
-        text = mark(Recipe.SERVICE, f"{head} {pattern}")
+        text = add_markers(Recipe.SERVICE, f"{head} {pattern}")
     rewriter.replace(service.start_offset, group.end_offset, text)
 
 

@@ -70,7 +70,7 @@ class LexicalFormColumns:
     constant_prefix: str = ""
 
 
-def return_column_unstored(step: int, name: str, column: Column) -> Column:  # noqa: ARG001 - signature of `StoreIntermediateColumn`
+def return_column_unstored(stage: int, name: str, column: Column) -> Column:  # noqa: ARG001 - signature of `StoreIntermediateColumn`
     """Return `column` unchanged instead of storing it under a name, which a Spark lambda cannot do."""
     return column
 

@@ -46,7 +46,7 @@ from .records import (
 )
 from .statements import QuadColumns, build_subject_quads_record
 from .term_maps import RdfTermColumn, RdfTermColumnBuilder
-from .texts import ROW_VALIDITY_SELECT_STEP, IntermediateSparkColumns, StringColumnBuilder, select_where
+from .texts import ROW_VALIDITY_SELECT_STAGE, IntermediateSparkColumns, StringColumnBuilder, select_where
 from .unpivot import POSITION_COLUMN, UnpivotedText
 
 _IS_ROW_VALID_COLUMN: Final = "_ok"
@@ -102,7 +102,7 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
     """
     builder = RdfTermColumnBuilder(StringColumnBuilder(table), mapping.base_iri)
     rules = [rule for rule in mapping.rules if rule.source_name == table.mapping_source.name]
-    steps = builder.text_builder.intermediate_columns
+    stages = builder.text_builder.intermediate_columns
     flags: dict[Hashable, RowRejectionCondition] = {}
     explanations: dict[int, tuple[list[Column], Column]] = {}
     flags_by_group: dict[tuple[SourceFieldReference, ...], list[Column]] = {
@@ -139,7 +139,7 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
         [F.when(reduce(or_, shared_flags), explanation) for shared_flags, explanation in explanations.values()],
     )
     subject_records = tuple(
-        build_subject_quads_record(builder.build(subject).term, quads, steps, (subject, is_reading)).mark(
+        build_subject_quads_record(builder.build(subject).term, quads, stages, (subject, is_reading)).mark(
             is_reading=is_reading
         )
         for (subject, is_reading), quads in quads_by_subject.items()
@@ -147,7 +147,7 @@ def apply_mapping_rules(table: SourceTable, mapping: MappingPlan) -> MappedRows:
     joins = tuple((rule, rule.join) for rule in rules if rule.join is not None)
     return MappedRows(
         source_table=table,
-        intermediate_columns=steps,
+        intermediate_columns=stages,
         is_valid=is_valid,
         rejection_reasons=reasons,
         rejection_messages=explanation_array,
@@ -164,7 +164,7 @@ def _store_group_validity(builder: RdfTermColumnBuilder, rule: QuadMappingRule, 
     is_valid = F.col(PARSE_ERROR_COLUMN).isNull() & ~any_true(flags)
     has_inputs = check_rule_preconditions(builder, rule)
     return builder.text_builder.intermediate_columns.store(
-        ROW_VALIDITY_SELECT_STEP,
+        ROW_VALIDITY_SELECT_STAGE,
         rule.skip_if_null_fields,
         is_valid if has_inputs is None else has_inputs & is_valid,
     )

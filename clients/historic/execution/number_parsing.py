@@ -205,8 +205,8 @@ def _bind(value: Column, build: Callable[[Column], Column]) -> Column:
 def _to_scientific_notation(text: Column) -> Column:
     """Convert an unsigned number, with or without an exponent, to scientific notation."""
     exponent = F.when(
-        _uppercase_exponent_mark(text).contains("E"),
-        F.substring_index(_uppercase_exponent_mark(text), "E", -1),
+        _uppercase_exponent_letter(text).contains("E"),
+        F.substring_index(_uppercase_exponent_letter(text), "E", -1),
     ).otherwise("0")
     return _format_scientific(_extract_mantissa(text), exponent.try_cast("int"))
 
@@ -231,10 +231,10 @@ def _format_scientific(mantissa: Column, power: Column) -> Column:
 
 
 def _extract_mantissa(text: Column) -> Column:
-    return F.substring_index(_uppercase_exponent_mark(text), "E", 1)
+    return F.substring_index(_uppercase_exponent_letter(text), "E", 1)
 
 
-def _uppercase_exponent_mark(text: Column) -> Column:
+def _uppercase_exponent_letter(text: Column) -> Column:
     """Replace `e` by `E`. Spark's `upper` is avoided because it takes seconds to load its Unicode tables."""
     return F.replace(text, F.lit("e"), F.lit("E"))
 

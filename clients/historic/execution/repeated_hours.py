@@ -38,7 +38,7 @@ from .hour_order import (
     find_dst_ambiguous_columns,
     find_rows_in_second_occurrence,
 )
-from .texts import LAST_WHOLE_ROW_SELECT_STEP, StringColumnBuilder, select_where
+from .texts import LAST_WHOLE_ROW_SELECT_STAGE, StringColumnBuilder, select_where
 from .timestamps import (
     is_dst_ambiguous_time,
     normalize_time_text,
@@ -157,8 +157,8 @@ def _parse_wall_time(value: Column, type_: T.DataType, time_format: TimeFormat, 
     if isinstance(type_, T.TimestampNTZType | T.DateType):
         return read_native_wall_time(value)
     store = builder.intermediate_columns.store  # Otherwise Spark computes a text again for each of its uses.
-    cell = store(LAST_WHOLE_ROW_SELECT_STEP, "cell", cell_to_string(value, type_))
-    text = store(LAST_WHOLE_ROW_SELECT_STEP + 1, "text", normalize_time_text(cell, time_format))
+    cell = store(LAST_WHOLE_ROW_SELECT_STAGE, "cell", cell_to_string(value, type_))
+    text = store(LAST_WHOLE_ROW_SELECT_STAGE + 1, "text", normalize_time_text(cell, time_format))
     parsed_times = parse_with_each_format(text, time_format)
     return F.coalesce(*[F.when(~F.lit(parsed.is_utc), parsed.timestamp) for parsed in parsed_times])
 

@@ -37,7 +37,7 @@ from .records import (
     SubjectQuadsColumns,
 )
 from .term_maps import RdfTermColumn
-from .texts import NQUADS_LINES_SELECT_STEP, SORTED_LINES_SELECT_STEP, IntermediateSparkColumns
+from .texts import NQUADS_LINES_SELECT_STAGE, SORTED_LINES_SELECT_STAGE, IntermediateSparkColumns
 
 _LINE_SEPARATOR: Final = "\n"
 
@@ -73,18 +73,18 @@ class QuadColumns:
 
 
 def build_subject_quads_record(
-    subject: Column, quads: Sequence[QuadColumns], steps: IntermediateSparkColumns, key: Hashable
+    subject: Column, quads: Sequence[QuadColumns], stages: IntermediateSparkColumns, key: Hashable
 ) -> SubjectQuadsColumns:
     """Return Spark columns with the sorted, distinct quads that a source row produces for `subject`."""
     if any(_has_array_term(quad.terms) for quad in quads):
-        return _build_record_by_sorting_quads(subject, quads, steps, key)
+        return _build_record_by_sorting_quads(subject, quads, stages, key)
     ordered = sorted(quads, key=lambda quad: quad.constant_text_after_subject.encode())
     if any(
         next_quad.constant_text_after_subject.startswith(quad.constant_text_after_subject)
         for quad, next_quad in pairwise(ordered)
     ):
-        return _build_record_by_sorting_quads(subject, quads, steps, key)
-    return _build_record_from_ordered_quads(subject, ordered, steps, key)
+        return _build_record_by_sorting_quads(subject, quads, stages, key)
+    return _build_record_from_ordered_quads(subject, ordered, stages, key)
 
 
 def join_terms_into_nquads(terms: Sequence[RdfTermColumn]) -> Column:
@@ -105,10 +105,10 @@ def _has_array_term(terms: Sequence[RdfTermColumn]) -> bool:
 
 
 def _build_record_from_ordered_quads(
-    subject: Column, rule_quads: Sequence[QuadColumns], steps: IntermediateSparkColumns, key: Hashable
+    subject: Column, rule_quads: Sequence[QuadColumns], stages: IntermediateSparkColumns, key: Hashable
 ) -> SubjectQuadsColumns:
     lines = [
-        steps.store(NQUADS_LINES_SELECT_STEP, (key, number), quad.build_nquads_line())
+        stages.store(NQUADS_LINES_SELECT_STAGE, (key, number), quad.build_nquads_line())
         for number, quad in enumerate(rule_quads)
     ]
     quads = F.concat_ws(_LINE_SEPARATOR, *lines) if len(lines) > 1 else lines[0]
@@ -124,14 +124,14 @@ def _build_record_from_ordered_quads(
 
 
 def _build_record_by_sorting_quads(
-    subject: Column, rule_quads: Sequence[QuadColumns], steps: IntermediateSparkColumns, key: Hashable
+    subject: Column, rule_quads: Sequence[QuadColumns], stages: IntermediateSparkColumns, key: Hashable
 ) -> SubjectQuadsColumns:
     empty_array = F.array().cast("array<string>")
     single_lines = [quad.build_nquads_line() for quad in rule_quads if not _has_array_term(quad.terms)]
     arrays = [F.array(*single_lines)] if single_lines else []
     arrays += [F.coalesce(quad.build_nquads_line(), empty_array) for quad in rule_quads if _has_array_term(quad.terms)]
-    all_lines = steps.store(NQUADS_LINES_SELECT_STEP, key, F.array_compact(F.concat(*arrays)))
-    lines = steps.store(SORTED_LINES_SELECT_STEP, key, F.sort_array(F.array_distinct(all_lines)))
+    all_lines = stages.store(NQUADS_LINES_SELECT_STAGE, key, F.array_compact(F.concat(*arrays)))
+    lines = stages.store(SORTED_LINES_SELECT_STAGE, key, F.sort_array(F.array_distinct(all_lines)))
     return SubjectQuadsColumns(
         {
             SUBJECT_COLUMN: F.when(F.size(lines) > 0, subject),

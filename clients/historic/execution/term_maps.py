@@ -47,7 +47,7 @@ from .terms import (
     prefix_guarantees_valid_iri,
     prepend_base_iri,
 )
-from .texts import LAST_WHOLE_ROW_SELECT_STEP, RDF_TERM_SELECT_STEP, StringColumnBuilder
+from .texts import LAST_WHOLE_ROW_SELECT_STAGE, RDF_TERM_SELECT_STAGE, StringColumnBuilder
 from .unpivot import UnpivotedField
 
 _IRI_REGEX = re.compile(IRI_PATTERN)
@@ -117,14 +117,14 @@ class RdfTermColumnBuilder:
             if constant is not None:
                 return RdfTermColumn(F.lit(constant), constant_term=constant)
             single = self.build_single_valued_term(term)
-            steps = self.text_builder.intermediate_columns
-            single = replace(single, term=steps.store(RDF_TERM_SELECT_STEP, ("term", term), single.term))
+            stages = self.text_builder.intermediate_columns
+            single = replace(single, term=stages.store(RDF_TERM_SELECT_STAGE, ("term", term), single.term))
             is_time_of_row = isinstance(term.value_format, TimeFormat) and not isinstance(
                 term.expression, UnpivotedField
             )
             if is_time_of_row and single.text is not None:
                 return replace(
-                    single, time_us=steps.store(LAST_WHOLE_ROW_SELECT_STEP, ("time", term), single.read_time_us())
+                    single, time_us=stages.store(LAST_WHOLE_ROW_SELECT_STAGE, ("time", term), single.read_time_us())
                 )
             return single
         # One lambda computes the terms, and one more computes each rejection reason. Wildcards are rare, so this is
@@ -158,7 +158,7 @@ class RdfTermColumnBuilder:
 
     def row_has_value(self, reference: SourceFieldReference) -> Column:
         """Return a column that is true if a row has a non-null value in the source field that `reference` names."""
-        if None in reference.json_path_steps:
+        if None in reference.json_path_segments:
             return F.size(self.text_builder.read_wildcard_values(reference)) > 0
         value, type_, _ = self.text_builder.read_cell(reference)
         is_present = value.isNotNull()
@@ -311,5 +311,5 @@ def _find_wildcard_references(term: TermMap) -> set[SourceFieldReference]:
         reference
         for expression in expressions
         for reference in list_field_references(expression)
-        if None in reference.json_path_steps
+        if None in reference.json_path_segments
     }

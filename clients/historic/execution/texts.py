@@ -34,7 +34,7 @@ from triplewire.clients.historic.plan import (
 )
 from triplewire.clients.historic.sources.table import (
     SourceTable,
-    apply_json_path_step_to_each,
+    apply_json_path_segment_to_each,
     expand_json_children,
 )
 
@@ -43,53 +43,53 @@ from .terms import percent_encode
 from .timestamps import parse_zone
 from .unpivot import POSITION_COLUMN, UnpivotedField, UnpivotedText
 
-# A value takes six steps: the cell, its type, its normalized text, its digits or wall-clock time, its instant, and
+# A value takes six stages: the cell, its type, its normalized text, its digits or wall-clock time, its instant, and
 # its final text.
-LEXICAL_FORM_SELECT_STEP: Final = 5
-# A value that is joined from several columns takes six more steps after those.
-CONCATENATED_VALUE_STEP_OFFSET: Final = 6
-# This step percent-encodes the parts of templates, and converts times to numbers.
-LAST_WHOLE_ROW_SELECT_STEP: Final = 12
-# The rows are repeated before this step if columns are unpivoted. An unpivoted value then takes its six steps.
-UNPIVOT_SELECT_STEP: Final = 13
-RDF_TERM_SELECT_STEP: Final = 19
-ROW_VALIDITY_SELECT_STEP: Final = 20
-NQUADS_LINES_SELECT_STEP: Final = 21
-SORTED_LINES_SELECT_STEP: Final = 22
+LEXICAL_FORM_SELECT_STAGE: Final = 5
+# A value that is joined from several columns takes six more stages after those.
+CONCATENATED_VALUE_STAGE_OFFSET: Final = 6
+# This stage percent-encodes the parts of templates, and converts times to numbers.
+LAST_WHOLE_ROW_SELECT_STAGE: Final = 12
+# The rows are repeated before this stage if columns are unpivoted. An unpivoted value then takes its six stages.
+UNPIVOT_SELECT_STAGE: Final = 13
+RDF_TERM_SELECT_STAGE: Final = 19
+ROW_VALIDITY_SELECT_STAGE: Final = 20
+NQUADS_LINES_SELECT_STAGE: Final = 21
+SORTED_LINES_SELECT_STAGE: Final = 22
 _MAX_VALUE_CHARS_IN_MESSAGE: Final = 60
 CachedT = TypeVar("CachedT")
 
 
 class IntermediateSparkColumns:
-    """Intermediate columns, added to a frame in steps, so that an expression that several rules use is computed once.
+    """Intermediate columns, added to a frame in stages, so that an expression that several rules use is computed once.
 
-    A column can refer to the columns of earlier steps.
+    A column can refer to the columns of earlier stages.
     """
 
     def __init__(self) -> None:
         self.positions_per_row = 1  # See `unpivot.py`.
-        self._columns_by_select_step: list[dict[Hashable, tuple[str, Column]]] = [
-            {} for _ in range(SORTED_LINES_SELECT_STEP + 1)
+        self._columns_by_select_stage: list[dict[Hashable, tuple[str, Column]]] = [
+            {} for _ in range(SORTED_LINES_SELECT_STAGE + 1)
         ]
 
-    def store(self, step: int, key: Hashable, column: Column) -> Column:
-        """Register `column` to be computed in the select numbered `step`, and return a reference to it by name.
+    def store(self, stage: int, key: Hashable, column: Column) -> Column:
+        """Register `column` to be computed in the select numbered `stage`, and return a reference to it by name.
 
-        If the step already has a column under `key`, that column is used instead.
+        If the stage already has a column under `key`, that column is used instead.
         """
-        columns = self._columns_by_select_step[step]
+        columns = self._columns_by_select_stage[stage]
         if key not in columns:
-            columns[key] = (f"_{step}_{len(columns)}", column)
+            columns[key] = (f"_{stage}_{len(columns)}", column)
         return F.col(columns[key][0])
 
     def add_to_dataframe(self, frame: DataFrame) -> DataFrame:
         """Return `frame` with all stored columns. Spark prunes the columns that are not used."""
-        for number, step in enumerate(self._columns_by_select_step):
-            if number == UNPIVOT_SELECT_STEP and self.positions_per_row > 1:
+        for number, stage in enumerate(self._columns_by_select_stage):
+            if number == UNPIVOT_SELECT_STAGE and self.positions_per_row > 1:
                 positions = F.sequence(F.lit(0), F.lit(self.positions_per_row - 1))
                 frame = frame.select("*", F.explode(positions).alias(POSITION_COLUMN))
-            if step:
-                frame = frame.select("*", *[column.alias(name) for name, column in step.values()])
+            if stage:
+                frame = frame.select("*", *[column.alias(name) for name, column in stage.values()])
         return frame
 
 
@@ -158,16 +158,16 @@ class StringColumnBuilder:
             return _select_text_by_position(reference.texts), T.StringType(), ()
         if isinstance(reference, UnpivotedField):
             return (*self.get_or_build(reference, lambda: self._read_unpivoted_cell(reference)), ())
-        if not reference.concatenated_parts:
+        if not reference.concatenated_pieces:
             return (*self.source_table.resolve_field_reference(reference), ())
-        joined = self._fill_template(StringTemplate(reference.concatenated_parts), PercentEncoding.NONE)
+        joined = self._fill_template(StringTemplate(reference.concatenated_pieces), PercentEncoding.NONE)
         return joined.text, T.StringType(), joined.rejection_conditions
 
     def _read_unpivoted_cell(self, reference: UnpivotedField) -> tuple[Column, T.DataType]:
-        steps = self.intermediate_columns
-        steps.positions_per_row = max(steps.positions_per_row, len(reference.fields))
+        stages = self.intermediate_columns
+        stages.positions_per_row = max(stages.positions_per_row, len(reference.fields))
         cells, types = zip(*map(self.source_table.resolve_field_reference, reference.fields), strict=True)
-        return F.get(steps.store(0, reference, F.array(*cells)), F.col(POSITION_COLUMN)), types[0]
+        return F.get(stages.store(0, reference, F.array(*cells)), F.col(POSITION_COLUMN)), types[0]
 
     def read_zone(self, time_format: TimeFormat) -> Column:
         """Return the time zone of each row, or null if the row's zone column has no valid zone."""
@@ -184,9 +184,12 @@ class StringColumnBuilder:
         if not isinstance(type_, T.VariantType):
             cell = F.to_variant_object(cell)
         values = F.array(cell)
-        wildcard_path = reference.json_path_steps[reference.json_path_steps.index(None) :]
-        for step in wildcard_path:
-            values = expand_json_children(values) if step is None else apply_json_path_step_to_each(values, step)
+        wildcard_path = reference.json_path_segments[reference.json_path_segments.index(None) :]
+        for segment in wildcard_path:
+            if segment is None:
+                values = expand_json_children(values)
+            else:
+                values = apply_json_path_segment_to_each(values, segment)
         return F.filter(values, lambda value: value.isNotNull() & ~F.is_variant_null(value))
 
     def with_bound_reference(self, reference: SourceFieldReference, value: Column) -> StringColumnBuilder:
@@ -209,7 +212,7 @@ class StringColumnBuilder:
                 pieces.append(_select_text_by_position(part.texts))
                 continue
             value = self.build(part, PercentEncoding.NONE)
-            pieces.append(self._encode_template_part(part, value.text, encoding))
+            pieces.append(self._encode_template_component(part, value.text, encoding))
             flags += value.rejection_conditions
         constant_prefix = template.parts[0] if template.parts and isinstance(template.parts[0], str) else ""
         return LexicalFormColumns(
@@ -218,7 +221,7 @@ class StringColumnBuilder:
             constant_prefix=constant_prefix,
         )
 
-    def _encode_template_part(
+    def _encode_template_component(
         self, part: SourceFieldReference | LookupTableExpression, text: Column, encoding: PercentEncoding
     ) -> Column:
         value_format = part.value_format if isinstance(part, SourceFieldReference) else None
@@ -235,7 +238,7 @@ class StringColumnBuilder:
             return encode()
         key = ("encoded", part, encoding)
         return self.get_or_build(
-            key, lambda: self.intermediate_columns.store(LAST_WHOLE_ROW_SELECT_STEP, key, encode())
+            key, lambda: self.intermediate_columns.store(LAST_WHOLE_ROW_SELECT_STAGE, key, encode())
         )
 
     def _build_lookup_table_column(self, lookup: LookupTableExpression) -> LexicalFormColumns:
@@ -257,19 +260,19 @@ class StringColumnBuilder:
         value, type_, cell_flags = self.read_cell(reference)
         cell_key = replace(reference, value_format=None)
         key = (cell_key, value_format, datatype)
-        # A joined value is available only after the last step of its parts.
-        step_offset = CONCATENATED_VALUE_STEP_OFFSET if reference.concatenated_parts else 0
+        # A joined value is available only after the last stage of its parts.
+        stage_offset = CONCATENATED_VALUE_STAGE_OFFSET if reference.concatenated_pieces else 0
         if isinstance(reference, UnpivotedField):
-            step_offset = UNPIVOT_SELECT_STEP
+            stage_offset = UNPIVOT_SELECT_STAGE
         row_zone = None
         if isinstance(value_format, TimeFormat) and value_format.zone_field is not None:
             row_zone = self.intermediate_columns.store(0, ("zone", value_format), self.read_zone(value_format))
         elif isinstance(value_format, TimeFormat) and value_format.needs_offset:
             row_zone = F.lit(None).cast("string")  # As with an unknown zone, only a time with an offset is valid.
-        value = self.intermediate_columns.store(step_offset, ("cell", cell_key), value)
+        value = self.intermediate_columns.store(stage_offset, ("cell", cell_key), value)
 
-        def store_column(step: int, name: str, column: Column) -> Column:
-            return self.intermediate_columns.store(step + step_offset, (name, cell_key), column)
+        def store_column(stage: int, name: str, column: Column) -> Column:
+            return self.intermediate_columns.store(stage + stage_offset, (name, cell_key), column)
 
         converted = CellToLexicalConverter(
             datatype, self.source_table.is_in_repeated_dst_hour, store_column, row_zone
@@ -279,16 +282,16 @@ class StringColumnBuilder:
             converted = replace(
                 converted, text=F.when(trimmed != "", trimmed if reference.is_trimmed else converted.text)
             )
-        text = self.intermediate_columns.store(LEXICAL_FORM_SELECT_STEP + step_offset, ("text", *key), converted.text)
+        text = self.intermediate_columns.store(LEXICAL_FORM_SELECT_STAGE + stage_offset, ("text", *key), converted.text)
         natural_datatype = converted.datatype
         if isinstance(natural_datatype, Column):
             natural_datatype = self.intermediate_columns.store(
-                LEXICAL_FORM_SELECT_STEP + step_offset, ("datatype", *key), natural_datatype
+                LEXICAL_FORM_SELECT_STAGE + stage_offset, ("datatype", *key), natural_datatype
             )
         flags = [
             (
                 reason,
-                self.intermediate_columns.store(LEXICAL_FORM_SELECT_STEP + step_offset, (reason, *key), flag),
+                self.intermediate_columns.store(LEXICAL_FORM_SELECT_STAGE + stage_offset, (reason, *key), flag),
             )
             for reason, flag in converted.rejection_conditions
         ]

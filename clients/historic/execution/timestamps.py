@@ -32,7 +32,7 @@ from .time_patterns import (
 )
 
 StoreIntermediateColumn: TypeAlias = Callable[[int, str, Column], Column]
-"""Stores a reused expression as a named column of a step. Only later steps can refer to that column."""
+"""Stores a reused expression as a named column of a stage. Only later stages can refer to that column."""
 
 _ENDS_WITH_UTC_OFFSET_PATTERN: Final = rf":[0-9.]+{UTC_OFFSET_PATTERN}\z"
 # Matches most non-canonical texts, which can then skip the replacements for other spellings.
@@ -106,7 +106,7 @@ def parse_timestamp(
     """Convert a normalized text to an xsd:dateTime string, or to null if the time is invalid or does not exist.
 
     `is_second_hour` selects the second occurrence of an hour that repeats when daylight saving time ends. The
-    conversion uses several steps, because each step uses the previous result more than once. `row_zone` replaces
+    conversion uses several stages, because each stage uses the previous result more than once. `row_zone` replaces
     the zone of `time_format`.
     """
     key_prefix = f"{time_format} "

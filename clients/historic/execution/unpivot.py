@@ -73,7 +73,12 @@ def unpivot_value_columns(table: SourceTable, mapping: MappingPlan) -> MappingPl
 def _describe_group_shape(table: SourceTable, group: Sequence[QuadMappingRule]) -> Hashable:
     """Return a key that is equal for the groups of rules that can be merged."""
     fields = group[0].skip_if_null_fields
-    if len(fields) != 1 or fields[0].concatenated_parts or fields[0].value_format or None in fields[0].json_path_steps:
+    if (
+        len(fields) != 1
+        or fields[0].concatenated_pieces
+        or fields[0].value_format
+        or None in fields[0].json_path_segments
+    ):
         return fields
     return table.resolve_field_reference(fields[0])[1], tuple(
         (

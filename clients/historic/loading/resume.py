@@ -3,8 +3,9 @@
 The progress file lists only lines that the broker has acknowledged. Later lines are sent again after a crash.
 That changes nothing, because adding quads without blank nodes is idempotent.
 
-An undo cannot find all progress files, because they move with their parts. So it leaves a random *undo mark* for the
-parts in the state folder. A progress file repeats the mark that existed when its load began, and is void under another.
+An undo cannot find all progress files, because they move with their parts. So it leaves a random *undo marker* for the
+parts in the state folder. A progress file repeats the marker that existed when its load began, and is void under
+another.
 """
 
 from __future__ import annotations
@@ -55,9 +56,9 @@ class LoadProgressFile:
     It is replaced atomically and synced, so a power loss leaves the old or the new content.
     """
 
-    def __init__(self, path: Path, manifest_hash: str, destination: str, undo_mark: str = "") -> None:
+    def __init__(self, path: Path, manifest_hash: str, destination: str, undo_marker: str = "") -> None:
         self.path = path
-        self._undo_mark = undo_mark
+        self._undo_marker = undo_marker
         self._manifest_hash = manifest_hash
         self._destination = destination
 
@@ -83,7 +84,7 @@ class LoadProgressFile:
             is_valid = has_counts and document["destination"] == self._destination
         if not is_valid:
             raise HistoryError(f"{self.path} is not a valid progress file for this load: remove it to start again")
-        if manifest != self._manifest_hash or document.get("undo", "") != self._undo_mark:
+        if manifest != self._manifest_hash or document.get("undo", "") != self._undo_marker:
             return START_POSITION
         return LoadPosition(part, lines, document.get("expired") is True)
 
@@ -94,8 +95,8 @@ class LoadProgressFile:
             OSError: The file cannot be written.
         """
         document = {"manifest": self._manifest_hash, "destination": self._destination, **asdict(position)}
-        if self._undo_mark:
-            document["undo"] = self._undo_mark
+        if self._undo_marker:
+            document["undo"] = self._undo_marker
         write_atomically(self.path, f"{json.dumps(document)}\n".encode(), private=True)
 
 
@@ -109,9 +110,9 @@ def locate_progress_file(
     Raises:
         OSError: The state directory cannot be created.
     """
-    undo_mark = ""
+    undo_marker = ""
     with suppress(OSError, RuntimeError):  # The latter says that there is no home folder.
-        undo_mark = _locate_undo_mark(_locate_state_folder(environment), manifest).read_text("utf-8")
+        undo_marker = _locate_undo_marker(_locate_state_folder(environment), manifest).read_text("utf-8")
     destination_hash = short_hash(destination)
     if is_local_path(directory) and os.access(to_local_path(directory), os.W_OK):
         # Spark ignores files whose names start with a dot.
@@ -119,17 +120,17 @@ def locate_progress_file(
     else:
         directory_hash = short_hash(directory.rstrip("/"))
         path = ensure_state_folder(environment) / f"loading-{directory_hash}-{destination_hash}.json"
-    return LoadProgressFile(path, manifest, destination, undo_mark)
+    return LoadProgressFile(path, manifest, destination, undo_marker)
 
 
 def forget_progress(state_folder: Path, manifest: str) -> None:
     """Make all loads of the parts with the hash `manifest` start from the beginning. Raises `OSError`."""
-    path = _locate_undo_mark(state_folder, manifest)
+    path = _locate_undo_marker(state_folder, manifest)
     path.parent.mkdir(exist_ok=True)
     write_atomically(path, uuid4().hex.encode(), private=True)
 
 
-def _locate_undo_mark(state_folder: Path, manifest: str) -> Path:
+def _locate_undo_marker(state_folder: Path, manifest: str) -> Path:
     return state_folder / "undone" / short_hash(manifest)
 
 

@@ -34,9 +34,9 @@ from .retries import send_with_retries
 _TYPE: Final = NamedNode(f"{RDF}type")
 _OBSERVATION: Final = NamedNode(f"{SOSA}Observation")
 _MADE_BY_SENSOR: Final = NamedNode(f"{SOSA}madeBySensor")
-_OBSERVATION_MARK: Final = f"> {_TYPE} {_OBSERVATION} ".encode()
+_OBSERVATION_MARKER: Final = f"> {_TYPE} {_OBSERVATION} ".encode()
 _RESULT_LINK_REGEX: Final = re.compile(rf"^(\S+) <{re.escape(SOSA)}hasResult> (<[^>]*>)".encode(), re.MULTILINE)
-_RESULT_MARK: Final = f"> {_TYPE} <{QUDT}QuantityValue> ".encode()
+_RESULT_MARKER: Final = f"> {_TYPE} <{QUDT}QuantityValue> ".encode()
 _SUBJECTS_PER_BATCH: Final = 1000
 _SUBJECT_REGEX: Final = re.compile(rb'<([^<>"\s]*)> ')
 _NAMED_GRAPH_REGEX: Final = re.compile(rb'^\S+ \S+ (?:<[^>]*>|".*"\S*) <[^>]*> \.$', re.MULTILINE)
@@ -156,12 +156,14 @@ class StoreLookup:
 
 def has_observations(lines: Iterable[bytes]) -> bool:
     """Return whether lines or blocks of N-Quads have an observation."""
-    return any(_OBSERVATION_MARK in line for line in lines)
+    return any(_OBSERVATION_MARKER in line for line in lines)
 
 
 def read_readings(quads: ImportedQuads) -> Iterator[list[bytes]]:
     """Yield the lines of each reading of an import, with the graph into which the import puts them."""
-    return read_subjects(quads, lambda lines: _OBSERVATION_MARK in (text := b"".join(lines)) or _RESULT_MARK in text)
+    return read_subjects(
+        quads, lambda lines: _OBSERVATION_MARKER in (text := b"".join(lines)) or _RESULT_MARKER in text
+    )
 
 
 def read_subjects(quads: ImportedQuads, is_wanted: Callable[[list[bytes]], bool]) -> Iterator[list[bytes]]:
@@ -206,7 +208,9 @@ def read_with_results(quads: ImportedQuads, subjects: Collection[bytes]) -> Iter
 
 def _list_readings(quads: ImportedQuads) -> Iterator[tuple[str, bool]]:
     """Yield the IRI of each reading, and whether it goes into a named graph. Other lines are not looked at."""
-    for block, mark in ((block, mark) for block in quads.read_blocks() for mark in (_OBSERVATION_MARK, _RESULT_MARK)):
+    for block, mark in (
+        (block, mark) for block in quads.read_blocks() for mark in (_OBSERVATION_MARKER, _RESULT_MARKER)
+    ):
         for before, after in pairwise(block.split(mark)):
             if match := _SUBJECT_REGEX.fullmatch(before.rpartition(b"\n")[2] + b"> "):
                 yield match[1].decode(), quads.graph is not None or after.startswith(b"<")

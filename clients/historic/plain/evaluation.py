@@ -308,9 +308,9 @@ class RowEvaluator:
 
     def read_values(self, reference: SourceFieldReference) -> list[Any]:
         """Return the values that a reference selects, without nulls and markers of missing values."""
-        if reference.concatenated_parts:
+        if reference.concatenated_pieces:
             parts = [
-                [part] if isinstance(part, str) else self.build_texts(part) for part in reference.concatenated_parts
+                [part] if isinstance(part, str) else self.build_texts(part) for part in reference.concatenated_pieces
             ]
             return list(map("".join, itertools.product(*parts)))
         if not self.is_row_selected(reference):
@@ -324,31 +324,31 @@ class RowEvaluator:
 
 
 def _select_values(row: Row, reference: SourceFieldReference) -> list[Any]:
-    if not reference.json_path_steps:
+    if not reference.json_path_segments:
         if reference.name not in row:
             columns = ", ".join(name for name in row if name != FILE_NAME_FIELD)[:300]
             raise SourceError(f"there is no column {reference.name!r}; the columns are {columns}")
         value = row[reference.name]
         return [] if value is None else [value]
-    return select_json_values(row, reference.json_path_steps)
+    return select_json_values(row, reference.json_path_segments)
 
 
-def select_json_values(document: Any, steps: Sequence[str | int | None]) -> list[Any]:
+def select_json_values(document: Any, segments: Sequence[str | int | None]) -> list[Any]:
     """Return the non-null values at a JSON path."""
     values = [document]
-    for step in steps:
-        values = [child for value in values for child in _apply_path_step(value, step)]
+    for segment in segments:
+        values = [child for value in values for child in _apply_path_segment(value, segment)]
     return [value for value in values if value is not None]
 
 
-def _apply_path_step(value: Any, step: str | int | None) -> list[Any]:
-    if step is None:
+def _apply_path_segment(value: Any, segment: str | int | None) -> list[Any]:
+    if segment is None:
         if isinstance(value, dict):
             return [member for name, member in value.items() if name != FILE_NAME_FIELD]
         return value if isinstance(value, list) else []
-    if isinstance(step, int) and isinstance(value, list):
-        return value[step : step + 1]
-    return [value[step]] if isinstance(value, dict) and step in value else []
+    if isinstance(segment, int) and isinstance(value, list):
+        return value[segment : segment + 1]
+    return [value[segment]] if isinstance(value, dict) and segment in value else []
 
 
 def _is_marker(value: Any, markers: tuple[str, ...]) -> bool:

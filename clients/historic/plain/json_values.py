@@ -6,7 +6,7 @@ import json
 from collections import Counter
 from typing import Any, Final, Self
 
-from triplewire.clients.historic.references import JsonPathSteps
+from triplewire.clients.historic.references import JsonPathSegments
 
 from .evaluation import select_json_values
 
@@ -35,7 +35,7 @@ class _AmbiguousObject(dict[str, Any]):
     repeated_name = ""
 
 
-def parse_json(text: str, iterator: JsonPathSteps = ()) -> Any:
+def parse_json(text: str, iterator: JsonPathSegments = ()) -> Any:
     """Parse one JSON value. An object may repeat a name only outside the list whose elements `iterator` selects.
 
     Raises:

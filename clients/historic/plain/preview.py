@@ -216,7 +216,7 @@ def _find_conflicts(
     if not groups:
         return None
     value_columns = {
-        reference.json_path_steps or (reference.name,)
+        reference.json_path_segments or (reference.name,)
         for rule in mapping.rules
         if rule.predicate.expression == ConstantTerm(SOSA_SIMPLE_RESULT[1:-1])
         for reference in list_field_references(rule.object.expression)

@@ -10,7 +10,7 @@ from decimal import Decimal
 from typing import Any, Final
 
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, MESSAGE_FIELD
-from triplewire.clients.historic.references import JsonPathSteps
+from triplewire.clients.historic.references import JsonPathSegments
 from triplewire.clients.historic.sources.csv_layout import make_unique_column_names
 
 _MAX_DEPTH: Final = 8
@@ -22,11 +22,11 @@ UNIT_NAME_REGEX: Final = re.compile(r"(?i)units?(?:_?code)?|uom")
 _WRAPPER_NAMES: Final = ("properties", "attributes", "fields", "data", "payload", MESSAGE_FIELD)
 
 
-def flatten_record(record: Any) -> dict[JsonPathSteps, Any]:
+def flatten_record(record: Any) -> dict[JsonPathSegments, Any]:
     """Return the values in a record and its nested objects by their paths. A list or a geometry is one value."""
-    fields: dict[JsonPathSteps, Any] = {}
+    fields: dict[JsonPathSegments, Any] = {}
 
-    def add_members(members: Mapping[Any, Any], path: JsonPathSteps) -> None:
+    def add_members(members: Mapping[Any, Any], path: JsonPathSegments) -> None:
         for name, value in members.items():
             if isinstance(value, dict) and len(path) < _MAX_DEPTH and not is_geometry(value):
                 add_members(value, (*path, name))
@@ -57,28 +57,28 @@ def format_cell(value: Any) -> str:
     return str(value) if isinstance(value, int) else ""
 
 
-def format_json_path(steps: JsonPathSteps) -> str:
+def format_json_path(segments: JsonPathSegments) -> str:
     """Format steps as a JSONPath that starts with `$`."""
-    return "$" + "".join(map(_format_step, steps))
+    return "$" + "".join(map(_format_segment, segments))
 
 
-def _format_step(step: str | int | None) -> str:
-    if not isinstance(step, str):
-        return f"[{'*' if step is None else step}]"
-    return f".{step}" if _PLAIN_NAME_REGEX.fullmatch(step) else "['" + re.sub(r"(['\\])", r"\\\1", step) + "']"
+def _format_segment(segment: str | int | None) -> str:
+    if not isinstance(segment, str):
+        return f"[{'*' if segment is None else segment}]"
+    return f".{segment}" if _PLAIN_NAME_REGEX.fullmatch(segment) else "['" + re.sub(r"(['\\])", r"\\\1", segment) + "']"
 
 
-def format_column_name(steps: JsonPathSteps, format_: str) -> str:
+def format_column_name(segments: JsonPathSegments, format_: str) -> str:
     """Return the shortest text by which a mapping names a field in a source of some format."""
     if format_ != "parquet":
-        if steps[0] == MESSAGE_FIELD and steps[1:]:
-            return MESSAGE_FIELD + format_json_path(steps[1:]).removeprefix("$")
-        return format_json_path(steps).removeprefix("$.")
-    name = str(steps[0])
-    return name if len(steps) == 1 and not name.startswith("$") else format_json_path(steps)
+        if segments[0] == MESSAGE_FIELD and segments[1:]:
+            return MESSAGE_FIELD + format_json_path(segments[1:]).removeprefix("$")
+        return format_json_path(segments).removeprefix("$.")
+    name = str(segments[0])
+    return name if len(segments) == 1 and not name.startswith("$") else format_json_path(segments)
 
 
-def label_fields(paths: Sequence[JsonPathSteps], index_names: Sequence[str] = ()) -> tuple[str, ...]:
+def label_fields(paths: Sequence[JsonPathSegments], index_names: Sequence[str] = ()) -> tuple[str, ...]:
     """Return a distinct label for each field, like the header of a CSV column: `temperature` for `temperature.value`.
 
     `index_names` are the names of the elements if the records are arrays.
@@ -96,7 +96,7 @@ def label_fields(paths: Sequence[JsonPathSteps], index_names: Sequence[str] = ()
     return make_unique_column_names(tuple(labels))
 
 
-def _list_label_words(path: JsonPathSteps, index_names: Sequence[str]) -> list[str]:
+def _list_label_words(path: JsonPathSegments, index_names: Sequence[str]) -> list[str]:
     first = path[0]
     if isinstance(first, int):
         first = index_names[first] if first < len(index_names) else f"element {first}"

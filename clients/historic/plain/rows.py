@@ -17,7 +17,7 @@ from triplewire.broker.values.listings import name_first
 from triplewire.clients.historic.errors import SourceError, SparkRequired
 from triplewire.clients.historic.part_files import is_local_path
 from triplewire.clients.historic.plan import FILE_NAME_FIELD, MESSAGE_FIELD, MappingSource, RowRejectionReason
-from triplewire.clients.historic.references import JsonPathSteps, parse_json_path
+from triplewire.clients.historic.references import JsonPathSegments, parse_json_path
 from triplewire.clients.historic.sources.csv_layout import (
     MAX_PREAMBLE_LINES,
     WHITESPACE_DELIMITER,
@@ -264,7 +264,7 @@ def _replace_undecodable(text: str) -> str:
     return _UNDECODABLE_REGEX.sub("\N{REPLACEMENT CHARACTER}", text)
 
 
-def _split_upload(text: str, message: Any, list_path: JsonPathSteps) -> list[tuple[str, Any]]:
+def _split_upload(text: str, message: Any, list_path: JsonPathSegments) -> list[tuple[str, Any]]:
     """Return the text and the value of each element of a message's list, or of the message if it lacks that list."""
     elements = select_upload_elements(message, list_path)
     if elements is None:
@@ -272,7 +272,7 @@ def _split_upload(text: str, message: Any, list_path: JsonPathSteps) -> list[tup
     return [(_format_json(element, sort_keys=True), element) for element in elements]
 
 
-def select_upload_elements(message: Any, list_path: JsonPathSteps) -> list[Any] | None:
+def select_upload_elements(message: Any, list_path: JsonPathSegments) -> list[Any] | None:
     """Return the elements of a message's list that are not null, or None if the message lacks that list."""
     match select_json_values(message, list_path):
         case [list(elements)]:
@@ -280,7 +280,7 @@ def select_upload_elements(message: Any, list_path: JsonPathSteps) -> list[Any] 
     return None
 
 
-def _parse_json(text: str, iterator: JsonPathSteps = ()) -> tuple[Any, RowRejectionReason | None]:
+def _parse_json(text: str, iterator: JsonPathSegments = ()) -> tuple[Any, RowRejectionReason | None]:
     if _UNDECODABLE_REGEX.search(text):
         return None, RowRejectionReason.BAD_ENCODING
     try:

@@ -11,7 +11,7 @@ from typing import Self
 from urllib.parse import quote
 
 from triplewire.broker.values.ids import PADDING
-from triplewire.broker.values.iri_encoding import encode_iri_part
+from triplewire.broker.values.iri_encoding import encode_iri_component
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.reading_values import is_failed_number
 from triplewire.broker.values.scales import Scale
@@ -71,7 +71,7 @@ def encode_template_value(text: str, encoding: PercentEncoding) -> str:
         return text
     if encoding is PercentEncoding.URI:
         return quote(text, safe="")
-    return encode_iri_part(text)
+    return encode_iri_component(text)
 
 
 def format_double(value: float) -> str:

@@ -130,7 +130,7 @@ def _parse_name(table: ConfigTable, key: str, resolver: ResourceIriResolver) -> 
 def _treat_empty_as_null(term: TermMap) -> TermMap:
     """Return a term map that gives no term for an empty string, which JSON has in place of an empty cell."""
     expression = term.expression
-    if isinstance(expression, SourceFieldReference) and not expression.concatenated_parts:
+    if isinstance(expression, SourceFieldReference) and not expression.concatenated_pieces:
         return replace(
             term, expression=replace(expression, missing_value_markers=expression.missing_value_markers or ("",))
         )
@@ -280,7 +280,7 @@ def _build_position_facts(latitude: _Fact, longitude: _Fact) -> list[_Fact]:
     )
     pair = SourceFieldReference(
         " and ".join(column.name for column in columns) or "latitude and longitude",
-        concatenated_parts=(latitude_part, ", ", longitude_part),
+        concatenated_pieces=(latitude_part, ", ", longitude_part),
     )
     point = TermMap(pair, TermType.LITERAL, datatype=_WKT_LITERAL, value_format=GeometryFormat("latitude"))
     groups: list[tuple[SourceFieldReference, ...]] = [(column,) for column in columns]

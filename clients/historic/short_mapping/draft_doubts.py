@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
-from triplewire.clients.historic.doubts import DOUBT_MARK
+from triplewire.clients.historic.doubts import DOUBT_MARKER
 
 DATE_ORDER_SUBJECT: Final = "date order"
 ENCODING_SUBJECT: Final = "encoding"
@@ -86,4 +86,4 @@ class DoubtMarker:
         """Append doubts to a line of TOML, and record them. Without any, return the line unchanged."""
         open_doubts = list(filter(None, doubts))
         self.add(*doubts)
-        return f"{line}  {DOUBT_MARK} {'; '.join(map(Doubt.describe, open_doubts))}" if open_doubts else line
+        return f"{line}  {DOUBT_MARKER} {'; '.join(map(Doubt.describe, open_doubts))}" if open_doubts else line

@@ -90,7 +90,7 @@ _ISO_FORMAT: Final = "iso"
 _DECIMAL_COMMA_REGEX: Final = re.compile(r"-?[0-9]+,[0-9]{1,2}")
 _DIGIT_REGEX: Final = re.compile(r"[0-9]")
 _MIDNIGHT_REGEX: Final = re.compile(r",?[ T](?:0?0:00(?::00(?:\.0+)?)?|12:00(?::00)? AM)$")
-_HEADER_REGEX_BY_DATE_PART: Final = {
+_HEADER_REGEX_BY_DATE_FIELD: Final = {
     "yyyy": re.compile(r"(?i)year|yyyy|yr|jahr|jaar|ann[\u00e9e]e"),
     "M": re.compile(r"(?i)month|mo|monat|maand|mois"),
     "d": re.compile(r"(?i)day|dy|tag|dag|jour"),
@@ -164,7 +164,7 @@ def list_time_candidates(sheet: CsvSample) -> list[DetectedTimeColumns]:
         combined_format = f"{dates[date_index]} {clocks[clock_index]}"
         candidates.append(DetectedTimeColumns((date_index, clock_index), combined_format))
     candidates += [timestamps[index] for index in sorted(dates, key=rank)]
-    date_parts = _detect_date_part_columns(names, columns)
+    date_parts = _detect_date_field_columns(names, columns)
     if date_parts is not None:
         candidates.append(date_parts)
     if 0 in dates or (date_parts is not None and 0 in date_parts.indexes):
@@ -244,11 +244,11 @@ def _add_midnight_format(times: DetectedTimeColumns, sheet: CsvSample) -> Detect
     return times
 
 
-def _detect_date_part_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> DetectedTimeColumns | None:
+def _detect_date_field_columns(names: Sequence[str], columns: Sequence[Sequence[str]]) -> DetectedTimeColumns | None:
     """Detect times whose year, month, day, and optionally hour, minute and second are in columns with such names."""
     numeric_columns = [index for index, cells in enumerate(columns) if "".join(cells).isdigit()]
     parts: dict[str, int] = {}
-    for letters, name_regex in _HEADER_REGEX_BY_DATE_PART.items():
+    for letters, name_regex in _HEADER_REGEX_BY_DATE_FIELD.items():
         part_index = next((index for index in numeric_columns if name_regex.fullmatch(names[index])), None)
         # An abbreviation such as `mm` is a month or a minute only if it directly follows the previous part.
         following = [index for index in numeric_columns if not parts or index == [*parts.values()][-1] + 1]

@@ -20,7 +20,7 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from triplewire.broker.values.iri_encoding import encode_iri_part
+from triplewire.broker.values.iri_encoding import encode_iri_component
 from triplewire.clients.historic.plan import (
     ConstantTerm,
     FilteredField,
@@ -105,7 +105,7 @@ def _parse_id(table: ConfigTable, key: str, path: str, resolver: ResourceIriReso
     if text.startswith("<") and text.endswith(">"):
         iri = table.parse_or_record_problem(key, partial(resolver.resolve_iri, text), "")
         return _Resource(iri, iri)
-    return _Resource(resolver.base_iri + path + encode_iri_part(text), text)
+    return _Resource(resolver.base_iri + path + encode_iri_component(text), text)
 
 
 def _build_series(column: SourceFieldReference, result: TermMap, lines: Mapping[str, _Line]) -> ObservedSeries:
@@ -113,7 +113,7 @@ def _build_series(column: SourceFieldReference, result: TermMap, lines: Mapping[
     assert isinstance(value, SourceFieldReference)
     field = FilteredField(
         value.name,
-        value.json_path_steps,
+        value.json_path_segments,
         missing_value_markers=value.missing_value_markers,
         key=column,
         names=tuple(lines),
@@ -122,7 +122,7 @@ def _build_series(column: SourceFieldReference, result: TermMap, lines: Mapping[
     property_ = _look_up(column, {entity: line.property for entity, line in lines.items()})
     units = {entity: line.unit for entity, line in lines.items() if line.unit is not None}
     return ObservedSeries(
-        key=(*sensor.observation_iri_parts, "/", *property_.observation_iri_parts),
+        key=(*sensor.observation_iri_segments, "/", *property_.observation_iri_segments),
         result=replace(result, expression=field),
         sensor=sensor,
         property=property_,

@@ -41,7 +41,7 @@ _ON_STATES: Final = frozenset(("on", "true", "open", "heat", "heating", "preheat
 _OFF_STATES: Final = frozenset(("off", "false", "closed", "idle", "not_home", "unlocked", "stopped"))
 # Whether a thermostat heats is its `hvac_action`. Its state is only the mode that is selected.
 _ACTION_COLUMNS: Final = ("hvac_action", "action")
-_METRIC_STEP: Final = 1000
+_METRIC_FACTOR: Final = 1000
 
 
 class _Column(NamedTuple):
@@ -245,7 +245,7 @@ def _guess_factor(values: _Values, series: LiveSeries) -> str:
     live_number = parse_finite_number(series.last_value)
     if values.has_fallen or not values.has_risen or not values.last_number or not live_number:
         return ""
-    for factor in (Decimal(_METRIC_STEP), 1 / Decimal(_METRIC_STEP)):
+    for factor in (Decimal(_METRIC_FACTOR), 1 / Decimal(_METRIC_FACTOR)):
         if Decimal("0.1") < live_number / (values.last_number * factor) < 10:
             return str(factor)
     return ""

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final, TypeVar
 from urllib.parse import unquote
 
-from triplewire.broker.values.iri_encoding import encode_iri_part
+from triplewire.broker.values.iri_encoding import encode_iri_component
 from triplewire.broker.values.missing import parse_finite_number
 
 _EntityT = TypeVar("_EntityT", bound=Hashable)
@@ -95,4 +95,4 @@ def _split_words(name: str) -> tuple[str, ...]:
 
 def _format_name(iri: str, start: str) -> str:
     name = unquote(iri.removeprefix(start))
-    return name if start + encode_iri_part(name) == iri and not name.startswith("<") else f"<{iri}>"
+    return name if start + encode_iri_component(name) == iri and not name.startswith("<") else f"<{iri}>"

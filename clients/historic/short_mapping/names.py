@@ -61,7 +61,7 @@ DEFAULT_PREFIXES = {
     "saref": "https://saref.etsi.org/core/",
 }
 
-IriPathParts: TypeAlias = tuple[str | SourceFieldReference | LookupTableExpression, ...]
+IriPathSegments: TypeAlias = tuple[str | SourceFieldReference | LookupTableExpression, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +72,7 @@ class ResourceIriSpec:
     """
 
     iri_expression: MappingExpression
-    observation_iri_parts: IriPathParts
+    observation_iri_segments: IriPathSegments
 
     @property
     def term_map(self) -> TermMap:

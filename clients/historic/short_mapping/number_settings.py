@@ -20,11 +20,11 @@ from .missing_values import find_extreme_codes, find_missing_value_markers, gues
 from .record_sample import RecordSample
 from .sheet import CsvSample
 
-_OTHER_MARK: Final = {".": ",", ",": "."}
-_MARK_NAMES: Final = {".": "point", ",": "comma"}
+_OTHER_DECIMAL_MARK: Final = {".": ",", ",": "."}
+_DECIMAL_MARK_NAMES: Final = {".": "point", ",": "comma"}
 # The one mark of such a number can be its decimal mark, or separate thousands.
 _AMBIGUOUS_NUMBER_REGEX: Final = re.compile(r"[+-]?[1-9][0-9]{0,2}[.,][0-9]{3}")
-_GROUPED_NUMBER_REGEX_BY_MARK: Final = {
+_GROUPED_NUMBER_REGEX_BY_DECIMAL_MARK: Final = {
     ",": re.compile(r"[+-]?[1-9][0-9]{0,2}(?:,[0-9]{3})+(?:\.[0-9]+)?"),
     ".": re.compile(r"[+-]?[1-9][0-9]{0,2}(?:\.[0-9]{3})+(?:,[0-9]+)?"),
 }
@@ -42,7 +42,7 @@ class NumberSettings:
         self._marker = marker
 
     @cached_property
-    def _numbers_with_marks(self) -> list[str]:
+    def _numbers_with_separators(self) -> list[str]:
         """The numbers in the file's columns of numbers. In any other column, `1,2` can be a list."""
         cells = {row[index] for row in self._sheet.all_rows for index in self._number_columns}
         texts = (split_unit_suffix(cell.strip())[0] for cell in cells if "." in cell or "," in cell)
@@ -52,13 +52,15 @@ class NumberSettings:
     def file_decimal(self) -> str:
         """The decimal mark that the user has chosen, or that all columns agree on, or else an empty string."""
         # A text such as 1.100.200 can be a version or an ID, so it says nothing about other columns.
-        marks = _count_proved_marks(text for text in self._numbers_with_marks if _find_proved_mark(text) in text)
+        marks = _count_proved_decimal_marks(
+            text for text in self._numbers_with_separators if _find_proved_decimal_mark(text) in text
+        )
         return self._corrections.decimal or ("".join(marks) if len(marks) == 1 else "")
 
     def draft_separators(self, cells: Sequence[str]) -> list[str]:
         """Draft `decimal` and `grouping`. A column's own numbers decide first, and then the user or other columns."""
         numbers = list(filter(NUMBER_REGEX.fullmatch, cells))
-        marks = _count_proved_marks(numbers)
+        marks = _count_proved_decimal_marks(numbers)
         ambiguous = list(filter(_AMBIGUOUS_NUMBER_REGEX.fullmatch, numbers))
         groupings = Counter(mark for number in numbers for mark in GROUPING_CHARACTERS if mark in number)
         if groupings:
@@ -69,7 +71,9 @@ class NumberSettings:
             ]
         if len(marks) > 1:
             decimal = "," if marks[","] >= marks["."] else "."
-            other = next(number for number in numbers if _find_proved_mark(number) == _OTHER_MARK[decimal])
+            other = next(
+                number for number in numbers if _find_proved_decimal_mark(number) == _OTHER_DECIMAL_MARK[decimal]
+            )
             return [mark_guess(f'decimal = "{decimal}"', f"most numbers have it, and {other} is rejected")]
         if marks or not ambiguous:
             return _format_separators("".join(marks) or ".", numbers)
@@ -79,11 +83,12 @@ class NumberSettings:
         decimal = "." if self._sheet.delimiter == "," else example[-4]
         answers = tuple(
             Answer(
-                f"{example.replace(_OTHER_MARK[mark], '').replace(',', '.')}, with a decimal {_MARK_NAMES[mark]}",
+                f"{example.replace(_OTHER_DECIMAL_MARK[mark], '').replace(',', '.')}, "
+                f"with a decimal {_DECIMAL_MARK_NAMES[mark]}",
                 {"decimal": mark},
-                ("--decimal", _MARK_NAMES[mark]),
+                ("--decimal", _DECIMAL_MARK_NAMES[mark]),
             )
-            for mark in (decimal, _OTHER_MARK[decimal])
+            for mark in (decimal, _OTHER_DECIMAL_MARK[decimal])
         )
         *lines, last = _format_separators(decimal, numbers) or ['decimal = "."']
         return [*lines, self._marker.mark(last, Doubt("decimal mark", f"the number {example} can be", answers))]
@@ -103,7 +108,7 @@ class NumberSettings:
         if self.file_decimal:
             return self.file_decimal
         # Programs that write decimal commas use another delimiter, or quote such numbers.
-        has_commas = any("," in number for number in self._numbers_with_marks)
+        has_commas = any("," in number for number in self._numbers_with_separators)
         return "." if self._sheet.delimiter == "," and not has_commas and 3 not in digit_counts else ""
 
     def draft_missing_values(self, cells: Sequence[str], file_codes: Sequence[Decimal]) -> list[str]:
@@ -152,21 +157,21 @@ class NumberSettings:
         return Doubt(f"missing value {Decimal(code).normalize():f}", f"the value {code} can be", answers)
 
 
-def _find_proved_mark(number: str) -> str:
+def _find_proved_decimal_mark(number: str) -> str:
     """Return the decimal mark that a number shows, or an empty string."""
     marks = re.findall("[.,]", number)
     if not marks or _AMBIGUOUS_NUMBER_REGEX.fullmatch(number):
         return ""
-    return _OTHER_MARK[marks[-1]] if marks.count(marks[-1]) > 1 else str(marks[-1])
+    return _OTHER_DECIMAL_MARK[marks[-1]] if marks.count(marks[-1]) > 1 else str(marks[-1])
 
 
-def _count_proved_marks(numbers: Iterable[str]) -> Counter[str]:
-    return Counter(filter(None, map(_find_proved_mark, numbers)))
+def _count_proved_decimal_marks(numbers: Iterable[str]) -> Counter[str]:
+    return Counter(filter(None, map(_find_proved_decimal_mark, numbers)))
 
 
 def _format_separators(decimal: str, numbers: Sequence[str]) -> list[str]:
-    grouping = _OTHER_MARK[decimal]
+    grouping = _OTHER_DECIMAL_MARK[decimal]
     lines = ['decimal = ","'] if decimal == "," else []
-    if any(map(_GROUPED_NUMBER_REGEX_BY_MARK[grouping].fullmatch, numbers)):
+    if any(map(_GROUPED_NUMBER_REGEX_BY_DECIMAL_MARK[grouping].fullmatch, numbers)):
         lines.append(f'grouping = "{grouping}"')
     return lines

@@ -37,7 +37,7 @@ from triplewire.clients.historic.references import parse_template
 from .names import (
     OWL_TIME,
     PARSE_ERROR_PLACEHOLDER_IRI,
-    IriPathParts,
+    IriPathSegments,
     ResourceIriResolver,
     ResourceIriSpec,
 )
@@ -67,7 +67,7 @@ class SharedObservationSettings:
 class ObservedSeries:
     """The terms of the observations of one value column. `key` is the part of their IRIs before the time."""
 
-    key: IriPathParts
+    key: IriPathSegments
     result: TermMap
     sensor: ResourceIriSpec
     property: ResourceIriSpec
@@ -107,7 +107,7 @@ def parse_observation_sections(document: ConfigTable, resolver: ResourceIriResol
     if not tables:
         document.add_validation_problem("observation", "is missing: add an [[observation]] table for each value column")
     rules: list[QuadMappingRule] = []
-    paths_by_key: dict[IriPathParts, str] = {}
+    paths_by_key: dict[IriPathSegments, str] = {}
     for table in tables:
         series = _parse_observation_section(table, document, resolver)
         key = _ignore_id_flags(series.key)
@@ -136,7 +136,7 @@ def _parse_time_column_reference(time: ConfigTable, resolver: ResourceIriResolve
         raise MappingProblem(f"the template {text!r} refers to no column")
     return SourceFieldReference(
         text,
-        concatenated_parts=tuple(part for part in parsed.parts if not isinstance(part, LookupTableExpression)),
+        concatenated_pieces=tuple(part for part in parsed.parts if not isinstance(part, LookupTableExpression)),
     )
 
 
@@ -153,10 +153,10 @@ def _parse_observation_section(
     gaps_table = table if "gaps" in table else document
     is_required = gaps_table.get_choice("gaps", _MISSING_VALUE_POLICIES, "skip") == "reject"
     key = (
-        *sensor.observation_iri_parts,
+        *sensor.observation_iri_segments,
         "/",
-        *_property_iri_path_parts(table, property_),
-        *_feature_iri_path_parts(feature, sensor),
+        *_build_property_iri_segments(table, property_),
+        *_build_feature_iri_segments(feature, sensor),
     )
     unit = parse_unit(table, resolver) if "unit" in table else None
     return ObservedSeries(key, result, sensor, property_, unit, feature, procedure, is_required)
@@ -250,12 +250,12 @@ def build_observation_rules(series: ObservedSeries, shared: SharedObservationSet
     ]
 
 
-def _property_iri_path_parts(table: ConfigTable, property_: ResourceIriSpec) -> IriPathParts:
+def _build_property_iri_segments(table: ConfigTable, property_: ResourceIriSpec) -> IriPathSegments:
     name = table.get_string("name")
-    return (quote(name, safe="-._~"),) if name else property_.observation_iri_parts
+    return (quote(name, safe="-._~"),) if name else property_.observation_iri_segments
 
 
-def _feature_iri_path_parts(feature: ResourceIriSpec | None, sensor: ResourceIriSpec) -> IriPathParts:
+def _build_feature_iri_segments(feature: ResourceIriSpec | None, sensor: ResourceIriSpec) -> IriPathSegments:
     """Return the path segments that identify the feature of interest in an observation's IRI.
 
     They are needed if one sensor observes several features at once. A constant feature, or one that is named by the
@@ -264,13 +264,13 @@ def _feature_iri_path_parts(feature: ResourceIriSpec | None, sensor: ResourceIri
     if (
         feature is None
         or isinstance(feature.iri_expression, ConstantTerm)
-        or _ignore_id_flags(feature.observation_iri_parts) == _ignore_id_flags(sensor.observation_iri_parts)
+        or _ignore_id_flags(feature.observation_iri_segments) == _ignore_id_flags(sensor.observation_iri_segments)
     ):
         return ()
-    return ("/", *feature.observation_iri_parts)
+    return ("/", *feature.observation_iri_segments)
 
 
-def _ignore_id_flags(parts: IriPathParts) -> IriPathParts:
+def _ignore_id_flags(parts: IriPathSegments) -> IriPathSegments:
     """Return parts that compare equal if they name the same columns, however a column's text is read as an ID."""
     return tuple(
         replace(part, is_id=False, is_trimmed=False) if isinstance(part, SourceFieldReference) else part
@@ -283,7 +283,7 @@ def _build_qudt_quantity_rules(
     result: TermMap,
     unit: ResourceIriSpec | None,
     shared: SharedObservationSettings,
-    key: IriPathParts,
+    key: IriPathSegments,
 ) -> Iterator[QuadMappingRule]:
     """Yield the mapping rules that give an observation a qudt:QuantityValue result, if it has a unit.
 
@@ -324,7 +324,7 @@ def _build_phenomenon_time_rules(rule: QuadMappingRule, shared: SharedObservatio
     )
 
 
-def _build_iri_with_timestamp(kind: str, key: IriPathParts, shared: SharedObservationSettings) -> TermMap:
+def _build_iri_with_timestamp(kind: str, key: IriPathSegments, shared: SharedObservationSettings) -> TermMap:
     """Return a term map for IRIs that concatenate the base IRI, `kind`, the segments in `key`, and the row's time.
 
     The time is in UTC, so that each instant has only one IRI.

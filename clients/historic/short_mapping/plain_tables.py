@@ -37,7 +37,7 @@ from .row_keys import RowKey, list_value_named_columns
 from .sensor_names import SensorNames
 from .sheet import CsvSample
 
-_TIME_PART_HEADER_REGEX: Final = re.compile(
+_TIME_FIELD_HEADER_REGEX: Final = re.compile(
     r"ms|msecs?|(?:milli|micro|nano) ?sec\w*|millis|nanos|secs?|seconds?|minutes?|hours?|doy"
     r"|(?:.* )?(?:time|date|datetime|timestamp|epoch|ts)(?: .*)?"
 )
@@ -144,7 +144,7 @@ class _Table:
 
     def _may_be_no_reading(self, index: int) -> bool:
         label, cells, times = self._labels[index], self._cells(index), self._key.times
-        if _TIME_PART_HEADER_REGEX.fullmatch(split_header(label)):
+        if _TIME_FIELD_HEADER_REGEX.fullmatch(split_header(label)):
             return True
         if len(self._roles.value_columns) < 2 or not all(map(str.isdigit, cells)):
             return False

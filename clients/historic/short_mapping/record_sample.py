@@ -27,7 +27,7 @@ from triplewire.clients.historic.plain.record_fields import (
 )
 from triplewire.clients.historic.plain.rows import MAX_JSON_DOCUMENT_CHARS, SourceReader
 from triplewire.clients.historic.plan import MESSAGE_FIELD, MappingSource
-from triplewire.clients.historic.references import JsonPathSteps
+from triplewire.clients.historic.references import JsonPathSegments
 from triplewire.clients.historic.sources.csv_layout import ExpectedColumns
 from triplewire.clients.historic.sources.csv_text import decode_sample
 from triplewire.clients.historic.sources.unpacked import open_source_file, open_unpacked_files
@@ -62,7 +62,7 @@ class RecordSample(CsvSample):
 
     source: MappingSource
     records: RecordList
-    paths: tuple[JsonPathSteps, ...]
+    paths: tuple[JsonPathSegments, ...]
     labels: tuple[str, ...]
     geometry_columns: tuple[int, ...] = ()
     list_fields: tuple[str, ...] = ()
@@ -141,7 +141,7 @@ def _read_sample(source: MappingSource, files: Sequence[Path], encoding: str) ->
     list_path = find_upload_path(messages)
     if list_path is not None:
         source = replace(source, each=format_json_path(list_path).removeprefix("$."))
-    rows: list[dict[JsonPathSteps, Any]] = []
+    rows: list[dict[JsonPathSegments, Any]] = []
     row_files: set[Path] = set()
     value_count = 0
     reader = SourceReader(source, ExpectedColumns())
@@ -157,7 +157,7 @@ def _read_sample(source: MappingSource, files: Sequence[Path], encoding: str) ->
             with closing(_read_fields(reader, file)) as later_rows:
                 rows += [fields for _, fields in islice(later_rows, _FIRST_ROWS)]
             row_files.add(file)
-    upload_paths: list[JsonPathSteps] = []
+    upload_paths: list[JsonPathSegments] = []
     if list_path is not None:
         add_upload_rows(rows, messages, list_path)
         rows, upload_paths = select_upload_fields(rows)
@@ -175,7 +175,7 @@ def _read_sample(source: MappingSource, files: Sequence[Path], encoding: str) ->
 
 def _read_fields(
     reader: SourceReader, only_file: Path | None = None
-) -> Generator[tuple[Path, dict[JsonPathSteps, Any]]]:
+) -> Generator[tuple[Path, dict[JsonPathSegments, Any]]]:
     with closing(reader.read_rows(only_file)) as rows:
         yield from ((row.file, flatten_record(row.cells)) for row in rows if row.fault is None)
 
@@ -236,7 +236,7 @@ def _choose_records(documents: list[Any], format_: str, file: Path) -> RecordLis
 
 
 def _build_table(
-    rows: list[dict[JsonPathSteps, Any]], source: MappingSource, records: RecordList, file: Path
+    rows: list[dict[JsonPathSegments, Any]], source: MappingSource, records: RecordList, file: Path
 ) -> RecordSample:
     all_paths = dict.fromkeys(path for row in rows for path in row)
     if not all_paths:
@@ -269,19 +269,21 @@ def _build_table(
     )
 
 
-def _count_objects(rows: Sequence[dict[JsonPathSteps, Any]]) -> Counter[JsonPathSteps]:
+def _count_objects(rows: Sequence[dict[JsonPathSegments, Any]]) -> Counter[JsonPathSegments]:
     """Count for each path the flattened records that have an object there."""
-    counts = Counter[JsonPathSteps]()
+    counts = Counter[JsonPathSegments]()
     for row in rows:
         counts.update({path[:length] for path in row for length in range(1, len(path))})
     return counts
 
 
-def _is_value_member(path: JsonPathSteps) -> bool:
+def _is_value_member(path: JsonPathSegments) -> bool:
     return str(path[-1]).lower() == "value"
 
 
-def _place_units_after_values(paths: list[JsonPathSteps], filled_paths: set[JsonPathSteps]) -> list[JsonPathSteps]:
+def _place_units_after_values(
+    paths: list[JsonPathSegments], filled_paths: set[JsonPathSegments]
+) -> list[JsonPathSegments]:
     """Move each `unit` behind the `value` of its object, because the order of members means nothing."""
     value_by_parent = {path[:-1]: path for path in paths if _is_value_member(path)}
     unit_by_value = {

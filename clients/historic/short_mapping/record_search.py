@@ -19,7 +19,7 @@ from triplewire.clients.historic.plain.record_fields import (
     is_geometry,
     label_fields,
 )
-from triplewire.clients.historic.references import JsonPathSteps
+from triplewire.clients.historic.references import JsonPathSegments
 
 from .drafted_times import list_time_candidates
 from .sheet import CsvSample
@@ -44,7 +44,7 @@ class RecordList:
         index_names: The names that the document gives to the elements, if the records are arrays.
     """
 
-    iterator: JsonPathSteps
+    iterator: JsonPathSegments
     score: float
     has_times: bool
     obstacle: str = ""
@@ -75,7 +75,7 @@ def find_records(documents: Sequence[Any]) -> RecordList | None:
     return best
 
 
-def _search_values(values: list[Any], path: JsonPathSteps, document_count: int) -> Iterator[RecordList]:
+def _search_values(values: list[Any], path: JsonPathSegments, document_count: int) -> Iterator[RecordList]:
     """Yield the candidates at and below a path, at which the documents have `values`."""
     if len(path) > _MAX_DEPTH:
         return
@@ -96,7 +96,7 @@ def _search_values(values: list[Any], path: JsonPathSteps, document_count: int) 
         yield from _search_members(objects, path, document_count)
 
 
-def _search_members(objects: list[dict[str, Any]], path: JsonPathSteps, document_count: int) -> Iterator[RecordList]:
+def _search_members(objects: list[dict[str, Any]], path: JsonPathSegments, document_count: int) -> Iterator[RecordList]:
     if candidate := _rate_members_as_records(objects, path):
         yield candidate
     values_by_name: dict[str, list[Any]] = {}
@@ -118,7 +118,7 @@ def _is_scalar(value: Any) -> bool:
     return not isinstance(value, dict | list)
 
 
-def _rate_records(records: list[Any], iterator: JsonPathSteps) -> RecordList | None:
+def _rate_records(records: list[Any], iterator: JsonPathSegments) -> RecordList | None:
     rows = list(map(flatten_record, records[:_MAX_INSPECTED_RECORDS]))
     paths = list(dict.fromkeys(path for row in rows for path, value in row.items() if not isinstance(value, list)))
     if not paths:
@@ -141,7 +141,7 @@ def _are_times(values: Sequence[Any]) -> bool:
     return _has_times(("",), tuple((format_cell(value),) for value in values[:_MAX_INSPECTED_RECORDS]))
 
 
-def _rate_members_as_records(objects: list[dict[str, Any]], path: JsonPathSteps) -> RecordList | None:
+def _rate_members_as_records(objects: list[dict[str, Any]], path: JsonPathSegments) -> RecordList | None:
     """Rate an object such as `{"kitchen": {...}, "hall": {...}}`, whose members have the same fields."""
     members = [member for object_ in objects for member in object_.values()]
     if len(objects[0]) < 2 or not all(isinstance(member, dict) for member in members):
@@ -155,7 +155,7 @@ def _rate_members_as_records(objects: list[dict[str, Any]], path: JsonPathSteps)
     return replace(candidate, lost_names=f"the rows are members with names such as {next(iter(objects[0]))!r:.60}")
 
 
-def _rate_unreadable_layout(objects: list[dict[str, Any]], path: JsonPathSteps) -> RecordList | None:
+def _rate_unreadable_layout(objects: list[dict[str, Any]], path: JsonPathSegments) -> RecordList | None:
     first, place = objects[0], format_json_path(path)
     if len(first) > 1 and _are_times(list(first)):
         value_count = sum(map(_count_values, objects))

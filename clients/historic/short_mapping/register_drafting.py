@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from triplewire.clients.historic.doubts import DOUBT_MARK
+from triplewire.clients.historic.doubts import DOUBT_MARKER
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plain.terms import encode_template_value
 from triplewire.clients.historic.plan import PercentEncoding
@@ -280,7 +280,7 @@ def _draft_number_settings(table: CsvSample, column: RegisterColumn, numbers: Nu
 
 def _join_settings(key: str, column: RegisterColumn, lines: Sequence[str]) -> str:
     """Join the lines of a property into an inline table, followed by their doubts, or else by their guesses."""
-    doubt_mark, guess_mark = f"  {DOUBT_MARK} ", "  # guess: "
+    doubt_mark, guess_mark = f"  {DOUBT_MARKER} ", "  # guess: "
     settings = [line.partition(doubt_mark)[0].partition(guess_mark)[0] for line in lines]
     text = f"{key} = {_format_column(column, settings)}"
     if doubts := "; ".join(filter(None, (line.partition(doubt_mark)[2] for line in lines))):

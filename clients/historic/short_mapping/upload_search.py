@@ -17,14 +17,14 @@ from triplewire.clients.historic.plain.json_values import parse_json
 from triplewire.clients.historic.plain.record_fields import flatten_record, format_cell, label_fields
 from triplewire.clients.historic.plain.rows import MAX_JSON_DOCUMENT_CHARS, select_upload_elements
 from triplewire.clients.historic.plan import MESSAGE_FIELD
-from triplewire.clients.historic.references import JsonPathSteps
+from triplewire.clients.historic.references import JsonPathSegments
 from triplewire.clients.historic.sources.unpacked import open_source_file
 from triplewire.clients.historic.sources.unread_lists import RECORD_LIST_PATTERN
 
 from .drafted_times import list_time_candidates
 from .sheet import CsvSample
 
-Fields = dict[JsonPathSteps, Any]
+Fields = dict[JsonPathSegments, Any]
 
 _MAX_INSPECTED_RECORDS: Final = 200
 # A draft misses uploads past these limits. `unread_lists.py` says which of them an import reports.
@@ -75,9 +75,9 @@ def _find_name_before(line: bytes, offset: int) -> bytes:
     return line[max(0, offset - _MAX_NAME_BYTES) : offset].rpartition(b'"')[0].rpartition(b'"')[2]
 
 
-def find_upload_path(messages: Sequence[Any]) -> JsonPathSteps | None:
+def find_upload_path(messages: Sequence[Any]) -> JsonPathSegments | None:
     """Return the path of the list that the uploads among some messages have, or None if there are no uploads."""
-    uploads_by_path: dict[JsonPathSteps, list[Fields]] = defaultdict(list)
+    uploads_by_path: dict[JsonPathSegments, list[Fields]] = defaultdict(list)
     for message in messages:
         fields: Fields = flatten_record(message) if isinstance(message, dict) else {(): message}
         for path, value in fields.items():
@@ -91,7 +91,7 @@ def find_upload_path(messages: Sequence[Any]) -> JsonPathSteps | None:
     return max(record_counts, key=record_counts.__getitem__, default=None)
 
 
-def _are_uploads(messages: Sequence[Fields], path: JsonPathSteps) -> bool:
+def _are_uploads(messages: Sequence[Fields], path: JsonPathSegments) -> bool:
     lists = [[flatten_record(item) for item in message[path] if isinstance(item, dict | list)] for message in messages]
     time_paths = _find_time_paths([record for records in lists for record in records])
     if not time_paths:
@@ -102,12 +102,12 @@ def _are_uploads(messages: Sequence[Fields], path: JsonPathSteps) -> bool:
     return 2 * sum(_count_seconds(records, time_paths) > 1 for records in long_lists) > len(long_lists)
 
 
-def _count_seconds(records: Sequence[Fields], time_paths: Sequence[JsonPathSteps]) -> int:
+def _count_seconds(records: Sequence[Fields], time_paths: Sequence[JsonPathSegments]) -> int:
     times = {tuple(format_cell(record.get(path)) for path in time_paths) for record in records}
     return len({_FRACTION_REGEX.sub("", " ".join(cells)) for cells in times if all(cells)})
 
 
-def _find_time_paths(records: Sequence[Fields]) -> list[JsonPathSteps]:
+def _find_time_paths(records: Sequence[Fields]) -> list[JsonPathSegments]:
     records = records[:_MAX_INSPECTED_RECORDS]
     paths = list(dict.fromkeys(path for record in records for path, value in record.items() if format_cell(value)))
     if not paths:
@@ -117,7 +117,7 @@ def _find_time_paths(records: Sequence[Fields]) -> list[JsonPathSteps]:
     return [paths[index] for candidate in candidates for index in candidate.indexes]
 
 
-def add_upload_rows(rows: list[Fields], messages: Sequence[Any], path: JsonPathSteps) -> None:
+def add_upload_rows(rows: list[Fields], messages: Sequence[Any], path: JsonPathSegments) -> None:
     """Add rows from the uploads among some messages to a sample, if the sample ends before the first upload."""
     if not all(map(_is_single_message, rows)):
         return
@@ -127,7 +127,7 @@ def add_upload_rows(rows: list[Fields], messages: Sequence[Any], path: JsonPathS
         rows.extend(flatten_record(record) | envelope for record in records[:_MAX_INSPECTED_RECORDS])
 
 
-def select_upload_fields(rows: Sequence[Fields]) -> tuple[list[Fields], list[JsonPathSteps]]:
+def select_upload_fields(rows: Sequence[Fields]) -> tuple[list[Fields], list[JsonPathSegments]]:
     """Return the rows of a source with `each` without the fields that would mislead a draft, and the omitted numbers.
 
     Of an upload's own fields, only those that can name the sensor remain. Its time and its other numbers describe the
@@ -140,7 +140,7 @@ def select_upload_fields(rows: Sequence[Fields]) -> tuple[list[Fields], list[Jso
     name_paths = {path for path, value in examples.items() if path not in time_paths and _may_be_name(path, value)}
     repeated_paths = {path[1:] for path in name_paths}.difference(*upload_rows)
 
-    def is_selected(path: JsonPathSteps) -> bool:
+    def is_selected(path: JsonPathSegments) -> bool:
         return path in name_paths if path[0] == MESSAGE_FIELD else path not in repeated_paths
 
     selected_rows = [{path: value for path, value in row.items() if is_selected(path)} for row in rows]
@@ -151,7 +151,7 @@ def _is_single_message(row: Fields) -> bool:
     return all(path[0] == MESSAGE_FIELD or row.get((MESSAGE_FIELD, *path)) == value for path, value in row.items())
 
 
-def _may_be_name(path: JsonPathSteps, value: Any) -> bool:
+def _may_be_name(path: JsonPathSegments, value: Any) -> bool:
     key = str(path[-1]).lower()
     is_id = key.endswith(_ID_NAME_ENDINGS) and not key.endswith(_WORDS_THAT_END_LIKE_IDS)
     return is_id or parse_finite_number(format_cell(value)) is None

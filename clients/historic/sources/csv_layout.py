@@ -408,7 +408,7 @@ def find_columns_used_by_mapping(mapping: MappingPlan, source: str) -> ExpectedC
     formatted_times: set[tuple[SourceFieldReference, TimeFormat]] = set()
     for expression, value_format in _iter_mapping_expressions(mapping, source):
         for reference in list_field_references(expression):
-            parts = reference.concatenated_parts or (reference,)
+            parts = reference.concatenated_pieces or (reference,)
             columns = [part.name for part in parts if isinstance(part, SourceFieldReference)]
             names += columns
             term_format = value_format if reference is expression else None

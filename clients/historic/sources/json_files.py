@@ -33,11 +33,11 @@ from .table import (
     ROW_INDEX_COLUMN,
     ROW_ORDER_COLUMNS,
     SourceTable,
-    apply_json_path_step_to_each,
+    apply_json_path_segment_to_each,
     expand_json_children,
     get_json_at_path,
     parse_json_with_end_marker,
-    path_steps_before_wildcard,
+    path_segments_before_wildcard,
     strip_json_end_marker,
 )
 
@@ -57,7 +57,7 @@ def read_json_lines_table(spark: SparkSession, source: MappingSource) -> SourceT
     value = F.col("value")
     if charset != UTF_8:  # Spark's text reader returns the raw bytes of each line.
         value = decode_bytes(value.cast("binary"), charset)
-    list_path = path_steps_before_wildcard(parse_json_path(source.each or "$"))
+    list_path = path_segments_before_wildcard(parse_json_path(source.each or "$"))
     if source.each:
         # The rows are numbered after the split, because each needs its own position.
         scan = spark.read.text(to_spark_reader_paths(files)).select(value.alias("value"), "_metadata")
@@ -198,7 +198,7 @@ def _select_rows_by_json_path(text: Column, path: tuple[str | int | None, ...]) 
     Up to the first `[*]`, only the members on the path are parsed, so the document may exceed the size limit
     of a variant.
     """
-    prefix = path_steps_before_wildcard(path)
+    prefix = path_segments_before_wildcard(path)
     if None not in path or any(isinstance(step, int) for step in prefix):
         value = strip_json_end_marker(parse_json_with_end_marker(text))
         values = F.array_compact(F.array(get_json_at_path(value, prefix, "variant")))
@@ -216,7 +216,9 @@ def _select_rows_by_json_path(text: Column, path: tuple[str | int | None, ...]) 
         path = path[len(prefix) + 1 :]
         prefix = ()
     for next_step in path[len(prefix) :]:
-        values = expand_json_children(values) if next_step is None else apply_json_path_step_to_each(values, next_step)
+        values = (
+            expand_json_children(values) if next_step is None else apply_json_path_segment_to_each(values, next_step)
+        )
     return F.filter(values, lambda value: value.isNotNull()), is_invalid
 
 

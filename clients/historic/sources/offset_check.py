@@ -150,7 +150,7 @@ def _read_wall_times(
 
 def read_row_time(row: Mapping[str, str], time: SourceFieldReference, time_format: TimeFormat) -> datetime | None:
     """Return the time of a row, or None if it is invalid or only Spark can parse it."""
-    parts = time.concatenated_parts or (time,)
+    parts = time.concatenated_pieces or (time,)
     text = "".join(part if isinstance(part, str) else row.get(part.name, "") for part in parts)
     try:
         return read_clock(text, time_format)

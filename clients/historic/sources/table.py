@@ -150,11 +150,11 @@ class SourceTable:
         cell: Column
         type_: T.DataType
         if isinstance(row_type, T.VariantType):
-            steps = path_steps_before_wildcard(reference.json_path_steps or (reference.name,))
-            if self.mapping_source.each and steps[:1] == (MESSAGE_FIELD,):
-                cell = get_json_at_path(F.col(MESSAGE_COLUMN), steps[1:], "variant")
+            segments = path_segments_before_wildcard(reference.json_path_segments or (reference.name,))
+            if self.mapping_source.each and segments[:1] == (MESSAGE_FIELD,):
+                cell = get_json_at_path(F.col(MESSAGE_COLUMN), segments[1:], "variant")
             else:
-                cell = get_json_at_path(F.col(PARSED_ROW_COLUMN), steps, "variant")
+                cell = get_json_at_path(F.col(PARSED_ROW_COLUMN), segments, "variant")
             type_ = row_type
         else:
             cell, type_ = self._resolve_field_in_struct_row(row_type, reference)
@@ -171,15 +171,15 @@ class SourceTable:
     ) -> tuple[Column, T.DataType]:
         column = F.col(PARSED_ROW_COLUMN)
         type_ = row_type
-        for step in path_steps_before_wildcard(reference.json_path_steps) or (reference.name,):
-            if isinstance(type_, T.StructType) and step in type_.names:
-                column = column.getField(str(step))
-                type_ = type_[str(step)].dataType
-            elif isinstance(type_, T.ArrayType) and isinstance(step, int):
-                column = F.get(column, F.lit(step))
+        for segment in path_segments_before_wildcard(reference.json_path_segments) or (reference.name,):
+            if isinstance(type_, T.StructType) and segment in type_.names:
+                column = column.getField(str(segment))
+                type_ = type_[str(segment)].dataType
+            elif isinstance(type_, T.ArrayType) and isinstance(segment, int):
+                column = F.get(column, F.lit(segment))
                 type_ = type_.elementType
             elif isinstance(type_, T.VariantType):
-                column = get_json_at_path(column, (step,), "variant")
+                column = get_json_at_path(column, (segment,), "variant")
             else:
                 raise self._missing_column_error(reference, row_type)
         if isinstance(type_, T.StringType) and type_ == T.StringType() and self.mapping_source.nulls:
@@ -238,14 +238,14 @@ def _null_if_missing_value_marker(value: Column, type_: T.DataType, markers: Seq
     return F.when(~F.coalesce(text.rlike(build_missing_value_pattern(markers)), F.lit(False)), value)
 
 
-def path_steps_before_wildcard(path: tuple[str | int | None, ...]) -> tuple[str | int, ...]:
+def path_segments_before_wildcard(path: tuple[str | int | None, ...]) -> tuple[str | int, ...]:
     """Return the member names and indexes of a JSON path that precede its first wildcard `[*]`."""
-    steps: list[str | int] = []
-    for step in path:
-        if step is None:
+    segments: list[str | int] = []
+    for segment in path:
+        if segment is None:
             break
-        steps.append(step)
-    return tuple(steps)
+        segments.append(segment)
+    return tuple(segments)
 
 
 def parse_json_with_end_marker(text: Column) -> Column:
@@ -273,9 +273,11 @@ def strip_json_end_marker(value: Column) -> Column:
     return F.when(is_single_value, F.try_variant_get(value, "$[0]", "variant"))
 
 
-def get_json_at_path(value: Column, steps: tuple[str | int, ...], type_: str) -> Column:
+def get_json_at_path(value: Column, segments: tuple[str | int, ...], type_: str) -> Column:
     """Return the value at a path in a JSON value, or null if it is missing or not of `type_`."""
-    path = "".join(f"[{step}]" if isinstance(step, int) else _format_json_path_member(step) for step in steps)
+    path = "".join(
+        f"[{segment}]" if isinstance(segment, int) else _format_json_path_member(segment) for segment in segments
+    )
     return F.try_variant_get(value, f"${path}", type_)
 
 
@@ -292,9 +294,9 @@ def expand_json_children(values: Column) -> Column:
     return F.flatten(F.transform(values, list_children))
 
 
-def apply_json_path_step_to_each(values: Column, step: str | int) -> Column:
-    """Select the member or index `step` from each value in an array of JSON values. A missing one gives null."""
-    return F.transform(values, lambda value: get_json_at_path(value, (step,), "variant"))
+def apply_json_path_segment_to_each(values: Column, segment: str | int) -> Column:
+    """Select the member or index `segment` from each value in an array of JSON values. A missing one gives null."""
+    return F.transform(values, lambda value: get_json_at_path(value, (segment,), "variant"))
 
 
 def _format_json_path_member(name: str) -> str:

@@ -24,7 +24,7 @@ _TEXT_WITH_INNER_LISTS: Final = (
 
 def build_listed_value_pattern(fields: Iterable[SourceFieldReference]) -> str:
     """Return a pattern that finds the name of a field inside a list of records, unless the mapping reads it there."""
-    paths = [field.json_path_steps or (field.name,) for field in fields]
+    paths = [field.json_path_segments or (field.name,) for field in fields]
     listed_names = {path[-1] for path in paths if not all(isinstance(step, str) for step in path)}
     names = {path[-1] for path in paths} - listed_names
     if not names:

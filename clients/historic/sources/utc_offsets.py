@@ -19,7 +19,7 @@ _HOURS_AND_MINUTES_REGEX: Final = re.compile(r"([+-]?)([0-9]{1,2})(?::|(?<=[+-][
 _NAME_AND_VALUE_REGEX: Final = re.compile(r"([^:=]+?)\s*[:=]\s*(.+)")
 _SECONDS_BY_UNIT: Final = {"h": 3600, "min": 60, "s": 1}
 _MAX_OFFSET_S: Final = 14 * 3600
-_OFFSET_STEP_S: Final = 900
+_OFFSET_GRANULARITY_S: Final = 900
 
 
 def normalize_stated_offset(text: str, name: str = "") -> str:
@@ -37,10 +37,10 @@ def normalize_stated_offset(text: str, name: str = "") -> str:
         seconds = Decimal(f"{match[1]}{int(match[2]) * 3600 + int(match[3]) * 60}")
     elif re.fullmatch(r"[+-]?[0-9]{1,5}(?:[.,][0-9]+)?", number):
         count = Decimal(number.replace(",", "."))
-        seconds = count * _SECONDS_BY_UNIT[unit or ("s" if abs(count) >= _OFFSET_STEP_S else "h")]
+        seconds = count * _SECONDS_BY_UNIT[unit or ("s" if abs(count) >= _OFFSET_GRANULARITY_S else "h")]
     else:
         return ""
-    if seconds % _OFFSET_STEP_S or abs(seconds) > _MAX_OFFSET_S:
+    if seconds % _OFFSET_GRANULARITY_S or abs(seconds) > _MAX_OFFSET_S:
         return ""
     hours, minutes = divmod(int(abs(seconds)) // 60, 60)
     return f"{'-' if seconds < 0 else '+'}{hours:02}:{minutes:02}" if seconds else "UTC"

@@ -27,7 +27,7 @@ from triplewire.jsap.terms import UNDEF, expand_iri
 from triplewire.jsap.variable_scan import VariableRole, scan_variables
 
 from .iri_templates import is_iri_template, parse_iri_template
-from .type_names import strip_optional_marks
+from .type_names import strip_optional_markers
 
 _INLINE_UPDATE_ID = "the update"
 PLACEHOLDER_IRI_PREFIX = "urn:triplewire:variable:"
@@ -168,7 +168,7 @@ def _build_profile(
         if prefix is not None and iri is not None and has_scheme(iri):
             namespaces[prefix] = iri[1:-1]
     forced_bindings: dict[str, dict[str, str]] = {name: {} for name in config.bindings}
-    for name, type_name in strip_optional_marks(config.types).items():
+    for name, type_name in strip_optional_markers(config.types).items():
         try:
             forced_bindings[name] = _declare_forced_binding(type_name, namespaces)
         except ValueError as error:

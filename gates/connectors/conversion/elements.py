@@ -115,7 +115,7 @@ class ConvertedMessage:
         return self.before is None and len(self.unstored) == len(self.elements)
 
     @property
-    def has_stored_parts(self) -> bool:
+    def has_set_aside_elements(self) -> bool:
         """Whether any element has been set aside."""
         return any(element.is_set_aside for element in self.elements)
 

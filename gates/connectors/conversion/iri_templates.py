@@ -8,10 +8,10 @@ from typing import NamedTuple
 from pyoxigraph import NamedNode
 
 from triplewire.broker.values.ids import format_id
-from triplewire.broker.values.iri_encoding import encode_iri_part
+from triplewire.broker.values.iri_encoding import encode_iri_component
 from triplewire.jsap.terms import expand_iri
 
-from .type_names import strip_optional_marks
+from .type_names import strip_optional_markers
 
 _PLACEHOLDER = "{}"
 
@@ -29,7 +29,7 @@ class IriTemplate(NamedTuple):
             ValueError: The ID is neither a string nor a whole number.
         """
         text = format_id(value)
-        return None if text is None else self.start + encode_iri_part(text) + self.end
+        return None if text is None else self.start + encode_iri_component(text) + self.end
 
 
 def is_iri_template(type_name: str) -> bool:
@@ -57,5 +57,5 @@ def parse_iri_template(text: str, namespaces: Mapping[str, str]) -> IriTemplate:
 
 def parse_iri_templates(types: Mapping[str, str], namespaces: Mapping[str, str]) -> dict[str, IriTemplate]:
     """Return the template of each variable that has one in the setting `types`."""
-    types = strip_optional_marks(types)
+    types = strip_optional_markers(types)
     return {name: parse_iri_template(text, namespaces) for name, text in types.items() if is_iri_template(text)}

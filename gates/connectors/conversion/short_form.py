@@ -19,7 +19,7 @@ from itertools import islice
 from triplewire.broker.config import Config, InputConfig
 from triplewire.broker.config.short_form import get_base
 from triplewire.broker.model import DeclaredReading, ElementOutcome, Update
-from triplewire.broker.values.iri_encoding import encode_iri_part
+from triplewire.broker.values.iri_encoding import encode_iri_component
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.reading_vocabulary import build_vocabulary
 from triplewire.broker.values.times import parse_xsd_datetime
@@ -33,7 +33,7 @@ from .paths import MessagePathContext
 from .quantities import Finding, ListedQuantities, NamedQuantities
 from .repeated_hour import Report, resolve_repeated_hour_of_reports
 from .repetition import RepetitionBudget
-from .short_form_paths import MissingPartError, SensorTemplate, SettingPath, list_paths
+from .short_form_paths import MissingFieldError, SensorTemplate, SettingPath, list_paths
 from .timeless_messages import TimelessReadings
 from .times import MessageTimestampParser, ReadingYearCheck
 
@@ -48,7 +48,7 @@ _XSD_DATETIME = f"{XSD}dateTime"
 _MAX_LISTED_PATHS = 100
 
 
-class _MissingTimeError(MissingPartError):
+class _MissingTimeError(MissingFieldError):
     """A report has no time."""
 
 
@@ -142,10 +142,10 @@ class ShortForm:
         gap_count = sum(report.gap_count for report in reports)
         if contexts and not results:
             gap_count = max(gap_count - 1, 0)  # the element stands for the first gap
-            results = [(Element(contexts[0]), MissingPartError(self._describe_lack_of_values(contexts[0])))]
+            results = [(Element(contexts[0]), MissingFieldError(self._describe_lack_of_values(contexts[0])))]
         for element, error in results:
             if error is not None:
-                is_skipped = may_skip and isinstance(error, MissingPartError)
+                is_skipped = may_skip and isinstance(error, MissingFieldError)
                 outcome = ElementOutcome.SKIPPED if is_skipped else ElementOutcome.REFUSED
                 element.leave_out(outcome, f"{error}{json_error}")
         return [element for element, _ in results], gap_count
@@ -248,7 +248,7 @@ class ShortForm:
         )
 
     def _declare(self, report: _Report, finding: Finding) -> DeclaredReading:
-        segment = encode_iri_part(finding.name)
+        segment = encode_iri_component(finding.name)
         content = type(finding.value), finding.value, finding.unit  # because True equals 1
         return DeclaredReading(self._base, report.sensor, f"{report.sensor}/{segment}", self._base + segment, content)
 

@@ -13,7 +13,7 @@ from pyoxigraph import NamedNode
 from triplewire.broker.config.connectors import InputConfig
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.values.ids import PADDING, format_id
-from triplewire.broker.values.iri_encoding import encode_iri_part
+from triplewire.broker.values.iri_encoding import encode_iri_component
 
 from .paths import MessagePathContext, compile_variable_value_path
 from .repetition import check_id_length
@@ -22,7 +22,7 @@ _PLACEHOLDER_PATTERN = re.compile(r"\{([^{}]+)\}")
 _MAX_LISTED_PATH_CHARS = 200
 
 
-class MissingPartError(ValueError):
+class MissingFieldError(ValueError):
     """A message lacks a part of a reading. Unlike an invalid part, that is intended if the input `filters`."""
 
 
@@ -50,7 +50,7 @@ class SettingPath:
         except ValueError as error:
             raise ValueError(f"{self.text}: {error}") from error
         if text is None:
-            raise MissingPartError(f"there is no {noun} at {self.text}")
+            raise MissingFieldError(f"there is no {noun} at {self.text}")
         return text
 
 
@@ -85,7 +85,7 @@ class SensorTemplate:
                 self.warning = f"{self._setting}: the ID {id_!a:.50} is another sensor than {plain_id!a:.50}"
             if id_ != id_.strip(PADDING):
                 self.warning += "; to remove the padding, as an import of CSV does, write trim_ids = true"
-        return self._join([encode_iri_part(id_) for id_ in ids])
+        return self._join([encode_iri_component(id_) for id_ in ids])
 
     def check_names(self, contexts: Sequence[MessagePathContext]) -> None:
         """Warn if the sensor is only an index, which the elements of several lists share."""

@@ -12,6 +12,6 @@ def list_optional_names(types: Mapping[str, str]) -> list[str]:
     return sorted(name for name, type_name in types.items() if type_name.endswith(_SUFFIX))
 
 
-def strip_optional_marks(types: Mapping[str, str]) -> dict[str, str]:
+def strip_optional_markers(types: Mapping[str, str]) -> dict[str, str]:
     """Return the setting with only the type of each value."""
     return {name: type_name.removesuffix(_SUFFIX) for name, type_name in types.items()}

@@ -28,7 +28,7 @@ class Delivery:
     Attributes:
         idempotency_key: The key of the message's update, which stays the same if the message is converted again.
         may_be_applied: Whether an earlier delivery, or an attempt with an unknown outcome, may have been applied.
-        needs_own_attempt: Whether the update has failed in a series, and is now submitted alone.
+        needs_own_attempt: Whether the update has failed in a pipeline, and is now submitted alone.
         converted_with: The settings that `converted` comes from, or None before conversion.
         converted: The message's elements, unless it could not be split into any.
         sent_at_s: In a merge of backlogs, when the message was sent. Negative infinity if its readings do not tell.

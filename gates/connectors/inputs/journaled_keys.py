@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from triplewire.broker.engine.series import SeriesExecutor, UpdateSeries
+from triplewire.broker.engine.pipeline import PipelineExecutor, UpdatePipeline
 from triplewire.broker.errors import IdempotencyKeyOutOfOrder
 from triplewire.broker.model import CoreRequest, Update, UpdateResult
 from triplewire.gates.sparql.idempotency import BROKER_REQUEST_FINGERPRINT
@@ -25,11 +25,11 @@ class JournaledKeyExecutor:
         except IdempotencyKeyOutOfOrder:  # a later message of the same partition was applied, so this one was too
             return UpdateResult(was_already_applied=True)
 
-    async def submit_series(self, series: UpdateSeries) -> None:
-        """Implement `SeriesExecutor`. Apply nothing if the wrapped executor has no series."""
-        if isinstance(self._writes, SeriesExecutor):
-            series.updates = list(map(_add_fingerprint, series.updates))
-            await self._writes.submit_series(series)
+    async def submit_pipeline(self, pipeline: UpdatePipeline) -> None:
+        """Implement `PipelineExecutor`. Apply nothing if the wrapped executor has no pipelines."""
+        if isinstance(self._writes, PipelineExecutor):
+            pipeline.updates = list(map(_add_fingerprint, pipeline.updates))
+            await self._writes.submit_pipeline(pipeline)
 
 
 def _add_fingerprint(update: Update) -> Update:

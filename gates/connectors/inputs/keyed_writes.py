@@ -6,7 +6,7 @@ import json
 import uuid
 from dataclasses import dataclass, replace
 
-from triplewire.broker.engine.series import SeriesExecutor
+from triplewire.broker.engine.pipeline import PipelineExecutor
 from triplewire.broker.errors import BrokerError, Forbidden, IdempotencyKeyReused
 from triplewire.broker.model import Claim, Elements, Splitting, Update, UpdateResult
 from triplewire.broker.rights import ALL_RIGHTS, Rights
@@ -36,9 +36,9 @@ class KeyedWrites:
     author: str = ""
     is_feed: bool = False
 
-    def find_series_executor(self) -> SeriesExecutor | None:
-        """Return the executor if it can apply a series, which a follower and a remote store cannot."""
-        return self.executor if self.recognizes_keys and isinstance(self.executor, SeriesExecutor) else None
+    def find_pipeline_executor(self) -> PipelineExecutor | None:
+        """Return the executor if it can apply a pipeline, which a follower and a remote store cannot."""
+        return self.executor if self.recognizes_keys and isinstance(self.executor, PipelineExecutor) else None
 
     def build_update(self, key: str, elements: Elements) -> Update:
         """Return the request for one submission of some elements."""

@@ -247,11 +247,13 @@ class InputLedger:
         """
         if max_bytes := sys.maxsize if is_moved else self._max_set_aside_bytes:
             messages = self._state_file.set_aside
-            await self._state_file.call(lambda: messages.add(self._build_parts(converted, delivery_key), max_bytes))
+            await self._state_file.call(
+                lambda: messages.add(self._build_element_refusals(converted, delivery_key), max_bytes)
+            )
         for element in converted.unstored:
             element.is_set_aside = True
 
-    def _build_parts(self, converted: ConvertedMessage, delivery_key: str) -> list[Refusal]:
+    def _build_element_refusals(self, converted: ConvertedMessage, delivery_key: str) -> list[Refusal]:
         refusals = []
         for is_refused in False, True:
             elements = [each for each in converted.unstored if (each.outcome is ElementOutcome.REFUSED) == is_refused]

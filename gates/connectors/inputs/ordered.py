@@ -4,10 +4,10 @@ The messages that were received together are converted together, and one transac
 After a reload, those that are still pending are converted again, and keep their keys.
 
 The updates are applied strictly in order, because the store takes a key's number as proof that all lower numbers were
-applied. Waiting messages that need no special care are submitted as a series (`broker/engine/series.py`), which ends
-at the first update that is not written. That message is then submitted alone. With the setting `batch`, several
+applied. Waiting messages that need no special care are submitted as a pipeline (`broker/engine/pipeline.py`), which
+ends at the first update that is not written. That message is then submitted alone. With the setting `batch`, several
 messages form one update under the key of the last one. The store cuts a batch that would hide a reading
-(`broker/readings/portions.py`), and its parts then form a series.
+(`broker/readings/portions.py`), and its parts then form a pipeline.
 
 Each Kafka partition has its own keys, so its messages share no update with those of another. For a batch from several
 partitions, the input asks the store within which parts the order does not matter, and divides those by partition.
@@ -67,11 +67,11 @@ class OrderedApplier:
             )
         due = deliveries if self._wait_for_turn is None else await self._wait_for_turn(deliveries)
         with suppress(SettingsReplaced):
-            if settings.config.batch == 1 and await self._apply_series([each] for each in _select_pending(due)):
+            if settings.config.batch == 1 and await self._apply_pipeline([each] for each in _select_pending(due)):
                 return
             batch = _take_batch(due, settings.config.batch)
             if len(set(map(_get_partition, batch))) > 1:
-                await self._apply_parts(_divide_by_partition(batch, await self._request_cuts(batch)))
+                await self._apply_sub_batches(_divide_by_partition(batch, await self._request_cuts(batch)))
             elif batch:
                 await self._apply_batch(batch)
 
@@ -84,22 +84,22 @@ class OrderedApplier:
         # A remote store cannot tell. But a producer that sets keys sends all readings of a sensor to one partition.
         return BatchCuts([len(batch)], may_reorder=all(each.message.kafka_record_key for each in batch))
 
-    async def _apply_series(self, batches: Iterable[Sequence[Delivery]]) -> bool:
-        """Apply the first of some pending batches as a series, if they can form one. Return whether any was applied."""
-        requests = list(islice(_build_plain_requests(batches), self._submitter.max_series_length))
+    async def _apply_pipeline(self, batches: Iterable[Sequence[Delivery]]) -> bool:
+        """Apply the first pending batches as a pipeline, if they can form one. Return whether any was applied."""
+        requests = list(islice(_build_plain_requests(batches), self._submitter.max_pipeline_length))
         if len(requests) < 2:
             return False
-        results = await self._submitter.submit_series(requests)
+        results = await self._submitter.submit_pipeline(requests)
         for (batch, _), result in zip(requests, results, strict=False):
             if not result.was_already_applied:
                 record_plain_result(list(map(_get_converted, batch)), result)
             self._finish_batch(batch, is_new=not result.was_already_applied)
         return bool(results)
 
-    async def _apply_parts(self, parts: Sequence[Sequence[Delivery]]) -> None:
+    async def _apply_sub_batches(self, parts: Sequence[Sequence[Delivery]]) -> None:
         """Apply the parts into which a batch was cut."""
         while parts := [pending for part in parts if (pending := list(_select_pending(part)))]:
-            if not await self._apply_series(parts):
+            if not await self._apply_pipeline(parts):
                 await self._apply_batch(parts[0][:1] if parts[0][0].may_be_applied else parts[0])
 
     async def _convert(self, deliveries: Sequence[Delivery], settings: InputSettings) -> None:
@@ -164,7 +164,7 @@ class OrderedApplier:
         except SettingsReplaced:
             raise
         except BatchMustBeCut as cut:
-            await self._apply_parts(_cut(batch, cut.sizes))
+            await self._apply_sub_batches(_cut(batch, cut.sizes))
         except Exception as error:  # noqa: BLE001 - no message may stop the input
             if len(batch) == 1:
                 await self._refuse([(batch[0], error)])
@@ -211,7 +211,7 @@ class OrderedApplier:
         whole_refusals = []
         for (delivery, _), refusal in zip(failures, refusals, strict=True):
             converted = delivery.converted
-            if converted is not None and converted.has_stored_parts:
+            if converted is not None and converted.has_set_aside_elements:
                 converted.refuse_rest(refusal.reason)
                 await self._store(partial(self._ledger.set_aside_parts, converted, delivery.idempotency_key))
             else:
@@ -255,14 +255,14 @@ def _select_pending(deliveries: Iterable[Delivery]) -> Iterable[Delivery]:
 
 
 def _build_plain_requests(batches: Iterable[Sequence[Delivery]]) -> Iterator[tuple[Sequence[Delivery], Elements]]:
-    """Yield the batches with their requests, up to the first that cannot be part of a series."""
+    """Yield the batches with their requests, up to the first that cannot be part of a pipeline."""
     for position, batch in enumerate(batches):
         if batch[0].needs_own_attempt or (len(batch) > 1 and batch[0].may_be_applied):
             return
         request = build_plain_request(list(map(_get_converted, batch)))
         if request is None or not (request.updates or position):
             return
-        if request.updates:  # a message that is filtered out needs no update, and so need not interrupt the series
+        if request.updates:  # a message that is filtered out needs no update, and so need not interrupt the pipeline
             yield batch, request
 
 

@@ -188,7 +188,7 @@ class PostIntake:
         can_store = _has_all_rights(post)
         if can_store:
             # A retry finds the parts that are stored already by the delivery key, and leaves them out.
-            if may_be_repeated and not (converted is not None and converted.has_stored_parts):
+            if may_be_repeated and not (converted is not None and converted.has_set_aside_elements):
                 key = await self._state_file.call(self._identify, post, refusal.delivery_key)
                 refusal = refusal._replace(delivery_key=key)
             await self._ledger.set_aside([refusal])

@@ -28,7 +28,7 @@ _ALARMING_READING_COUNT = 3
 _ALARMING_DURATION_S = 30.0
 _MAX_CLOCK_RATE = 1.5  # the margin is for delays in transit
 _CLOCK_RESOLUTION_S = 1.0
-_MAX_STEP_BACK_S = 10.0  # a clock that starts from the same time at each boot varies by this much
+_MAX_JUMP_BACK_S = 10.0  # a clock that starts from the same time at each boot varies by this much
 _MISSED_READINGS_TO_END_STREAK = 3
 _MIN_PAUSE_TO_END_STREAK_S = 60.0
 _MAX_SUBJECTS = 10_000
@@ -57,7 +57,7 @@ class _Streak:
             return False
         advance_s = (reading.time - self.first_time).total_seconds()
         max_advance_s = _MAX_CLOCK_RATE * (now - self.first_arrival) + _CLOCK_RESOLUTION_S
-        return self.is_alarming or -_MAX_STEP_BACK_S <= advance_s <= max_advance_s
+        return self.is_alarming or -_MAX_JUMP_BACK_S <= advance_s <= max_advance_s
 
     def has_ended(self, now: float) -> bool:
         interval_s = (self.last_arrival - self.first_arrival) / max(self.count - 1, 1)

@@ -19,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from functools import partial
 from itertools import chain, count
 
-from triplewire.broker.engine.series import MAX_SERIES_UPDATES, UpdateSeries
+from triplewire.broker.engine.pipeline import MAX_PIPELINE_UPDATES, UpdatePipeline
 from triplewire.broker.errors import BrokerError, UpdateTimedOut
 from triplewire.broker.model import Elements, UpdateResult
 
@@ -31,7 +31,7 @@ from .refusals import is_broker_trouble, is_message_fault
 from .settings import InputSettings, SettingsSwitch
 
 _MAX_ATTEMPTS = 3
-_MIN_SERIES_LENGTH = 8
+_MIN_PIPELINE_LENGTH = 8
 
 
 class SettingsReplaced(Exception):
@@ -51,30 +51,30 @@ class UpdateSubmitter:
         self._timeout_count = 0  # of single messages, since the last success
         self._cooldown_ends_at = 0.0
         self._is_journaled = False  # whether the last update got a record, for which it had to wait
-        self._series_executor = writes.find_series_executor()
-        self._last_series_length = 0
+        self._pipeline_executor = writes.find_pipeline_executor()
+        self._last_pipeline_length = 0
         self._temporary_keys = _generate_keys()
         settings.add_listener(self._forget_timeouts)
 
     @property
-    def max_series_length(self) -> int:
-        """The number of updates that are worth building for the next series. It is 0 while they must go alone."""
-        if self._series_executor is None or self._timeout_count:
+    def max_pipeline_length(self) -> int:
+        """The number of updates that are worth building for the next pipeline. It is 0 while they must go alone."""
+        if self._pipeline_executor is None or self._timeout_count:
             return 0
-        return min(_MIN_SERIES_LENGTH + 2 * self._last_series_length, MAX_SERIES_UPDATES)
+        return min(_MIN_PIPELINE_LENGTH + 2 * self._last_pipeline_length, MAX_PIPELINE_UPDATES)
 
-    async def submit_series(self, requests: Sequence[tuple[Sequence[Delivery], Elements]]) -> list[UpdateResult]:
+    async def submit_pipeline(self, requests: Sequence[tuple[Sequence[Delivery], Elements]]) -> list[UpdateResult]:
         """Try once to apply each batch as an update of its own. Return the results of the first few, or of none.
 
         Raises:
             SettingsReplaced: The messages must be converted again.
         """
-        assert self._series_executor is not None
+        assert self._pipeline_executor is not None
         batches = [batch for batch, _ in requests]
-        # A message with QoS 0 has no key, but must not be applied twice if the whole series is repeated.
+        # A message with QoS 0 has no key, but must not be applied twice if the whole pipeline is repeated.
         own_keys = [[each.idempotency_key or next(self._temporary_keys) for each in batch] for batch in batches]
         keys = [_find_key(batch) or own[-1] for batch, own in zip(batches, own_keys, strict=True)]
-        series = UpdateSeries(
+        pipeline = UpdatePipeline(
             [
                 self._writes.build_update(key, _mark_repeat(*request))
                 for request, key in zip(requests, keys, strict=True)
@@ -84,24 +84,24 @@ class UpdateSubmitter:
             if settings is not batches[0][0].converted_with:
                 raise SettingsReplaced
             try:
-                await self._series_executor.submit_series(series)
+                await self._pipeline_executor.submit_pipeline(pipeline)
             except BrokerError:  # `submit` reports the cause if it lasts
                 for delivery, key in zip(chain(*batches), chain(*own_keys), strict=True):
                     delivery.idempotency_key = key
                     delivery.may_be_applied = True
                 self._temporary_keys = _generate_keys()  # so that no later key stands for one of these
                 return []
-        self._last_series_length = len(series.results)
-        for key, result in zip(keys, series.results, strict=False):
+        self._last_pipeline_length = len(pipeline.results)
+        for key, result in zip(keys, pipeline.results, strict=False):
             self._applied_keys.record_result(key, result)
-        if series.results:
+        if pipeline.results:
             self._attempts.reset()
-        if series.failure is not None:
-            batches[len(series.results)][0].needs_own_attempt = True
-        if isinstance(series.failure, UpdateTimedOut):
+        if pipeline.failure is not None:
+            batches[len(pipeline.results)][0].needs_own_attempt = True
+        if isinstance(pipeline.failure, UpdateTimedOut):
             self._timeout_count += 1
-            self._cooldown_ends_at = time.monotonic() + series.last_duration_s
-        return series.results
+            self._cooldown_ends_at = time.monotonic() + pipeline.last_duration_s
+        return pipeline.results
 
     async def submit(self, batch: Sequence[Delivery], elements: Elements) -> UpdateResult | None:
         """Apply elements of some messages as one update, under the last of their keys.

@@ -20,7 +20,7 @@ from .placeholders import SparqlJsonRow, Template, TemplateParser
 _MAX_FILLED_CHARACTERS = 8000
 _ORIGIN_PATTERN = re.compile(r"https?://(?P<user>[^/?#]*@)?(?P<host>[^/?#]*)")
 _UNESCAPED_HEADER_CHARACTERS = " " + "".join(character for character in string.punctuation if character not in '"%\\')
-_PLACEHOLDER_MARK = " "  # the settings allow no white space in a URL
+_PLACEHOLDER_MARKER = " "  # the settings allow no white space in a URL
 
 
 class UnusableValueError(ValueError):
@@ -45,9 +45,9 @@ class UrlTemplate:
         self._origin = origin[0]
         self._target = _parse_if_template(path, address, parser, origin.end())
         self.variables = self._target.variables
-        marked_target = self._target.fill(lambda _: _PLACEHOLDER_MARK)
+        marked_target = self._target.fill(lambda _: _PLACEHOLDER_MARKER)
         self._filled_segment_indexes = [
-            index for index, segment in enumerate(_split_path(marked_target)) if _PLACEHOLDER_MARK in segment
+            index for index, segment in enumerate(_split_path(marked_target)) if _PLACEHOLDER_MARKER in segment
         ]
         try:
             self.host = httpx.URL(self._origin + marked_target).host

@@ -180,30 +180,30 @@ def _count_triple_patterns(query: tree.Select, features: set[tree.SyntaxExtensio
         ):
             raise _build_forbidden_feature_error(node.name)
         if isinstance(node, tree.TriplesBlock):
-            count += sum(_count_property_path_steps(path) for _, path, _ in node.triple_patterns)
+            count += sum(_count_property_path_hops(path) for _, path, _ in node.triple_patterns)
     if features:
         raise _build_forbidden_feature_error("a triple term or a reifier")
     return count
 
 
-def _count_property_path_steps(path: tree.PropertyPath) -> int:
+def _count_property_path_hops(path: tree.PropertyPath) -> int:
     match path:
-        case tree.SequencePath(parts) if not all(map(_is_single_step_path, parts)):
+        case tree.SequencePath(parts) if not all(map(_is_single_hop_path, parts)):
             # Each group of alternatives would double the routes.
             raise _build_forbidden_feature_error("a group of steps in a path")
         case tree.SequencePath(parts) | tree.AlternativePath(parts):
-            return sum(map(_count_property_path_steps, parts))
+            return sum(map(_count_property_path_hops, parts))
         case tree.RepeatedPath(tree.PredicatePath() | tree.NegatedPropertySet() as inner) | tree.InversePath(inner):
-            return 1 + _count_property_path_steps(inner)
+            return 1 + _count_property_path_hops(inner)
         case tree.RepeatedPath():
             raise _build_forbidden_feature_error("repeating a path of several steps")
     return 1
 
 
-def _is_single_step_path(path: tree.PropertyPath) -> bool:
+def _is_single_hop_path(path: tree.PropertyPath) -> bool:
     match path:
         case tree.InversePath(inner) | tree.RepeatedPath(inner):
-            return _is_single_step_path(inner)
+            return _is_single_hop_path(inner)
     return isinstance(path, tree.PredicatePath | tree.NegatedPropertySet)
 
 

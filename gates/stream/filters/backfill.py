@@ -17,7 +17,7 @@ _ENTRIES_PER_KEY_SEARCH = 512
 
 
 class Backfill:
-    """A search of consecutive past events, oldest first, which runs in steps.
+    """A search of consecutive past events, oldest first, which runs in slices.
 
     It holds the entries itself. A consumer that resumes at the start of a full history would otherwise lose them to
     the next event.
@@ -45,7 +45,7 @@ class Backfill:
             return self._candidates[0].event_number
         return self._entries[self._next_index].event_number if self._next_index < len(self._entries) else None
 
-    def run_step(self, is_time_over: Callable[[], bool]) -> list[StreamEntry]:
+    def run_slice(self, is_time_over: Callable[[], bool]) -> list[StreamEntry]:
         """Continue the search until it is complete or `is_time_over`, and return the entries that have passed."""
         matches = []
         while self.next_event_number is not None:

@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 _MAX_EVENT_LOOP_TIME_SHARE = 0.2
 _MAX_FILTER_TIME_BURST_S = 1.0
-_DEFERRED_STEP_S = 0.005
+_DEFERRED_SLICE_S = 0.005
 
 # Works until the function that it gets returns True, and returns whether work remains.
 FilterJob: TypeAlias = Callable[[Callable[[], bool]], bool]
@@ -40,34 +40,34 @@ class EventLoopTimeBudget:
 
 
 class DeferredFilterJobs:
-    """The filtering that can wait. The jobs take turns in short steps, and together get half of the event loop."""
+    """The filtering that can wait. The jobs take turns in short slices, and together get half of the event loop."""
 
     def __init__(self, clock: Callable[[], float], call_later: CallLater | None = None) -> None:
-        """Create an empty queue. By default, its steps run on the current event loop."""
+        """Create an empty queue. By default, its slices run on the current event loop."""
         self._clock = clock
         self._call_later = call_later
         self._jobs: deque[FilterJob] = deque()
-        self._is_step_scheduled = False
+        self._is_slice_scheduled = False
 
     def add(self, job: FilterJob) -> None:
         """Run a job until it is done, starting in a later iteration of the event loop."""
         self._jobs.append(job)
-        if not self._is_step_scheduled:
-            self._schedule_step(0.0)
+        if not self._is_slice_scheduled:
+            self._schedule_slice(0.0)
 
-    def _schedule_step(self, delay_s: float) -> None:
-        self._is_step_scheduled = True
+    def _schedule_slice(self, delay_s: float) -> None:
+        self._is_slice_scheduled = True
         call_later = self._call_later or asyncio.get_running_loop().call_later
-        call_later(delay_s, self._run_step)
+        call_later(delay_s, self._run_slice)
 
-    def _run_step(self) -> None:
+    def _run_slice(self) -> None:
         if not self._jobs:
-            self._is_step_scheduled = False
+            self._is_slice_scheduled = False
             return
         started_at = self._clock()
 
         def is_time_over() -> bool:
-            return self._clock() - started_at >= _DEFERRED_STEP_S
+            return self._clock() - started_at >= _DEFERRED_SLICE_S
 
         try:
             while self._jobs:
@@ -78,4 +78,4 @@ class DeferredFilterJobs:
                     break
         finally:
             # The pause also follows the last job, so that a series of short jobs gets no larger share.
-            self._schedule_step(self._clock() - started_at)
+            self._schedule_slice(self._clock() - started_at)

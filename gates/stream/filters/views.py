@@ -299,7 +299,7 @@ class FilteredFeed(FeedWrapper):
     def _continue_backfill(self, backfill: Backfill, is_time_over: Callable[[], bool]) -> bool:
         if self._is_closed or self._close_if_too_far_behind(backfill.next_event_number or backfill.last_event_number):
             return False
-        matches = backfill.run_step(is_time_over)
+        matches = backfill.run_slice(is_time_over)
         self._filtered_history.insert_past_entries(matches)
         is_done = backfill.next_event_number is None
         if is_done:

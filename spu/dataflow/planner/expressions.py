@@ -48,7 +48,7 @@ from .lists import ListConstant, find_membership
 from .triples import Binding, Context, Fragment, TriplePlanner
 
 _MAX_EXPRESSION_DEPTH = 32  # Python limits the nesting of brackets
-_MAX_PARTS_WITH_NOW = 64  # chained BINDs could double an expression each time
+_MAX_NODES_WITH_NOW = 64  # chained BINDs could double an expression each time
 
 
 class ExpressionPlanner(TriplePlanner, ABC):
@@ -110,7 +110,7 @@ class ExpressionPlanner(TriplePlanner, ABC):
             raise UnsupportedQuery(f"?{name} is assigned where it may already have a value")
         value = self._convert(expression, fragment, context)
         if NOW in walk_expression(value):
-            if sum(1 for _ in walk_expression(value)) > _MAX_PARTS_WITH_NOW:
+            if sum(1 for _ in walk_expression(value)) > _MAX_NODES_WITH_NOW:
                 raise UnsupportedQuery("NOW()")
             fragment.scope[name] = Binding(slot := self.create_slot(name), False)
             self.time_aliases[slot] = value

@@ -15,8 +15,8 @@ from support.waiting import until
 from triplewire.broker.automation import runner, update_hold
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.engine.background.tasks import FullEvaluationTask
+from triplewire.broker.engine.pipeline import UpdatePipeline
 from triplewire.broker.engine.scheduler import Scheduler
-from triplewire.broker.engine.series import UpdateSeries
 from triplewire.broker.errors import BackgroundPreferred, ShuttingDown, WaitTimedOut
 from triplewire.broker.model import ClockTick, Query, SubscribeRequest, Update
 
@@ -60,14 +60,14 @@ async def test_updates_wait_in_order_for_a_backlog_while_subscribes_go_on():
         assert len(broker.select(TICKETS)) == 2 * MACHINE_COUNT
 
 
-async def test_series_ends_at_a_backlog():
+async def test_pipeline_ends_at_a_backlog():
     with AutomatedBroker(triggers=triggers(ticket=TICKET)) as broker:
         async with scheduling(broker) as scheduler:
-            series = UpdateSeries([Update(BREAK_ALL), Update(REPAIR_ALL)])
+            pipeline = UpdatePipeline([Update(BREAK_ALL), Update(REPAIR_ALL)])
             with pytest.MonkeyPatch.context() as patch:
-                patch.setattr("triplewire.broker.engine.series.MAX_SERIES_S", 1000)
-                await scheduler.submit_series(series)
-            assert len(series.results) == 1
+                patch.setattr("triplewire.broker.engine.pipeline.MAX_PIPELINE_S", 1000)
+                await scheduler.submit_pipeline(pipeline)
+            assert len(pipeline.results) == 1
 
 
 async def test_triggers_catch_up_between_the_updates_of_a_bundle(monkeypatch):

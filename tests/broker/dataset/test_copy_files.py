@@ -18,7 +18,7 @@ from triplewire.broker.dataset.batch_writer import BatchWriter
 from triplewire.broker.dataset.copy_evidence import CopyCheckpoint, UnprovenCopy
 from triplewire.broker.dataset.copy_files import CopyFiles
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.dataset.saved_copy import StoreBehindMark
+from triplewire.broker.dataset.saved_copy import StoreBehindWatermark
 from triplewire.broker.dataset.store_draft import DiskStoreDraft
 from triplewire.broker.dataset.store_files import open_store
 from triplewire.broker.errors import DirectoryInUse, StoreError
@@ -42,7 +42,7 @@ def write_copy(directory, before_close=lambda *_: None, *, is_clean=False, knows
         draft.finish()
         files.replace_store(draft.path)
     store = open_store(files.store_path)
-    files.write_mark(1, "witness")
+    files.write_watermark(1, "witness")
     checkpoint = CopyCheckpoint(files.revision, 1, 1, 100, b"details\n\nmore")
     files.write_checkpoint(checkpoint)
     before_close(files, store)
@@ -64,13 +64,13 @@ def open_saved_copy(directory):
 @pytest.mark.parametrize("written_count", [0, 20, 50])
 def test_replay_repairs_any_part_of_a_marked_record(tmp_path, written_count):
     def write_part(files, store):
-        files.write_mark(2, "later")
+        files.write_watermark(2, "later")
         store.extend(make_quads(range(100, 100 + written_count)))
 
     write_copy(tmp_path, write_part)
     saved = open_saved_copy(tmp_path)
     assert (saved.checkpoint.sequence, saved.checkpoint.details) == (1, b"details\n\nmore")
-    assert (saved.mark.sequence, saved.mark.witness) == (2, "later")
+    assert (saved.watermark.sequence, saved.watermark.witness) == (2, "later")
     saved.apply_records([make_record(2, range(100, 150), range(10))])
     saved.complete_marked_records()
     assert set(saved.store) == make_quads(range(10, 150))
@@ -80,7 +80,7 @@ def test_replay_repairs_any_part_of_a_marked_record(tmp_path, written_count):
 @pytest.mark.parametrize(("written_count", "sequence"), [(0, 1), (10, 2), (15, None), (20, 3), (30, 4)])
 def test_read_only_store_serves_only_as_the_state_after_a_whole_record(tmp_path, written_count, sequence):
     def write_part(files, store):
-        files.write_mark(4, "later")
+        files.write_watermark(4, "later")
         store.extend(make_quads(range(100, 100 + written_count)))
 
     write_copy(tmp_path, write_part)
@@ -92,7 +92,7 @@ def test_read_only_store_serves_only_as_the_state_after_a_whole_record(tmp_path,
         saved.complete_marked_records()
         assert sequence == 4
     except StoreError as error:
-        assert sequence == (error.sequence if isinstance(error, StoreBehindMark) else None)  # noqa: PT017 - any outcome
+        assert sequence == (error.sequence if isinstance(error, StoreBehindWatermark) else None)  # noqa: PT017 - any outcome
 
 
 @pytest.mark.parametrize("error_class", [KeyError, TypeError, ValueError, RecursionError])
@@ -111,7 +111,7 @@ def test_checkpoint_of_an_earlier_revision_does_not_count(tmp_path):
     def revise_during_checkpoint(files, _):
         checkpoint = CopyCheckpoint(files.revision, 1, 1, 100, b"")
         files.start_revision()
-        files.write_mark(1, "witness")
+        files.write_watermark(1, "witness")
         files.write_checkpoint(checkpoint)
 
     write_copy(tmp_path, revise_during_checkpoint)
@@ -131,35 +131,35 @@ def test_checkpoint_during_a_replacement_does_not_count(tmp_path):
 
 
 @pytest.mark.parametrize("is_clean", [False, True])
-def test_mark_is_reliable_after_a_reboot_only_if_the_last_run_ended_well(tmp_path, is_clean):
+def test_watermark_is_reliable_after_a_reboot_only_if_the_last_run_ended_well(tmp_path, is_clean):
     write_copy(tmp_path, is_clean=is_clean)
     pretend_reboot(tmp_path)
-    assert open_saved_copy(tmp_path).is_mark_reliable is is_clean
-    assert open_saved_copy(tmp_path).is_mark_reliable is is_clean
+    assert open_saved_copy(tmp_path).is_watermark_reliable is is_clean
+    assert open_saved_copy(tmp_path).is_watermark_reliable is is_clean
     pretend_reboot(tmp_path)
-    assert not open_saved_copy(tmp_path).is_mark_reliable
+    assert not open_saved_copy(tmp_path).is_watermark_reliable
 
 
-def test_evidence_of_confirmed_records_outlasts_later_marks_and_a_damaged_store(tmp_path):
-    def write_marks(files, _):
-        files.write_mark(3, "third", is_confirmed=False)
-        files.confirm_mark(2, "second")
+def test_evidence_of_confirmed_records_outlasts_later_watermarks_and_a_damaged_store(tmp_path):
+    def write_watermarks(files, _):
+        files.write_watermark(3, "third", is_confirmed=False)
+        files.confirm_watermark(2, "second")
         files.invalidate()
 
-    write_copy(tmp_path, write_marks)
+    write_copy(tmp_path, write_watermarks)
     (tmp_path / "journal-copy/store/CURRENT").unlink()
     files = CopyFiles(tmp_path)
-    checkpoint, mark = files.read_evidence()
+    checkpoint, watermark = files.read_evidence()
     files.close(is_store_flushed=False)
-    assert (checkpoint.sequence, mark.confirmed_sequence, mark.confirmed_witness) == (1, 2, "second")
+    assert (checkpoint.sequence, watermark.confirmed_sequence, watermark.confirmed_witness) == (1, 2, "second")
 
 
-def test_record_in_a_mark_of_version_1_2_0_is_not_known_to_be_confirmed(tmp_path):
+def test_record_in_a_watermark_of_version_1_2_0_is_not_known_to_be_confirmed(tmp_path):
     write_copy(tmp_path)
-    body = struct.pack("<16sq64s", open_saved_copy(tmp_path).mark.revision.encode(), 2, b"later")
+    body = struct.pack("<16sq64s", open_saved_copy(tmp_path).watermark.revision.encode(), 2, b"later")
     (tmp_path / "journal-copy/mark").write_bytes(body + zlib.crc32(body).to_bytes(4, "little"))
-    mark = open_saved_copy(tmp_path).mark
-    assert (mark.sequence, mark.witness, mark.knows_confirmed_record) == (2, "later", False)
+    watermark = open_saved_copy(tmp_path).watermark
+    assert (watermark.sequence, watermark.witness, watermark.knows_confirmed_record) == (2, "later", False)
 
 
 def flip_byte(path):

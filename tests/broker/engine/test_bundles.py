@@ -13,7 +13,7 @@ from support.scheduling import SchedulerHarness, let_tasks_start
 from support.waiting import until
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.engine import bundles, series
+from triplewire.broker.engine import bundles, pipeline
 from triplewire.broker.errors import (
     BrokerError,
     NotTheJournalWriter,
@@ -33,7 +33,7 @@ TEXTS = ["INSERT DATA {{ <urn:s> <urn:p> {} }}", "DELETE DATA {{ <urn:s> <urn:p>
 @pytest.fixture
 async def start(monkeypatch):
     """A function that starts a scheduler whose store must sync, and counts its syncs in `sync_count`."""
-    monkeypatch.setattr(series, "MAX_SERIES_S", 60)
+    monkeypatch.setattr(pipeline, "MAX_PIPELINE_S", 60)
     monkeypatch.setattr(bundles, "MAX_BUNDLE_S", 60)
     monkeypatch.setattr(EmbeddedStore, "requires_sync_before_response", True)
     engines = []
@@ -78,9 +78,9 @@ def list_changes(inbox):
     return [(message.sequence, message.delta.added, message.delta.removed) for message in inbox.messages]
 
 
-@pytest.mark.parametrize(("seed", "series_s"), [(0, 60), (1, 60), (2, 0)])
-async def test_bundle_equals_its_updates_one_at_a_time(start, monkeypatch, seed, series_s):
-    monkeypatch.setattr(series, "MAX_SERIES_S", series_s)
+@pytest.mark.parametrize(("seed", "pipeline_s"), [(0, 60), (1, 60), (2, 0)])
+async def test_bundle_equals_its_updates_one_at_a_time(start, monkeypatch, seed, pipeline_s):
+    monkeypatch.setattr(pipeline, "MAX_PIPELINE_S", pipeline_s)
     rng = Random(seed)
     bundled, single = start(), start()
     inboxes = [(await engine.subscribed())[0] for engine in (bundled, single)]
@@ -98,8 +98,8 @@ async def test_whole_bundle_shares_one_sync(start):
     assert (len(outcome.results), engine.sync_count) == (MAX_BUNDLE_UPDATES, 1)
 
 
-async def test_other_client_has_its_turn_between_two_series(start, monkeypatch):
-    monkeypatch.setattr(series, "MAX_SERIES_S", 0)
+async def test_other_client_has_its_turn_between_two_pipelines(start, monkeypatch):
+    monkeypatch.setattr(pipeline, "MAX_PIPELINE_S", 0)
     engine = start()
     engine.gate.clear()
     tasks = [asyncio.create_task(engine.scheduler.submit_bundle([insert(1), insert(2)])), engine.submit(insert(3))]
@@ -110,7 +110,7 @@ async def test_other_client_has_its_turn_between_two_series(start, monkeypatch):
 
 
 async def test_bundle_ends_when_its_time_is_over(start, monkeypatch):
-    monkeypatch.setattr(series, "MAX_SERIES_S", 0)
+    monkeypatch.setattr(pipeline, "MAX_PIPELINE_S", 0)
     monkeypatch.setattr(bundles, "MAX_BUNDLE_S", 0)
     outcome = await start().scheduler.submit_bundle([insert(1), insert(2)])
     assert (len(outcome.results), outcome.error) == (1, None)
@@ -121,8 +121,8 @@ async def test_subscriber_never_gets_so_many_notifications_at_once_that_they_wou
     _, subscriber = await engine.subscribed()
     for _ in range(39):
         await engine.scheduler.submit(SubscribeRequest(ALL, subscriber))
-    updates = series.UpdateSeries([insert(number) for number in range(MAX_BUNDLE_UPDATES)])
-    await engine.scheduler.submit_series(updates)
+    updates = pipeline.UpdatePipeline([insert(number) for number in range(MAX_BUNDLE_UPDATES)])
+    await engine.scheduler.submit_pipeline(updates)
     assert 40 < sum(result.notification_count for result in updates.results) < LimitsConfig().send_queue_messages
 
 

@@ -45,7 +45,7 @@ SILENT = {
 }
 
 
-def build_series(*values, sensor="a", start=0):
+def build_pipeline(*values, sensor="a", start=0):
     return [build_reading(sensor, start + 5 * number, value) for number, value in enumerate(values)]
 
 
@@ -143,7 +143,7 @@ async def test_each_moment_is_one_portion_and_late_readings_begin_none():
     async with running_site(alarms={"high": HIGH}) as site:
         await site.post([build_reading("a", 7, 0)])
         changes = await site.record_changes()
-        outcome = await site.post([*build_series(1, 2, 3, 4), build_reading("b", 10, 5), build_reading("c", 12, 6)])
+        outcome = await site.post([*build_pipeline(1, 2, 3, 4), build_reading("b", 10, 5), build_reading("c", 12, 6)])
         assert changes() == [[3, 5], [6], [4]]
         assert (outcome.elements["late"], site.observation_count) == (2, 7)
 
@@ -152,14 +152,14 @@ async def test_message_with_one_new_reading_of_each_sensor_is_one_write():
     async with running_site(alarms={"high": HIGH}) as site:
         await site.post([build_reading("a", 7, 0)])
         changes = await site.record_changes()
-        await site.post([*build_series(1, 2, 3), build_reading("b", 11, 5), build_reading("b", 11, 5)])
+        await site.post([*build_pipeline(1, 2, 3), build_reading("b", 11, 5), build_reading("b", 11, 5)])
         assert changes() == [[3, 5]]
 
 
 async def test_reading_that_is_hidden_for_lack_of_times_gets_one_warning(caplog):
     async with running_site(LONG_FORM | {"newest_by": ""}, alarms={"high": HIGH}) as site:
         for _ in range(2):
-            await site.post(build_series(4, 9, 5))
+            await site.post(build_pipeline(4, 9, 5))
     assert len([message for message in caplog.messages if "newest_by" in message]) == 1
 
 
@@ -173,7 +173,7 @@ async def test_readings_with_the_same_time_keep_their_order():
 async def test_short_form_writes_each_moment_of_a_device_even_without_rules():
     async with running_site(SHORT_FORM | {"values": ["value", "other"]}) as site:
         changes = await site.record_changes()
-        await site.post([reading | {"other": 7} for reading in build_series(1, 2)])
+        await site.post([reading | {"other": 7} for reading in build_pipeline(1, 2)])
         await site.post([build_reading("a", 20, 3), build_reading("a", 21, None) | {"other": 8}])
         await site.post([build_reading("a", 30, 4), build_reading("b", 31, 5)])
         assert changes() == [[1, 7], [2, 7], [3], [8], [4, 5]]
@@ -198,7 +198,7 @@ COPY = """DELETE { ?s :copy ?old } INSERT { ?s :copy ?v }
 async def test_message_that_no_rule_can_read_is_one_write(sections):
     async with running_site(**sections) as site:
         changes = await site.record_changes()
-        await site.post(build_series(4, 9, 5))
+        await site.post(build_pipeline(4, 9, 5))
         assert changes() == [[5]]
 
 
@@ -206,14 +206,14 @@ async def test_message_that_no_rule_can_read_is_one_write(sections):
 async def test_rule_sees_each_reading_through_a_trigger_or_inference(sections):
     async with running_site(alarms={"high": COPY_RULE}, **sections) as site:
         await site.scheduler.submit(Update("INSERT DATA { :value rdfs:subPropertyOf :copy }"))
-        await site.post(build_series(4, 9, 5, 9, 4))
+        await site.post(build_pipeline(4, 9, 5, 9, 4))
         assert len(await site.list_alarms()) == 2
 
 
 async def test_rule_sees_what_follows_only_from_two_readings_together(tmp_path):
     (tmp_path / "rule.rq").write_text("CONSTRUCT { :room :copy 9 } WHERE { ?a :value 1 . ?b :value 2 }")
     async with running_site(alarms={"high": COPY_RULE}, inference={"rules": [f"{tmp_path}/rule.rq"]}) as site:
-        await site.post(build_series(1, 0) + build_series(2, 0, sensor="b"))
+        await site.post(build_pipeline(1, 0) + build_pipeline(2, 0, sensor="b"))
         assert len(await site.list_alarms()) == 1
 
 
@@ -229,9 +229,9 @@ async def test_refused_post_changes_nothing(tmp_path, value, error):
     async with running_site(alarms={"high": HIGH}, validation=validation) as site:
         quads = site.broker.quads
         with pytest.raises(error):
-            await site.post(build_series(4, 9, value, 4))
+            await site.post(build_pipeline(4, 9, value, 4))
         assert site.broker.quads == quads
-        await site.post(build_series(4, 9, 4))
+        await site.post(build_pipeline(4, 9, 4))
         assert len(await site.list_alarms()) == 1
 
 
@@ -239,7 +239,7 @@ async def test_invalid_state_between_portions_is_passed_over(tmp_path):
     shape = "sh:targetObjectsOf :value ; sh:property [ sh:path [ sh:inversePath :value ] ; sh:maxCount 1 ]"
     async with running_site(alarms={"high": HIGH}, validation=write_shape(tmp_path, shape)) as site:
         changes = await site.record_changes()
-        await site.post(build_series(1, 2, 3, 4) + build_series(5, 2, 6, 7, sensor="b"))
+        await site.post(build_pipeline(1, 2, 3, 4) + build_pipeline(5, 2, 6, 7, sensor="b"))
         assert (changes(), site.observation_count) == ([[1, 5], [3, 6], [4, 7]], 8)
 
 
@@ -249,7 +249,7 @@ async def test_invalid_state_between_portions_is_passed_over(tmp_path):
 async def test_repetition_after_a_restart_applies_only_the_remaining_portions(tmp_path, time):
     input_ = LONG_FORM | {"bindings": {"sensor": "id", "time": time}}
     sections = {"alarms": {"high": HIGH}, "store": {"data": str(tmp_path)}}
-    upload = build_series(1, 9, 2, 10, 3, 11, 4)
+    upload = build_pipeline(1, 9, 2, 10, 3, 11, 4)
     for failing_value in "10", "4":
         async with running_site(input_, **sections) as site:
             with site.failing_writes(inserts(failing_value)), pytest.raises(StoreError):
@@ -261,7 +261,7 @@ async def test_repetition_after_a_restart_applies_only_the_remaining_portions(tm
 
 async def test_repetition_with_other_settings_skips_no_reading(tmp_path):
     sections = {"alarms": {"high": HIGH}, "store": {"data": str(tmp_path)}}
-    upload = build_series(0, 1, 2, 3)
+    upload = build_pipeline(0, 1, 2, 3)
     async with running_site(**sections) as site:
         with site.failing_writes(inserts("2")), pytest.raises(StoreError):
             await site.post(upload, "key")
@@ -275,14 +275,14 @@ async def test_repetition_with_other_settings_skips_no_reading(tmp_path):
 async def test_later_post_waits_only_for_an_upload_of_its_own_sensor():
     async with running_site(alarms={"high": HIGH}) as site:
         changes = await site.record_changes()
-        upload = build_series(*[1] * 250)
+        upload = build_pipeline(*[1] * 250)
         await asyncio.gather(*map(site.post, [upload, [build_reading("a", 2000, 2)], [build_reading("b", 0, 3)]]))
         assert (len(changes()), changes()[-2:]) == (252, [[1], [2]])
 
 
 async def test_feed_raises_no_alarm_for_the_past_of_an_unknown_sensor():
-    first = build_series(9, 4, 9, 4)
-    second = first + build_series(9, 4, start=20) + build_series(9, 4, 4, 4, 9, 4, sensor="b")
+    first = build_pipeline(9, 4, 9, 4)
+    second = first + build_pipeline(9, 4, start=20) + build_pipeline(9, 4, 4, 4, 9, 4, sensor="b")
     with FeedServer() as feed:
         feed.document = b"[]"
         async with running_site(LONG_FORM | {"url": feed.url, "every_s": 0.01}, alarms={"high": HIGH}) as site:
@@ -304,7 +304,7 @@ async def test_feed_raises_no_alarm_for_the_past_of_an_unknown_sensor():
 )
 async def test_upload_raises_an_alarm_for_silence_only_if_its_last_reading_is_old(rule):
     async with running_site(alarms={"silent": rule}) as site:
-        await site.post([*build_series(1, 2), *build_series(1, 2, sensor="b"), build_reading("a", NOW_MINUTE, 3)])
+        await site.post([*build_pipeline(1, 2), *build_pipeline(1, 2, sensor="b"), build_reading("a", NOW_MINUTE, 3)])
         await site.pass_time(2)
         assert [sensor for sensor, _ in await site.list_alarms()] == ["b"]
 
@@ -323,7 +323,7 @@ async def test_silence_stays_unconfirmed_throughout_a_long_upload():
 async def test_rule_on_recent_values_sees_each_portion():
     rule = HIGH | {"when": '?value > 8 && ?time > NOW() - "PT1H"^^xsd:duration'}
     async with running_site(alarms={"high": rule}) as site:
-        await site.post(build_series(4, 9, 4, 9, 4, start=NOW_MINUTE - 30))
+        await site.post(build_pipeline(4, 9, 4, 9, 4, start=NOW_MINUTE - 30))
         assert len(await site.list_alarms()) == 2
 
 
@@ -344,7 +344,7 @@ async def test_batch_ends_before_a_second_reading_of_a_sensor(mosquitto):
 async def test_uploads_in_a_batch_share_their_writes_and_survive_a_failure(mosquitto):
     input_ = SHORT_FORM | {"url": f"mqtt://127.0.0.1:{mosquitto.port}/readings", "batch": 3}
     bodies = [
-        build_series(*range(10 * number, 10 * number + 4), sensor=f"s{number}", start=number) for number in range(30)
+        build_pipeline(*range(10 * number, 10 * number + 4), sensor=f"s{number}", start=number) for number in range(30)
     ]
     failures = [inserts("152")]
     async with running_site(input_) as site:
@@ -392,7 +392,7 @@ async def test_uploads_are_merged_by_time_within_the_span_of_the_rules(rule, wri
 
 async def test_batch_with_two_values_for_one_time_is_not_merged():
     async with running_site() as site:
-        assert await submit_batch(site, [build_series(1, 2), [build_reading("a", 5, 3)]]) == BatchCuts([1, 1])
+        assert await submit_batch(site, [build_pipeline(1, 2), [build_reading("a", 5, 3)]]) == BatchCuts([1, 1])
 
 
 @pytest.mark.slow
@@ -422,9 +422,9 @@ async def test_declared_readings_give_the_same_writes_as_planned_ones(monkeypatc
 
 async def test_upload_that_exceeds_the_rights_of_its_sender_is_refused_before_its_first_portion():
     append_only = Rights(writable_graphs=frozenset())
-    upload = build_series(2, 3) + build_series(4, sensor="b", start=30)
+    upload = build_pipeline(2, 3) + build_pipeline(4, sensor="b", start=30)
     async with running_site(SHORT_FORM) as site:
-        await site.post(build_series(1, sensor="b"))
+        await site.post(build_pipeline(1, sensor="b"))
         changes = await site.record_changes()
         with pytest.raises(Forbidden):
             await site.connectors.apply_post(Post("a", json.dumps(upload).encode(), append_only))
@@ -433,7 +433,7 @@ async def test_upload_that_exceeds_the_rights_of_its_sender_is_refused_before_it
 
 @pytest.mark.slow
 async def test_upload_is_planned_once_and_its_replay_in_small_writes():
-    upload = build_series(*range(500))
+    upload = build_pipeline(*range(500))
     async with running_site(SHORT_FORM) as site:
         with mock.patch.object(planning, "plan_elements", wraps=planning.plan_elements) as plan:
             await site.post(upload)
@@ -455,7 +455,7 @@ async def test_input_waits_for_the_rules_in_a_storm(monkeypatch, is_one_upload):
 async def test_failing_rule_does_not_stop_the_input():
     async with running_site(alarms={"high": HIGH}) as site:
         with site.failing_writes(inserts("urn:triplewire:Alarm")):
-            await site.post(build_series(9, 10, 11))
+            await site.post(build_pipeline(9, 10, 11))
             assert site.observation_count == 3
             assert site.broker.core.status().problems["alarms"]
 
@@ -463,7 +463,7 @@ async def test_failing_rule_does_not_stop_the_input():
 @pytest.mark.slow
 async def test_rule_in_the_background_sees_each_reading():
     async with running_site(alarms={"high": HIGH}, scheduler=READER_PROCESSES, is_in_background=True) as site:
-        await site.post(build_series(9, 4, 9, 4))
+        await site.post(build_pipeline(9, 4, 9, 4))
         assert len(await site.list_alarms()) == 2
 
 
@@ -472,7 +472,7 @@ async def test_rule_in_the_background_sees_each_reading():
 async def test_post_without_a_key_continues_after_a_restart_and_then_applies_again(tmp_path):
     input_ = LONG_FORM | {"bindings": {"sensor": "id", "time": "$time"}}
     sections = {"alarms": {"high": HIGH}, "store": {"data": str(tmp_path)}}
-    upload = build_series(1, 9, 2, 10, 3, 11, 4)
+    upload = build_pipeline(1, 9, 2, 10, 3, 11, 4)
     for failing_value in "10", "4":
         async with running_site(input_, **sections) as site:
             with site.failing_writes(inserts(failing_value)), pytest.raises(StoreError):
@@ -493,11 +493,11 @@ async def test_repeated_upload_with_two_values_at_its_newest_time_raises_one_ala
         build_reading("a", 0, 4),
         build_reading("a", 5, 9),
         build_reading("a", 5, 4),
-        *build_series(1, sensor="b"),
+        *build_pipeline(1, sensor="b"),
     ]
     async with running_site(packed.FORMS[form], alarms={"high": HIGH}) as site:
         for number in range(3):
-            await site.post([*upload, *build_series(2, 3, sensor="c", start=10 * number)])
+            await site.post([*upload, *build_pipeline(2, 3, sensor="c", start=10 * number)])
         assert len(await site.list_alarms()) == 1
 
 
@@ -536,7 +536,7 @@ async def test_clock_that_is_ahead_is_reported_from_its_first_reading():
 
 async def test_upload_with_the_time_of_arrival_warns_only_if_it_loses_values():
     async with running_site(SHORT_FORM | {"time": "$time"}) as site:
-        await site.post([*build_series(1, 1), *build_series(2, sensor="b")])
+        await site.post([*build_pipeline(1, 1), *build_pipeline(2, sensor="b")])
         assert site.connectors.status().report["inputs"]["of"]["a"]["warning"] == ""
-        await site.post(build_series(1, 2))
+        await site.post(build_pipeline(1, 2))
         assert "`time`" in site.connectors.status().report["inputs"]["of"]["a"]["warning"]

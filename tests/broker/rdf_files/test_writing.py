@@ -11,7 +11,7 @@ from pyoxigraph import BaseDirection, BlankNode, Literal, NamedNode, Quad, RdfFo
 from support.datasets import canonicalize
 
 from triplewire.broker.rdf_files import RDF_FORMATS
-from triplewire.broker.rdf_files.writing import find_inexpressible_part, write_quads
+from triplewire.broker.rdf_files.writing import describe_inexpressible_term, write_quads
 from triplewire.broker.values.namespaces import RDF, XSD
 
 PREFIXES = {"ex": "http://e/", "geo": "http://e/geo#", "": "urn:", "xsd": XSD, "rdf": RDF}
@@ -37,7 +37,7 @@ QUADS = [
 
 @pytest.mark.parametrize("format_", RDF_FORMATS.values(), ids=str)
 def test_expressible_triples_are_read_back_the_same(format_):
-    quads = [quad for quad in QUADS if find_inexpressible_part(quad, format_) is None]
+    quads = [quad for quad in QUADS if describe_inexpressible_term(quad, format_) is None]
     file = io.BytesIO()
     write_quads(quads, file, format_, PREFIXES)
     assert canonicalize(parse(file.getvalue(), format_)) == canonicalize(quads)

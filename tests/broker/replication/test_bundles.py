@@ -53,7 +53,7 @@ async def test_retry_at_the_writer_covers_all_that_a_lost_attempt_has_applied(mo
     async def lose_outcome(updates, **options):
         monkeypatch.undo()
         await submit_bundle(updates, **options)
-        monkeypatch.setattr("triplewire.broker.engine.series.MAX_SERIES_S", 0)  # each retry ends after one update
+        monkeypatch.setattr("triplewire.broker.engine.pipeline.MAX_PIPELINE_S", 0)  # each retry ends after one update
         monkeypatch.setattr("triplewire.broker.engine.bundles.MAX_BUNDLE_S", 0)
         return BundleOutcome([], UpdateOutcomeUnknown("the writer has changed"), len(updates))
 

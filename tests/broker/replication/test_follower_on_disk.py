@@ -81,9 +81,9 @@ def test_files_of_an_earlier_version_are_rebuilt_once_if_the_leader_has_derived_
     position = json.loads(position_file.read_text())
     del position["knows_long_numbers"]
     position_file.write_text(json.dumps(position))
-    mark_file = copy / "journal-copy/mark"
-    short_mark = mark_file.read_bytes()[:88]  # Version 1.2.0 had no fields for the confirmed record either.
-    mark_file.write_bytes(short_mark + zlib.crc32(short_mark).to_bytes(4, "little"))
+    watermark_file = copy / "journal-copy/mark"
+    short_watermark = watermark_file.read_bytes()[:88]  # Version 1.2.0 had no fields for the confirmed record either.
+    watermark_file.write_bytes(short_watermark + zlib.crc32(short_watermark).to_bytes(4, "little"))
 
     follower = pair.follow(*list_disk_options(copy))
 

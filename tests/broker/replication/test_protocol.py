@@ -15,8 +15,8 @@ from support.sharing import send_update, wait_for_same_dataset
 from support.waiting import wait_until
 
 from triplewire.broker.errors import ProtocolMismatch
-from triplewire.broker.replication.topic import TopicPosition, create_protocol_mark, read_next_record
-from triplewire.broker.wire.peers import PROTOCOL, UPGRADE_STEP
+from triplewire.broker.replication.topic import TopicPosition, create_protocol_marker, read_next_record
+from triplewire.broker.wire.peers import PROTOCOL, UPGRADE_ADVICE
 
 LAST_COMMIT_WITHOUT_PROTOCOL = "700f7ba6"
 DERIVED_LITERAL = '"5"^^<http://www.w3.org/2001/XMLSchema#int>'  # which version 1.2.0 would store as an xsd:integer
@@ -36,7 +36,7 @@ def list_problems(broker):
 
 
 def test_reader_passes_the_marks_of_its_own_protocol_and_stops_at_a_later_one():
-    key, value = create_protocol_mark()
+    key, value = create_protocol_marker()
     assert read_next_record(SimpleNamespace(topic="t", key=key, value=value), TopicPosition()) is None
     later = value.replace(f"protocol {PROTOCOL}".encode(), b"protocol 10")
     with pytest.raises(ProtocolMismatch):
@@ -61,7 +61,7 @@ def test_old_follower_is_refused_and_continues_from_its_files_after_its_upgrade(
     leader = start(leader_options)
     update(leader, f"INSERT DATA {{ :a :p {DERIVED_LITERAL} }}")
 
-    wait_until(lambda: UPGRADE_STEP in follower.log)
+    wait_until(lambda: UPGRADE_ADVICE in follower.log)
     conditional = {"Content-Type": "text/turtle", "If-None-Match": "*"}
     for response in (
         send_update(follower, "INSERT DATA { :a :p 2 }"),
@@ -86,7 +86,7 @@ def test_follower_neither_replicates_nor_writes_to_an_old_leader(pair, tmp_path,
     options = f"--data={tmp_path}/old", f"--set=http.port={httpx.URL(pair.leader.http).port}"
     pair.brokers.append(RunningBroker.start(*options, env=old_environment, memory=False))
 
-    wait_until(lambda: UPGRADE_STEP in follower.log)
+    wait_until(lambda: UPGRADE_ADVICE in follower.log)
     assert send_update(follower, "INSERT DATA { :a :p 2 }").status_code >= 500
     assert rows(follower, VALUES) == ["1"]
     assert rows(pair.brokers[-1], VALUES) == []
@@ -101,13 +101,13 @@ def test_topic_has_one_protocol_at_a_time_and_keeps_its_records(sharing, tmp_pat
     wait_until(lambda: send_update(old, "INSERT DATA { :a :p 1 }").is_success)
 
     new = sharing.start()
-    wait_until(lambda: UPGRADE_STEP in list_problems(new))
-    assert UPGRADE_STEP in send_update(new, "INSERT DATA { :a :p 2 }").json()["error_description"]
+    wait_until(lambda: UPGRADE_ADVICE in list_problems(new))
+    assert UPGRADE_ADVICE in send_update(new, "INSERT DATA { :a :p 2 }").json()["error_description"]
 
     sharing.brokers.remove(old)
     old.stop()
     wait_until(lambda: send_update(new, f"INSERT DATA {{ :a :p {DERIVED_LITERAL} }}").is_success)
-    with pytest.raises(RuntimeError, match=UPGRADE_STEP):
+    with pytest.raises(RuntimeError, match=UPGRADE_ADVICE):
         sharing.start(data=tmp_path / "copy", env=old_environment)
     sharing.start(data=tmp_path / "copy")
     wait_for_same_dataset(sharing.brokers)
@@ -115,5 +115,5 @@ def test_topic_has_one_protocol_at_a_time_and_keeps_its_records(sharing, tmp_pat
 
     # A new snapshot replaces the writer's first mark.
     httpx.post(f"{new.http}/journal/republish", timeout=120).raise_for_status()
-    with pytest.raises(RuntimeError, match=UPGRADE_STEP):
+    with pytest.raises(RuntimeError, match=UPGRADE_ADVICE):
         sharing.start(env=old_environment)

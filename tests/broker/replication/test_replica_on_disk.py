@@ -318,7 +318,7 @@ def test_last_copy_outlasts_deleted_topics(sharing, copy, end, lost):
 
 @pytest.mark.parametrize("end", [pytest.param("kill", marks=pytest.mark.promise), "stop"])
 def test_last_copy_outlasts_the_loss_of_its_last_record(sharing, kafka, copy, end):
-    """After a kill, only the mark tells this record from one that Kafka has never confirmed."""
+    """After a kill, only the watermark tells this record from one that Kafka has never confirmed."""
     writer = start_writer_with_checkpoint(sharing, copy)
     update(writer, "DROP GRAPH :g ; INSERT DATA { :a :p 'lost' }")
     expected = dataset(writer)

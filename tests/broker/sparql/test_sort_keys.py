@@ -14,7 +14,7 @@ from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.sort_keys import (
     SortColumn,
-    encode_key_part,
+    encode_key_component,
     encode_sort_key,
     encode_term,
     find_sort_columns,
@@ -95,8 +95,8 @@ def test_groups_of_terms_have_the_order_that_the_manual_describes():
         Triple(IRI, IRI, Literal(10)),
     ]
     for lower, higher in pairwise(ascending):
-        assert encode_key_part(lower, False) < encode_key_part(higher, False)
-        assert encode_key_part(lower, True) > encode_key_part(higher, True)
+        assert encode_key_component(lower, False) < encode_key_component(higher, False)
+        assert encode_key_component(lower, True) > encode_key_component(higher, True)
 
 
 @pytest.mark.parametrize("variables", [(), ("a",), ("_triplewire_sort0_asc", "a"), ("a", "_triplewire_sort0_asc_b")])

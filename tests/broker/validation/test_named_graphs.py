@@ -32,7 +32,7 @@ from triplewire.broker.model.derived_graphs import REPORT_GRAPH, DerivedKind
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.validation.data_graph import DataGraph, GraphChanges, StoreReader
 from triplewire.broker.validation.interpreter import Interpreter
-from triplewire.broker.validation.paths import Step
+from triplewire.broker.validation.paths import Hop
 from triplewire.broker.validation.reader import load_shapes
 from triplewire.broker.validation.shapes import Check
 from triplewire.broker.values.namespaces import SHACL
@@ -172,7 +172,7 @@ def compute_expected_results(broker, shapes, graph, *, has_inference):
         is_own = (
             any(triple.subject == node for triple in named)
             or any(
-                triple.object == node and Step(triple.predicate, is_inverse=True) in shape.target_lookups
+                triple.object == node and Hop(triple.predicate, is_inverse=True) in shape.target_lookups
                 for triple in named
             )
             or (node in shape.target_nodes and all(triple.subject != node for triple in default))

@@ -14,7 +14,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from pyoxigraph import NamedNode
 
-from .marks import Mark, StoredAlarm
+from .notes import Note, StoredAlarm
 from .rule import LateRule
 from .stretches import JudgedPoint, Stretch
 
@@ -24,7 +24,7 @@ def plan_ends(
     key: NamedNode,
     alarms: Sequence[StoredAlarm],
     points: Sequence[JudgedPoint],
-    marks: Collection[Mark],
+    notes: Collection[Note],
 ) -> Iterator[str]:
     """Yield an update for each alarm that marked readings show to have ended earlier."""
     normal_times = [point.time for point in points if point.is_normal]
@@ -34,7 +34,7 @@ def plan_ends(
         if alarm.is_pending or index == len(normal_times):
             continue
         new_end = normal_times[index]
-        if start < new_end < end and any(mark.period.overlaps(start, new_end) for mark in marks):
+        if start < new_end < end and any(note.period.overlaps(start, new_end) for note in notes):
             yield rule.write_end(key, alarm.node, new_end)
 
 

@@ -21,7 +21,7 @@ from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.values.namespaces import HISTORY
 
-from .marks import LateMarks, Mark, Period, StoredAlarm, build_time_literal
+from .notes import LateNotes, Note, Period, StoredAlarm, build_time_literal
 from .stretches import Stretch
 
 _EARLIER_POINT_COUNT = 10  # these show the state before a period, and how often the sensor reports
@@ -31,7 +31,7 @@ class LateRule:
     """The part of the rule at `path` that judges readings which are up to `max_lateness` older than the stored one.
 
     Attributes:
-        marks: The rule's marks in the dataset.
+        notes: The rule's notes in the dataset.
         source: The name of the history, and the term for each of its key columns. An empty string stands for the key.
 
     Raises:
@@ -50,7 +50,7 @@ class LateRule:
         config: Config,
     ) -> None:
         self.max_lateness = max_lateness
-        self.marks = LateMarks(reading, terms, graph)
+        self.notes = LateNotes(reading, terms, graph)
         self._query = query
         self._reading = reading
         self._terms = terms
@@ -99,9 +99,9 @@ class LateRule:
         """Return the update that opens an ordinary alarm for a running stretch, unless the triggers have got ahead."""
         terms = self._terms
         alarm = NamedNode(f"{terms.alarm_prefix}{uuid.uuid4()}")
-        # The alarm would cover any readings that have arrived since the points were read, so those get a mark.
-        mark = self.marks.build_mark(key, Period(stretch.end.time, compute_horizon()))
-        state = [f"{alarm} {terms.open_for} {key}", *(str(quad.triple) for quad in mark)]
+        # The alarm would cover any readings that have arrived since the points were read, so those get a note.
+        note = self.notes.build_note(key, Period(stretch.end.time, compute_horizon()))
+        state = [f"{alarm} {terms.open_for} {key}", *(str(quad.triple) for quad in note)]
         triples = self._in_graph(" . ".join([self._format_alarm(alarm, key, stretch), *state]))
         pending = self._in_graph(f"[] {terms.pending_for} {key}")
         raised = self._in_graph(
@@ -151,10 +151,10 @@ class LateRule:
             FILTER NOT EXISTS {{ {self._in_graph(f"{alarm} {alarm_terms.CLEARED_AT} []")} }}
             BIND(NOW() AS ?now) }}"""
 
-    def write_mark_removal(self, marks: Collection[Mark]) -> str:
-        """Return the update that deletes some marks."""
+    def write_note_removal(self, notes: Collection[Note]) -> str:
+        """Return the update that deletes some notes."""
         triples = self._in_graph("?mark ?property ?value")
-        nodes = " ".join(str(mark.node) for mark in marks)
+        nodes = " ".join(str(note.node) for note in notes)
         return f"DELETE {{ {triples} }} WHERE {{ VALUES ?mark {{ {nodes} }} {triples} }}"
 
     def _in_graph(self, triples: str) -> str:

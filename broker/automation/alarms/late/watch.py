@@ -1,4 +1,4 @@
-"""Marks and warnings for the late readings that an alarm rule would compare."""
+"""Notes and warnings for the late readings that an alarm rule would compare."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from triplewire.broker.readings.elements import ElementPlan
 from triplewire.broker.readings.lateness import Slot, compute_horizon, list_slots, read_newest_time
 from triplewire.broker.update.effects import Effect
 
-from .marks import Period
+from .notes import Period
 from .rule import LateRule
 
 log = logging.getLogger("triplewire.broker.automation")
@@ -48,10 +48,10 @@ class LateWatch:
         self._warnings: dict[str, tuple[float, str]] = {}  # each with the monotonic time of its last cause
 
     def record(self, elements: Elements, plan: ElementPlan, match_quads: QuadMatcher) -> set[Quad]:
-        """Return the marks for the late readings of an update that is about to be written."""
-        marks: set[Quad] = set()
+        """Return the notes for the late readings of an update that is about to be written."""
+        notes: set[Quad] = set()
         if ElementOutcome.LATE not in plan.outcomes:
-            return marks
+            return notes
         indexes_by_slot: dict[Slot, list[int]] = defaultdict(list)
         for index, effect in enumerate(plan.effects):
             for slot in list_slots(effect, elements.times[index]):
@@ -68,26 +68,26 @@ class LateWatch:
             is_overlap = stored_time in times and (max(times) > stored_time or elements.message_delta is not None)
             for name, rule in self._rules.items():
                 if value_count := self._count_values(name, plan.effects[late_indexes[-1]]):
-                    keys = rule.late.marks.find_keys(slot, match_quads) if rule.late and value_count == 1 else None
-                    is_judged = keys is not None and self._add_marks(marks, rule, keys, late_times, stored_time)
+                    keys = rule.late.notes.find_keys(slot, match_quads) if rule.late and value_count == 1 else None
+                    is_judged = keys is not None and self._add_notes(notes, rule, keys, late_times, stored_time)
                     if not (is_judged or is_overlap or elements.repeats_past or elements.may_be_applied):
                         self.warn(name, f"{slot[0]!s:.200}")
-        return marks
+        return notes
 
-    def _add_marks(
+    def _add_notes(
         self,
-        marks: set[Quad],
+        notes: set[Quad],
         rule: WatchedRule,
         keys: Iterable[NamedNode],
         times: list[datetime],
         stored_time: datetime,
     ) -> bool:
-        """Mark the times that are not too late, and return whether that is all of them."""
+        """Note the times that are not too late, and return whether that is all of them."""
         late = rule.late
         assert late is not None
         if recent_times := [time for time in times if stored_time - time <= late.max_lateness]:
             period = Period(min(recent_times), max(recent_times))
-            marks.update(chain.from_iterable(late.marks.build_mark(key, period) for key in keys))
+            notes.update(chain.from_iterable(late.notes.build_note(key, period) for key in keys))
         return len(recent_times) == len(times)
 
     def warn(self, name: str, subject: str, advice: str = "") -> None:

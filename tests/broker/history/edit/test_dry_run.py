@@ -4,7 +4,7 @@ import json
 import sqlite3
 from contextlib import closing
 
-from triplewire.broker.history.edit.edits import Edit, EditKind, encode_backfill_parts
+from triplewire.broker.history.edit.edits import Edit, EditKind, encode_backfill_chunks
 from triplewire.broker.history.points import Position
 from triplewire.broker.history.record.change import Change
 from triplewire.broker.history.record.file import HistoryFile
@@ -19,7 +19,7 @@ def apply_edit(file, kind, arguments, **options):
 
 
 def test_dry_run_counts_points_without_deleting_them(tmp_path):
-    (points,) = encode_backfill_parts({"<urn:a>": {time: (2, float(time), None) for time in range(9)}})
+    (points,) = encode_backfill_chunks({"<urn:a>": {time: (2, float(time), None) for time in range(9)}})
     selection = json.dumps({"keys": ["<urn:a>", "<urn:a>"], "from": 0, "to": 7, "above": 2, "below": None})
     with closing(HistoryFile(tmp_path / "a.sqlite")) as file, closing(sqlite3.connect(file.path)) as connection:
         apply_edit(file, EditKind.BACKFILL, points)

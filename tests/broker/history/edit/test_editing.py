@@ -26,7 +26,7 @@ from support.value_histories import (
 from support.waiting import wait_until
 
 from triplewire.broker.errors import Conflict, Forbidden, NotFound
-from triplewire.broker.history.edit.edits import UNDO_DAYS, Edit, EditKind, encode_backfill_parts
+from triplewire.broker.history.edit.edits import UNDO_DAYS, Edit, EditKind, encode_backfill_chunks
 from triplewire.broker.history.points import Position
 from triplewire.broker.history.record.change import Change
 from triplewire.broker.history.record.file import HistoryFile
@@ -278,7 +278,7 @@ def apply_edit(file, edit_id, kind, arguments, day=0, **fields):
 
 
 DELETE_ALL = json.dumps({"keys": None, "from": 0, "to": 9, "above": None, "below": None})
-(ONE_POINT,) = encode_backfill_parts({"<urn:a>": {1: (2, 1.0, None)}})
+(ONE_POINT,) = encode_backfill_chunks({"<urn:a>": {1: (2, 1.0, None)}})
 
 
 def test_repeated_record_is_applied_once_and_undoing_ends_with_its_period(tmp_path):
@@ -294,7 +294,7 @@ def test_repeated_record_is_applied_once_and_undoing_ends_with_its_period(tmp_pa
 
 
 def test_undoing_a_deletion_keeps_a_value_that_was_corrected_since(tmp_path):
-    (correction,) = encode_backfill_parts({"<urn:a>": {1: (2, 7.0, None)}})
+    (correction,) = encode_backfill_chunks({"<urn:a>": {1: (2, 7.0, None)}})
     delete_above_five = json.dumps(json.loads(DELETE_ALL) | {"above": 5})
     with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
         apply_edit(file, "fill", EditKind.BACKFILL, ONE_POINT)
@@ -318,7 +318,7 @@ def test_edit_is_ignored_by_a_history_with_other_graphs_or_columns(tmp_path):
     [
         (EditKind.DELETE, DELETE_ALL),
         (EditKind.RENAME, '[["<urn:a>", "<urn:b>"]]'),
-        (EditKind.BACKFILL, *encode_backfill_parts({"<urn:a>": {1: (2, 7.0, None)}})),
+        (EditKind.BACKFILL, *encode_backfill_chunks({"<urn:a>": {1: (2, 7.0, None)}})),
     ],
 )
 def test_reconciliation_respects_an_edit_until_the_row_is_corrected(tmp_path, kind, arguments, is_forgotten):

@@ -13,7 +13,7 @@ import pytest
 from support.value_histories import OBSERVATIONS, backfill, read_points
 from support.waiting import wait_until
 
-from triplewire.broker.history.edit.edits import Edit, EditKind, encode_arguments, encode_backfill_parts
+from triplewire.broker.history.edit.edits import Edit, EditKind, encode_arguments, encode_backfill_chunks
 from triplewire.broker.history.points import DAY_US, MAX_TIME_US, MIN_TIME_US, NO_VALUE, Position
 from triplewire.broker.history.read.aggregation import Aggregation
 from triplewire.broker.history.read.intervals import FixedIntervals, Months, WholeRange
@@ -77,7 +77,7 @@ def draw_change(rng, step):
             values = draw_values(rng, key, 30, step if kind == "live" else -20, step + 2)
             return Change(step, [(key, *point) for point in values.items()])
         case EditKind.BACKFILL:
-            (arguments,) = encode_backfill_parts({key: draw_values(rng, key, rng.choice([100, 900]), -20, step)})
+            (arguments,) = encode_backfill_chunks({key: draw_values(rng, key, rng.choice([100, 900]), -20, step)})
         case EditKind.DELETE:
             start_us = draw_time(rng)
             period = {"from": start_us, "to": start_us + 4 * DAY_US}
@@ -148,7 +148,7 @@ def test_undo_of_a_large_backfill_keeps_other_points_and_the_triggers(tmp_path, 
     values_by_key = {key: draw_values(rng, key, 400, -200, 200) for key in KEYS}  # many days have only one point
     # The first key gets a correction, the second a late reading, and the third nothing.
     live_points = [(KEYS[0], rng.choice(list(values_by_key[KEYS[0]])), (4, 99.0, None)), (KEYS[1], 77, (4, 98.0, None))]
-    (arguments,) = encode_backfill_parts(values_by_key)
+    (arguments,) = encode_backfill_chunks(values_by_key)
     undo = encode_arguments({"edit": "1", "removes_added": True})
     changes = [build_edit(1, EditKind.BACKFILL, arguments), Change(2, live_points), build_edit(3, EditKind.UNDO, undo)]
     with closing(HistoryFile(path)) as file:
@@ -165,7 +165,7 @@ def test_undo_of_a_large_backfill_keeps_other_points_and_the_triggers(tmp_path, 
 
 def test_large_backfill_with_one_point_a_day_gets_a_total_for_each_day(tmp_path):
     with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
-        (arguments,) = encode_backfill_parts({KEYS[0]: {day * DAY_US: (4, 1.0, None) for day in range(600)}})
+        (arguments,) = encode_backfill_chunks({KEYS[0]: {day * DAY_US: (4, 1.0, None) for day in range(600)}})
         file.append([build_edit(1, EditKind.BACKFILL, arguments)], Position(1, 1))
         refresh(file)
         assert execute(file.path, "SELECT count(*), total(total) FROM day_totals") == [(600, 600)]
@@ -174,7 +174,7 @@ def test_large_backfill_with_one_point_a_day_gets_a_total_for_each_day(tmp_path)
 def test_range_can_start_within_a_day_that_has_merged_and_unmerged_points(tmp_path):
     with closing(HistoryFile(tmp_path / "a.sqlite")) as file:
         hours = [hour * DAY_US // 24 for hour in range(24 * 10)]
-        (arguments,) = encode_backfill_parts({KEYS[0]: dict.fromkeys(hours[:14], (4, 1.0, None))})
+        (arguments,) = encode_backfill_chunks({KEYS[0]: dict.fromkeys(hours[:14], (4, 1.0, None))})
         file.append([build_edit(1, EditKind.BACKFILL, arguments)], Position(1, 1))
         live_points = [(KEYS[0], time_us, (4, 1.0, None)) for time_us in hours[14:]]
         file.append([Change(2, live_points)], Position(2, 2), may_defer=True)

@@ -10,7 +10,7 @@ import pytest
 from pyoxigraph import Literal, NamedNode, Quad, RdfFormat, parse
 from support.retyping import retype_at_random, to_base_term
 
-from triplewire.broker.sparql.oxigraph.marks import mark
+from triplewire.broker.sparql.oxigraph.markers import add_markers
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.sort_keys import encode_term
@@ -199,7 +199,7 @@ def test_the_latest_time_can_be_joined():
 
 def test_a_string_is_never_taken_for_a_mark():
     store = create_store(read_terms('"5"^^xsd:int, "7"^^xsd:int'))
-    for limit, text in ((4, "a } FILTER(?v)"), (6, mark("variable_value", "?v"))):
+    for limit, text in ((4, "a } FILTER(?v)"), (6, add_markers("variable_value", "?v"))):
         string = '"""{}"""'.format(text.replace('"""', '""\\"'))
         where = f"VALUES ?x {{ {string} }} ?s :p ?v FILTER(?v > {limit})"
         query = f"SELECT (COUNT(*) AS ?n) ?x {{ {where} }} GROUP BY ?x"

@@ -303,7 +303,7 @@ def test_spark_parses_times_with_alternative_patterns_like_the_python_reference(
         ("dd.MM.yyyy HH:mm", "yyyy/MM/dd h:mm a", "yyyy/MM/dd", "dd.MM.yyyy HH:mmXXX"), "Europe/Berlin"
     )
     joined = SourceFieldReference(
-        "{y} {z}", concatenated_parts=(SourceFieldReference("y"), " ", SourceFieldReference("z"))
+        "{y} {z}", concatenated_pieces=(SourceFieldReference("y"), " ", SourceFieldReference("z"))
     )
     other = TermMap(joined, TermType.LITERAL, value_format=reading)
     mapping = csv_mapping(rules_for_objects(column_literal(value_format=reading), other, subject=SUBJECT))

@@ -10,7 +10,7 @@ from pyspark.sql import functions as F
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.sources.table import (
     _format_json_path_member,
-    apply_json_path_step_to_each,
+    apply_json_path_segment_to_each,
     expand_json_children,
     get_json_at_path,
     parse_json_with_end_marker,
@@ -55,7 +55,7 @@ def test_json_path_selects_members_and_array_elements_and_gives_null_if_absent(s
         "nothing": get_json_at_path(value, ("a b", 7), "string"),
         "root": F.to_json(get_json_at_path(value, (), "variant")),
         "members": F.to_json(expand_json_children(one)),
-        "each": F.to_json(apply_json_path_step_to_each(one, "x")),
+        "each": F.to_json(apply_json_path_segment_to_each(one, "x")),
     }
     (row,) = spark.range(1).select(*[column.alias(name) for name, column in columns.items()]).collect()
     assert json.loads(row.root) == document

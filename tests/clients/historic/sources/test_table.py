@@ -8,7 +8,7 @@ import pytest
 
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plan import MappingSource, SourceFieldReference
-from triplewire.clients.historic.sources.table import SourceTable, path_steps_before_wildcard
+from triplewire.clients.historic.sources.table import SourceTable, path_segments_before_wildcard
 
 ROW = (
     "named_struct('x', 'NA', 'y', named_struct('z', array(10, 20), 'd', array(-999.0D, double('NaN'), 1.5D)),"
@@ -59,6 +59,6 @@ def test_table_sample_has_about_the_requested_fraction_and_the_same_size_each_ti
 
 
 def test_path_prefix_ends_at_first_wildcard():
-    assert path_steps_before_wildcard(("a", 0, None, "b")) == ("a", 0)
-    assert path_steps_before_wildcard(("a",)) == ("a",)
-    assert path_steps_before_wildcard(()) == ()
+    assert path_segments_before_wildcard(("a", 0, None, "b")) == ("a", 0)
+    assert path_segments_before_wildcard(("a",)) == ("a",)
+    assert path_segments_before_wildcard(()) == ()

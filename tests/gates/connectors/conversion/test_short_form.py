@@ -16,7 +16,7 @@ from triplewire.broker.config import Config, build_section
 from triplewire.broker.config.checks import check_config
 from triplewire.broker.errors import ConfigError, MalformedRequest, RequestTooLarge
 from triplewire.broker.update.combined import combine_updates
-from triplewire.broker.values.iri_encoding import encode_iri_part
+from triplewire.broker.values.iri_encoding import encode_iri_component
 from triplewire.gates.connectors.conversion.template import MessageToUpdateConverter
 from triplewire.gates.connectors.message import InputMessage
 
@@ -160,7 +160,7 @@ def test_filters_do_not_hide_a_message_that_is_not_json():
 def test_names_from_a_message_stay_text():
     names = ["value", "time", "unit", "reading", "property", "sensor/a", "ex:x", "?v", "UNDEF", "> } ; #", ".", ".."]
     body = [{"id": sensor, "name": name, "value": name} for sensor in ("a", "a/value", "..") for name in names]
-    expected = [[f"{encode_iri_part(row['id'])}/{encode_iri_part(row['name'])}", row["name"]] for row in body]
+    expected = [[f"{encode_iri_component(row['id'])}/{encode_iri_component(row['name'])}", row["name"]] for row in body]
     assert apply(convert(body, each="$body", property="name"))[0] == sorted(expected)
 
 
@@ -238,7 +238,7 @@ def test_warning_names_the_entries_that_no_message_has_had():
 @pytest.mark.parametrize("id_", ["Tür 1", " Tür 1", "Tür\xa01", "Tu\u0308r 1"])
 def test_id_that_only_looks_like_another_is_kept_with_a_warning(id_):
     converter = create_converter(values=["v"])
-    assert apply(converter.convert(build_message({"id": id_, "v": 1})))[0] == [[f"{encode_iri_part(id_)}/v", 1]]
+    assert apply(converter.convert(build_message({"id": id_, "v": 1})))[0] == [[f"{encode_iri_component(id_)}/v", 1]]
     assert bool(converter.warning) == (id_ != "Tür 1")
 
 
@@ -270,7 +270,7 @@ def test_remaining_levels_of_a_topic_name_the_sensor_unless_the_topic_is_ignored
     assert not any(message.updates or message.dropped for message in ignored)
     names = ("a", "cellar/boiler", "cellar/freezer", "reset", "whats")
     readings, _ = apply(*(converter.convert(build_message({"v": 1}, f"z/{name}")) for name in names))
-    assert readings == [[f"{encode_iri_part(name)}/v", 1] for name in names]
+    assert readings == [[f"{encode_iri_component(name)}/v", 1] for name in names]
 
 
 def test_converted_number_is_exact_and_its_range_is_in_the_new_unit():

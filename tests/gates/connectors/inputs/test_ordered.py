@@ -49,24 +49,24 @@ class WaitingMessages:
 
 
 class SingleWrites:
-    """An executor without series."""
+    """An executor without pipelines."""
 
     def __init__(self, scheduler):
         self.submit = scheduler.submit
 
 
-class UnconfirmedSeries(SingleWrites):
-    """An executor whose first two series are applied but not confirmed, as after a failed fsync."""
+class UnconfirmedPipeline(SingleWrites):
+    """An executor whose first two pipelines are applied but not confirmed, as after a failed fsync."""
 
     def __init__(self, scheduler):
         super().__init__(scheduler)
-        self.series_count = 0
+        self.pipeline_count = 0
         self._scheduler = scheduler
 
-    async def submit_series(self, series):
-        await self._scheduler.submit_series(series)
-        self.series_count += 1
-        if self.series_count <= 2:
+    async def submit_pipeline(self, pipeline):
+        await self._scheduler.submit_pipeline(pipeline)
+        self.pipeline_count += 1
+        if self.pipeline_count <= 2:
             raise StoreError("cannot sync")
 
 
@@ -106,7 +106,7 @@ def draw_messages(rng):
 @pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("filters", [False, True])
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 20))])
-async def test_series_have_the_effect_of_single_updates(run_input, seed, filters):
+async def test_pipelines_have_the_effect_of_single_updates(run_input, seed, filters):
     effects = []
     for wrap in SingleWrites, lambda scheduler: scheduler:
         engine = SchedulerHarness()
@@ -121,20 +121,20 @@ async def test_series_have_the_effect_of_single_updates(run_input, seed, filters
 
 
 @pytest.mark.parametrize("has_delivery_ids", [False, True])
-async def test_messages_of_an_unconfirmed_series_are_applied_once(run_input, engine, has_delivery_ids):
+async def test_messages_of_an_unconfirmed_pipeline_are_applied_once(run_input, engine, has_delivery_ids):
     await engine.scheduler.submit(Update("INSERT DATA { <urn:a> <urn:total> 0 }"))
     messages = [build_message({"room": "urn:a", "by": 1}, f"site {number}" * has_delivery_ids) for number in range(30)]
-    writes = UnconfirmedSeries(engine.scheduler)
+    writes = UnconfirmedPipeline(engine.scheduler)
     await run_input(engine, messages, writes)
     ((total,),) = await engine.whole("SELECT ?total { <urn:a> <urn:total> ?total }")
-    assert (total.value, writes.series_count > 2) == ("30", True)
+    assert (total.value, writes.pipeline_count > 2) == ("30", True)
 
 
-async def test_input_of_a_cluster_submits_series_with_journaled_keys(run_input, engine):
+async def test_input_of_a_cluster_submits_pipelines_with_journaled_keys(run_input, engine):
     messages = [build_message({"room": "urn:a", "by": number}, f"site {number}") for number in range(30)]
-    writes = UnconfirmedSeries(engine.scheduler)
+    writes = UnconfirmedPipeline(engine.scheduler)
     await run_input(engine, messages, JournaledKeyExecutor(writes), update=WRITE_TO_GRAPH)
-    assert writes.series_count > 2
+    assert writes.pipeline_count > 2
     assert all(request.request_digest for request in engine.order if isinstance(request, Update))
 
 

@@ -12,7 +12,7 @@ from support.clocked import SECOND, START, time_literal
 from support.stores import EX
 
 from triplewire.broker.automation.alarms.late.corrections import find_alarm, plan_ends, plan_stretch
-from triplewire.broker.automation.alarms.late.marks import Mark, Period
+from triplewire.broker.automation.alarms.late.notes import Note, Period
 from triplewire.broker.automation.alarms.late.stretches import JudgedPoint, find_stretches
 from triplewire.broker.automation.alarms.rule import AlarmRule
 from triplewire.broker.config import Config, build_section
@@ -45,9 +45,9 @@ class Sensor:
         """Return the next updates for some late readings."""
         self.values |= late_values
         points = [JudgedPoint(compute_time(s), v > limit, v <= limit - 2) for s, v in sorted(self.values.items())]
-        marks = [Mark(KEY, Period(compute_time(min(late_values)), compute_time(max(late_values))))]
-        alarms = LATE.marks.list_alarms(KEY, self.broker.store.match_quads)
-        return list(plan_ends(LATE, KEY, alarms, points, marks)) or [
+        notes = [Note(KEY, Period(compute_time(min(late_values)), compute_time(max(late_values))))]
+        alarms = LATE.notes.list_alarms(KEY, self.broker.store.match_quads)
+        return list(plan_ends(LATE, KEY, alarms, points, notes)) or [
             update
             for stretch in find_stretches(points, timedelta(seconds=60))
             for update in plan_stretch(LATE, KEY, find_alarm(alarms, stretch), stretch)
@@ -129,8 +129,8 @@ def test_alarm_is_opened_only_if_the_triggers_have_none(sensor, live_values, cou
     assert sensor.broker.counts == counts
 
 
-def test_readings_that_a_newly_opened_alarm_may_hide_get_a_mark(sensor):
+def test_readings_that_a_newly_opened_alarm_may_hide_get_a_note(sensor):
     sensor.report({0: 20, 200: 29})
     sensor.apply(sensor.plan({100: 35, 160: 35}))
-    ((mark,),) = LATE.marks.list_marks(sensor.broker.store.match_quads).values()
-    assert mark.period.start == compute_time(200)
+    ((note,),) = LATE.notes.list_notes(sensor.broker.store.match_quads).values()
+    assert note.period.start == compute_time(200)

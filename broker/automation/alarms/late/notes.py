@@ -1,4 +1,4 @@
-"""The marks and the stored alarms of a rule with the setting `late`."""
+"""The notes and the stored alarms of a rule with the setting `late`."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Period(NamedTuple):
         return self.start <= end and start <= self.end
 
 
-class Mark(NamedTuple):
+class Note(NamedTuple):
     """The note that late readings of a key have yet to be judged."""
 
     node: NamedNode
@@ -45,8 +45,8 @@ class StoredAlarm(NamedTuple):
     is_pending: bool
 
 
-class LateMarks:
-    """The reader and builder of one rule's marks in `graph`. A `match_quads` argument needs the store's lock."""
+class LateNotes:
+    """The reader and builder of one rule's notes in `graph`. A `match_quads` argument needs the store's lock."""
 
     def __init__(self, reading: SingleReading, terms: RuleTerms, graph: SourceGraph) -> None:
         self._reading = reading
@@ -66,8 +66,8 @@ class LateMarks:
             keys = [quad.subject for quad in match_quads(None, NamedNode(link.predicate[1:-1]), node, None)]
         return [key for key in keys if isinstance(key, NamedNode)] or None
 
-    def build_mark(self, key: NamedNode, period: Period) -> list[Quad]:
-        """Return the quads of a new mark."""
+    def build_note(self, key: NamedNode, period: Period) -> list[Quad]:
+        """Return the quads of a new note."""
         terms = self._terms
         node = NamedNode(f"{terms.alarm_prefix}mark-{uuid.uuid4()}")
         return [
@@ -77,16 +77,16 @@ class LateMarks:
             Quad(terms.rule, alarm_terms.STORED_IN, get_graph_iri(self._graph), self._graph),
         ]
 
-    def list_marks(self, match_quads: QuadMatcher, only_key: NamedNode | None = None) -> dict[NamedNode, list[Mark]]:
-        """Return the stored marks of each key, or of just one."""
+    def list_notes(self, match_quads: QuadMatcher, only_key: NamedNode | None = None) -> dict[NamedNode, list[Note]]:
+        """Return the stored notes of each key, or of just one."""
         terms = self._terms
-        marks: dict[NamedNode, list[Mark]] = {}
+        notes: dict[NamedNode, list[Note]] = {}
         for node, _, key, _ in list(match_quads(None, terms.late_for, only_key, self._graph)):
             start = self._read_time(node, terms.late_from, match_quads)
             end = self._read_time(node, terms.late_until, match_quads)
             if start and end and isinstance(key, NamedNode) and self._is_own_node(node):
-                marks.setdefault(key, []).append(Mark(node, Period(start, end)))
-        return marks
+                notes.setdefault(key, []).append(Note(node, Period(start, end)))
+        return notes
 
     def list_alarms(self, key: NamedNode, match_quads: QuadMatcher) -> list[StoredAlarm]:
         """Return the alarms that the rule has stored for a key, also a pending one, in the order of their starts."""
