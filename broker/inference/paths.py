@@ -30,7 +30,7 @@ class TooManyBranchesError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class _Repetition:
-    """One or more steps along `path`, before a root has been chosen."""
+    """One or more hops along `path`, before a root has been chosen."""
 
     subject: str
     path: tree.PropertyPath
@@ -87,10 +87,10 @@ class PathTranslator:
                 return [(Atom(subject, read_constant(predicate), object_),)]
             case tree.InversePath(inner):
                 return self.translate(object_, inner, subject)
-            case tree.SequencePath(steps):
-                nodes = [subject, *(next(self._new_variables) for _ in steps[1:]), object_]
-                pairs = zip(steps, pairwise(nodes), strict=True)
-                return combine([self.translate(first, step, last) for step, (first, last) in pairs])
+            case tree.SequencePath(hops):
+                nodes = [subject, *(next(self._new_variables) for _ in hops[1:]), object_]
+                pairs = zip(hops, pairwise(nodes), strict=True)
+                return combine([self.translate(first, hop, last) for hop, (first, last) in pairs])
             case tree.NegatedPropertySet(predicates):
                 variable = next(self._new_variables)
                 text = " && ".join(f"?p != {predicate.text}" for predicate in predicates) or "true"
@@ -155,24 +155,26 @@ class PathTranslator:
         self, path: tree.PropertyPath, root: str, selection: tuple[Item, ...], *, is_forward: bool
     ) -> str:
         """Return the predicate that links roots to what they reach along a path, and add the selected roots to it."""
-        step = path if is_forward else tree.InversePath(path)
+        hop = path if is_forward else tree.InversePath(path)
         predicate = self._predicates.get((id(path), is_forward))
         if predicate is None:
             predicate = self._predicates[id(path), is_forward] = next(self._new_predicates)
             any_root, reached = next(self._new_variables), next(self._new_variables)
-            self._add_step(Atom(any_root, predicate, reached), step, (Atom(any_root, predicate, reached),), 0)
+            pair = Atom(any_root, predicate, reached)
+            # A term that the path has reached is a node of the graph, so no pattern has to check that.
+            self._add_hop(pair, hop, (pair,), selection_size=0, context=(_Repetition(any_root, hop, reached),))
         if (predicate, root, selection) not in self._selections:
             self._selections.add((predicate, root, selection))
-            self._add_step(Atom(root, predicate, root), step, selection, len(selection))
+            self._add_hop(Atom(root, predicate, root), hop, selection, selection_size=len(selection), context=())
         return predicate
 
-    def _add_step(self, pair: Atom, step: tree.PropertyPath, items: tuple[Item, ...], selection_size: int) -> None:
-        """Add the clauses that extend `pair` by one step wherever `items` hold."""
+    def _add_hop(
+        self, pair: Atom, hop: tree.PropertyPath, items: tuple[Item, ...], *, selection_size: int, context: Draft
+    ) -> None:
+        """Add the clauses that extend `pair` by one hop wherever `items` hold. For `context`, see `complete`."""
         end = next(self._new_variables)
         head = (pair._replace(object_=end),)
-        for draft in self.translate(pair.object_, step, end):
-            # What a path has reached is a node of the graph.
-            context = () if items != (pair,) else (_Repetition(pair.subject, step, pair.object_),)
+        for draft in self.translate(pair.object_, hop, end):
             for branch in self.complete(items + draft, context):
                 self.clauses.append(Clause(self._location, head, branch, selection_size))
 

@@ -194,6 +194,7 @@ def _check_meaning(parsed: ParsedSparql[tree.Select]) -> None:
     for name in sorted(tree.variables_in_scope(query.construct_template)):
         if name.startswith("_:"):
             raise InvalidRuleError(offset, "a rule cannot create blank nodes; BIND an IRI, or use a trigger")
+        # `describe_unbound_variables` would accept a variable that BOUND tests, but a template needs its value.
         if name not in bound_names:
             raise InvalidRuleError(offset, f"?{name} has no value; use it in the WHERE clause, or remove it")
     mistakes = [mistake.message for mistake in Findings([query]).list_mistakes()]

@@ -94,8 +94,7 @@ def _to_fragment(term: str | tree.Constant) -> Fragment:
 
 def _list_exists_groups(expression: tree.Expression) -> list[tree.GroupGraphPattern]:
     """Return the patterns of an expression's EXISTS. A NOT EXISTS without matches removes no rows."""
-    parts = expression.subexpressions()
-    return [part.group_pattern for part in parts if isinstance(part, tree.Exists) and not part.is_negated]
+    return [node.group_pattern for node in expression.exists_nodes if not node.is_negated]
 
 
 class _StepFinder:

@@ -265,9 +265,14 @@ class Expression:
         return {part.name for part in self.subexpressions() if isinstance(part, FunctionCall)}
 
     @property
+    def exists_nodes(self) -> list[Exists]:
+        """The expression's EXISTS and NOT EXISTS."""
+        return [node for node in self.subexpressions() if isinstance(node, Exists)]
+
+    @property
     def exists_patterns(self) -> list[GroupGraphPattern]:
-        """The patterns of the expression's EXISTS and NOT EXISTS."""
-        return [part.group_pattern for part in self.subexpressions() if isinstance(part, Exists)]
+        """The patterns of `exists_nodes`."""
+        return [node.group_pattern for node in self.exists_nodes]
 
     def is_function_of(self, names: Iterable[str]) -> bool:
         """Check whether the values of these variables in one row determine the value of the expression."""

@@ -62,6 +62,13 @@ class _ExistsPlans(NamedTuple):
     work: float
 
 
+class _OuterVariables(NamedTuple):
+    """The variables that the expressions of a group can see, although the group's plan may not bind them."""
+
+    uncertain: frozenset[str]
+    left_of_optional: frozenset[str]
+
+
 class JoinPlanner:
     """A planner of one query's groups. Its methods raise `CannotPlan`.
 
@@ -88,6 +95,7 @@ class JoinPlanner:
         self._tried_join_count = 0
         self._operands_by_offset: dict[int, GroupOperands] = {}
         self._variables_by_offset: dict[int, set[str]] = {}
+        self._outer_variables_by_offset: dict[int, _OuterVariables] = {}
         self._plan_cache: dict[tuple[int, bool, Conditions, frozenset[tuple[str, Binding]]], GroupPlan] = {}
         self._can_look_up_element = cache(_can_look_up_element)
         self._has_transitive_path = cache(has_transitive_path)
@@ -224,15 +232,11 @@ class JoinPlanner:
         return _ExistsPlans(tuple(plans), tuple(joined), work)
 
     def _try_join_exists(self, node: tree.Exists, plan: PartialPlan, group: GroupGraphPattern) -> JoinedExists | None:
-        other_variables = set(plan.given)
-        for outer in tree.walk(self._parsed.syntax_tree, services=False):
-            if isinstance(outer, tree.Service):  # it may leave any of its variables unbound
-                other_variables |= outer.variables
-            elif isinstance(outer, Select) and outer.written_where is group:
-                other_variables.update(each.variable for each in outer.columns_and_named_group_keys if each.expression)
-            elif isinstance(outer, GroupGraphPattern) and _has_optional(outer, group):
-                # The filters of an OPTIONAL also see the row on its left.
-                other_variables |= tree.variables_in_scope(outer).difference(plan.bindings)
+        offset = group.start_offset
+        if offset not in self._outer_variables_by_offset:
+            self._outer_variables_by_offset[offset] = _find_outer_variables(self._parsed.syntax_tree, group)
+        outer = self._outer_variables_by_offset[offset]
+        other_variables = {*plan.given, *outer.uncertain, *outer.left_of_optional.difference(plan.bindings)}
         if isinstance(graph_name := self._operand_reader.get_graph_name(group), str):
             other_variables.add(graph_name)
         return try_join_exists(node, plan.bindings, other_variables)
@@ -346,7 +350,21 @@ class JoinPlanner:
 
 
 def _list_exists(expressions: Iterable[tree.Expression]) -> list[tree.Exists]:
-    return [part for expression in expressions for part in expression.subexpressions() if isinstance(part, tree.Exists)]
+    return [node for expression in expressions for node in expression.exists_nodes]
+
+
+def _find_outer_variables(query: Select, group: GroupGraphPattern) -> _OuterVariables:
+    uncertain: set[str] = set()
+    left_of_optional: set[str] = set()
+    for outer in tree.walk(query, services=False):
+        if isinstance(outer, tree.Service):  # it may leave any of its variables unbound
+            uncertain |= outer.variables
+        elif isinstance(outer, Select) and outer.written_where is group:
+            uncertain.update(each.variable for each in outer.columns_and_named_group_keys if each.expression)
+        elif isinstance(outer, GroupGraphPattern) and _has_optional(outer, group):
+            # The filters of an OPTIONAL also see the row on its left.
+            left_of_optional |= tree.variables_in_scope(outer)
+    return _OuterVariables(frozenset(uncertain), frozenset(left_of_optional))
 
 
 def _has_optional(outer: GroupGraphPattern, group: GroupGraphPattern) -> bool:
