@@ -14,6 +14,7 @@ from collections.abc import Callable, Hashable
 from typing import NamedTuple
 
 from .shapes import split_without_lexer_check
+from .workarounds.services import may_call_service
 
 # A join over this many solutions takes a few milliseconds.
 _LOGARITHM_OF_MAX_JOIN_STEPS = math.log(30_000)
@@ -54,7 +55,7 @@ class QueryTimeBudget:
 
         `key_count` is the number of rows that the query is restricted to, or None if it is unrestricted.
         """
-        if " SERVICE " in sparql:  # the other server may take any time
+        if may_call_service(sparql):  # the other server may take any time
             return False
         timing = self._timings_by_query_fingerprint.get((fingerprint, key_count is None))
         if timing is not None and self._written_quad_count <= timing.expires_at_written_quad_count:

@@ -78,6 +78,7 @@ _STRING_CHUNK_PATTERNS = {
 _SHORT_STRING_REGEX = "|".join(
     f"{quote}(?!{quote * 2}){_STRING_CHUNK_PATTERNS[quote].pattern}{quote}" for quote in "\"'"
 )
+COMMENT_REGEX = r"\#[^\r\n]*+"
 IRI_REGEX = r'<[^<>"{}|^`\\\x00-\x20]*+(?>\\[uU][^<>"{}|^`\\\x00-\x20]*+)*+>'
 PREFIXED_NAME_REGEX = f"(?:{_PN_PREFIX})?:(?:{_PN_LOCAL})?"
 

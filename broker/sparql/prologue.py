@@ -11,7 +11,7 @@ import pyoxigraph
 
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES
 
-from .lexer import IRI_REGEX, tokens
+from .lexer import COMMENT_REGEX, IRI_REGEX, tokens
 
 WELL_KNOWN_PREFIXES = {
     **STANDARD_PREFIXES,
@@ -22,7 +22,7 @@ WELL_KNOWN_PREFIXES = {
     "sosa": "http://www.w3.org/ns/sosa/",
 }
 
-_SPACE_OR_COMMENTS = r"(?>[ \t\r\n]++|\#[^\r\n]*+)*+"
+_SPACE_OR_COMMENTS = rf"(?>[ \t\r\n]++|{COMMENT_REGEX})*+"
 # The prefix is checked by `is_valid_prefix_name`: the standard's character classes take long to compile.
 _DECLARATION_REGEX_TEMPLATE = (
     rf"(?ai:PREFIX){_SPACE_OR_COMMENTS}({{}}[^:<>{{{{}}}}()\"'#\\ \t\r\n]*+):{_SPACE_OR_COMMENTS}({{}}{{iri}})"

@@ -19,7 +19,7 @@ from typing import NamedTuple, Self
 
 from pyoxigraph import Literal, NamedNode
 
-from triplewire.broker.sparql.lexer import STRING_REGEX_BY_QUOTES
+from triplewire.broker.sparql.lexer import COMMENT_REGEX, STRING_REGEX_BY_QUOTES
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS, contains_any
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import (
@@ -55,7 +55,7 @@ _LANGUAGE = r"[A-Za-z]++(?>-[A-Za-z0-9]++)*+"
 _IRI = r'<[^<>"{}|^`\\\x00-\x20]*+>'  # without escapes
 # Every term contains one of the excluded characters, so whole words without them are skipped. That covers most text.
 _PLAIN_WORDS = r"""[^"'<#:0-9fuU]*[ \t\r\n(){}\[\],;]"""
-_OTHER_TEXT = rf"(?={_WORD_CHARACTER})(?!{_BARE_TERM}){_WORD_CHARACTER}++|\#[^\r\n]*+|(?!{_IRI})<(?=[ \t\r\n=?])"
+_OTHER_TEXT = rf"(?={_WORD_CHARACTER})(?!{_BARE_TERM}){_WORD_CHARACTER}++|{COMMENT_REGEX}|(?!{_IRI})<(?=[ \t\r\n=?])"
 _TEXT_AND_TERM_PATTERN = re.compile(
     rf"((?:{_PLAIN_WORDS}|)(?:(?=<[a-z]|\Z)|(?>{_PLAIN_WORDS}|{_OTHER_TEXT}){{0,{MAX_CACHEABLE_TEXT_CHARS}}}+))"
     rf"({_IRI}|{_BARE_TERM}|(?:{_STRING})(?:@{_LANGUAGE}|\^\^(?:{_IRI}|{_NAME}{_WORD_END})|)"
@@ -63,7 +63,7 @@ _TEXT_AND_TERM_PATTERN = re.compile(
     re.ASCII | re.DOTALL,
 )
 _LITERAL_PATTERN = re.compile(rf"({_STRING})(?:@({_LANGUAGE})|\^\^(.+)|)", re.DOTALL)
-_COMMENT_PATTERN = re.compile(r"#[^\r\n]*")
+_COMMENT_PATTERN = re.compile(COMMENT_REGEX)
 _OPERATION_END_PATTERN = re.compile(rf"\}}{_SPACE}(?:;{_SPACE}|\Z)")
 _VALUES_PATTERN = re.compile(
     rf"\{{{_SPACE}(?i:VALUES){_SPACE}(?P<header>\([^()\0]*+\)|[?$]\w++){_SPACE}\{{(?P<rows>[\0() \t\r\n]*+)\}}",

@@ -9,7 +9,7 @@ from typing import IO
 
 from pyoxigraph import Literal, NamedNode, RdfFormat, parse
 
-from triplewire.broker.sparql.lexer import IRI_REGEX, PREFIXED_NAME_REGEX, STRING_REGEX
+from triplewire.broker.sparql.lexer import COMMENT_REGEX, IRI_REGEX, PREFIXED_NAME_REGEX, STRING_REGEX
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.values.long_numbers import MIN_LONG_NUMBER_CHARS
 from triplewire.broker.values.namespaces import XSD
@@ -32,7 +32,7 @@ _DIGITS_TO_ZEROS = bytes.maketrans(b"123456789", b"000000000")
 _LONG_RUN_OF_ZEROS = b"0" * MIN_LONG_NUMBER_CHARS
 # Matches the text up to and including the next literal with a datatype, or the next long run of digits.
 _NEXT_LITERAL_PATTERN = re.compile(
-    rf"""(?>[^"'<\#0-9]++|{IRI_REGEX}|<|\#[^\r\n]*+|[0-9]{{1,{MIN_LONG_NUMBER_CHARS - 1}}}+(?![0-9])"""
+    rf"""(?>[^"'<\#0-9]++|{IRI_REGEX}|<|{COMMENT_REGEX}|[0-9]{{1,{MIN_LONG_NUMBER_CHARS - 1}}}+(?![0-9])"""
     rf"|(?>{STRING_REGEX})(?!\s*+\^\^))*+"
     rf"(?:(?P<string>{STRING_REGEX})\s*+\^\^\s*+(?P<datatype>{IRI_REGEX}|{PREFIXED_NAME_REGEX})|(?P<digits>[0-9]++))",
     re.DOTALL,

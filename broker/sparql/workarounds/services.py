@@ -21,6 +21,11 @@ from triplewire.broker.sparql.parser import SparqlTextRewriter
 from .patterns import GroupContext
 
 
+def may_call_service(translated_text: str) -> bool:
+    """Return whether a translation may have a SERVICE. A string constant can make the answer true in vain."""
+    return " SERVICE " in translated_text  # A translation has its keywords in uppercase, and between spaces.
+
+
 def rewrite_service(
     service: tree.Service, context: GroupContext, rewriter: SparqlTextRewriter, new_names: Iterator[str]
 ) -> None:
