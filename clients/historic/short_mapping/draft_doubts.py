@@ -1,6 +1,6 @@
 """The doubts of a draft: what the file does not prove, although it can change a stored value or time (`doubts.py`).
 
-A doubt has its answers as data, so that the mapping's mark, the terminal and the web interface offer the same ones.
+A doubt has its answers as data, so that the mapping's marker, the terminal and the web interface offer the same ones.
 """
 
 from __future__ import annotations
@@ -66,6 +66,22 @@ class Doubt:
         return " ".join(f"{self.question} {' or '.join(answers)}".split())
 
 
+class DraftLine(NamedTuple):
+    """A setting of a draft in TOML, with the reason why it is only a guess, or with the description of its doubts."""
+
+    setting: str
+    guess: str = ""
+    doubt: str = ""
+
+    def format(self) -> str:
+        """Return the line of the mapping. A doubt takes the place of a guess."""
+        if self.doubt:
+            return f"{self.setting}  {DOUBT_MARKER} {self.doubt}"
+        if self.guess:
+            return f"{self.setting}  # guess: {self.guess}"
+        return self.setting
+
+
 class DoubtMarker:
     """A collector of the doubts whose lines a draft has marked."""
 
@@ -84,6 +100,9 @@ class DoubtMarker:
 
     def mark(self, line: str, *doubts: Doubt | None) -> str:
         """Append doubts to a line of TOML, and record them. Without any, return the line unchanged."""
-        open_doubts = list(filter(None, doubts))
+        return self.build_line(line, *doubts).format()
+
+    def build_line(self, setting: str, *doubts: Doubt | None) -> DraftLine:
+        """Record doubts, and return a setting together with them."""
         self.add(*doubts)
-        return f"{line}  {DOUBT_MARKER} {'; '.join(map(Doubt.describe, open_doubts))}" if open_doubts else line
+        return DraftLine(setting, doubt="; ".join(map(Doubt.describe, filter(None, doubts))))

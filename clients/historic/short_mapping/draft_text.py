@@ -19,7 +19,7 @@ from triplewire.clients.historic.sources.spreadsheets import list_filled_sheets
 
 from .cell_kinds import has_time_cell
 from .corrections import DraftCorrections
-from .draft_doubts import ENCODING_SUBJECT, Answer, Doubt, DoubtMarker
+from .draft_doubts import ENCODING_SUBJECT, Answer, Doubt, DoubtMarker, DraftLine
 from .id_columns import has_iris
 from .mapping_file import find_format_by_suffix, parse_toml_mapping
 from .record_sample import RecordSample
@@ -35,7 +35,7 @@ def to_toml_string(text: str) -> str:
 
 def mark_guess(line: str, reason: str) -> str:
     """Append the reason for a guess to a line of TOML. Without a reason, the line is a fact."""
-    return f"{line}  # guess: {reason}" if reason else line
+    return DraftLine(line, guess=reason).format()
 
 
 def format_name_from_columns(kind: str, sheet: CsvSample, indexes: Sequence[int], separator: str = "/") -> str:

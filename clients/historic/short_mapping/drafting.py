@@ -434,7 +434,7 @@ def _draft_value_settings(
     else:
         lines += _draft_constant_unit(labeled_sheet.column_names[index], unit, roles)
     numbers = [cell.removesuffix(suffix).strip().replace("\u2212", "-") for cell in cells]
-    separators = settings.draft_separators(numbers)
+    separators = [line.format() for line in settings.draft_separators(numbers)]
     if not separators and not any("." in number for number in numbers) and settings.file_decimal == ",":
         separators = ['decimal = ","']  # Otherwise the next file's 1.012 would be read as about one.
     return lines + separators + settings.draft_missing_values(numbers, roles.missing_value_codes)

@@ -14,7 +14,7 @@ from triplewire.broker.values.missing import parse_finite_number
 
 from .cell_kinds import GROUPING_CHARACTERS, NUMBER_REGEX, split_unit_suffix
 from .corrections import DraftCorrections
-from .draft_doubts import Answer, Doubt, DoubtMarker
+from .draft_doubts import Answer, Doubt, DoubtMarker, DraftLine
 from .draft_text import mark_guess, to_toml_string
 from .missing_values import find_extreme_codes, find_missing_value_markers, guess_missing_value_code
 from .record_sample import RecordSample
@@ -57,7 +57,7 @@ class NumberSettings:
         )
         return self._corrections.decimal or ("".join(marks) if len(marks) == 1 else "")
 
-    def draft_separators(self, cells: Sequence[str]) -> list[str]:
+    def draft_separators(self, cells: Sequence[str]) -> list[DraftLine]:
         """Draft `decimal` and `grouping`. A column's own numbers decide first, and then the user or other columns."""
         numbers = list(filter(NUMBER_REGEX.fullmatch, cells))
         marks = _count_proved_decimal_marks(numbers)
@@ -65,20 +65,18 @@ class NumberSettings:
         groupings = Counter(mark for number in numbers for mark in GROUPING_CHARACTERS if mark in number)
         if groupings:
             has_commas = sum("," in number for number in numbers) > sum("." in number for number in numbers)
-            return [
-                *(['decimal = ","'] if has_commas else []),
-                f"grouping = {json.dumps(groupings.most_common(1)[0][0])}",
-            ]
+            grouping = DraftLine(f"grouping = {json.dumps(groupings.most_common(1)[0][0])}")
+            return [DraftLine('decimal = ","'), grouping] if has_commas else [grouping]
         if len(marks) > 1:
             decimal = "," if marks[","] >= marks["."] else "."
             other = next(
                 number for number in numbers if _find_proved_decimal_mark(number) == _OTHER_DECIMAL_MARK[decimal]
             )
-            return [mark_guess(f'decimal = "{decimal}"', f"most numbers have it, and {other} is rejected")]
+            return [DraftLine(f'decimal = "{decimal}"', f"most numbers have it, and {other} is rejected")]
         if marks or not ambiguous:
-            return _format_separators("".join(marks) or ".", numbers)
+            return list(map(DraftLine, _format_separators("".join(marks) or ".", numbers)))
         if decimal := self._find_decimal(numbers, ambiguous):
-            return _format_separators(decimal, numbers)
+            return list(map(DraftLine, _format_separators(decimal, numbers)))
         example = ambiguous[0]
         decimal = "." if self._sheet.delimiter == "," else example[-4]
         answers = tuple(
@@ -91,7 +89,8 @@ class NumberSettings:
             for mark in (decimal, _OTHER_DECIMAL_MARK[decimal])
         )
         *lines, last = _format_separators(decimal, numbers) or ['decimal = "."']
-        return [*lines, self._marker.mark(last, Doubt("decimal mark", f"the number {example} can be", answers))]
+        doubt = Doubt("decimal mark", f"the number {example} can be", answers)
+        return [*map(DraftLine, lines), self._marker.build_line(last, doubt)]
 
     def _find_decimal(self, numbers: Sequence[str], ambiguous: Sequence[str]) -> str:
         """Return the decimal mark of a column whose marks could all separate thousands, or "" if that is unknown."""

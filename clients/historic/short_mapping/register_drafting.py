@@ -12,14 +12,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from triplewire.clients.historic.doubts import DOUBT_MARKER
 from triplewire.clients.historic.errors import SourceError
 from triplewire.clients.historic.plain.terms import encode_template_value
 from triplewire.clients.historic.plan import PercentEncoding
 from triplewire.clients.historic.sources.unpacked import build_file_name_cell
 
 from .corrections import DraftCorrections
-from .draft_doubts import Doubt, DoubtMarker
+from .draft_doubts import Doubt, DoubtMarker, DraftLine
 from .draft_text import (
     add_header_check,
     draft_source_section,
@@ -248,7 +247,7 @@ def _draft_properties(
             value, reason = _draft_link(column)
             lines.append(mark_guess(f"{key} = {value}", "; ".join(filter(None, (column.doubt, reason)))))
             continue
-        settings = [f'datatype = "{"string" if column.role in SINGLE_ROLES else column.role}"']
+        settings = [DraftLine(f'datatype = "{"string" if column.role in SINGLE_ROLES else column.role}"')]
         if (column_times := times.get(column.index)) is not None:
             settings += draft_time_format(column_times, corrections, marker, is_register=True)
             if column.role == "dateTime" and not column_times.values_include_time_zone:
@@ -268,24 +267,23 @@ def _draft_link(column: RegisterColumn) -> tuple[str, str]:
     return f"{{ {_format_thing(prefix, [column.name])} }}", f"the IRIs of the linked things start with {prefix}/"
 
 
-def _draft_number_settings(table: CsvSample, column: RegisterColumn, numbers: NumberSettings) -> list[str]:
+def _draft_number_settings(table: CsvSample, column: RegisterColumn, numbers: NumberSettings) -> list[DraftLine]:
     suffix = find_unit_suffix(column.values)
-    lines = [f"suffix = {to_toml_string(suffix)}"] if suffix else []
+    lines = [DraftLine(f"suffix = {to_toml_string(suffix)}")] if suffix else []
     lines += numbers.draft_separators([cell.removesuffix(suffix).strip() for cell in column.values])
-    if 'decimal = ","' in lines and table.delimiter == ",":
-        lines.remove('decimal = ","')
-        lines.append(mark_guess('decimal = ","', "the commas are decimal marks, and do not separate a list"))
+    decimal_comma = DraftLine('decimal = ","')
+    if decimal_comma in lines and table.delimiter == ",":
+        lines.remove(decimal_comma)
+        lines.append(decimal_comma._replace(guess="the commas are decimal marks, and do not separate a list"))
     return lines
 
 
-def _join_settings(key: str, column: RegisterColumn, lines: Sequence[str]) -> str:
+def _join_settings(key: str, column: RegisterColumn, lines: Sequence[DraftLine]) -> str:
     """Join the lines of a property into an inline table, followed by their doubts, or else by their guesses."""
-    doubt_mark, guess_mark = f"  {DOUBT_MARKER} ", "  # guess: "
-    settings = [line.partition(doubt_mark)[0].partition(guess_mark)[0] for line in lines]
-    text = f"{key} = {_format_column(column, settings)}"
-    if doubts := "; ".join(filter(None, (line.partition(doubt_mark)[2] for line in lines))):
-        return text + doubt_mark + doubts
-    return mark_guess(text, "; ".join(filter(None, (column.doubt, *(line.partition(guess_mark)[2] for line in lines)))))
+    table = _format_column(column, [line.setting for line in lines])
+    guesses = filter(None, (column.doubt, *(line.guess for line in lines)))
+    doubts = filter(None, (line.doubt for line in lines))
+    return DraftLine(f"{key} = {table}", "; ".join(guesses), "; ".join(doubts)).format()
 
 
 def _describe_omissions(table: CsvSample, columns: Sequence[RegisterColumn]) -> list[str]:

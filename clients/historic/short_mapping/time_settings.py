@@ -14,7 +14,7 @@ from triplewire.clients.historic.plan import TITLE_FIELD, TimeFormat
 
 from .corrections import DraftCorrections
 from .date_order import choose_first_year
-from .draft_doubts import ZONE_SUBJECT, Answer, Doubt, DoubtMarker
+from .draft_doubts import ZONE_SUBJECT, Answer, Doubt, DoubtMarker, DraftLine
 from .draft_text import format_placeholder, mark_guess, to_toml_string
 from .drafted_times import DetectedTimeColumns
 from .sheet import CsvSample
@@ -41,7 +41,8 @@ def draft_time_section(
         setting = f"column = {to_toml_string(names[0])}"
     else:
         setting = f"template = {to_toml_string(' '.join(map(format_placeholder, names)))}"
-    lines = ["[time]", setting, *draft_time_format(times, corrections, marker)]
+    lines = ["[time]", setting]
+    lines += map(DraftLine.format, draft_time_format(times, corrections, marker))
     if times.has_unknown_format:
         lines.append("# guess: the times are in ISO 8601, although no known format fits most of them")
     if times.zone_column is not None:
@@ -49,38 +50,41 @@ def draft_time_section(
     elif times.zone_key:
         lines.append(_draft_zone_column_setting(times.zone_key, times))
     elif not times.values_include_time_zone:
-        lines.append(draft_constant_zone(sheet, times, marker))
+        lines.append(draft_constant_zone(sheet, times, marker).format())
     return lines
 
 
 def draft_time_format(
     times: DetectedTimeColumns, corrections: DraftCorrections, marker: DoubtMarker, *, is_register: bool = False
-) -> list[str]:
+) -> list[DraftLine]:
     """Draft `formats` and `first_year`, unless the times are in ISO 8601."""
     if not times.format:
         return []
     setting = f"formats = [{', '.join(map(to_toml_string, filter(None, (times.format, times.midnight_format))))}]"
-    lines = [marker.mark(setting, times.order_doubt) if times.order_doubt else mark_guess(setting, times.format_guess)]
+    if times.order_doubt:
+        lines = [marker.build_line(setting, times.order_doubt)]
+    else:
+        lines = [DraftLine(setting, times.format_guess)]
     if times.format.count("y") != 2:
         return lines
     year = corrections.first_year or choose_first_year()
     setting = f"first_year = {year}"
     if corrections.first_year:
-        return [*lines, setting]
+        return [*lines, DraftLine(setting)]
     if not is_register:  # Readings are in the past, but the dates of a register can lie ahead.
-        return [*lines, mark_guess(setting, f"the two-digit years are between {year} and {year + 99}")]
+        return [*lines, DraftLine(setting, f"the two-digit years are between {year} and {year + 99}")]
     answers = tuple(
         Answer(f"from {first} to {first + 99}", {"first_year": first}, ("--first-year", str(first)))
         for first in (year, 2000, 1901)
     )
-    return [*lines, marker.mark(setting, Doubt("century", "the two-digit years can be", answers))]
+    return [*lines, marker.build_line(setting, Doubt("century", "the two-digit years can be", answers))]
 
 
-def draft_constant_zone(sheet: CsvSample, times: DetectedTimeColumns, marker: DoubtMarker) -> str:
+def draft_constant_zone(sheet: CsvSample, times: DetectedTimeColumns, marker: DoubtMarker) -> DraftLine:
     """Draft `zone` for times without an offset. UTC stands in for an unknown zone, so that a preview is possible."""
     if times.zone:
         reason = "all tables have the zone of the first" if TITLE_FIELD in sheet.column_names else ""
-        return mark_guess(f"zone = {to_toml_string(times.zone)}", reason)
+        return DraftLine(f"zone = {to_toml_string(times.zone)}", reason)
     remark = ""
     if times.unresolved_time_zone_text:
         remark = f", and only says {times.unresolved_time_zone_text!r:.80}"
@@ -97,7 +101,7 @@ def draft_constant_zone(sheet: CsvSample, times: DetectedTimeColumns, marker: Do
         for meaning, zone in ((in_utc, "UTC"), (in_other_zone, _EXAMPLE_ZONE))
     )
     question = f"the file does not state its time zone{remark}, so {text!r:.60} can be"
-    return marker.mark('zone = "UTC"', Doubt(ZONE_SUBJECT, question, answers))
+    return marker.build_line('zone = "UTC"', Doubt(ZONE_SUBJECT, question, answers))
 
 
 def find_time_example(sheet: CsvSample, indexes: Sequence[int]) -> str:
