@@ -64,7 +64,7 @@ def list_names_read_at_start(config: Config) -> Iterator[tuple[str, str]]:
         yield from _pair_with_setting(f"streams.{name}.named_graphs", stream.named_graphs)
 
 
-def list_names_with_one_meaning(config: Config) -> Iterator[tuple[str, str]]:
+def list_always_expanded_graph_names(config: Config) -> Iterator[tuple[str, str]]:
     """Yield each setting in which a prefixed name loses its literal meaning, together with each of its names."""
     yield from list_names_read_at_start(config)
     for name, output in config.outputs.items():
@@ -77,7 +77,7 @@ def check_graph_prefixes(config: Config, problems: ProblemCollector) -> None:
         *_pair_with_setting("inference.graphs", config.inference.graphs),
         *_pair_with_setting("inference.reveals", config.inference.reveals),
         *_pair_with_setting("validation.graphs", config.validation.graphs),
-        *list_names_with_one_meaning(config),
+        *list_always_expanded_graph_names(config),
     ]
     for name, output in config.outputs.items():
         names += _pair_with_setting(f"outputs.{name}.default_graphs", output.default_graphs)

@@ -85,8 +85,13 @@ def read_secret(path: str | Path) -> str:
 
 
 def read_secret_line(path: str | Path) -> str:
-    """Return the first line of a file with a password or a token. Raise like `read_secret`."""
+    """Return the first line of a file with a password, including any spaces. Raise like `read_secret`."""
     return read_secret(path).partition("\n")[0]
+
+
+def read_token_line(path: str | Path) -> str:
+    """Return the first line of a file with a token, without surrounding white space. Raise like `read_secret`."""
+    return read_secret_line(path).strip()
 
 
 def explain_syntax_error(text: str, line: int, column: int) -> str:

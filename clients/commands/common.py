@@ -21,7 +21,7 @@ from click.core import ParameterSource
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.runtime.owner_file import DEFAULT_DATA_DIRECTORY, OwnerFile
 from triplewire.broker.runtime.tasks import call_on_stop_signal
-from triplewire.broker.runtime.text_files import decode_text, read_secret_line
+from triplewire.broker.runtime.text_files import decode_text, read_token_line
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.clients.client_credentials import ClientCredentials, create_broker_credentials
 from triplewire.clients.protocol.addresses import EndpointUrls
@@ -177,7 +177,7 @@ def credential_and_tls_options(command: C) -> C:
             raise click.UsageError("--token and --token-file exclude each other")
         if token_file is not None:
             try:
-                token = read_secret_line(token_file).strip()
+                token = read_token_line(token_file)
             except UnicodeDecodeError as error:
                 raise click.UsageError("the token contains invalid characters") from error
         if token is not None and not (token.isascii() and token.isprintable() and token):

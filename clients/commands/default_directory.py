@@ -24,7 +24,7 @@ def find_default_directory(*, may_be_stopped: bool = False, choices: Iterable[st
     """Return the default data directory, or None if the running command should use its URL instead.
 
     The directory applies if a broker runs on it, unless `TRIPLEWIRE_URL` names another address. With `may_be_stopped`,
-    it also applies if it has a dataset, and no other broker listens at the default URL. It never applies if
+    it also applies if a broker has used it, and no other broker listens at the default URL. It never applies if
     `--url` or one of the parameters `choices` is given.
     """
     context = click.get_current_context()
@@ -39,7 +39,7 @@ def find_default_directory(*, may_be_stopped: bool = False, choices: Iterable[st
         return directory
     if owner := _find_running_broker(directory):
         return directory if has_default_url or owner.is_at(url) else None
-    is_candidate = may_be_stopped and has_default_url and _has_dataset(directory)
+    is_candidate = may_be_stopped and has_default_url and _was_used_by_broker(directory)
     return directory if is_candidate and _confirm_stopped(url) else None
 
 
@@ -51,12 +51,13 @@ def check_default_directory_is_meant(default_url: str) -> None:
         )
 
 
-def _has_dataset(directory: Path) -> bool:
+def _was_used_by_broker(directory: Path) -> bool:
+    """Return whether `directory` is a backup, or any kind of broker has run on it."""
     if not os.access(directory, os.X_OK):  # It is missing, or belongs to another user.
         return False
     from triplewire.broker.backup.directory import is_data_directory
 
-    # The directory of a follower has a lock, but no journal.
+    # The directory of a follower has no journal, which `is_data_directory` demands for a backup or a restore.
     return (directory / "lock").exists() or is_data_directory(directory)
 
 

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import logging
 
-from triplewire.broker.config.graph_settings import list_names_with_one_meaning
+from triplewire.broker.config.graph_settings import list_always_expanded_graph_names
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.runtime.backoff import Backoff
@@ -44,7 +44,7 @@ class LiteralGraphWatcher:
         prefixes = config.sparql.prefixes
         iri_by_entry = {
             (setting, name): expand_graph_name(name, prefixes)
-            for setting, name in list_names_with_one_meaning(config)
+            for setting, name in list_always_expanded_graph_names(config)
             if find_literal_meaning(name, prefixes)
         }
         for (setting, name), iri in iri_by_entry.items():

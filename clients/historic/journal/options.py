@@ -18,7 +18,7 @@ from urllib.parse import urlsplit
 
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.runtime.extras import describe_missing_extra
-from triplewire.broker.runtime.text_files import read_secret_line
+from triplewire.broker.runtime.text_files import read_token_line
 from triplewire.clients.client_credentials import ClientCredentials
 from triplewire.clients.protocol.addresses import EndpointUrls
 from triplewire.clients.protocol.authorization import Authorization, as_token_source
@@ -104,6 +104,6 @@ class JournalSourceOptions:
 
 def _read_token_file(path: str) -> str:
     try:
-        return read_secret_line(path).strip()
+        return read_token_line(path)
     except (OSError, UnicodeDecodeError) as error:
         raise JournalReadError(f"{path}: cannot read the token: {error}") from error

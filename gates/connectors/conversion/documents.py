@@ -68,6 +68,7 @@ def _check_value_count(body: bytes, config: InputConfig) -> None:
 
 def _parse_json(body: bytes) -> tuple[Any, str]:
     try:
+        # Unlike `text_files.detect_encoding`, this also recognizes UTF-32 without a byte order mark.
         document = _JSON_DECODER.decode(body.decode(json.detect_encoding(body), "surrogatepass"))
     except (ValueError, RecursionError) as error:
         return None, f" (the message is not JSON: {error})"
