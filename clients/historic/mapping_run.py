@@ -12,7 +12,13 @@ from pyspark.sql import functions as F
 
 from triplewire.clients.historic.execution.compiled import CompiledMapping
 from triplewire.clients.historic.execution.records import QUADS_COLUMN, SUBJECT_COLUMN
-from triplewire.clients.historic.parts.merging import POINT_MERGER, QUAD_MERGER, ReadingMerger, RecordMerger
+from triplewire.clients.historic.parts.merging import (
+    POINT_MERGER,
+    QUAD_MERGER,
+    ReadingMerger,
+    RecordMerger,
+    choose_conflict_example,
+)
 from triplewire.clients.historic.parts.omissions import OmissionCounter
 from triplewire.clients.historic.parts.output import MappingRunSettings, PartsManifest
 from triplewire.clients.historic.parts.parts import write_sorted_quad_records
@@ -174,9 +180,9 @@ def _add_reading_counts(preview: MappingPreview, compiled: CompiledMapping, mapp
         F.count_distinct("value").alias("values"), F.concat_ws("\n", SUBJECT_COLUMN, *files).alias("conflict")
     )
     conflicting = F.when(F.col("values") > 1, F.col("conflict"))
-    first_file, last_file = (F.get(F.split("conflict", "\n"), F.lit(index)) for index in (1, 2))
-    example = F.coalesce(F.min(F.when(first_file == last_file, conflicting)), F.min(conflicting))
-    ((readings, count, subject),) = counts.agg(total, F.count(conflicting), example).collect()
+    ((readings, count, subject),) = counts.agg(
+        total, F.count(conflicting), choose_conflict_example(conflicting)
+    ).collect()
     sources = [table.mapping_source for table in compiled.tables.values()]
     conflicts = ValueConflicts.from_subject(count, *subject.split("\n")).name_files(sources) if count else None
     return replace(preview, total_readings=readings or 0, conflicts=conflicts)

@@ -20,6 +20,7 @@ from pydantic import TypeAdapter, ValidationError
 
 from triplewire.broker.runtime.system import limit_own_resources
 from triplewire.clients.historic.loading.corrections import build_removal
+from triplewire.clients.historic.parts.report import DEFAULT_MAX_REJECTED, RejectedRowLimit
 from triplewire.clients.historic.plain.preview import ImportPreview, preview_files
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections
 from triplewire.clients.historic.short_mapping.drafting import draft_mapping
@@ -36,7 +37,6 @@ from .upload_updates import build_insertion, build_replacement_queries, build_se
 MAX_IMPORTED_READINGS: Final = 50_000
 _MAX_CHECKED_VALUES: Final = 2 * MAX_IMPORTED_READINGS  # Some cells are empty.
 _MAX_UPDATES_CHARS: Final = 62 << 20  # The page refuses a response of more than 64 MiB.
-_MAX_REJECTED_FRACTION: Final = 0.01  # As in the command.
 _MAX_LISTED_REJECTIONS: Final = 5
 _MAX_LISTED_IRIS: Final = 101  # The page's query filters by at most 100.
 _MAX_MEMORY_BYTES: Final = 2 << 30
@@ -109,7 +109,9 @@ def _preview_register(
     register = Register.from_quads(mapping, preview.quads)
     headings, *table = register.build_table()
     response |= {"headings": headings, "table": table, "is_too_large": not preview.is_complete}
-    response |= _describe_rejections(preview, max_fraction=0)  # The thing of a rejected row would be removed.
+    response |= _describe_rejections(
+        preview, RejectedRowLimit(max_count=0)
+    )  # The thing of a rejected row would be removed.
     if conflicts := register.describe_conflicts():
         return response | {"problem": conflicts}
     if not preview.is_complete:
@@ -124,21 +126,21 @@ def _preview_register(
     return response | {"updates": list(register.build_updates())} if with_updates and not draft.doubts else response
 
 
-def _describe_rejections(preview: ImportPreview, max_fraction: float = _MAX_REJECTED_FRACTION) -> dict[str, Any]:
+def _describe_rejections(preview: ImportPreview, limit: RejectedRowLimit) -> dict[str, Any]:
     return {
         "rejected": len(preview.rejections),
         "rejections": preview.rejections[:_MAX_LISTED_REJECTIONS],
         "notes": preview.notes,
-        "warning": _describe_contradictions(preview, max_fraction),
+        "warning": _describe_contradictions(preview, limit),
     }
 
 
-def _describe_contradictions(preview: ImportPreview, max_fraction: float) -> str | None:
+def _describe_contradictions(preview: ImportPreview, limit: RejectedRowLimit) -> str | None:
     """Return what would stop the command. The page imports such a file only with the user's consent."""
     texts = list(preview.doubts)
     if preview.conflicts is not None and not preview.conflicts.is_within_one_file:
         texts.append(preview.conflicts.describe())
-    if len(preview.rejections) > max_fraction * preview.checked_rows:
+    if not limit.allows(len(preview.rejections), preview.checked_rows):
         texts.append(f"{len(preview.rejections):,} of {preview.checked_rows:,} rows have invalid values")
     return ". ".join(texts) or None
 
@@ -148,7 +150,7 @@ def _describe_result(preview: ImportPreview, base_iri: str) -> dict[str, Any]:
         "table": build_reading_table(preview.readings, base_iri),
         "readings": preview.total_readings,
         "summary": describe_reading_count(preview),
-        **_describe_rejections(preview),
+        **_describe_rejections(preview, RejectedRowLimit.parse(DEFAULT_MAX_REJECTED)),
         "sensors": list(dict.fromkeys(reading.sensor for reading in preview.readings))[:_MAX_LISTED_IRIS],
         "properties": list(dict.fromkeys(reading.property for reading in preview.readings))[:_MAX_LISTED_IRIS],
     }

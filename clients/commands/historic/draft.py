@@ -20,7 +20,7 @@ from triplewire.clients.historic.loading.backfill import find_history
 from triplewire.clients.historic.loading.history_keys import read_live_series
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import is_local_path, to_local_path
-from triplewire.clients.historic.parts.report import RejectedRowLimit
+from triplewire.clients.historic.parts.report import DEFAULT_MAX_REJECTED, RejectedRowLimit
 from triplewire.clients.historic.plain.preview import ImportPreview, preview_files
 from triplewire.clients.historic.register import Register
 from triplewire.clients.historic.short_mapping.corrections import DraftCorrections, DraftKind
@@ -33,7 +33,7 @@ from triplewire.clients.historic.sources.unpacked import has_packed_suffix
 
 from .doubts import announce_doubts, print_doubts
 from .draft_questions import Draft, ZoneParam, draft_with_choices
-from .options import DEFAULT_MAX_REJECTED, SparkOptions, spark_options
+from .options import SparkOptions, spark_options
 from .preview import print_mapping_preview, print_notes
 from .terminal import print_warning
 

@@ -32,7 +32,12 @@ from triplewire.clients.historic.loading.resume import (
 from triplewire.clients.historic.mappings import read_mapping
 from triplewire.clients.historic.part_files import PartFilesError, is_local_path
 from triplewire.clients.historic.parts.output import MappingRunSettings, PartFileSettings
-from triplewire.clients.historic.parts.report import MappingReport, RejectedRowLimit, TooManyRejectedRows
+from triplewire.clients.historic.parts.report import (
+    DEFAULT_MAX_REJECTED,
+    MappingReport,
+    RejectedRowLimit,
+    TooManyRejectedRows,
+)
 from triplewire.clients.historic.plain.run import MAX_VALUES, run_mapping_without_spark
 from triplewire.clients.historic.plan import ConstantTerm, MappingPlan, TermMap, TermType, override_source_paths
 from triplewire.clients.historic.point_mapping import PointMapping
@@ -46,7 +51,6 @@ from .doubts import Consent, announce_doubts, print_doubts
 from .draft import draft
 from .import_subcommands import generate, parts
 from .options import (
-    DEFAULT_MAX_REJECTED,
     LoadDestination,
     LoadPacingOptions,
     SparkOptions,

@@ -52,7 +52,6 @@ if TYPE_CHECKING:
 
 CommandT = TypeVar("CommandT", bound="Callable[..., object]")
 
-DEFAULT_MAX_REJECTED = "1%"
 _DEFAULT_RETRIES = ClientSettings().retries
 _DEFAULT_CHUNK_SETTINGS = UploadChunkSettings()
 # spark-submit sets this variable, and also chooses the master.

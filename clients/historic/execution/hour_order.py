@@ -63,6 +63,21 @@ def find_rows_in_second_occurrence(
     return second_hour_rows, ambiguous_rows
 
 
+def settle_ambiguous_rows(
+    rows: Sequence[DaylightSavingTransitionRow], repeated_hour: str
+) -> tuple[Sequence[DaylightSavingTransitionRow], Sequence[DaylightSavingTransitionRow]]:
+    """Apply the setting `repeated_hour` to rows whose order does not show which hour is meant.
+
+    Returns:
+        The rows that are in the second hour, and those that remain a doubt.
+    """
+    if repeated_hour == "second":
+        return rows, ()
+    if repeated_hour == "first":
+        return (), ()
+    return (), rows
+
+
 def describe_ambiguous_rows(rows: Sequence[DaylightSavingTransitionRow], file_name: str) -> str:
     """Return the doubt about rows whose order does not show which hour is meant. `file_name` has the first of them."""
     wall_time = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=rows[0].wall_time_us)

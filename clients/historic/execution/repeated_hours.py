@@ -37,6 +37,7 @@ from .hour_order import (
     describe_ambiguous_rows,
     find_dst_ambiguous_columns,
     find_rows_in_second_occurrence,
+    settle_ambiguous_rows,
 )
 from .texts import LAST_WHOLE_ROW_SELECT_STAGE, StringColumnBuilder, select_where
 from .timestamps import (
@@ -74,11 +75,10 @@ def resolve_repeated_dst_hours(table: SourceTable, mapping: MappingPlan) -> Sour
         second_hour_rows = set()
         ambiguous_rows = sorted((row for row in rows if row.wall_time_occurs_twice), key=lambda row: row.wall_time_us)
     doubts = table.doubts
-    repeated_hour = time_columns[0][1].repeated_hour
-    if repeated_hour == "second":
-        second_hour_rows.update(ambiguous_rows)
-    elif ambiguous_rows and not repeated_hour:
-        doubts = (*doubts, describe_ambiguous_rows(ambiguous_rows, display_path(ambiguous_rows[0].file_uri)))
+    chosen_rows, doubtful_rows = settle_ambiguous_rows(ambiguous_rows, time_columns[0][1].repeated_hour)
+    second_hour_rows.update(chosen_rows)
+    if doubtful_rows:
+        doubts = (*doubts, describe_ambiguous_rows(doubtful_rows, display_path(doubtful_rows[0].file_uri)))
     return replace(
         table,
         is_in_repeated_dst_hour=_is_row_in_index_ranges(group_rows_into_index_ranges(rows, second_hour_rows)),

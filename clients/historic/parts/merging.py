@@ -221,3 +221,9 @@ class PointMerger(RecordMerger):
 
 QUAD_MERGER: Final = QuadMerger()
 POINT_MERGER: Final = PointMerger()
+
+
+def choose_conflict_example(conflict: Column) -> Column:
+    """Aggregate the values of a column like `CONFLICT_COLUMN` to one example. Prefer a conflict within one file."""
+    first_file, last_file = (F.get(F.split(conflict, "\n"), F.lit(index)) for index in (1, 2))
+    return F.coalesce(F.min(F.when(first_file == last_file, conflict)), F.min(conflict))

@@ -15,6 +15,7 @@ from triplewire.clients.historic.conflicts import ValueConflicts
 from triplewire.clients.historic.errors import HistoryError
 from triplewire.clients.historic.part_files import POINTS_FORMAT, PartFileManifestEntry
 
+DEFAULT_MAX_REJECTED: Final = "1%"
 MAX_REPORTED_SENSORS: Final = 1000
 MAX_REPORTED_PROPERTIES: Final = 1000
 ADVICE_FOR_1970: Final = "check the unit of Unix times (epoch_s or epoch_ms), and that the format has the year"

@@ -26,7 +26,14 @@ from triplewire.clients.historic.execution.records import (
 )
 from triplewire.clients.historic.execution.timestamps import format_in_utc
 
-from .merging import CONFLICT_COLUMN, DUPLICATE_COUNT_COLUMN, LINE_COUNT_COLUMN, TEXT_COLUMN, aggregate_report_columns
+from .merging import (
+    CONFLICT_COLUMN,
+    DUPLICATE_COUNT_COLUMN,
+    LINE_COUNT_COLUMN,
+    TEXT_COLUMN,
+    aggregate_report_columns,
+    choose_conflict_example,
+)
 from .report import (
     JUMP_PERIOD_S,
     MAX_REPORTED_PROPERTIES,
@@ -162,14 +169,12 @@ def _aggregate_by_all_groupings(records: DataFrame) -> DataFrame:
 
 def _aggregate_by_each_grouping(groups: DataFrame) -> DataFrame:
     summed_names = (*_SIZE_COLUMNS, SOURCE_ROW_COUNT_COLUMN, "observations", "with_sensor", "future")
-    first_file, last_file = (F.get(F.split(CONFLICT_COLUMN, "\n"), F.lit(index)) for index in (1, 2))
-    conflict_in_one_file = F.min(F.when(first_file == last_file, F.col(CONFLICT_COLUMN)))
     return groups.groupingSets([*([name] for name in _GROUPING_COLUMNS), []], *_GROUPING_COLUMNS).agg(
         F.grouping_id().alias("grouping"),
         *(F.sum(name).alias(name) for name in summed_names),
         F.bit_or("periods").alias("periods"),
         F.count(CONFLICT_COLUMN).alias("conflicts"),
-        F.coalesce(conflict_in_one_file, F.min(CONFLICT_COLUMN)).alias(CONFLICT_COLUMN),
+        choose_conflict_example(F.col(CONFLICT_COLUMN)).alias(CONFLICT_COLUMN),
         F.min(MINIMUM_COLUMN).alias(MINIMUM_COLUMN),
         F.max(MAXIMUM_COLUMN).alias(MAXIMUM_COLUMN),
         _format_utc_time(F.min("first")).alias("first"),

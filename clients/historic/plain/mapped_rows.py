@@ -15,6 +15,7 @@ from triplewire.clients.historic.execution.hour_order import (
     describe_ambiguous_rows,
     find_dst_ambiguous_columns,
     find_rows_in_second_occurrence,
+    settle_ambiguous_rows,
     wall_time_occurs_twice,
 )
 from triplewire.clients.historic.origins import format_file_uri
@@ -99,8 +100,9 @@ def _find_rows_in_second_hour(
                         )
                     )
     second_hour_rows, ambiguous_rows = find_rows_in_second_occurrence(near_rows)
-    if ambiguous_rows and time_columns[0][1].repeated_hour == "second":
-        second_hour_rows.update(ambiguous_rows)
-    elif ambiguous_rows and not time_columns[0][1].repeated_hour:
-        doubts.append(describe_ambiguous_rows(ambiguous_rows, name_file(rows[ambiguous_rows[0].row_index].file)))
+    if ambiguous_rows:
+        chosen_rows, doubtful_rows = settle_ambiguous_rows(ambiguous_rows, time_columns[0][1].repeated_hour)
+        second_hour_rows.update(chosen_rows)
+        if doubtful_rows:
+            doubts.append(describe_ambiguous_rows(doubtful_rows, name_file(rows[doubtful_rows[0].row_index].file)))
     return {row.row_index for row in second_hour_rows}
