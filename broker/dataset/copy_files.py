@@ -282,6 +282,7 @@ class CopyFiles:
         """Store a checkpoint. The store must have been flushed since it had the record `checkpoint.sequence`."""
         with self._checkpoint_lock, self._translate_errors():
             self._inventory = self._inventory.update(self.store_path)
+            # The watermark must be durable first, because a start rejects a checkpoint of another revision.
             fsync_descriptor(self._watermark_descriptor)
             self._store_checkpoint(checkpoint)
             write_journal_position(self.path, checkpoint.sequence)

@@ -112,6 +112,8 @@ class DiskStoreRewriter:
         """
         holder = self._store_holder
         with holder.write_lock:
+            # Under the lock, so that each write either precedes the copy or is recorded. The reference is weak, because
+            # the store closes only when nothing refers to it.
             self._source = weakref.ref(holder.require_store())
             freed_bytes = self.dead_terms.dead_bytes
         try:
@@ -128,6 +130,7 @@ class DiskStoreRewriter:
             self._missed_weight = 0
             release_free_memory()
         with holder.write_lock:
+            # The terms that were deleted during the rewrite may be in the new files, so they still count.
             self.dead_terms.dead_bytes -= freed_bytes
         self.dead_terms.save()
         return pause_s
@@ -159,6 +162,7 @@ class DiskStoreRewriter:
         assert self._source is not None
         if holder.store is not self._source() or self._owner.needs_recovery():
             raise StoreError("the store has failed while it was being rewritten")
+        # The core appends meanwhile, so a loop until the queue is empty might never end.
         for _ in range(len(self._missed_deltas)):
             delta = self._missed_deltas.popleft()
             self._missed_change.apply_record(JournalRecord.from_delta(delta, 0, 0, ""))

@@ -105,6 +105,7 @@ class AwaitedQueries:
     def find_delay_s(self, subscriber: SubscriberId) -> float:
         """Return how long the core has waited for a subscriber, since the last minute in which it did not."""
         now = time.monotonic()
+        # Read once, because the core may end its wait at any moment.
         subscribers, started_at = self._current_wait or ((), now)
         return self._find_past_delay_s(subscriber, now) + (now - started_at if subscriber in subscribers else 0.0)
 

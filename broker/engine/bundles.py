@@ -45,6 +45,7 @@ async def apply_bundle(
         try:
             await submit_pipeline(pipeline)
         except BrokerError as error:
+            # The whole job has failed, as in a failed sync. Its results are in the store, but may not be durable.
             return BundleOutcome(results, error, len(pipeline.results))
         results += pipeline.results
         if pipeline.failure is not None:

@@ -103,6 +103,7 @@ def execute_pipeline(
         if pipeline.failure is not None or now >= deadline or must_hold():
             break
         if len(messages) >= _MAX_MESSAGES_PER_SUBSCRIBER:
+            # No subscriber can have too many before the total does. Each call counts only the new messages.
             message_counts.update(map(itemgetter(0), messages[message_counts.total() :]))
             if max(message_counts.values()) >= _MAX_MESSAGES_PER_SUBSCRIBER:
                 break

@@ -179,6 +179,7 @@ class ClosureComputation:
         self._check_schema()
         ranks, inferred_before = self._ranks, self._inferred_before
         inserted = [fact for fact, rank in ranks.items() if rank and fact not in inferred_before]
+        # A fact is gone if its rank is 0, or if it was to be replaced and no derivation has given it a rank.
         deleted = list(filterfalse(ranks.get, inferred_before))
         ranks.update(dict.fromkeys(deleted, 0))
         return InferredChange(inserted, deleted, ranks)
@@ -186,6 +187,7 @@ class ClosureComputation:
     def _do_tasks(self, tasks: _Tasks, rank: int) -> None:
         for join, keys in tasks.keys.items():
             self._suspect_results(join, keys, join.min_rank)
+        # Removals come before additions, so that no new fact rests on a premise that this turn removes.
         if tasks.suspects:
             self._check_suspects(tasks.suspects, rank)
         for join, keys in tasks.keys.items():
@@ -223,6 +225,7 @@ class ClosureComputation:
 
     def _set_rank(self, fact: Fact, rank: int) -> None:
         """Change the rank of a fact that is inferred now."""
+        # Without an entry the fact has its stored rank, so an earlier computation has inferred it.
         if fact not in self._ranks:
             self._inferred_before.add(fact)
         self._ranks[fact] = rank
@@ -316,8 +319,10 @@ class ClosureComputation:
 
     def _follow_new_facts(self, groups: dict[str, list[Fact]], rank: int) -> None:
         for predicate, facts in groups.items():
+            # A new fact can have been removed again while it waited for its turn.
             group = [fact for fact in facts if fact not in self._missing] if self._missing else facts
             for join in self._index.find_joins(predicate).forward:
+                # A full join that is still to come finds the consequences of these facts too.
                 if not (starts := join.select_starts(group)) or join.clause in self._waiting_clauses:
                     continue
                 if join.min_rank > rank:
@@ -384,6 +389,7 @@ class ClosureComputation:
         self._budget.count_steps(len(suspects))
         facts = [fact for fact in suspects if self._get_rank(fact) == rank]  # the others have been removed before
         new_ranks = self._derive(facts, rank)
+        # A fact that stays gets the rank of its derivation, and can then support others.
         if rank == UNKNOWN_RANK:
             for fact, new_rank in new_ranks.items():
                 self._set_rank(fact, new_rank)
@@ -396,6 +402,7 @@ class ClosureComputation:
         for predicate, group in groups.items():
             for join in self._index.find_joins(predicate).forward:
                 if starts := join.select_starts(group):
+                    # Facts of unknown rank share one number, although they can follow from each other.
                     self._suspect_results(join, starts, rank if rank == UNKNOWN_RANK else rank + 1)
             if is_auxiliary(predicate):
                 self._budget.pair_count -= len(group)
@@ -403,6 +410,7 @@ class ClosureComputation:
         # Only now, because a derivation can have several of these facts as its premises.
         for predicate, group in groups.items():
             self.graph.remove(predicate, group)
+        # Facts of rank 0 were asserted, and must not count as inferred before.
         for fact in facts if rank else ():
             self._set_rank(fact, 0)
         self._missing.update(facts)

@@ -74,6 +74,7 @@ class CorrectionBuilder:
             return self._corrections
         steps_before = self._budget.step_count
         changed_default = self._update_default_graph()
+        # Each named graph would repeat those steps. One with fewer triples than this is cheaper to recompute.
         size_limit = (self._budget.step_count - steps_before) // _STEPS_PER_RECOMPUTED_TRIPLE
         for graph in self._visit_graphs(graph_names):
             if size_limit and graph.is_smaller_than(size_limit):
@@ -160,6 +161,7 @@ class CorrectionBuilder:
         def was_asserted(fact: Fact) -> bool:
             return fact in graph and not graph.get_rank(fact)
 
+        # A triple is new in the union only if neither graph has asserted it, and gone only if neither keeps it.
         for fact in chain(inserted, new_default.added):
             count_steps(1)
             if fact not in old_default and (fact in inserted or not was_asserted(fact)):
@@ -196,6 +198,7 @@ class CorrectionBuilder:
         self._budget.count_steps(len(gained) + len(lost))
         # The delta also lists inferred triples as deleted if it clears the graph before it inserts.
         kept = (requested.deleted - retracted).difference(lost)
+        # A triple that turns from asserted into inferred, or back, stays in the store. Only its marker changes.
         self._corrections.append(
             GraphCorrection(
                 graph_name=str(graph.name),

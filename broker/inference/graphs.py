@@ -101,6 +101,7 @@ class InferredState:
         added: defaultdict[str, list[Fact]] = defaultdict(list)
         removed: defaultdict[str, list[Fact]] = defaultdict(list)
         for fact, rank in zip(facts, ranks, strict=True):
+            # An unstored fact exists exactly while it has a rank.
             if not is_storable(fact[1]) and bool(rank) != (fact in self.ranks):
                 (added if rank else removed)[fact[1]].append(fact)
             if rank:
@@ -120,6 +121,7 @@ class InferredState:
 
     def list_unstored_inferences(self) -> dict[str, Relation]:
         """Return the relations of `unstored`, without the cells of VALUES."""
+        # A relation has either only cells or only inferred facts, so its first fact decides.
         return {name: each for name, each in self.unstored.relations.items() if next(iter(each.facts)) in self.ranks}
 
     def count_pairs(self) -> int:
@@ -286,6 +288,7 @@ class StoredGraph:
         """Implement `FactSource`."""
         key = lookup + self._name_if_any
         entry: Collection[Fact] | int | None = self._cache.get(key)
+        # A number says only that the matches exceed an earlier limit. They may fit a higher one.
         if entry is None or (type(entry) is int and entry < limit):
             if lookup[1] is not None and not is_storable(lookup[1]):
                 entry = self.state.unstored.find(lookup)
@@ -316,6 +319,7 @@ class StoredGraph:
         key = (None, predicate, None, *self._name_if_any)
         if isinstance(exceeded := self._cache.get(key), int) and exceeded >= limit:
             return None
+        # Skipping quads is cheaper than converting them, so the size is tested first.
         if list(islice(store.quads_for_pattern(*pattern), limit, limit + 1)):
             self._graphs.remember(key, limit)
             return None
@@ -341,6 +345,7 @@ class StoredGraph:
         if self.name is DEFAULT_GRAPH and end <= FIRST_PAGE_FACTS + 1:
             # Naming the default graph takes longer than reading a few quads of all graphs does.
             quads = list(islice(store.quads_for_pattern(*terms), end))
+            # A full page may consist of the quads of other graphs, and so proves nothing.
             quads = [quad for quad in quads if quad.graph_name == DEFAULT_GRAPH] if len(quads) < end else None
         if quads is None:
             quads = list(islice(store.quads_for_pattern(*terms, self.name), start, end))

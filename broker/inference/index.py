@@ -77,6 +77,7 @@ class NegationWatch:
         variables = list_variables(clause.clause.items)
         others = select_connected([other for other in neighbors if other != atom], list_variables([atom]))
         key = sorted(list_variables([atom, *others]) & variables)
+        # If the fact itself has the whole key, the other patterns need not be joined.
         self._key_join = Join(atom, () if set(key) <= set(atom) else others, [key])
         self.join = ClauseJoin(clause, key, clause.clause.items)
         self.start_object = None if is_variable(atom.object_) else atom.object_
@@ -195,6 +196,7 @@ class RuleIndex:
             if quad.predicate in self._watched_terms and (graph := self.stored_graphs.get(quad.graph_name)):
                 fact = to_fact(quad)
                 graph.invalidate(fact)
+                # A triple of the schema can name the predicate that it describes as its subject or as its object.
                 if fact[1] in self.guard_predicates:
                     self._joins_by_predicate.pop(fact[0], None)
                     self._joins_by_predicate.pop(fact[2], None)
@@ -220,5 +222,6 @@ class PendingIndex:
             return self.stored.find_joins(predicate)
         joins = self._newly_described[predicate]
         if joins is None:
+            # The store does not have the new schema yet, so the guards are not tested.
             joins = self._newly_described[predicate] = self.stored.select_joins(predicate)
         return joins

@@ -240,6 +240,7 @@ class _Match:
 
     @cached_property
     def _next_operator(self) -> _Operator:
+        # Built on demand, because the number of possible orders grows with the factorial of the patterns.
         return self._join.build_operator(self._layout.finish(self._atom).append(self._atom))
 
     def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:

@@ -48,6 +48,7 @@ class PendingGraph:
         """Add facts of one predicate that the graph does not contain."""
         if (relation := self._whole_relations.get(predicate)) is not None:
             relation.add(facts)
+        # `base` still has a fact that was removed, so `added` must not get a second copy.
         if self.removed and (returned := self.removed.intersection(facts)):
             self.removed -= returned
             facts = [fact for fact in facts if fact not in returned]
@@ -111,6 +112,7 @@ class PendingGraph:
         count = self._lookup_counts[predicate]
         if count < self._counts_for_next_attempt.get(predicate, _MIN_LOOKUPS_TO_READ_PREDICATE):
             return None
+        # The predicate may be too large to read. With growing intervals, the failed attempts cost little in all.
         self._counts_for_next_attempt[predicate] = count * _ATTEMPT_GROWTH_FACTOR
         facts = self._base.read_predicate(predicate, count * _FACTS_READ_PER_LOOKUP, self._count_steps)
         if facts is None:

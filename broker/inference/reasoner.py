@@ -172,8 +172,10 @@ class RuleReasoner:
         Raises:
             BrokerError, CannotRunInline: As `ComputationRunner.run` does.
         """
+        # The last update may have been refused after its inference, as by validation.
         self._unwritten = None
         clears_default = DEFAULT_GRAPH in delta.emptied_graphs
+        # Some triples follow even in an empty graph, so the graph cannot be dropped as a whole.
         if clears_default and self._rules.infers_from_nothing:
             delta = replace(delta, emptied_graphs=delta.emptied_graphs - {DEFAULT_GRAPH})
         if concerned_names := self._find_concerned_graphs(delta):
@@ -232,6 +234,7 @@ class RuleReasoner:
             with acquire_lock_cancelably(self._dataset.store_lock, check_canceled), suppress(ProofOutdatedError):
                 return self._try_prove(quad, check_canceled)
             check_canceled()
+            # The lock is free here, so that a burst of updates can end before the next attempt.
             time.sleep(_PROOF_RETRY_DELAY_S)
 
     def _try_prove(self, quad: Quad, check_canceled: CancelCheck) -> Proof:
@@ -244,6 +247,7 @@ class RuleReasoner:
                 step_count = 0
                 with self._dataset.store_lock.pause():
                     check_canceled()
+                # The core may have written during the pause. A proof must not mix two states of the graph.
                 if self._commit_count != commit_count:
                     raise ProofOutdatedError
 

@@ -77,6 +77,7 @@ class Journal:
         self.incomplete_tail_bytes = end.incomplete_tail_bytes
         # If the segments were deleted but the snapshots were not, do not reuse the snapshots' sequence numbers.
         self._last_sequence_number = self._committed_sequence_number = max([end.last_sequence_number, *snapshots])
+        # `open_for_appending` has synced the records of the last run.
         self._synced_sequence_number = self._last_sequence_number
         if snapshots:
             fsync_folder(directory / SNAPSHOTS_FOLDER)  # A kill may have left the name of the newest one unsynced.
@@ -292,6 +293,7 @@ class Journal:
 
     def is_sync_due(self) -> bool:
         """Return whether there are records that the fsync policy requires the next `sync` to make durable."""
+        # A sync between `append` and `commit_last_record` covers the bytes of a record, but does not release it.
         is_behind = self._synced_sequence_number < self._committed_sequence_number
         return (is_behind or self._appended_bytes != self._synced_bytes) and self._config.fsync != "never"
 
@@ -310,6 +312,7 @@ class Journal:
         segments = self._segment_files
         # An uncommitted record does not count, because another one may get its number during the sync.
         sequence = self._committed_sequence_number
+        # Both counters are read before the sync, which need not cover what the writer appends while it runs.
         appended_bytes = self._appended_bytes
         started_at = time.monotonic()
         segments.sync()

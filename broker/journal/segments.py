@@ -135,6 +135,7 @@ class SegmentFiles:
             reader.first_sequence_number, self._stored_segments[-1].first_record_time_ms, reader.offset
         )
         assert reader.header is not None
+        # After a kill, the last records may be only in the page cache, and followers are about to read them.
         fsync_file_and_name(reader.path)
         # A segment has lines of only one Oxigraph version. After an upgrade, the next record starts a new segment.
         if reader.header.writer_version == WRITER_VERSION:

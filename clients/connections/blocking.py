@@ -291,6 +291,7 @@ class Connection(Closing):
         try:
             SHARED_EVENT_LOOP_THREAD.run(self._async_connection.close())
         finally:
+            # A forked child must leave the connections of its parent alone.
             if not self._async_connection._is_inherited:
                 self._driver.close()
 
@@ -308,6 +309,7 @@ class Connection(Closing):
             return
         subscription = connection._hold_subscription(request, change_queue)
         with closing(SHARED_EVENT_LOOP_THREAD.iterate(subscription, connection._check_process)) as queues:
+            # The subscription lasts while that iterator is open. The changes bypass it, and so the event loop.
             next(queues)
             while (change := change_queue.next_change_blocking()) is not None:
                 yield change

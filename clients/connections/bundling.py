@@ -55,6 +55,7 @@ class UpdateBundler:
             if queued.update.url != url or char_count > _MAX_BUNDLE_CHARS or len(bundle) == self._max_count:
                 break
             bundle.append(queued)
+        # The oldest update may exceed the size limit by itself.
         return bundle or [oldest]
 
     def split_response(self, bundle: Sequence[QueuedUpdate], reply: HttpReply) -> None:
@@ -62,6 +63,7 @@ class UpdateBundler:
         replies = _parse_outcomes(reply)
         if replies:
             numbers = (queued.sequence_number for queued in bundle)
+            # A bundle that has ended early has fewer replies. The other updates are sent again.
             self._replies_by_number = dict(zip(numbers, replies, strict=False))
             self._max_count = MAX_BUNDLE_UPDATES
             if len(replies) < len(bundle):

@@ -87,6 +87,7 @@ class UpdateOutbox:
         """
         size = len(get_update_text(request.operation).encode())
         with self.lock:
+            # An empty outbox takes an update of any size, which could otherwise never be sent.
             if self._sizes_by_number and self._size_bytes + size > self._max_bytes:
                 raise OutboxFull(
                     f"the outbox is full: {len(self)} updates of {self._size_bytes:,} bytes are waiting for the broker "

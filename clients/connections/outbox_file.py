@@ -43,6 +43,7 @@ class OutboxFile:
         with self._translate_sqlite_errors():
             self._database = connect_exclusively(path, self, _FORMAT)
             self._database.execute("PRAGMA synchronous = NORMAL")
+            # `place` is in the idempotency key. Without AUTOINCREMENT, SQLite would reuse it once the table is empty.
             self._database.execute(
                 "CREATE TABLE IF NOT EXISTS updates (place INTEGER PRIMARY KEY AUTOINCREMENT, key TEXT, url TEXT, "
                 "method TEXT, sparql TEXT, graphs TEXT)"
@@ -92,6 +93,7 @@ class OutboxFile:
                         "once with the URL of their broker instead of the profile"
                     )
                 new_urls[old_url] = matches[0]
+            # In a second pass, so that nothing is redirected if any URL is ambiguous.
             for old_url, new_url in new_urls.items():
                 logger.info("updates that waited for %s now go to %s", old_url, new_url)
                 self._database.execute("UPDATE updates SET url = ? WHERE url = ?", (new_url, old_url))

@@ -147,6 +147,7 @@ class UpdateOutboxSender:
         """Start sending the updates in the outbox."""
         with self._outbox.lock:
             self._is_idle = False
+            # This races with `_complete_attempt` on the caller's thread. The first to take the attempt finishes it.
             attempt = self._direct_attempt
             self._direct_attempt = None
         if attempt is not None:
@@ -235,6 +236,7 @@ class UpdateOutboxSender:
             with suppress(TimeoutError):
                 async with asyncio.timeout(self._settings.timeout_s):
                     await self._safe_to_close_event.wait()
+                    # An `on_refused` callback may close the connection, and must not wait for itself.
                     if callbacks := self._refusal_callback_tasks - {asyncio.current_task()}:
                         await asyncio.wait(callbacks)
             self._sending_task.cancel()
@@ -308,6 +310,7 @@ class UpdateOutboxSender:
         if isinstance(response, Exception):
             return None
         receipt = read_confirmation(response.status, parse_json_object(response.body))
+        # Only the sender can learn from a receipt that the server is no broker, or that the broker is back.
         if receipt is None or receipt.counts is None or self._liveness.has_offline_subscriber:
             return None
         with self._outbox.lock, suppress(ClientError):  # the sender reports a failure of the file
@@ -320,6 +323,7 @@ class UpdateOutboxSender:
         return None
 
     async def _hand_over_attempt(self, attempt: DirectAttempt, response: HttpReply | Exception) -> UpdateReceipt:
+        # The sender may have adopted the attempt already, as when it was late.
         if attempt is self._direct_attempt:
             self.start()
         assert attempt.result is not None
@@ -364,10 +368,12 @@ class UpdateOutboxSender:
         self._is_waiting_with_file = False
         with self._outbox.lock:
             queued = self._outbox.peek_oldest_update()
+            # Under the same lock, so that a thread which queues an update after the look also sees the flag.
             self._is_idle = queued is None
         if queued is None:
             self._outbox_empty_event.set()
             self._safe_to_close_event.set()
+            # No wake-up is lost: such a thread calls `start` through the event loop, and so only after this.
             self._updates_queued_event.clear()
             await self._updates_queued_event.wait()
             return
@@ -391,6 +397,7 @@ class UpdateOutboxSender:
                 self._liveness.handle_update_applied()
                 return outcome
             error = outcome
+            # The broker may be healthy behind a dead connection, so there is neither a delay nor a failover.
             if isinstance(error, ConnectionSilent):
                 logger.info("repeating an update: %s", error)
                 silences += 1
@@ -460,6 +467,7 @@ class UpdateOutboxSender:
         self._raise_if_withdrawn([queued])
         attempt = self._adopted_attempt
         self._adopted_attempt = None
+        # The numbers differ if the update of the adopted attempt has been withdrawn.
         if attempt is not None and attempt.number == queued.sequence_number:
             waited_s = time.monotonic() - attempt.started_at
             size = len(self._build_request(queued).body)
@@ -475,6 +483,7 @@ class UpdateOutboxSender:
             self._bundler.split_response(bundle, await self._request(call, queued, detects_silence=detects_silence))
             if (reply := self._bundler.pop_reply(queued)) is not None:
                 return reply
+        # This also follows a bundle without outcomes. If the broker has applied it, the key prevents a repetition.
         call = self._build_request(queued, partial(self._mark_sent, [queued]))
         return await self._request(call, queued, detects_silence=detects_silence)
 

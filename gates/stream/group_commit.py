@@ -80,6 +80,7 @@ class StreamGroupCommit:
         receipts = [self._number_events(request.events, request.publisher, entries_by_id) for request in requests]
         entries = list(entries_by_id.values())
         group = self._group = _Group(requests, receipts, entries, self._history.write_durably(entries))
+        # The callback may run on the thread that syncs, and only the event loop may touch the stream.
         group.sync.add_done_callback(lambda _: self._loop.call_soon_threadsafe(self._finish_group, group))
 
     def _finish_group(self, group: _Group) -> None:
@@ -98,5 +99,6 @@ class StreamGroupCommit:
         if error is None:
             self._history.add_written(group.entries)
             self._on_added(group.entries, group.receipts)
+        # Only now, because the numbers of the next group continue those that the stream has just taken.
         if self._waiting_requests:
             self._start_group()

@@ -62,6 +62,8 @@ class PathIndex:
     def open(self) -> None:
         """Search from the new roots, and apply the changed links. After a CannotRunOnCore, discard `state`."""
         table = self.table
+        # The searches grow in an attribute, so that the memory limit sees them through `size`. They read the old links,
+        # because the loop below applies the changed ones to all roots alike.
         search_roots(table, self.state.take_new_roots(), OLD, self._unmerged_searches)
         self.state.merge(self._unmerged_searches)
         for graph in table.list_changed_graphs() if table.is_open else ():

@@ -154,6 +154,7 @@ class PathState:
     def _drop_end(self, key: InstanceKey, column: int) -> None:
         """Let an instance search from the other end of the path for good."""
         roots = self.roots_by_instance[key]
+        # This must precede the removal of the rows, from which `_turn` learns the roots to release.
         if roots.column == column:
             self._turn(roots)
         self._root_row_count -= len(roots.rows_by_column.pop(column))
@@ -170,6 +171,7 @@ class PathState:
         for changed_column, row, weight in changes:
             if changed_column in rows_by_column:
                 count = add_weight(rows_by_column[changed_column], row, weight)
+                # A root is needed from the first copy of its row until the last one is gone.
                 if changed_column == column and count == weight:
                     self._acquire(_convert_rows(column, [row]))
                 elif changed_column == column and not count:
@@ -197,6 +199,7 @@ class PathState:
     def take_new_roots(self) -> dict[Origin, set[Term]]:
         """Return the roots that instances need, and that the caller has yet to search."""
         roots, self._new_roots = self._new_roots, []
+        # A write can acquire a root and release it again, as when the instance turns to the other end.
         return group_by_origin(root for root in roots if root in self._user_counts)
 
     @property

@@ -62,6 +62,7 @@ class PathWrite:
         pair_count = 0
         with limit_growth(self._network, lambda: sum(index.size for _, index in self._indexes), max_size):
             for rules, index in self._indexes:
+                # The roots come first, because `open` searches from the new ones.
                 has_changed_roots = self._update_roots(rules, index.state)
                 index.open()
                 pair_count += index.size if has_changed_roots else len(index.read_changes())

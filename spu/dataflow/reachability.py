@@ -70,6 +70,7 @@ def _build_automaton(path: Path) -> _Automaton:
         else:
             first, last, can_be_empty = add_path(part.path, set())
             can_be_empty |= part.allows_zero_length
+            # A repetition can start again after its own last states.
             before = before | last if part.is_transitive else before
         for state in before:
             followers[state] |= first
@@ -122,6 +123,7 @@ class Reachability:
         frontier: dict[_Position, _Ranks] = {}
         for root in roots:
             self.roots.add(root)
+            # `_reach` adds 1, so the root's own position gets rank 0.
             self._reach((_INITIAL_STATE, root), {root: -1}, frontier)
         self._continue_search(frontier, search)
 
@@ -130,6 +132,7 @@ class Reachability:
         new_roots = other.roots - self.roots
         if new_roots != other.roots:
             other.keep_roots(new_roots)
+        # The larger mapping stays in place, and the loop reads only the smaller one.
         if other.size > self.size:
             self._ranks, other._ranks = other._ranks, self._ranks
         for position, ranks in other._ranks.items():
@@ -155,6 +158,7 @@ class Reachability:
         `search` must show the new state. Until `commit`, `find_roots` can still show the old one.
         """
         self._is_in_write = True
+        # A link from a position that no root reaches is left out. If the search gets there, it reads the link.
         changes = [
             ((source, start), (target, end), weight)
             for source, transitions in enumerate(self._automaton.forward)
@@ -173,6 +177,7 @@ class Reachability:
                 if not roots:
                     break
         for start, end, weight in changes:
+            # The start may have been lost above. If it is reached again later, the search follows the link.
             if weight > 0 and start in self._ranks:
                 search.budget.spend(len(self._ranks[start]))
                 self._reach(end, self._ranks[start], frontier)
@@ -202,6 +207,7 @@ class Reachability:
                 if not roots:
                     break
             else:
+                # No predecessor supports the remaining roots.
                 lost_ranks = self._remove_ranks(position, roots)
                 lost.setdefault(position, set()).update(roots)
                 for successor in _list_neighbors(self._automaton.forward, position, search):
@@ -283,6 +289,7 @@ class _Predecessors:
         reader = self._readers.get(position)
         if reader is None:
             reader = filter(self._ranks.__contains__, _list_neighbors(self._transitions, position, self._search))
+        # The stored copy is never advanced. A later call thus starts with the links that were read already.
         self._readers[position], predecessors = tee(reader)
         for predecessor in predecessors:
             self._search.budget.spend()

@@ -87,6 +87,7 @@ class _Connection(HTTPConnection):
         self._used_at = time.monotonic()
         exchange = _exchange.get()
         exchange.is_connected = True
+        # The socket is attached before `before_body` tests for a cancellation, so that one of the two sees it.
         if exchange.interrupter is not None:
             exchange.interrupter.attach(self.sock)
         if exchange.call.before_body is not None:
@@ -144,6 +145,7 @@ class DirectTransport:
 
     def _get_or_create_pool(self, origin: Origin) -> HTTPConnectionPool:
         key = origin, os.getpid()
+        # If two threads create a pool at once, `setdefault` gives both the same one.
         return self._pools.get(key) or self._pools.setdefault(key, self._create_pool(origin))
 
     def _create_pool(self, origin: Origin) -> HTTPConnectionPool:
