@@ -39,7 +39,7 @@ _TURTLE_OWN_BASE_REGEX: Final = re.compile(
     re.IGNORECASE,
 )
 # Matches up to the first relative IRI, or to a token that is cut off. Literals often contain HTML tags, such as <b>.
-_TURTLE_ABSOLUTE_PART_REGEX: Final = re.compile(
+_TURTLE_WITHOUT_RELATIVE_IRIS_REGEX: Final = re.compile(
     rb"""(?>[^<"'#\\]*+(?><%b[^>]*+>|%b|%b|%b|<[<=]|\\.))*+[^<"'#\\]*+"""
     % (
         _SCHEME,
@@ -111,7 +111,7 @@ def _search_turtle(source: IO[bytes]) -> bool:
     if _TURTLE_OWN_BASE_REGEX.match(text):
         return False
     while True:
-        rest = text[_TURTLE_ABSOLUTE_PART_REGEX.match(text).end() :]  # type: ignore[union-attr]  # it always matches
+        rest = text[_TURTLE_WITHOUT_RELATIVE_IRIS_REGEX.match(text).end() :]  # type: ignore[union-attr]  # it always matches
         if _TURTLE_IRI_REGEX.match(rest) or len(rest) > TermTooLong.MAX_BYTES:
             return True
         block = source.read(_SCAN_BYTES)

@@ -102,25 +102,27 @@ class GraphScan(NamedTuple):
 class MarkedText(NamedTuple):
     """A translated query as pieces of text, and between them the marked patterns."""
 
-    parts: tuple[str | GraphScan, ...]
+    pieces: tuple[str | GraphScan, ...]
 
     @classmethod
     def parse(cls, text: str) -> MarkedText:
         """Split a text at its markers. Only the process that has written the markers can do that."""
-        parts: list[str | GraphScan] = []
+        pieces: list[str | GraphScan] = []
         position = 0
         for match in _MARKED_PATTERN.finditer(text):
-            parts += (text[position : match.start()], GraphScan(match[3], match[1], repeats_work=match[2] == "1"))
+            pieces += (text[position : match.start()], GraphScan(match[3], match[1], repeats_work=match[2] == "1"))
             position = match.end()
-        return cls((*parts, text[position:]))
+        return cls((*pieces, text[position:]))
 
     def choose_text(self, store: OxigraphStore, options: Mapping[str, Any]) -> str:
         """Return the query with the cheaper spelling of each pattern. Options and errors are those of `Store.query`."""
         if "named_graphs" in options:  # Oxigraph goes through those anyway
-            return "".join([part if isinstance(part, str) else part.pattern for part in self.parts])
-        declaration = _BASE_DECLARATION.match(str(self.parts[0]))
+            return "".join([piece if isinstance(piece, str) else piece.pattern for piece in self.pieces])
+        declaration = _BASE_DECLARATION.match(str(self.pieces[0]))
         base_iri = options.get("base_iri") if declaration is None else declaration[1]
-        return "".join([part if isinstance(part, str) else part.choose_text(store, base_iri) for part in self.parts])
+        return "".join(
+            [piece if isinstance(piece, str) else piece.choose_text(store, base_iri) for piece in self.pieces]
+        )
 
 
 def has_markers(text: str) -> bool:

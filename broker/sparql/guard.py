@@ -121,7 +121,7 @@ class _JoinScopeCounters:
     join_and_optional_count: int = 0  # joins plus OPTIONALs, which the planner turns into joins if it can
     largest_optional_join_count: int = 0  # the `join_and_optional_count` of the largest OPTIONAL in this scope
     pattern_and_operator_count: int = 0  # patterns and operators, including those of nested scopes
-    # Values of VALUES and the cost of path steps, including those of nested scopes.
+    # Values of VALUES and the cost of path hops, including those of nested scopes.
     values_and_path_cost: int = 0
 
     def planning_cost(self) -> int:
@@ -149,32 +149,32 @@ class _OpenBracket:
 
 @dataclass(slots=True)
 class _PathSize:
-    """The number of steps in a part of a property path, and that of its other operators and brackets."""
+    """The number of hops in a part of a property path, and that of its other operators and brackets."""
 
-    step_count: int = 0
+    hop_count: int = 0
     other_count: int = 0
 
     def add_symbol(self, symbol: str) -> None:
         if symbol == "/":
-            self.step_count += 1
+            self.hop_count += 1
         else:
             self.other_count += 1
 
     def cost(self) -> int:
-        return (self.other_count << min(self.step_count, 64)) // _PATH_ESTIMATES_PER_VALUE
+        return (self.other_count << min(self.hop_count, 64)) // _PATH_ESTIMATES_PER_VALUE
 
 
 @dataclass(slots=True)
 class _PathCounters:
     """Size counters for one property path.
 
-    Oxigraph turns the outermost steps into joins, unless they are among alternatives. Each other step doubles the work
+    Oxigraph turns the outermost hops into joins, unless they are among alternatives. Each other hop doubles the work
     of estimating the size of what it encloses.
     """
 
     whole: _PathSize = field(default_factory=_PathSize)
-    last_part: _PathSize = field(default_factory=_PathSize)  # since the last outermost step
-    earlier_cost: int = 0  # of the parts before that step
+    last_subpath: _PathSize = field(default_factory=_PathSize)  # since the last outermost hop
+    earlier_cost: int = 0  # of the parts before that hop
     has_outer_alternatives: bool = False
 
     def add_symbol(self, symbol: str, *, is_outermost: bool) -> None:
@@ -182,14 +182,14 @@ class _PathCounters:
         self.whole.add_symbol(symbol)
         self.has_outer_alternatives |= is_outermost and symbol == "|"
         if is_outermost and symbol == "/":
-            self.earlier_cost += self.last_part.cost()
-            self.last_part = _PathSize()
+            self.earlier_cost += self.last_subpath.cost()
+            self.last_subpath = _PathSize()
         else:
-            self.last_part.add_symbol(symbol)
+            self.last_subpath.add_symbol(symbol)
 
     def cost(self) -> int:
         """Estimate the work for the path, as a number of values in VALUES."""
-        return self.whole.cost() if self.has_outer_alternatives else self.earlier_cost + self.last_part.cost()
+        return self.whole.cost() if self.has_outer_alternatives else self.earlier_cost + self.last_subpath.cost()
 
 
 @dataclass(slots=True)
@@ -197,11 +197,11 @@ class ComplexityMeter:
     """A one-pass estimator of the cost of parsing and planning a text, which stops at the first exceeded limit.
 
     A *scope* is the set of patterns that the planner reorders together: a group with its plain groups and GRAPH groups.
-    OPTIONAL, UNION, MINUS, EXISTS and sub-SELECT start new scopes. The count of triple separators, path steps, list
+    OPTIONAL, UNION, MINUS, EXISTS and sub-SELECT start new scopes. The count of triple separators, path hops, list
     elements, VALUES and GRAPH is an upper bound of the joins that Oxigraph builds.
 
     Many scopes together are slow too, so the planner's total work is estimated by a formula fitted to
-    measurements. Joins repeatedly compute the size of their operands, a path does so twice per inner step, a sub-SELECT
+    measurements. Joins repeatedly compute the size of their operands, a path does so twice per inner hop, a sub-SELECT
     with an aggregate plans its content twice, and a filter is copied into every branch of a UNION.
     """
 

@@ -129,7 +129,7 @@ class _Options(NamedTuple):
 class _ShapeTranslation(NamedTuple):
     """A translation with gaps for its constants, the regular expressions among those, and the figures for its plan."""
 
-    parts: placeholders.TextsAndConstantIndexes
+    pieces: placeholders.TextsAndConstantIndexes
     patterns: tuple[ConstantPattern, ...]
     example: TranslatedQuery
     needed_figures: NeededFigures | None
@@ -175,7 +175,7 @@ def translate_query_for_oxigraph(
                     count = partial(_count_matches, translation.needed_figures, constants, find_figures)
                     if any(hash_joins := choose_hash_joins(translation.example.scan_chains, count, hash_join_bytes)):
                         translation = _translate_shape(shape, options, figures, hash_joins) or translation
-            text = placeholders.fill_in_constants(translation.parts, translated)
+            text = placeholders.fill_in_constants(translation.pieces, translated)
             example = translation.example
             return TranslatedQuery(text, example.accepts_values_block, example.large_rankings, example.scan_chains)
         # A pattern needs another translation than the others of this shape. With the strings fixed, none is left.

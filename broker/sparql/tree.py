@@ -101,7 +101,7 @@ class InversePath:
 class SequencePath:
     """The path `path/path`."""
 
-    steps: tuple[PropertyPath, ...]
+    paths: tuple[PropertyPath, ...]
 
 
 @dataclass(frozen=True, slots=True)

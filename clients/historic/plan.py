@@ -110,7 +110,7 @@ class StringTemplate:
     Values in IRIs are percent-encoded (R2RML 7.3). Any null gives null.
     """
 
-    parts: tuple[str | SourceFieldReference | LookupTableExpression, ...]
+    pieces: tuple[str | SourceFieldReference | LookupTableExpression, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,7 +129,7 @@ MappingExpression: TypeAlias = ConstantTerm | SourceFieldReference | StringTempl
 
 def list_field_references(expression: MappingExpression | str | None) -> list[SourceFieldReference]:
     """Return the source fields (columns or JSON paths) that a mapping expression reads, in order."""
-    parts = expression.parts if isinstance(expression, StringTemplate) else (expression,)
+    parts = expression.pieces if isinstance(expression, StringTemplate) else (expression,)
     value_parts = [part for part in parts if isinstance(part, SourceFieldReference | LookupTableExpression)]
     return [part.key if isinstance(part, LookupTableExpression) else part for part in value_parts]
 

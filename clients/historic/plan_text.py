@@ -111,7 +111,7 @@ def _serialize_expression(value: object) -> str:
         case plan.ConstantTerm():
             return _format_record("ConstantTerm", value=value.value)
         case plan.StringTemplate():
-            return _format_record("StringTemplate", parts=value.parts)
+            return _format_record("StringTemplate", parts=value.pieces)
         case plan.LookupTableExpression():
             return _format_record("LookupTableExpression", key=value.key, table=value.table)
         case plan.SourceFieldReference():

@@ -26,11 +26,11 @@ _MAX_ADDED_VERTICES = 50_000  # longer outlines get longer segments
 
 
 class _Outline(NamedTuple):
-    """A geometry, its vertices, and the step from each to the next. The last one of a line has a step of zero."""
+    """A geometry, its vertices, and the edge from each to the next. The last one of a line has an edge of zero."""
 
     geometry: shapely.Geometry
     vertices: _Vectors
-    steps: _Vectors
+    edges: _Vectors
 
 
 class _Pair(NamedTuple):
@@ -53,7 +53,7 @@ def find_nearest_points(first_geojson: str, second_geojson: str) -> tuple[Positi
         return None
     smaller, larger = sorted((first, second), key=lambda outline: len(outline.vertices))
     pair = _find_nearest_pair(smaller.vertices, larger)
-    if smaller.steps.any():
+    if smaller.edges.any():
         pair = min(pair, _find_nearest_pair(larger.vertices, smaller), key=lambda pair: pair.chord)
     return _convert_to_position(pair.start), _convert_to_position(pair.end)
 
@@ -85,10 +85,10 @@ def _build_outline(geojson: str) -> _Outline | None:
     longitudes, latitudes = np.radians(positions).T
     radii = np.cos(latitudes)
     vertices = np.column_stack([radii * np.cos(longitudes), radii * np.sin(longitudes), np.sin(latitudes)])
-    steps = np.zeros_like(vertices)
+    edges = np.zeros_like(vertices)
     is_continued = part_indexes[1:] == part_indexes[:-1]
-    steps[:-1] = (vertices[1:] - vertices[:-1]) * is_continued[:, np.newaxis]
-    return _Outline(geometry, vertices, steps)
+    edges[:-1] = (vertices[1:] - vertices[:-1]) * is_continued[:, np.newaxis]
+    return _Outline(geometry, vertices, edges)
 
 
 def _find_nearest_pair(vertices: _Vectors, outline: _Outline) -> _Pair:
@@ -105,10 +105,10 @@ def _find_nearest_pair(vertices: _Vectors, outline: _Outline) -> _Pair:
 
 
 def _find_nearest_point(point: _Vectors, outline: _Outline) -> _Pair:
-    _, vertices, steps = outline
-    squared_lengths = np.maximum((steps * steps).sum(axis=1), np.finfo(float).tiny)
-    fractions = (((point - vertices) * steps).sum(axis=1) / squared_lengths).clip(0, 1)
-    candidates = vertices + fractions[:, np.newaxis] * steps
+    _, vertices, edges = outline
+    squared_lengths = np.maximum((edges * edges).sum(axis=1), np.finfo(float).tiny)
+    fractions = (((point - vertices) * edges).sum(axis=1) / squared_lengths).clip(0, 1)
+    candidates = vertices + fractions[:, np.newaxis] * edges
     candidates /= np.linalg.norm(candidates, axis=1, keepdims=True)
     chords = np.linalg.norm(candidates - point, axis=1)
     index = chords.argmin()

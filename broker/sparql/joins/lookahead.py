@@ -29,7 +29,7 @@ def list_movable_operands(operands: GroupOperands, position: int) -> list[Operan
     movable: list[Operand] = []
     bound: set[str] = set()
     blocked: set[str] = set()  # the variables that a skipped element must be able to see without a value
-    for index, part in enumerate(operands.parts):
+    for index, part in enumerate(operands.sections):
         if not isinstance(part, Element):
             bound.update(*map(list_matched_variables, part))
             if index > position:

@@ -68,12 +68,12 @@ class GroupOperands:
     """The content of a group, split into runs.
 
     Attributes:
-        parts: The runs, and the OPTIONAL, BIND and MINUS elements between them.
+        sections: The runs, and the OPTIONAL, BIND and MINUS elements between them.
         filters: The FILTER elements.
         takes_trailing_values: Whether a run has the VALUES block from the end of the query.
     """
 
-    parts: list[list[Operand] | Element]
+    sections: list[list[Operand] | Element]
     filters: list[Element]
     takes_trailing_values: bool = False
 
@@ -202,7 +202,7 @@ def _add_seeds(operands: GroupOperands, trailing_values: tree.Values | None) -> 
     filters = [element.node for element in operands.filters if isinstance(element.node, tree.Filter)]
     equalities = [seed for filter_ in filters for seed in list_equalities(filter_.expression)]
     in_scope: set[str] = set()
-    for position, run in enumerate(operands.parts):
+    for position, run in enumerate(operands.sections):
         if isinstance(run, Element):
             in_scope |= run.variables
             continue
@@ -210,7 +210,7 @@ def _add_seeds(operands: GroupOperands, trailing_values: tree.Values | None) -> 
         new_variables = required - in_scope
         run += [seed for seed in equalities if seed.variable in new_variables]
         skipped: list[GroupElement] = []  # the OPTIONAL, BIND and MINUS elements that a VALUES block would move past
-        for later in operands.parts[position + 1 :]:
+        for later in operands.sections[position + 1 :]:
             if isinstance(later, Element):
                 skipped.append(later.node)
                 continue

@@ -172,7 +172,7 @@ class JoinPlanner:
         filters = operands.filters
         plan = PartialPlan.start(outer.given, self._list_conditions(group, outer), can_hash=not outer.is_in_exists)
         moved: set[Operand] = set()  # the operands that an earlier run has joined
-        for position, part in enumerate(operands.parts):
+        for position, part in enumerate(operands.sections):
             if not isinstance(part, Element):
                 run = [operand for operand in part if operand not in moved]
                 later = [operand for operand in self._look_ahead(operands, position) if operand not in moved]

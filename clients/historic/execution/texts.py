@@ -204,7 +204,7 @@ class StringColumnBuilder:
     def _fill_template(self, template: StringTemplate, encoding: PercentEncoding) -> LexicalFormColumns:
         pieces: list[Column] = []
         flags: list[RowRejectionCondition] = []
-        for part in template.parts:
+        for part in template.pieces:
             if isinstance(part, str):
                 pieces.append(F.lit(part))
                 continue
@@ -214,7 +214,7 @@ class StringColumnBuilder:
             value = self.build(part, PercentEncoding.NONE)
             pieces.append(self._encode_template_component(part, value.text, encoding))
             flags += value.rejection_conditions
-        constant_prefix = template.parts[0] if template.parts and isinstance(template.parts[0], str) else ""
+        constant_prefix = template.pieces[0] if template.pieces and isinstance(template.pieces[0], str) else ""
         return LexicalFormColumns(
             F.concat(*pieces) if pieces else F.lit(""),
             rejection_conditions=tuple(flags),

@@ -99,7 +99,7 @@ def _describe_term_shape(term: TermMap, value: SourceFieldReference) -> Hashable
     if expression == value:
         return settings, "value"
     if isinstance(expression, StringTemplate):
-        return settings, tuple(None if isinstance(part, str) else part for part in expression.parts)
+        return settings, tuple(None if isinstance(part, str) else part for part in expression.pieces)
     if (
         isinstance(expression, ConstantTerm)
         and term.type is TermType.IRI
@@ -133,7 +133,7 @@ def _merge_terms(terms: Sequence[TermMap], value: UnpivotedField) -> TermMap:
     if isinstance(terms[0].expression, SourceFieldReference):
         return replace(terms[0], expression=value)
     expressions = cast("list[ConstantTerm | StringTemplate]", [term.expression for term in terms])
-    templates = [(each.value,) if isinstance(each, ConstantTerm) else each.parts for each in expressions]
+    templates = [(each.value,) if isinstance(each, ConstantTerm) else each.pieces for each in expressions]
     parts: list[str | SourceFieldReference | LookupTableExpression] = []
     for variants in zip(*templates, strict=True):
         if len(set(variants)) == 1:

@@ -1,10 +1,10 @@
 """Saves the points that must outlast the undoing of backfills, and sends them again afterwards.
 
-Backfills are undone in *steps*, newest first. A step has consecutive backfills of one import, which share no point.
-Just before a step, the history has two kinds of points at the step's keys and times: the import's own, and *later*
-values, such as live readings. Sending both again, oldest step first, rebuilds the order in which they were stored.
+Backfills are undone in *stages*, newest first. A stage has consecutive backfills of one import, which share no point.
+Just before a stage, the history has two kinds of points at the stage's keys and times: the import's own, and *later*
+values, such as live readings. Sending both again, oldest stage first, rebuilds the order in which they were stored.
 
-Each step has a file, whose lines are a character for the kind and a point in TSV.
+Each stage has a file, whose lines are a character for the kind and a point in TSV.
 """
 
 from __future__ import annotations
@@ -43,38 +43,38 @@ class Replay:
             for owner in filter(None, map(record_by_id.get, reversed(self._record.displaced_ids))):
                 self._save(owner, "all", (_OWN + line for line in owner.open_parts().read_lines()))
 
-    def save_steps(self, owner: ImportRecord, edits: Iterable[HistoryEdit]) -> Iterator[list[HistoryEdit]]:
-        """Divide consecutive backfills, newest first, into steps. Yield each step once its points are saved."""
+    def save_stages(self, owner: ImportRecord, edits: Iterable[HistoryEdit]) -> Iterator[list[HistoryEdit]]:
+        """Divide consecutive backfills, newest first, into stages. Yield each stage once its points are saved."""
         span_by_edit = owner.read_spans()
-        steps: list[list[HistoryEdit]] = []
+        stages: list[list[HistoryEdit]] = []
         newer = None
         for edit in edits:
             span = span_by_edit.get(edit.edit)
-            if not steps or not (span == newer or (span and newer and span.last < newer.first)):
-                steps.append([])
-            steps[-1].append(edit)
+            if not stages or not (span == newer or (span and newer and span.last < newer.first)):
+                stages.append([])
+            stages[-1].append(edit)
             newer = span
-        for step in steps:
-            # An interrupted undo may have saved the step, whose oldest backfill is listed until the step is complete.
-            name = step[-1].edit.encode().hex()
+        for stage in stages:
+            # An interrupted undo may have saved the stage, whose oldest backfill is listed until the stage is complete.
+            name = stage[-1].edit.encode().hex()
             if not any(self._folder.glob(f"*-{name}.gz")):
-                self._save(owner, name, self._fetch_lines(owner, step, span_by_edit))
-            yield step
+                self._save(owner, name, self._fetch_lines(owner, stage, span_by_edit))
+            yield stage
 
     def _fetch_lines(
-        self, owner: ImportRecord, step: Sequence[HistoryEdit], span_by_edit: Mapping[str, Span]
+        self, owner: ImportRecord, stage: Sequence[HistoryEdit], span_by_edit: Mapping[str, Span]
     ) -> Iterator[bytes]:
         parts = owner.open_parts()
 
         def read_lines() -> Iterator[bytes]:
-            if step[0].edit not in span_by_edit:
+            if stage[0].edit not in span_by_edit:
                 return parts.read_lines()
-            first, last = span_by_edit[step[-1].edit].first.encode(), span_by_edit[step[0].edit].last.encode()
+            first, last = span_by_edit[stage[-1].edit].first.encode(), span_by_edit[stage[0].edit].last.encode()
             return (line for line in parts.read_lines() if first <= line <= last)
 
         undone_hashes: set[int] = set()
-        if owner is not self._record and sum(edit.points for edit in step) < sum(1 for _ in read_lines()):
-            # Where the step has stored nothing, another value can be an earlier one, from the import that is undone.
+        if owner is not self._record and sum(edit.points for edit in stage) < sum(1 for _ in read_lines()):
+            # Where the stage has stored nothing, another value can be an earlier one, from the import that is undone.
             undone_hashes = {hash(parse_point(line)) for line in self._record.open_parts().read_lines()}
         for stored in compare_points(read_lines(), self._client, self._history):
             if stored.is_equal:

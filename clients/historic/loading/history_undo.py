@@ -62,7 +62,7 @@ def undo_backfills(
     ids = {record.id, *record.displaced_ids}
     backfills = [edit for edit in edits if edit.edit in record_by_edit and record_by_edit[edit.edit].id in ids]
     for owner, group in groupby(backfills, lambda edit: record_by_edit[edit.edit]):
-        for edit in chain.from_iterable(replay.save_steps(owner, group)):
+        for edit in chain.from_iterable(replay.save_stages(owner, group)):
             editor.undo(edit.edit)
             owner.add_undone_edit(edit.edit)
     replay.send(record_by_id, retry_timeout_s)

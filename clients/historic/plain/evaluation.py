@@ -260,7 +260,7 @@ class RowEvaluator:
             [part]
             if isinstance(part, str)
             else [encode_template_value(text, encoding) for text in self.build_texts(part)]
-            for part in expression.parts
+            for part in expression.pieces
         ]
         return list(map("".join, itertools.product(*parts)))
 

@@ -138,7 +138,7 @@ def _treat_empty_as_null(term: TermMap) -> TermMap:
         return term
     parts = tuple(
         replace(part, missing_value_markers=("",)) if isinstance(part, SourceFieldReference) else part
-        for part in expression.parts
+        for part in expression.pieces
     )
     return replace(term, expression=StringTemplate(parts))
 

@@ -190,8 +190,8 @@ class ResourceIriResolver:
         parsed = parse_template(text, self._parse_id_reference)
         if isinstance(parsed, ConstantTerm):
             raise MappingProblem(f"{text!r} refers to no column: write it as a plain string")
-        first_part = parsed.parts[0]
-        parts = parsed.parts if isinstance(first_part, str) else ("", *parsed.parts)
+        first_part = parsed.pieces[0]
+        parts = parsed.pieces if isinstance(first_part, str) else ("", *parsed.pieces)
         parts = (self._expand_iri(str(parts[0])), *parts[1:])
         key: list[str | SourceFieldReference | LookupTableExpression] = []
         for part in parts:

@@ -136,7 +136,7 @@ def _parse_time_column_reference(time: ConfigTable, resolver: ResourceIriResolve
         raise MappingProblem(f"the template {text!r} refers to no column")
     return SourceFieldReference(
         text,
-        concatenated_pieces=tuple(part for part in parsed.parts if not isinstance(part, LookupTableExpression)),
+        concatenated_pieces=tuple(part for part in parsed.pieces if not isinstance(part, LookupTableExpression)),
     )
 
 

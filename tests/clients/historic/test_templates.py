@@ -57,7 +57,7 @@ def test_any_escaped_template_round_trips(parts):
         f"{{{escaped(part.name)}}}" if isinstance(part, SourceFieldReference) else escaped(part) for part in parts
     )
     result = parse_template(text, SourceFieldReference)
-    again = (result.value,) if isinstance(result, ConstantTerm) else result.parts
+    again = (result.value,) if isinstance(result, ConstantTerm) else result.pieces
     assert [p for p in again if isinstance(p, SourceFieldReference)] == [
         p for p in parts if isinstance(p, SourceFieldReference)
     ]
