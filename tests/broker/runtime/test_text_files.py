@@ -6,7 +6,7 @@ import pytest
 from pyoxigraph import RdfFormat
 
 from triplewire.broker.rdf_files.documents import RdfDocument, to_ntriples
-from triplewire.broker.runtime.text_files import decode_text, read_secret
+from triplewire.broker.runtime.text_files import decode_text, read_secret, read_secret_line, read_token_line
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
@@ -52,3 +52,10 @@ def test_windows_1252_is_detected_only_where_the_format_allows_it():
 def test_secret_loses_its_byte_order_mark_and_carriage_returns(tmp_path, encoding):
     (tmp_path / "secret").write_bytes("p\u00e4ssword \r\n".encode(encoding))
     assert read_secret(tmp_path / "secret") == "p\u00e4ssword \n"
+
+
+def test_token_loses_its_surrounding_spaces_and_a_password_keeps_them(tmp_path):
+    path = tmp_path / "secret"
+    path.write_text(" two words \nsecond line\n")
+    assert read_token_line(path) == "two words"
+    assert read_secret_line(path) == " two words "
