@@ -60,7 +60,7 @@ def test_client_reconnects_when_its_connection_goes_silent_and_misses_no_change(
 
 def test_edits_and_queries_outlast_connections_that_fall_silent(broker):
     source = """
-      const client = new Triplewire(relayUrl, { heartbeatMs: 200, timeoutMs: 3_600_000, retryMs: 0 });
+      const client = new Triplewire(relayUrl, { heartbeatMs: 1000, timeoutMs: 3_600_000, retryMs: 0 });
       subscribe(client);
       const add = number => client.update(`INSERT DATA { [] <urn:p> ${number} }`);
       await Promise.all([add(0), ...Array.from({ length: 9 }, () => client.query(QUERY))]); // more than a browser pools

@@ -76,7 +76,7 @@ export class Http {
       return await limitExchange(timeoutMs, firstAttempt, exchange);
     } catch (error) {
       if (!(error instanceof ConnectionSilent)) throw error;
-      await this.#draining;
+      await this.waitForConnections();
       return await limitExchange(timeoutMs, secondAttempt, exchange);
     } finally {
       options?.signal?.removeEventListener("abort", abort);
@@ -105,6 +105,13 @@ export class Http {
   replaceConnections() {
     this.#draining = this.#drainPool();
     for (const read of this.#reads) read.abort(new ConnectionSilent());
+  }
+
+  /** Wait until the connections are replaced. Meanwhile, Node would give a request one of the remaining silent ones. */
+  async waitForConnections() {
+    const draining = this.#draining;
+    await draining;
+    if (draining !== this.#draining) await this.waitForConnections();
   }
 
   /** Occupy pooled connections with requests. While a read waits, repeat that until all of them get a response. */

@@ -96,6 +96,7 @@ export class UpdateRequests {
       watch.isOver = true;
       watch.delay?.interrupt();
       watch.probe?.abort();
+      if (request.signal.reason instanceof ConnectionSilent) await this.#http.waitForConnections();
     }
   }
 
