@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import time
+import uuid
 
 import httpx
 import pytest
 from aiokafka import AIOKafkaProducer
-from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from paho.mqtt import publish
 from prometheus_client.parser import text_string_to_metric_families
+from support.kafka_topics import create_topic
 from support.running import RunningBroker
 from support.waiting import until, wait_until
 
@@ -125,19 +126,17 @@ def test_broker_shows_a_burst_in_health_and_metrics_until_it_has_caught_up(mosqu
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 async def test_kafka_backlog_includes_records_that_were_not_fetched(kafka, connector, writes):
-    admin = AIOKafkaAdminClient(bootstrap_servers=kafka.address)
-    await admin.start()
-    await admin.create_topics([NewTopic("burst", 3, 1)])
-    await admin.close()
+    topic = f"burst-{uuid.uuid4()}"
+    await asyncio.to_thread(create_topic, kafka, topic, 3)
     async with (
         AIOKafkaProducer(bootstrap_servers=kafka.address) as producer,
-        connector("inputs", writes, url=f"kafka://{kafka.address}/burst", **SETTINGS) as health,
+        connector("inputs", writes, url=f"kafka://{kafka.address}/{topic}", **SETTINGS) as health,
     ):
         an_hour_ago_ms = int((time.time() - 3600) * 1000)
-        await producer.send_and_wait("burst", b"first", timestamp_ms=an_hour_ago_ms)
+        await producer.send_and_wait(topic, b"first", timestamp_ms=an_hour_ago_ms)
         await until(lambda: health()["waiting"] == 1, 120)
         for number in range(BURST):  # while the input is stuck, and fetches nothing
-            await producer.send("burst", str(number).encode(), partition=number % 3)
+            await producer.send(topic, str(number).encode(), partition=number % 3)
         await until(lambda: health()["waiting"] == BURST + 1 and health()["behind"])
         writes.allow(1001)
         await until(lambda: health()["taken"] == 1001 and health()["waiting"] == BURST - 1000)
@@ -145,9 +144,9 @@ async def test_kafka_backlog_includes_records_that_were_not_fetched(kafka, conne
         writes.allow(BURST - 1000)
         await wait_until_caught_up(health, BURST + 1)
 
-        other = AIOKafkaProducer(bootstrap_servers=kafka.address, transactional_id="burst")
+        other = AIOKafkaProducer(bootstrap_servers=kafka.address, transactional_id=topic)
         async with other, other.transaction():
-            await other.send("burst", b"late", timestamp_ms=an_hour_ago_ms)
+            await other.send(topic, b"late", timestamp_ms=an_hour_ago_ms)
         await until(lambda: health()["waiting"] and health()["behind"])
         assert health()["lag_s"] < 3600
         writes.allow(1)
