@@ -5,6 +5,7 @@ import { paths } from "../api/settings.js";
 import { el, pluralize, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
 import { Poller } from "../ui/poller.js";
+import { renderTable } from "../ui/table.js";
 
 const POLL_INTERVAL_MS = 3000;
 const TITLES_BY_FIELD = { watched: "Watched", pending: "Pending", open: "Open" };
@@ -15,9 +16,8 @@ export class RuleList {
     this.poller = new Poller(() => this.refresh(), POLL_INTERVAL_MS);
     this.summary = el("summary");
     this.body = el("tbody");
-    const headings = Object.values(TITLES_BY_FIELD).map(title => el("th", { scope: "col", class: "number" }, title));
-    const head = el("thead", {}, el("tr", {}, el("th", { scope: "col" }, "Rule"), ...headings));
-    const table = el("div", { class: "wide", tabindex: 0 }, el("table", { "aria-label": "Rules" }, head, this.body));
+    const headings = Object.values(TITLES_BY_FIELD).map(title => [title, { class: "number" }]);
+    const table = renderTable("Rules", ["Rule", ...headings], this.body, { tabindex: 0 });
     this.warning = el("p", { class: "notice warning", role: "status", tabindex: 0, hidden: true });
     this.details = el("details", { hidden: true }, this.summary, table);
     this.element = el("div", { class: "alarm-rules" }, this.details, this.warning);

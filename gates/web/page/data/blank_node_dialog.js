@@ -3,6 +3,7 @@
 import { selectRows } from "../api/broker.js";
 import { showDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
+import { renderTable } from "../ui/table.js";
 import { renderNode } from "../validation/result_view.js";
 import { inAnyGraph } from "./dataset_statistics.js";
 
@@ -40,20 +41,7 @@ async function showBlankNode(title, writePattern) {
 }
 
 function renderTriples(triples) {
-  const headings = ["Subject", "Property", "Object"];
   const renderCell = term => el("td", {}, term ? renderNode(term) : el("em", {}, "This node"));
-  return el(
-    "div",
-    { class: "wide" },
-    el(
-      "table",
-      {},
-      el("thead", {}, el("tr", {}, ...headings.map(heading => el("th", {}, heading)))),
-      el(
-        "tbody",
-        {},
-        ...triples.map(({ subject, property, object }) => el("tr", {}, ...[subject, property, object].map(renderCell))),
-      ),
-    ),
-  );
+  const renderRow = ({ subject, property, object }) => el("tr", {}, ...[subject, property, object].map(renderCell));
+  return renderTable(null, ["Subject", "Property", "Object"], triples.map(renderRow));
 }

@@ -2,6 +2,7 @@
 
 import { dropdown } from "../ui/controls.js";
 import { button, el } from "../ui/dom.js";
+import { renderTable } from "../ui/table.js";
 
 const ROLES = [
   ["time", "Time"],
@@ -44,14 +45,8 @@ export function createRoleControls({ columns, sensor_name: sensorName, answers }
   const confirmButton = button("These roles are right", () => correct(confirmation), {
     disabled: !confirmation.time_columns.length || !confirmation.value_columns.length,
   });
-  const headings = ["Column", "Role", "First values"].map(text => el("th", { scope: "col" }, text));
-  const body = el("tbody", {}, ...columns.map(createRow));
   return [
-    el(
-      "div",
-      { class: "wide" },
-      el("table", { "aria-label": "Roles" }, el("thead", {}, el("tr", {}, ...headings)), body),
-    ),
+    renderTable("Roles", ["Column", "Role", "First values"], columns.map(createRow)),
     el("div", { class: "tools" }, confirmButton, sensorName && `All readings get the sensor “${sensorName}”.`),
   ];
 }

@@ -19,6 +19,7 @@ import { button, el, pluralize, setText, statusLine } from "../ui/dom.js";
 import { findDistinguishingPrefixes, prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
 import { MAX_SORTED_ROWS, buildClassQuery, buildPropertyQuery } from "../rdf/query_builder.js";
 import { navigate } from "../ui/router.js";
+import { renderTable } from "../ui/table.js";
 import { renderResourceLink, renderTerm, shortName } from "../rdf/term_view.js";
 
 const GRAPH_TITLES = { [ALL_GRAPHS]: "All graphs", "": "Default graph" };
@@ -210,24 +211,15 @@ class CountTable {
     this.onSubscribe = onSubscribe;
     this.rowsByIri = new Map();
     this.body = el("tbody");
-    const head = el(
-      "thead",
-      {},
-      el(
-        "tr",
-        {},
-        el("th", {}, nameHeading),
-        el("th", { class: "number" }, countHeading),
-        el("th", { class: "example" }, "Example"),
-        el("th", { class: "action" }, el("span", { class: "visually-hidden" }, "Action")),
-      ),
-    );
-    this.element = el(
-      "section",
-      { "aria-label": title, hidden: true },
-      el("h3", {}, title),
-      el("div", { class: "wide" }, el("table", { class: "count-table", "aria-label": title }, head, this.body)),
-    );
+    const headings = [
+      nameHeading,
+      [countHeading, { class: "number" }],
+      ["Example", { class: "example" }],
+      [el("span", { class: "visually-hidden" }, "Action"), { class: "action" }],
+    ];
+    const table = renderTable(title, headings, this.body);
+    table.firstChild.className = "count-table";
+    this.element = el("section", { "aria-label": title, hidden: true }, el("h3", {}, title), table);
   }
 
   /** Show counts, which are lower bounds unless they `areExact`. */

@@ -6,6 +6,7 @@ import { el } from "../ui/dom.js";
 import { Poller } from "../ui/poller.js";
 import { renderAge } from "../ui/relative_time.js";
 import { routeHref } from "../ui/router.js";
+import { renderTable } from "../ui/table.js";
 
 const POLL_INTERVAL_MS = 30_000;
 const HEADINGS = ["History", "Records", "First point", "Last point"];
@@ -14,12 +15,11 @@ const HEADINGS = ["History", "Records", "First point", "Last point"];
 export class HistoryList {
   constructor() {
     this.body = el("tbody");
-    const head = el("thead", {}, el("tr", {}, ...HEADINGS.map(text => el("th", {}, text))));
     this.element = el(
       "section",
       { class: "history-list", "aria-label": "Histories", hidden: true },
       el("h3", {}, "Histories"),
-      el("div", { class: "wide" }, el("table", { "aria-label": "Histories" }, head, this.body)),
+      renderTable("Histories", HEADINGS, this.body),
     );
     this.poller = new Poller(signal => this.refresh(signal), POLL_INTERVAL_MS);
   }

@@ -3,6 +3,7 @@
 import { selectRows } from "../api/broker.js";
 import { dropdown, field } from "../ui/controls.js";
 import { el, pluralize } from "../ui/dom.js";
+import { renderTable } from "../ui/table.js";
 import { columnDropdown, createDateOrderField, createZoneField, textInput } from "./table_settings.js";
 
 const ROLES = [
@@ -41,7 +42,6 @@ export function createRegisterForm(settings, corrections, correct) {
     });
     return el("tr", {}, el("td", {}, name), el("td", {}, select));
   };
-  const headings = ["Column", "Import as"].map(text => el("th", { scope: "col" }, text));
   return el(
     "div",
     { class: "import-settings" },
@@ -61,16 +61,7 @@ export function createRegisterForm(settings, corrections, correct) {
       settings.date_order !== "" && createDateOrderField(settings, correct),
       ...(settings.has_offsets ? [] : createZoneField(settings, correct)),
     ),
-    el(
-      "div",
-      { class: "wide" },
-      el(
-        "table",
-        { "aria-label": "Columns" },
-        el("thead", {}, el("tr", {}, ...headings)),
-        el("tbody", {}, ...columns.map(createRow)),
-      ),
-    ),
+    renderTable("Columns", ["Column", "Import as"], columns.map(createRow)),
   );
 }
 

@@ -16,6 +16,7 @@ import { renderResourceLink, shortName } from "../rdf/term_view.js";
 import { rowKey } from "../rdf/terms.js";
 import { arrangeChildren, el, pluralize, statusLine } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
+import { renderTable } from "../ui/table.js";
 import { blankNodeButton } from "./blank_node_dialog.js";
 import { splitWords, writeTextPattern } from "./resource_search_patterns.js";
 import {
@@ -61,20 +62,7 @@ export class ResourceSearch {
     });
     this.status = statusLine();
     this.body = el("tbody");
-    this.table = el(
-      "div",
-      { class: "wide" },
-      el(
-        "table",
-        { "aria-label": "Search results" },
-        el(
-          "thead",
-          {},
-          el("tr", {}, el("th", {}, "Resource"), el("th", {}, "Class"), el("th", { class: "example" }, "IRI")),
-        ),
-        this.body,
-      ),
-    );
+    this.table = renderTable("Search results", ["Resource", "Class", ["IRI", { class: "example" }]], this.body);
     this.element = el("div", { class: "data-stack search-results", hidden: true }, this.status.element, this.table);
   }
 

@@ -10,6 +10,7 @@ import { button, el, pluralize, preventOverlap, statusLine } from "../ui/dom.js"
 import { downloadFile } from "../ui/download.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
 import { navigate } from "../ui/router.js";
+import { renderTable } from "../ui/table.js";
 import { createFileFields } from "./file_settings.js";
 import { createDoubtNotice, createSharedSensorNotice } from "./import_doubts.js";
 import { compareWithBroker, createRegisterForm, createReplacementNotices } from "./register_import.js";
@@ -309,15 +310,11 @@ function createCard(title, onClose, ...content) {
 
 function createTable(names, rows, label) {
   const alignment = column => (names[column] === "Value" ? "number" : null);
-  const headings = names.map((text, column) => el("th", { scope: "col", class: alignment(column) }, text));
+  const headings = names.map((text, column) => [text, { class: alignment(column) }]);
   const body = rows.map(row =>
     el("tr", {}, ...row.map((text, column) => el("td", { class: alignment(column) }, text))),
   );
-  return el(
-    "div",
-    { class: "wide", tabindex: 0, role: "group", "aria-label": label },
-    el("table", {}, el("thead", {}, el("tr", {}, ...headings)), el("tbody", {}, ...body)),
-  );
+  return renderTable(null, headings, body, { tabindex: 0, role: "group", "aria-label": label });
 }
 
 const createList = (title, items, kind = "") =>

@@ -3,6 +3,7 @@
 import { dropdown, field } from "../ui/controls.js";
 import { el } from "../ui/dom.js";
 import { LOCAL_TIME_ZONE } from "../ui/format.js";
+import { renderTable } from "../ui/table.js";
 import { withdrawRoles } from "./column_roles.js";
 
 const DATE_ORDERS = [
@@ -157,13 +158,9 @@ function createValueTable(settings, corrections, correct) {
   const keyColumns = [...settings.time_columns, ...settings.sensor_columns];
   const columns = settings.columns.filter(name => !keyColumns.includes(name) || listImported().includes(name));
   const rows = [...columns.map(createColumnRow), ...series.map(createSeriesRow)];
-  const headings = ["Values", "Unit"].map(text => el("th", { scope: "col" }, text));
-  return el(
-    "div",
-    { class: "wide" },
-    el("table", { "aria-label": "Units" }, el("thead", {}, el("tr", {}, ...headings)), el("tbody", {}, ...rows)),
-    units,
-  );
+  const table = renderTable("Units", ["Values", "Unit"], rows);
+  table.append(units);
+  return table;
 }
 
 /** Create a <select> for an array of column names: none if there is a `noneText`, one, or the present combination. */

@@ -2,6 +2,7 @@
 
 import { button, el } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
+import { renderTable } from "../ui/table.js";
 import { MAX_COUNT } from "./probe.js";
 
 /** Render the result of `diagnose`. `runText(sparql)` applies a fix, and `footer` is the last element. */
@@ -42,26 +43,12 @@ function renderSteps(steps) {
       renderCount(step.matches, step.matches === 0),
       renderCount(step.rowsLeft, step === firstEmptyStep),
     );
-  return el(
-    "div",
-    { class: "wide" },
-    el(
-      "table",
-      { "aria-label": "Matches of each pattern" },
-      el(
-        "thead",
-        {},
-        el(
-          "tr",
-          {},
-          el("th", {}, "Pattern"),
-          el("th", { class: "number", title: "Matches of this pattern by itself" }, "Matches"),
-          el("th", { class: "number", title: "Rows of this pattern together with those above it" }, "Rows left"),
-        ),
-      ),
-      el("tbody", {}, ...steps.map(renderRow)),
-    ),
-  );
+  const headings = [
+    "Pattern",
+    ["Matches", { class: "number", title: "Matches of this pattern by itself" }],
+    ["Rows left", { class: "number", title: "Rows of this pattern together with those above it" }],
+  ];
+  return renderTable("Matches of each pattern", headings, steps.map(renderRow));
 }
 
 /** Render SPARQL so that no line ends between a question mark and its variable name. */

@@ -2,6 +2,7 @@
 
 import { el } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
+import { renderTable } from "../ui/table.js";
 
 /** Table that replaces only the cells that have changed, so that a refresh keeps the focus and the text selection. */
 export class PolledTable {
@@ -16,12 +17,9 @@ export class PolledTable {
     this.key = key;
     this.rowsByKey = new Map();
     this.body = el("tbody", { id });
-    const headings = columns.map(([heading, , className]) => el("th", { scope: "col", class: className }, heading));
-    this.table = el(
-      "div",
-      { class: "wide", tabindex: 0, role: "region", "aria-label": `Table: ${label}`, hidden: true },
-      el("table", { "aria-label": label }, el("thead", {}, el("tr", {}, ...headings)), this.body),
-    );
+    const headings = columns.map(([heading, , className]) => [heading, { class: className }]);
+    const frameAttributes = { tabindex: 0, role: "region", "aria-label": `Table: ${label}`, hidden: true };
+    this.table = renderTable(label, headings, this.body, frameAttributes);
     this.placeholder = el("div", { class: "card", hidden: true }, placeholder);
     this.element = el("div", { class: "polled-table" }, this.table, this.placeholder);
   }

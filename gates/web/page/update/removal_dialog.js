@@ -7,6 +7,7 @@ import { serializeTerm } from "../rdf/terms.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { el, pluralize } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
+import { renderTable } from "../ui/table.js";
 
 export const CANCELED_MESSAGE = "Canceled: the update was not sent";
 const SAMPLE_SIZE = 5;
@@ -84,18 +85,6 @@ function renderQuads(quads) {
     name === "graph" && !quad.graph.value
       ? el("td", { class: "muted" }, "Default")
       : el("td", { title: serializeTerm(quad[name]) }, termText(quad[name]));
-  return el(
-    "div",
-    { class: "wide", tabindex: 0, role: "group", "aria-label": "Triples to remove" },
-    el(
-      "table",
-      {},
-      el("thead", {}, el("tr", {}, ...headings.map(heading => el("th", {}, heading)))),
-      el(
-        "tbody",
-        {},
-        ...quads.map(quad => el("tr", {}, ...headings.map(heading => renderCell(quad, heading.toLowerCase())))),
-      ),
-    ),
-  );
+  const rows = quads.map(quad => el("tr", {}, ...headings.map(heading => renderCell(quad, heading.toLowerCase()))));
+  return renderTable(null, headings, rows, { tabindex: 0, role: "group", "aria-label": "Triples to remove" });
 }
