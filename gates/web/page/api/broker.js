@@ -4,14 +4,15 @@
 import { formatNumber } from "../ui/format.js";
 import { client } from "./client.js";
 import { ConnectionError, NO_RESPONSE_MESSAGE, awaitNetwork, parseResponse } from "./connection_error.js";
-import { describePasswordProxy, fetchJson } from "./login_requests.js";
-import { authorizationHeader, session } from "./session.js";
+import { describePasswordProxy } from "./login_requests.js";
+import { fetchAsUser } from "./session.js";
 import { isValidationEnabled, paths } from "./settings.js";
 
 export const FULL_EVALUATION_PREFIX = "full: "; // precedes the reason why a subscription is not incremental
 const MAX_RESPONSE_BYTES = 64 * 1024 * 1024; // a browser tab cannot handle much more
 /** Remark on a number of changed triples. The broker counts those of its reports too. */
 export const COUNT_REMARK = isValidationEnabled ? " (including any changes of validation reports)" : "";
+const DESCRIPTION_TIMEOUT_MS = 15_000;
 const RESULT_FORMATS = "application/sparql-results+json, text/turtle;q=0.5";
 
 /**
@@ -51,7 +52,11 @@ export const runNamedUpdate = (name, values, key) => describeUpdate(client.run(n
 /** Return { variables, optional }: the names of a named update's values, and of those that may be absent. */
 export async function fetchUpdateVariables(name) {
   const url = `${paths.namedUpdates}/${encodeURIComponent(name)}`;
-  const { variables, optional = [] } = await fetchJson(url, { headers: authorizationHeader() });
+  const { variables, optional = [] } = await getJson(
+    url,
+    "application/json",
+    AbortSignal.timeout(DESCRIPTION_TIMEOUT_MS),
+  );
   return { variables, optional };
 }
 
@@ -90,12 +95,7 @@ async function describeUpdate(receipt) {
  * Pass `{}` as `graph` for a dataset, which names its own graphs. The broker applies uploads with the same `key` once.
  */
 export async function uploadRdf(body, mediaType, key, graph = { default: [""] }) {
-  const headers = {
-    ...authorizationHeader(),
-    "Content-Type": mediaType,
-    Accept: "application/json",
-    "Idempotency-Key": key,
-  };
+  const headers = { "Content-Type": mediaType, Accept: "application/json", "Idempotency-Key": key };
   return (await request(buildUrl(paths.graphs, graph), { method: "POST", headers, body })).warning;
 }
 
@@ -142,8 +142,8 @@ async function postForJson(path, contentType, body, parameters, signal = undefin
   return parseResponse(text);
 }
 
-export async function getJson(path, accept = "application/json") {
-  return parseResponse(await getText(path, accept));
+export async function getJson(path, accept = "application/json", signal = undefined) {
+  return parseResponse((await get(path, accept, {}, signal)).text);
 }
 
 export async function getText(path, accept) {
@@ -152,9 +152,8 @@ export async function getText(path, accept) {
 
 /** Send a GET request, and return { text, type, headers, warning }. `parameters` maps names to lists of values. */
 export async function get(path, accept, parameters = {}, signal = undefined) {
-  const headers = { ...authorizationHeader(), Accept: accept };
   // The browser's cache would keep the data beyond the login.
-  return request(buildUrl(path, parameters), { headers, signal, cache: "no-store" });
+  return request(buildUrl(path, parameters), { headers: { Accept: accept }, signal, cache: "no-store" });
 }
 
 /** Send `parameters`, as for `get`, as a form in a POST request. */
@@ -163,11 +162,11 @@ export function postForm(path, accept, parameters, signal = undefined) {
 }
 
 export async function sendDelete(path) {
-  await request(path, { method: "DELETE", headers: authorizationHeader() });
+  await request(path, { method: "DELETE" });
 }
 
 async function post(path, contentType, body, accept, parameters, signal = undefined) {
-  const headers = { ...authorizationHeader(), "Content-Type": contentType, Accept: accept };
+  const headers = { "Content-Type": contentType, Accept: accept };
   return request(buildUrl(path, parameters), { method: "POST", headers, body, signal });
 }
 
@@ -184,9 +183,8 @@ function buildUrl(path, parameters) {
 
 /** Send a request. Return the body, media type, headers and warning of its response, or throw for an error status. */
 async function request(url, options) {
-  const response = await awaitNetwork(fetch(url, options));
+  const response = await fetchAsUser(url, options);
   const text = await readLimitedBody(response);
-  if (response.status === 401) session.dispatchEvent(new Event("unauthorized"));
   if (!response.ok) {
     const message = errorMessage(describePasswordProxy(response) ?? text, response.status);
     throw Object.assign(new Error(message), { status: response.status, code: readErrorCode(text) });

@@ -2,7 +2,7 @@
 
 import { Triplewire } from "../triplewire.js";
 import { describePasswordProxy } from "./login_requests.js";
-import { currentToken, session } from "./session.js";
+import { currentToken, hasOwnToken, session } from "./session.js";
 import { paths } from "./settings.js";
 
 const RETRY_MS = 3000; // a person is waiting, and can try again
@@ -22,7 +22,7 @@ function setDisconnected(subscription, isDisconnected) {
   if (isReconnecting() !== wasReconnecting) connection.dispatchEvent(new Event("change"));
 }
 
-/** The client, which also tracks whether its subscriptions are connected. */
+/** The client, which also tracks whether its subscriptions are connected, and lets them outlast a refused token. */
 class PageClient extends Triplewire {
   subscribe(sparql, listener, options = {}) {
     const subscription = Symbol();
@@ -30,9 +30,19 @@ class PageClient extends Triplewire {
       setDisconnected(subscription, status !== "failed" && error?.status === 0);
       options.onStatus?.(status, error);
     };
-    const unsubscribe = super.subscribe(sparql, listener, { ...options, onStatus });
+    let stop;
+    const start = () => {
+      stop = super.subscribe(sparql, listener, { ...options, onStatus, failed });
+    };
+    // The client gives up on a token after a while. The page either gets another one, or ends the login.
+    const failed = error => {
+      if (error.status !== 401 || !hasOwnToken()) return options.failed?.(error);
+      const timer = setTimeout(start, RETRY_MS);
+      stop = () => clearTimeout(timer);
+    };
+    start();
     return () => {
-      unsubscribe();
+      stop();
       setDisconnected(subscription, false);
     };
   }

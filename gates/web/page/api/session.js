@@ -15,6 +15,7 @@
 // cache has to forget what it has shown.
 
 import { loadBrowserValue, saveBrowserValue } from "../ui/storage.js";
+import { ConnectionError, awaitNetwork } from "./connection_error.js";
 import { fetchJson } from "./login_requests.js";
 import { brokerUrl, paths } from "./settings.js";
 
@@ -30,7 +31,7 @@ const PENDING_LOGOUT_KEY = `pending-logout:${paths.session}`;
  * or null. A missing right means no known limit.
  */
 let login = null;
-let lastReadableGraphs; // as the broker has last said: a list of IRIs, or null for all
+let lastReadRights; // { readableGraphs, streams } as the broker has last said: each is a list, or null for all
 let hasEnded = false;
 let renewalTimer = null;
 let renewalDueAt = Infinity;
@@ -48,7 +49,7 @@ const otherWindows = new BroadcastChannel(`triplewire-session:${brokerUrl}`);
  * - "renew": the token was replaced in time, and nothing else has changed.
  * - "logout": the login is over. The `detail` has the `reason`, which is "logout", "expiry" or "other-user", and the
  *   promise `finished`, which resolves when the page may be reloaded.
- * - "restrict": the user may no longer read a graph, so the shell reloads the page.
+ * - "restrict": the user may no longer read a graph or a stream, so the shell reloads the page.
  * - "unauthorized": a request was rejected for lack of a valid login.
  */
 export const session = new EventTarget();
@@ -66,7 +67,6 @@ export const clientName = () => login?.name ?? "";
 export const userId = () => identify(login);
 /** Return "viewer", "editor" or "admin" for a person who signed in with a link, and otherwise null. */
 export const invitedRole = () => login?.role ?? null;
-export const authorizationHeader = () => createHeader(login?.token);
 export const currentToken = () => login?.token;
 
 /** Return whether the client has a scope, such as "update". If that is unknown, return true: the broker decides. */
@@ -77,6 +77,25 @@ export const mayWriteGraph = iri => may("update") && (login?.writableGraphs?.inc
 export const mayRun = name => login?.runnableUpdates?.includes(name) ?? true;
 /** Return whether the client may consume any stream, in the same way. */
 export const mayConsumeStreams = () => may("subscribe") && invitedRole() === null && login?.streams?.length !== 0;
+
+/**
+ * Send a request with the user's token, and return the response. Throw a ConnectionError if there is none.
+ *
+ * A token can expire while the device sleeps or the network is down. The request is then repeated with the session's
+ * next token. So a view gets the status 401 only if that does not help, and need not care about renewals.
+ */
+export async function fetchAsUser(url, { headers, ...options } = {}) {
+  const send = () => awaitNetwork(fetch(url, { ...options, headers: { ...headers, ...createHeader(login?.token) } }));
+  const firstToken = login?.token;
+  let response = await send();
+  if (response.status === 401 && login?.hasSession) {
+    if (login.token === firstToken) await renew();
+    if (login?.token === firstToken) throw new ConnectionError("the login could not be renewed yet");
+    if (login) response = await send();
+  }
+  if (response.status === 401) emit("unauthorized");
+  return response;
+}
 
 /** Start a session with a client's secret, which is not retained. */
 export const logIn = (clientId, secret) => startSession({ client_id: clientId, client_secret: secret });
@@ -128,11 +147,11 @@ const createLoginError = details => Object.assign(new Error("log in"), { status:
 const emit = (eventType, detail = null) => session.dispatchEvent(new CustomEvent(eventType, { detail }));
 
 /** Make `newLogin` the current login, or end the current one if the user has changed or may no longer read. */
-function useLogin({ readableGraphs: graphs, ...newLogin }) {
+function useLogin({ readableGraphs, ...newLogin }) {
   if (hasEnded) return;
   if (isAdmitted() && identify(newLogin) !== userId()) return endLogin("other-user");
   if (isAdmitted() && may("query") && !newLogin.scopes.includes("query")) return endLogin("expiry");
-  followReadableGraphs(graphs);
+  followReadRights({ readableGraphs, streams: newLogin.streams });
   const describeRights = rights => JSON.stringify({ ...rights, token: null });
   const hasChanged = wasRefused || describeRights(newLogin) !== describeRights(login);
   if (!hasChanged && newLogin.token === login.token) return;
@@ -142,13 +161,13 @@ function useLogin({ readableGraphs: graphs, ...newLogin }) {
   emit(hasChanged ? "change" : "renew");
 }
 
-/** Remember which graphs the user may read, if that is known, and emit "restrict" if one of them was withdrawn. */
-function followReadableGraphs(graphs) {
-  if (graphs === undefined) return;
-  const previous = lastReadableGraphs;
-  lastReadableGraphs = graphs;
-  if (previous === undefined || graphs === null) return;
-  if (previous === null || previous.some(iri => !graphs.includes(iri))) emit("restrict");
+/** Remember which graphs and streams the user may read, if that is known, and emit "restrict" if one was withdrawn. */
+function followReadRights(rights) {
+  if (rights?.readableGraphs === undefined) return;
+  const previous = lastReadRights ?? rights;
+  lastReadRights = rights;
+  const hasShrunk = (before, now) => now && (!before || before.some(name => !now.includes(name)));
+  if (["readableGraphs", "streams"].some(kind => hasShrunk(previous[kind], rights[kind]))) emit("restrict");
 }
 
 function endLogin(reason, finished = null) {
@@ -183,7 +202,7 @@ async function checkLogin() {
   isChecking = false;
   if (generation !== startGeneration) return;
   if (!error?.needsLogin) {
-    if (hasSession) followReadableGraphs(identity?.readableGraphs);
+    if (hasSession) followReadRights(identity);
     else if (identity) useLogin({ ...identity, token });
   } else if (hasSession) {
     renew(); // the session gives a new token, or turns out to be over
@@ -250,7 +269,7 @@ function useGrant(grant) {
   scheduleRenewal(expires_in * 1000 * RENEWAL_FRACTION);
   const scopes = scope.split(" ");
   useLogin({ name, authenticatedBy: "broker", token, hasSession: true, scopes, role, writableGraphs, runnableUpdates });
-  if (lastReadableGraphs === undefined) checkLogin(); // a grant does not list them
+  if (lastReadRights === undefined) checkLogin(); // a grant does not list them
 }
 
 function post(action, fields = {}) {

@@ -116,8 +116,8 @@ export class LiveSample {
     try {
       if (!(await this.sendReadings())) await this.refresh();
     } catch (error) {
-      // The broker may be restarting, so the next tick retries.
-      if (error instanceof ConnectionError || error.status >= 500) return;
+      // The broker may be restarting, or the token may await its renewal, so the next tick retries.
+      if (error instanceof ConnectionError || error.status >= 500 || error.status === 401) return;
       this.setRunning(false);
       showToast(`The sample is paused: ${error.message}`);
     } finally {

@@ -4,7 +4,7 @@
 
 import { getJson, getText } from "../api/broker.js";
 import { awaitNetwork } from "../api/connection_error.js";
-import { authorizationHeader, session } from "../api/session.js";
+import { fetchAsUser } from "../api/session.js";
 import { paths } from "../api/settings.js";
 import { segmentedControl } from "../ui/controls.js";
 import { el, setText } from "../ui/dom.js";
@@ -41,9 +41,6 @@ export function createOperationsView() {
   });
   const problem = el("output", { id: "operations-state", class: "notice error", hidden: true });
   const content = el("div", { hidden: true }, ...panels.map(panel => panel.element));
-  session.addEventListener("logout", () => {
-    content.hidden = true;
-  });
 
   function selectPanel(id) {
     currentPanel = panels.find(panel => panel.id === id) ?? panels[0];
@@ -100,7 +97,7 @@ async function fetchReport(includesTriggers) {
   const scrapedAt = Date.now();
   const [health, ...lists] = await Promise.all([
     // Not getJson, because a stuck broker sends its health with status 503.
-    awaitNetwork(fetch(paths.health, { headers: authorizationHeader() }).then(response => response.json())),
+    fetchAsUser(paths.health).then(response => awaitNetwork(response.json())),
     ...[paths.alerts, paths.subscriptions, paths.connections, paths.errors].map(path => getJson(path)),
     includesTriggers && getJson(paths.triggers),
   ]);

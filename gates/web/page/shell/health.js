@@ -3,7 +3,7 @@
 import { setText } from "../ui/dom.js";
 import { connection, isReconnecting } from "../api/client.js";
 import { describePasswordProxy, isLoginChallenge } from "../api/login_requests.js";
-import { authorizationHeader, hasToken, session } from "../api/session.js";
+import { fetchAsUser, hasToken, session } from "../api/session.js";
 import { paths } from "../api/settings.js";
 
 const POLL_INTERVAL_MS = 5000;
@@ -41,7 +41,7 @@ async function refreshHealth(element) {
   };
   try {
     const signal = AbortSignal.timeout(TIMEOUT_MS);
-    const response = await fetch(paths.health, { headers: authorizationHeader(), redirect: "manual", signal });
+    const response = await fetchAsUser(paths.health, { redirect: "manual", signal });
     // A login of which the broker knows nothing is not checked otherwise.
     if (!hasToken() && (isLoginChallenge(response) || response.status === 403))
       session.dispatchEvent(new Event("unauthorized"));

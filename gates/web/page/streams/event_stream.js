@@ -2,7 +2,7 @@
 
 import { errorMessage } from "../api/broker.js";
 import { ConnectionError, awaitNetwork } from "../api/connection_error.js";
-import { authorizationHeader } from "../api/session.js";
+import { fetchAsUser } from "../api/session.js";
 
 const INITIAL_RETRY_MS = 500;
 const MAX_RETRY_MS = 15_000;
@@ -49,9 +49,9 @@ export class EventStream {
 
   /** Connect and dispatch events until the connection ends. */
   async readConnection(onAccepted) {
-    const headers = { ...authorizationHeader(), Accept: "text/event-stream" };
+    const headers = { Accept: "text/event-stream" };
     if (this.lastEventId !== null) headers["Last-Event-ID"] = this.lastEventId;
-    const response = await awaitNetwork(fetch(this.url, { headers, signal: this.abortController.signal }));
+    const response = await fetchAsUser(this.url, { headers, signal: this.abortController.signal });
     if (!response.ok) {
       const error = new Error(errorMessage(await awaitNetwork(response.text()), response.status));
       throw Object.assign(error, { status: response.status });

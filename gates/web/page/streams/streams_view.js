@@ -1,7 +1,6 @@
 // The Streams view: the list of streams, and the live events of one stream. Both stop when the view is hidden.
 
 import { getJson } from "../api/broker.js";
-import { session } from "../api/session.js";
 import { paths } from "../api/settings.js";
 import { badge, formatRate, renderTime } from "../operations/figures.js";
 import { PolledTable } from "../operations/polled_table.js";
@@ -35,7 +34,6 @@ export function createStreamsView() {
   let subscribedUrl = null;
   let streams = [];
   let requestedTitle = null; // from the address, until the list has that stream
-  session.addEventListener("logout", () => stop());
 
   function showState(text, style = "") {
     state.textContent = text;
