@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 import httpx
 import pytest
 from browser.actions import accept_invitation, acknowledge, alarm_rows, click_button, post_update, select_tab
-from browser.audit import audit_on_desktop_and_phone
+from browser.audit import audit_on_desktop_and_phone, save_screenshots
 from playwright.sync_api import expect
 from support.pages import open_page
 from support.reloading import ReloadableBroker, write_settings
@@ -263,3 +263,20 @@ def test_resources_with_the_same_label_get_their_ids(site, browser):
         expect(names).to_have_text(["Hall"])
         post_update(site, "INSERT DATA { :south <urn:t> 30 }")
         expect(names).to_have_text(["Hall (south)", "Hall (north)"])
+
+
+@pytest.mark.promise
+def test_single_button_asks_again_if_the_sensor_goes_missing_during_its_dialog(site, browser):
+    post_update(site, "INSERT DATA { :r1 <urn:t> 30 . :r2 <urn:t> 30 }")
+    with open_page(browser, site.http, "alarms") as page:
+        click_button(alarm_rows(page).filter(has_text="r1"), "Acknowledge")
+        expect(page.get_by_role("dialog")).to_be_visible()
+        post_update(site, "DELETE DATA { :r1 <urn:t> 30 }")
+        expect(alarm_rows(page).first).to_contain_text("missing")
+        click_button(page.get_by_role("dialog"), "Confirm")
+        warning = page.get_by_role("dialog", name="end this alarm")
+        expect(warning).to_be_visible()
+        save_screenshots(page, "acknowledge-again")
+        expect(page.locator("#alarm-count")).to_have_text("2")
+        click_button(warning, "Confirm")
+        expect(page.locator("#alarm-count")).to_have_text("1")

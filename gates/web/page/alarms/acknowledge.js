@@ -12,11 +12,24 @@ import { isMissing } from "./alarm_query.js";
 const UPDATE_NAME = "acknowledge_alarm";
 const NO_SELECTION = { range: null, terms: new Map() };
 
-/** Return whether an alarm awaits an acknowledgment that the user may give. */
-export function canAcknowledge(row) {
-  if (row.seenAt && !isMissing(row)) return false;
+/**
+ * Decide what the user's acknowledgment would do to an alarm: "record" that it was seen, or "end" it.
+ *
+ * Return null if the alarm awaits no acknowledgment, or the user may not give one.
+ */
+export function decideEffect(row) {
   // A caller without the `run` permission can still run a named update, but needs write access to the graph.
-  return mayRun(UPDATE_NAME) || mayWriteGraph(row.graph?.value ?? "");
+  if (!mayRun(UPDATE_NAME) && !mayWriteGraph(row.graph?.value ?? "")) return null;
+  if (isMissing(row)) return "end";
+  return row.seenAt ? null : "record";
+}
+
+/** Return whether acknowledging would end an alarm whose sensor has gone missing since the user saw `shownRow`. */
+function wouldEndUnasked(results, shownRow) {
+  const isSameAlarm = row => row.alarm.value === shownRow.alarm.value;
+  return (
+    decideEffect(shownRow) !== "end" && results.rows().some(row => isSameAlarm(row) && decideEffect(row) === "end")
+  );
 }
 
 /** Buttons that acknowledge an alarm. */
@@ -28,12 +41,15 @@ export class AcknowledgeAction extends NamedRowAction {
   }
 
   renderButton(entry) {
-    return canAcknowledge(entry.row) ? super.renderButton(entry) : "";
+    return decideEffect(entry.row) ? super.renderButton(entry) : "";
   }
 
   /** Always ask before an acknowledgment that ends the alarm, even if the user has approved the button. */
-  approve(text, row, rowValues, isCurrent) {
-    if (!isMissing(row)) return super.approve(text, row, rowValues, isCurrent);
+  async approve(text, row, rowValues, isCurrent) {
+    if (decideEffect(row) !== "end") {
+      const isApproved = await super.approve(text, row, rowValues, isCurrent);
+      if (!isApproved || !wouldEndUnasked(this.results, row)) return isApproved;
+    }
     const warning = "Its sensor is missing, so this ends the alarm and sends the all-clear.";
     return confirmDialog({
       title: "Acknowledge and end this alarm?",
@@ -54,24 +70,23 @@ export class AcknowledgeAction extends NamedRowAction {
  * An alarm whose sensor is missing would end, so such alarms are never acknowledged together with others.
  */
 export function chooseEntries(entries) {
-  const candidates = entries.filter(({ state, row }) => state !== "removed" && canAcknowledge(row));
-  const harmless = candidates.filter(({ row }) => !isMissing(row));
-  return harmless.length > 0 ? harmless : candidates;
+  const listed = entries.filter(({ state }) => state !== "removed");
+  const entriesByEffect = Map.groupBy(listed, ({ row }) => decideEffect(row));
+  return entriesByEffect.get("record") ?? entriesByEffect.get("end") ?? [];
 }
 
 /** Acknowledge the alarms of some entries, after one confirmation. Closing the dialog stops the work. */
-export function acknowledgeEntries(entries, variables) {
+export function acknowledgeEntries(entries, results) {
   const remainingRows = new Map(entries.map(entry => [entry, entry.row]));
-  const endsAlarms = entries.some(({ row }) => isMissing(row));
+  const endsAlarms = entries.some(({ row }) => decideEffect(row) === "end");
   const warning = "Their sensors are missing, so this ends the alarms and sends the all-clear.";
   const progress = el("p", { class: "muted" }, "This records that you have seen the listed alarms.");
   const onSubmit = async () => {
     const signature = await fetchUpdateVariables(UPDATE_NAME);
     for (const [entry, row] of remainingRows) {
       if (!progress.isConnected) return;
-      // The user has not agreed to end an alarm whose sensor went missing after the click.
-      if (entry.state !== "removed" && (isMissing(row) || !isMissing(entry.row)))
-        await runNamedUpdate(UPDATE_NAME, selectValues(signature, variables, row, NO_SELECTION));
+      if (entry.state !== "removed" && !wouldEndUnasked(results, row))
+        await runNamedUpdate(UPDATE_NAME, selectValues(signature, results.variables, row, NO_SELECTION));
       remainingRows.delete(entry); // after an error, the next click continues here
       setText(progress, `${pluralize(remainingRows.size, "alarm")} left.`);
     }

@@ -5,7 +5,7 @@ import { termToTimestamp } from "../rdf/terms.js";
 import { ResultsTable } from "../results/results_table.js";
 import { el } from "../ui/dom.js";
 import { setCellContent } from "../ui/grid.js";
-import { AcknowledgeAction, canAcknowledge } from "./acknowledge.js";
+import { AcknowledgeAction, decideEffect } from "./acknowledge.js";
 import { isOpen } from "./alarm_query.js";
 
 const LATE_NOTE = "Raised afterwards, from readings that arrived late";
@@ -36,7 +36,7 @@ export class AlarmTable extends ResultsTable {
     super.updateCells(entry, cells);
     const buttonCell = cells[cells.length - 1];
     const hasButton = buttonCell.childElementCount > 0;
-    if (hasButton !== canAcknowledge(entry.row)) setCellContent(buttonCell, this.rowAction.renderButton(entry));
+    if (hasButton !== Boolean(decideEffect(entry.row))) setCellContent(buttonCell, this.rowAction.renderButton(entry));
   }
 }
 

@@ -7,8 +7,8 @@ import { emptyState } from "../ui/controls.js";
 import { button, el, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
 import { recordRoute } from "../ui/router.js";
-import { acknowledgeEntries, chooseEntries } from "./acknowledge.js";
-import { ALARMS_QUERY, MAX_CLEARED_ALARMS, isMissing, isOpen } from "./alarm_query.js";
+import { acknowledgeEntries, chooseEntries, decideEffect } from "./acknowledge.js";
+import { ALARMS_QUERY, MAX_CLEARED_ALARMS, isOpen } from "./alarm_query.js";
 import { AlarmTable } from "./alarm_table.js";
 import { RecoveringResults } from "../results/recovering_results.js";
 import { RuleList } from "./rule_list.js";
@@ -29,7 +29,7 @@ export class AlarmsView {
     this.search = new RowSearch(() => this.render());
     this.search.input.addEventListener("input", () => recordRoute(this.id, this.getRoute(), true));
     this.entriesToAcknowledge = [];
-    this.acknowledgeButton = button("", () => acknowledgeEntries(this.entriesToAcknowledge, this.results.variables));
+    this.acknowledgeButton = button("", () => acknowledgeEntries(this.entriesToAcknowledge, this.results));
     this.missingNote = el("small", {}, "Acknowledging a missing sensor's alarm ends it.");
     this.table = new AlarmTable(this.results, () => this.render());
     this.list = el("div", { class: "tile results-display" }, this.table.element);
@@ -95,7 +95,7 @@ export class AlarmsView {
     this.limitNote.hidden = bag.size - openCount < MAX_CLEARED_ALARMS;
     const entries = this.search.filter(bag.entries, SEARCHED_VARIABLES);
     this.list.hidden = entries.length === 0;
-    this.missingNote.hidden = !entries.some(({ row }) => isMissing(row));
+    this.missingNote.hidden = !entries.some(({ row }) => decideEffect(row) === "end");
     this.entriesToAcknowledge = chooseEntries(entries);
     setText(this.acknowledgeButton, `Acknowledge ${formatNumber(this.entriesToAcknowledge.length)} listed`);
     this.acknowledgeButton.hidden = state !== "live" || this.entriesToAcknowledge.length < 2;
