@@ -18,7 +18,7 @@ from browser.actions import (
     send_update,
     set_editor_text,
 )
-from browser.dashboards import GRAPH, build_storing_update, choose_action, save_dialog, select_values, titles
+from browser.dashboards import GRAPH, build_storing_update, choose_action, save_dialog, select_values, tile, titles
 from playwright.sync_api import expect
 from support.pages import open_page
 from support.running import RunningBroker
@@ -46,7 +46,7 @@ def lost_responses(page, url="**/update?*"):
 def read_tiles(broker, *names):
     """Return some members of each tile of the only stored dashboard."""
     [[definition]] = select_values(broker, f"SELECT ?d {{ GRAPH <{GRAPH}> {{ ?s <urn:triplewire:definition> ?d }} }}")
-    return [tuple(tile[name] for name in names) for tile in json.loads(definition)["tiles"]]
+    return [tuple(stored[name] for name in names) for stored in json.loads(definition)["tiles"]]
 
 
 def store_tile(broker, **members):
@@ -131,18 +131,14 @@ def test_tile_is_saved_once_although_the_response_was_lost(dashboard, broker, ac
         choose_action(dashboard, "Actions for a", "Edit")
     dialog = dashboard.get_by_role("dialog")
     dialog.get_by_label("Title").fill("b")
-    with lost_responses(dashboard):
-        click_button(dialog, "Save")
-        expect(dialog.locator("output.error")).to_contain_text("did not confirm")
+    save_without_response(dashboard)
     save_dialog(dashboard)
     assert read_tiles(broker, "title") == expected
 
 
 def test_new_dashboard_is_stored_once_although_the_response_was_lost(dashboard, broker):
     choose_action(dashboard, "Dashboard actions", "Save a copy")
-    with lost_responses(dashboard):
-        click_button(dashboard.get_by_role("dialog"), "Save")
-        expect(dashboard.locator("dialog output.error")).to_contain_text("did not confirm")
+    save_without_response(dashboard)
     save_dialog(dashboard)
     assert len(select_values(broker, "SELECT ?d { GRAPH ?g { ?d <urn:triplewire:revision> ?r } }")) == 2
 
@@ -210,3 +206,96 @@ def test_unreachable_broker_is_reported_in_the_page_s_own_words(dashboard):
     expect(dashboard.locator("dialog output.error")).to_contain_text("did not respond")
     click_button(dashboard.get_by_role("dialog"), "Cancel")
     dashboard.unroute_all()
+
+
+def store_tiles(broker, *tile_titles, **settings):
+    tiles = [TILE | {"title": title} for title in tile_titles]
+    post_update(broker, build_storing_update("team", {"title": "Team", "tiles": tiles} | settings))
+
+
+def save_without_response(page):
+    with lost_responses(page):
+        click_button(page.get_by_role("dialog"), "Save")
+        expect(page.locator("dialog output.error")).to_contain_text("did not confirm")
+
+
+@pytest.mark.parametrize("change", [pytest.param("removal", marks=pytest.mark.promise), "renaming"])
+def test_repeated_save_adds_no_tile_after_the_change_of_another_editor(dashboard, broker, change):
+    click_button(dashboard, "Add tile")
+    dashboard.get_by_role("dialog").get_by_label("Title").fill("b")
+    save_without_response(dashboard)
+    [[definition]] = select_values(broker, "SELECT ?d { GRAPH ?g { ?s <urn:triplewire:definition> ?d } }")
+    first, added = json.loads(definition)["tiles"]
+    tiles = [added] if change == "removal" else [first, added | {"title": "theirs"}]
+    store_tiles(broker, tiles=tiles)
+    save_dialog(dashboard)
+    assert read_tiles(broker, "title") == [(stored["title"],) for stored in tiles]
+
+
+def test_tile_that_is_changed_between_two_attempts_is_saved_once(dashboard, broker):
+    click_button(dashboard, "Add tile")
+    dashboard.get_by_role("dialog").get_by_label("Title").fill("b")
+    save_without_response(dashboard)
+    dashboard.get_by_role("dialog").get_by_label("Title").fill("c")
+    save_dialog(dashboard)
+    assert read_tiles(broker, "title") == [("a",), ("c",)]
+
+
+def test_settings_keep_what_another_editor_has_changed_and_recognize_their_own_save(dashboard, broker):
+    choose_action(dashboard, "Dashboard actions", "Settings and variables")
+    name = dashboard.get_by_role("dialog").get_by_label("Name")
+    store_tiles(broker, "a", range="P7D")
+    name.fill("Mine")
+    save_without_response(dashboard)
+    name.fill("Team")
+    save_dialog(dashboard)
+    query = "SELECT ?t ?d { GRAPH ?g { ?s <urn:triplewire:title> ?t ; <urn:triplewire:definition> ?d } }"
+    [[title, definition]] = select_values(broker, query)
+    assert (title, json.loads(definition)["range"]) == ("Team", "P7D")
+
+
+def start_widening(page):
+    """Drag the corner of the tile `a` two columns to the right, and keep the button pressed."""
+    expect(tile(page, "a")).to_have_attribute("data-state", "live")
+    box = tile(page, "a").locator(".resize-handle").bounding_box()
+    page.mouse.move(box["x"] + 4, box["y"] + 4)
+    page.mouse.down()
+    page.mouse.move(box["x"] + 4 + tile(page, "a").bounding_box()["width"] / 2, box["y"] + 4)
+    expect(tile(page, "a")).to_have_css("--width", "6")
+
+
+@pytest.mark.promise
+def test_drag_saves_only_the_dimension_that_it_has_changed(dashboard, broker):
+    start_widening(dashboard)
+    store_tiles(broker, tiles=[TILE | {"title": "b"}, TILE | {"height": 5}])
+    expect(tile(dashboard, "a")).to_have_css("--height", "5")
+    with dashboard.expect_response("**/update?*"):
+        dashboard.mouse.up()
+    assert read_tiles(broker, "width", "height") == [(4, 4), (6, 5)]
+
+
+def test_drag_of_a_tile_that_another_editor_has_replaced_is_reported(dashboard, broker):
+    start_widening(dashboard)
+    store_tile(broker, title="theirs")
+    expect(titles(dashboard)).to_have_text(["theirs"])
+    dashboard.mouse.up()
+    expect(dashboard.locator("#toast")).to_contain_text("Someone else")
+    assert read_tiles(broker, "title", "width") == [("theirs", 4)]
+
+
+def test_save_for_a_remote_store_stops_if_another_edit_hides_its_first_attempt(browser, oxigraph):
+    running = RunningBroker.start(
+        f"--set=store.query_endpoint={oxigraph.query}", f"--set=store.update_endpoint={oxigraph.update}"
+    )
+    try:
+        store_tile(running)
+        with open_page(browser, running.http, "dashboards?stored=team", expected=EXPECTED_CONSOLE_ERRORS) as page:
+            click_button(page, "Add tile")
+            page.get_by_role("dialog").get_by_label("Title").fill("b")
+            save_without_response(page)
+            store_tiles(running, "b")
+            click_button(page.get_by_role("dialog"), "Save")
+            expect(page.locator("dialog output.error")).to_contain_text("cannot tell")
+        assert read_tiles(running, "title") == [("b",)]
+    finally:
+        running.stop()

@@ -56,19 +56,33 @@ export async function createStoredDashboard(dashboard) {
   return id;
 }
 
-/** Replace a dashboard by `change(dashboard)`. `change` gets the latest version, and may be called more than once. */
+/**
+ * Replace a dashboard by `change(dashboard)`. `change` gets the latest version, and may be called more than once.
+ *
+ * If the outcome is unknown, the error has `repeat()`. That sends the same request again, which the broker applies only
+ * once. It resolves to whether the change is saved, or to null if the broker cannot tell.
+ */
 export async function changeStoredDashboard(id, change) {
   for (let attempt = 0; attempt < MAX_WRITE_ATTEMPTS; attempt += 1) {
     const rows = await selectRows(buildQuery(id));
     if (rows.length === 0) throw new DashboardDeletedError();
     const [subject, revision] = [toSubject(id), randomHex(16)];
-    const { added } = await write(`DELETE { ${inGraph(`${subject} ?property ?value`)} }
+    const update = `DELETE { ${inGraph(`${subject} ?property ?value`)} }
       INSERT { ${buildQuads(id, change(readDashboard(rows)), revision)} }
       WHERE { ${inGraph(`${subject} tw:revision ?revision ; ?property ?value`)}
         FILTER(STR(?revision) = ${JSON.stringify(rows[0].revision.value)})
-        FILTER(?property IN (tw:title, tw:revision, tw:definition)) }`);
-    // The response has no count if the store is a remote endpoint.
-    if (added || (await selectRows(buildQuery(id))).some(row => row.revision?.value === revision)) return;
+        FILTER(?property IN (tw:title, tw:revision, tw:definition)) }`;
+    const send = async () => {
+      const { added } = await write(update, revision);
+      if (added !== undefined) return added > 0;
+      // A remote store reports no counts and ignores keys. There, a later change hides whether this one was saved.
+      return (await selectRows(buildQuery(id))).some(row => row.revision?.value === revision) || null;
+    };
+    try {
+      if (await send()) return;
+    } catch (error) {
+      throw error.mayBeApplied === false ? error : Object.assign(error, { repeat: send });
+    }
   }
   throw new Error("Not saved, because others are changing this dashboard right now. Try again.");
 }
@@ -79,9 +93,11 @@ async function write(update, key = undefined) {
   try {
     return await sendUpdate(`${PROLOGUE} ${update}`, {}, key);
   } catch (error) {
-    if (error.status === 403)
-      throw new Error(`You may not change the broker's dashboards. That needs the right to write ${DASHBOARDS_GRAPH}.`);
-    throw new Error(`${error.mayBeApplied ? "The broker did not confirm the change" : "Not saved"}: ${error.reason}`);
+    const message =
+      error.status === 403
+        ? `You may not change the broker's dashboards. That needs the right to write ${DASHBOARDS_GRAPH}.`
+        : `${error.mayBeApplied ? "The broker did not confirm the change" : "Not saved"}: ${error.reason}`;
+    throw Object.assign(new Error(message), { mayBeApplied: Boolean(error.mayBeApplied) });
   }
 }
 

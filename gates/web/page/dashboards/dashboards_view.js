@@ -27,11 +27,12 @@ import {
 } from "./dashboard_format.js";
 import { DashboardList, createPinAdvice } from "./dashboard_list.js";
 import { listDashboards, loadDashboard } from "./dashboard_store.js";
+import { isSame } from "./dialog_edit.js";
 import { confirmImport, createSettingsWarning } from "./format_warnings.js";
 import { BROKER, BROWSER, createPlaceField, findLastUsed, openSaved, setLastUsed } from "./places.js";
 import { SelectionBar } from "./selection_bar.js";
 import { editSettings } from "./settings_dialog.js";
-import { createTileAdder } from "./tile_changes.js";
+import { createTileSaver } from "./tile_changes.js";
 import { editTile } from "./tile_dialog.js";
 import { TileGrid } from "./tile_grid.js";
 
@@ -77,7 +78,7 @@ export class DashboardsView {
     this.renderHeader();
     session.addEventListener("change", () => {
       if (!hasToken()) return;
-      if (this.grid && Boolean(this.grid.editTiles) !== this.isEditable)
+      if (this.grid && Boolean(this.grid.editDashboard) !== this.isEditable)
         this.open(this.address, new URLSearchParams(this.bar.parameters));
       this.bar?.restart();
       for (const tile of this.grid?.tiles ?? []) tile.restart();
@@ -192,9 +193,9 @@ export class DashboardsView {
   /** Create the grid, or replace it if its tiles have become editable or read-only. */
   prepareGrid() {
     const { address, grid, isEditable } = this;
-    if (grid && Boolean(grid.editTiles) === isEditable) return;
-    const editTiles = edit => this.edit(address, dashboard => ({ ...dashboard, tiles: edit(dashboard.tiles) }));
-    this.grid = new TileGrid({ onStateChange: () => this.showConnectionState(), editTiles: isEditable && editTiles });
+    if (grid && Boolean(grid.editDashboard) === isEditable) return;
+    const editDashboard = isEditable && (change => this.edit(address, change));
+    this.grid = new TileGrid({ onStateChange: () => this.showConnectionState(), editDashboard });
     grid?.show([]);
   }
 
@@ -293,11 +294,7 @@ export class DashboardsView {
       !address && labeledButton(...saveCopy),
       labeledButton("Link", "Share", () => copyLink(routeHref(this.id, this.linkParameters), linkMessage)),
       menuButton("Ellipsis", "Dashboard actions", () => [
-        isEditable && [
-          "Pencil",
-          "Settings and variables",
-          () => editSettings(this.dashboard, change => this.edit(address, change)),
-        ],
+        isEditable && ["Pencil", "Settings and variables", () => editSettings(this.dashboard, this.grid.editDashboard)],
         address?.place === BROWSER && mayWriteGraph(DASHBOARDS_GRAPH)
           ? ["Database", "Save to the broker", () => saveAs("Save to the broker", this.dashboard)]
           : address && saveCopy,
@@ -311,12 +308,10 @@ export class DashboardsView {
   }
 
   addTile() {
-    const { address } = this;
-    const add = createTileAdder();
     editTile(
       "Add tile",
       NEW_TILE,
-      tile => this.edit(address, dashboard => add(dashboard, tile)),
+      createTileSaver(this.grid.editDashboard),
       "To add a tile without SPARQL, click View live in Data, and then Pin.",
     );
   }
@@ -370,7 +365,6 @@ export class DashboardsView {
 }
 
 const mayEdit = address => address !== null && (address.place === BROWSER || mayWriteGraph(DASHBOARDS_GRAPH));
-const isSame = (a, b) => JSON.stringify(a) === JSON.stringify(b);
 
 /** Ask for a name and a place, save a dashboard there as a new one, and show it. */
 async function saveAs(heading, dashboard) {

@@ -11,7 +11,7 @@ import { fetchStoredDashboards } from "./broker_store.js";
 import { defaultSize } from "./dashboard_format.js";
 import { SAMPLE_DASHBOARD_ID, listDashboards } from "./dashboard_store.js";
 import { BROKER, BROWSER, createPlaceField, findLastUsed, openSaved, setLastUsed } from "./places.js";
-import { createTileAdder } from "./tile_changes.js";
+import { createTileSaver } from "./tile_changes.js";
 
 const NEW_DASHBOARD = "";
 const LIST_TIMEOUT_MS = 3000;
@@ -54,7 +54,7 @@ export async function pinToDashboard(tile, results = null) {
     nameField.hidden = placeField.element.hidden = name.disabled = target.value !== NEW_DASHBOARD;
   };
   updateFields();
-  const addTile = createTileAdder();
+  const savers = targets.map(({ place, id }) => createTileSaver(change => place.change(id, change)));
   confirmDialog({
     title: "Pin to a dashboard",
     action: "Pin",
@@ -68,7 +68,7 @@ export async function pinToDashboard(tile, results = null) {
         view.value === "number" && sampleRows.length > 2 && !tile.options?.summary && tile.options?.value !== "*";
       const newTile = { ...tile, ...(hasManyNumbers && defaultSize("table")), title: title.value, view: view.value };
       const address = targets[target.selectedIndex] ?? { place: placeField.readPlace(), title: name.value };
-      if (address.id) await address.place.change(address.id, dashboard => addTile(dashboard, newTile));
+      if (address.id) await savers[target.selectedIndex](newTile);
       else address.id = await address.place.create({ title: address.title, tiles: [newTile] });
       setLastUsed(address);
       showToast(`Pinned to “${address.title}”.`, ["Open dashboard", () => openSaved(address)]);

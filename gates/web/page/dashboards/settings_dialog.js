@@ -6,19 +6,18 @@ import { dropdown, field, toggleSwitch } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { el } from "../ui/dom.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
+import { validateDashboard } from "./dashboard_format.js";
+import { DialogEdit } from "./dialog_edit.js";
 import { QueryPreview } from "./query_preview.js";
 import { getShownSelection } from "./selection_bar.js";
 
 const NEW_VARIABLE = { name: "", title: "", sparql: "SELECT DISTINCT ?choice WHERE { ?thing a ?choice }", all: true };
 const VARIABLES_HINT =
   "A variable offers the first column of its query as choices. The chosen one replaces ?name in all tiles.";
-const CONFLICT_MESSAGE =
-  "Someone else has changed these settings since you opened them. Save again to replace their version with yours.";
+const SETTINGS = ["title", "range", "variables"];
 
-const describeSettings = ({ title, range, variables }) => JSON.stringify([title, range, variables]);
-
-/** Let the user edit the settings. `edit(change)` must replace the latest version by `change(dashboard)`. */
-export async function editSettings(dashboard, edit) {
+/** Let the user edit the settings. `editDashboard(change)` must replace the latest version by `change(dashboard)`. */
+export async function editSettings(dashboard, editDashboard) {
   const title = el("input", { value: dashboard.title, required: true, autocomplete: "off" });
   const ranges = listRanges(dashboard.range, getShownSelection().range);
   const range = dropdown([["", "As in each tile"], ...ranges], dashboard.range ?? "");
@@ -38,15 +37,7 @@ export async function editSettings(dashboard, edit) {
   };
   const addButton = labeledButton("Plus", "Add variable", () => addVariable(NEW_VARIABLE).name.focus());
   for (const variable of dashboard.variables ?? []) addVariable(variable);
-  let knownSettings = describeSettings(dashboard);
-  const change = latest => {
-    if (describeSettings(latest) !== knownSettings) {
-      knownSettings = describeSettings(latest);
-      throw new Error(CONFLICT_MESSAGE);
-    }
-    const variables = [...variableFields].map(({ read }) => read());
-    return { title: title.value, range: range.value || null, variables, tiles: latest.tiles };
-  };
+  const edit = new DialogEdit(dashboard);
   await confirmDialog({
     title: "Dashboard settings",
     action: "Save",
@@ -59,7 +50,10 @@ export async function editSettings(dashboard, edit) {
     ],
     onSubmit: async () => {
       await Promise.all([...variableFields].map(({ editor }) => editor.prepareForSaving()));
-      await edit(change);
+      const variables = [...variableFields].map(({ read }) => read());
+      const settings = validateDashboard({ title: title.value, range: range.value || null, variables, tiles: [] });
+      const change = latest => ({ ...edit.merge(SETTINGS, settings, latest), tiles: latest.tiles });
+      await edit.save(settings, () => editDashboard(change));
     },
   });
   for (const fields of variableFields) fields.destroy();

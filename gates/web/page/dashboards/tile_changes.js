@@ -1,23 +1,49 @@
-// Changes to the tiles of a dashboard that the user can repeat after the broker's response was lost.
+// Changes to the list of a dashboard's tiles.
+//
+// A change is applied to the latest saved version, which another editor may have changed. So it finds its tile by the
+// tile's content, and the position only decides among equal tiles.
 
 import { checkDashboard } from "./dashboard_check.js";
+import { DialogEdit } from "./dialog_edit.js";
+
+export const CONFLICT_MESSAGE = "Someone else has changed or removed this tile in the meantime.";
+
+export const contentKey = ({ width, height, ...content }) => JSON.stringify(content);
+
+/** Return the position of a tile's definition, preferring `expectedIndex`, or -1. */
+export function findTile(definitions, definition, expectedIndex) {
+  const keys = definitions.map(contentKey);
+  return keys[expectedIndex] === contentKey(definition) ? expectedIndex : keys.indexOf(contentKey(definition));
+}
 
 /** Return a tile's definition as it is saved. An invalid one is returned unchanged, and refused when it is saved. */
-export function normalizeTile(definition) {
+function normalizeTile(definition) {
   const { dashboard, errors } = checkDashboard({ title: "Any", tiles: [definition] });
   return errors.length ? definition : dashboard.tiles[0];
 }
 
-/** Return a function `(dashboard, tile)` for one dialog. It appends the tile, or replaces that of its previous call. */
-export function createTileAdder() {
-  let lastAttempt = null;
-  return (dashboard, tile) => {
-    const { tiles } = dashboard;
-    const isOwn = (other, index) =>
-      lastAttempt && index >= lastAttempt.index && JSON.stringify(other) === lastAttempt.json;
-    const ownIndex = tiles.findIndex(isOwn);
-    const index = ownIndex < 0 ? tiles.length : ownIndex;
-    lastAttempt = { index, json: JSON.stringify(normalizeTile(tile)) };
-    return { ...dashboard, tiles: tiles.toSpliced(index, 1, tile) };
+/**
+ * Return the function with which a dialog saves a new tile, or a new version of the `original` at `position`.
+ *
+ * If another editor has changed that tile's content meanwhile, both versions are kept.
+ *
+ * @param editDashboard Must replace the latest version by the result of the function that it gets.
+ */
+export function createTileSaver(editDashboard, original = null, position = Infinity) {
+  const edit = new DialogEdit(original);
+  let knowsOfConflict = false;
+  const place = (tiles, tile) => {
+    const index = edit.base ? findTile(tiles, edit.base, position) : -1;
+    if (index >= 0) return tiles.with(index, { ...tile, ...edit.merge(["width", "height"], tile, tiles[index]) });
+    if (edit.base && !knowsOfConflict) {
+      knowsOfConflict = true;
+      throw new Error(`${CONFLICT_MESSAGE} Save again to add your version as a separate tile.`);
+    }
+    position = Math.min(position + 1, tiles.length);
+    return tiles.toSpliced(position, 0, tile);
+  };
+  return definition => {
+    const tile = normalizeTile(definition);
+    return edit.save(tile, () => editDashboard(dashboard => ({ ...dashboard, tiles: place(dashboard.tiles, tile) })));
   };
 }

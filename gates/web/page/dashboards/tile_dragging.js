@@ -30,28 +30,30 @@ export function enableMoving(tile, onDrop) {
   });
 }
 
-/** Add a handle to a tile's corner. `onResize` gets the { width, height } that the user drags it to. */
-export function enableResizing(tile, onResize) {
+/** Add a handle to a tile's corner. `onResize` gets the `width`, the `height` or both, if the user has changed them. */
+export function enableResizing(tile, grid, onResize) {
   const handle = el("div", { class: "resize-handle", title: "Drag to resize" });
   tile.element.append(handle);
-  let size = null;
+  let startSize; // another editor can change the tile's definition during the drag
+  let resized = {};
   trackDrag(handle, {
     onMove: (dx, dy) => {
-      const { gridTemplateColumns, gridAutoRows, gap } = getComputedStyle(tile.element.parentElement);
+      startSize ??= tile.definition;
+      const { gridTemplateColumns, gridAutoRows, gap } = getComputedStyle(grid);
       const snap = (name, pixels, trackSize) => {
         const [min, max] = SIZE_LIMITS[name];
-        return Math.min(
-          max,
-          Math.max(min, tile.definition[name] + Math.round(pixels / (parseFloat(trackSize) + parseFloat(gap)))),
-        );
+        const steps = Math.round(pixels / (parseFloat(trackSize) + parseFloat(gap)));
+        const length = Math.min(max, Math.max(min, startSize[name] + steps));
+        return length !== startSize[name] && { [name]: length };
       };
-      size = { width: snap("width", dx, gridTemplateColumns), height: snap("height", dy, gridAutoRows) };
-      tile.setSize(size);
+      resized = { ...snap("width", dx, gridTemplateColumns), ...snap("height", dy, gridAutoRows) };
+      tile.setSize({ ...tile.definition, ...resized });
     },
     onEnd: isDropped => {
-      if (!isDropped) tile.setSize(tile.definition);
-      else if (size) onResize(size);
-      size = null;
+      if (isDropped && Object.keys(resized).length > 0) onResize(resized);
+      else tile.setSize(tile.definition);
+      startSize = null;
+      resized = {};
     },
   });
 }
@@ -63,14 +65,15 @@ function trackDrag(handle, { onMove, onEnd }) {
     start.preventDefault();
     handle.setPointerCapture(start.pointerId);
     const drag = new AbortController();
-    const listen = (target, type, listener) => target.addEventListener(type, listener, { signal: drag.signal });
+    // The handle gets no more events once another editor has moved or changed its tile.
+    const listen = (type, listener) => document.addEventListener(type, listener, { signal: drag.signal });
     const end = isDropped => {
       drag.abort();
       onEnd(isDropped);
     };
-    listen(handle, "pointermove", event => onMove(event.clientX - start.clientX, event.clientY - start.clientY, event));
-    listen(handle, "pointerup", () => end(true));
-    for (const type of ["pointercancel", "lostpointercapture"]) listen(document, type, () => end(false));
-    listen(document, "keydown", ({ key }) => key === "Escape" && end(false));
+    listen("pointermove", event => onMove(event.clientX - start.clientX, event.clientY - start.clientY, event));
+    listen("pointerup", () => end(true));
+    listen("pointercancel", () => end(false));
+    listen("keydown", ({ key }) => key === "Escape" && end(false));
   });
 }

@@ -1,44 +1,25 @@
 // The tiles of one dashboard. A tile keeps its subscription when it is moved or resized, and when others change.
-//
-// An edit is applied to the latest saved version, which another editor may have changed. So an edit finds its tile by
-// the tile's content, and the position only decides among equal tiles.
 
 import { queryParameters } from "../query/query_route.js";
 import { el } from "../ui/dom.js";
 import { navigate } from "../ui/router.js";
 import { showToast } from "../ui/toast.js";
-import { normalizeTile } from "./tile_changes.js";
+import { CONFLICT_MESSAGE, contentKey, createTileSaver, findTile } from "./tile_changes.js";
 import { Tile } from "./tile.js";
 import { editTile } from "./tile_dialog.js";
 import { enableMoving, enableResizing } from "./tile_dragging.js";
 
-const CONFLICT_MESSAGE = "Someone else has changed or removed this tile in the meantime.";
-
-const contentKey = ({ width, height, ...content }) => JSON.stringify(content);
-
-/** Return the position of a tile's definition, preferring `expectedIndex`, or -1. */
-function findTile(definitions, definition, expectedIndex) {
-  const keys = definitions.map(contentKey);
-  return keys[expectedIndex] === contentKey(definition) ? expectedIndex : keys.indexOf(contentKey(definition));
-}
-
-/** Return an object with the `width` and the `height` of `size`, as far as they differ from those of a definition. */
-function listResized(definition, size) {
-  const names = ["width", "height"].filter(name => size[name] !== definition[name]);
-  return Object.fromEntries(names.map(name => [name, size[name]]));
-}
-
 /** Grid of live tiles. */
 export class TileGrid {
   /**
-   * @param callbacks `onStateChange()` is called when the state of a tile changes. `editTiles(edit)` must replace the
-   *   latest list of definitions by `edit(definitions)`, and return a promise. Without it, the grid is read-only.
+   * @param callbacks `onStateChange()` is called when the state of a tile changes. `editDashboard(change)` must
+   *   replace the latest version by `change(dashboard)`, and return a promise. Without it, the grid is read-only.
    */
-  constructor({ onStateChange, editTiles }) {
+  constructor({ onStateChange, editDashboard }) {
     this.onStateChange = onStateChange;
-    this.editTiles = editTiles;
+    this.editDashboard = editDashboard;
     this.tiles = [];
-    this.element = el("div", { class: `tile-grid${editTiles ? " editable" : ""}` });
+    this.element = el("div", { class: `tile-grid${editDashboard ? " editable" : ""}` });
   }
 
   /** Show tiles. The new ones load at the next call of `select`. */
@@ -71,17 +52,16 @@ export class TileGrid {
 
   createTile(definition) {
     const tile = new Tile(definition, () => this.listActions(tile), this.onStateChange);
-    if (this.editTiles) {
+    if (this.editDashboard) {
       enableMoving(tile, target =>
         this.move(
           tile,
           this.tiles.findIndex(({ element }) => element === target),
         ),
       );
-      enableResizing(tile, size => {
-        const resized = listResized(tile.definition, size);
-        this.changeTile(tile, (definitions, index) => definitions.with(index, { ...definitions[index], ...resized }));
-      });
+      enableResizing(tile, this.element, resized =>
+        this.changeTile(tile, (definitions, index) => definitions.with(index, { ...definitions[index], ...resized })),
+      );
     }
     return tile;
   }
@@ -99,7 +79,7 @@ export class TileGrid {
         () => navigate("query", queryParameters({ ...tile.definition, sparql, isLive: true })),
       ],
     ];
-    if (!this.editTiles) return viewerActions;
+    if (!this.editDashboard) return viewerActions;
     return [
       ["Pencil", "Edit", () => this.edit(tile)],
       ...viewerActions,
@@ -109,31 +89,12 @@ export class TileGrid {
     ];
   }
 
-  /** Let the user edit a tile. If another editor has changed its content meanwhile, both versions are kept. */
   edit(tile) {
-    const [original, originalIndex] = [tile.definition, this.tiles.indexOf(tile)];
-    let knownSize = original; // as far as the user has been told
-    let knowsOfConflict = false;
-    let lastAttempt = original; // it may have been saved although the broker's response was lost
-    const replace = (definitions, edited) => {
-      const indexes = [original, lastAttempt].map(definition => findTile(definitions, definition, originalIndex));
-      const index = indexes.find(candidate => candidate >= 0);
-      if (index === undefined) {
-        if (knowsOfConflict) return definitions.toSpliced(originalIndex + 1, 0, (lastAttempt = normalizeTile(edited)));
-        knowsOfConflict = true;
-        throw new Error(`${CONFLICT_MESSAGE} Save again to add your version as a separate tile.`);
-      }
-      const latest = definitions[index];
-      const resized = listResized(original, edited);
-      const contested = Object.keys(resized).find(name => ![knownSize[name], edited[name]].includes(latest[name]));
-      if (contested) {
-        knownSize = latest;
-        throw new Error(`Someone else has set the ${contested} to ${latest[contested]}. Save again to replace that.`);
-      }
-      lastAttempt = normalizeTile(edited);
-      return definitions.with(index, { ...edited, width: latest.width, height: latest.height, ...resized });
-    };
-    editTile("Edit tile", original, edited => this.editTiles(definitions => replace(definitions, edited)));
+    editTile(
+      "Edit tile",
+      tile.definition,
+      createTileSaver(this.editDashboard, tile.definition, this.tiles.indexOf(tile)),
+    );
   }
 
   move(tile, newIndex) {
@@ -161,7 +122,7 @@ export class TileGrid {
 
   async tryEdit(edit) {
     try {
-      await this.editTiles(edit);
+      await this.editDashboard(dashboard => ({ ...dashboard, tiles: edit(dashboard.tiles) }));
       return true;
     } catch (error) {
       for (const tile of this.tiles) tile.setSize(tile.definition);
