@@ -4,7 +4,8 @@ The broker starts this module in a temporary folder, and kills it after a timeou
 describes the request in `request.json`, and the response.
 
 A form has only texts. A variable whose texts are unchanged gets no value, so that its default applies as the profile
-has typed it. Any other text is bound as the commands bind the value of `--bind`.
+has typed it. Any other text, and an empty one for a string without a default,
+is bound as the commands bind the value of `--bind`.
 """
 
 from __future__ import annotations
@@ -17,8 +18,10 @@ from typing import Any, Final
 
 from triplewire.broker.errors import ProfileError
 from triplewire.broker.runtime.system import limit_own_resources
+from triplewire.broker.values.namespaces import XSD
 from triplewire.jsap import Entry, ForcedBinding, Profile
 from triplewire.jsap.documents import GRAPH_URI_KEYS
+from triplewire.jsap.forced_bindings import substitute_terms
 from triplewire.jsap.uploaded_files import MissingInclude, UploadedFiles
 
 from .application import JsapRequestBuilder
@@ -89,12 +92,27 @@ def _describe_entry(kind: str, entry: Entry) -> dict[str, Any]:
             "datatype": binding.datatype,
             "language": binding.language,
             "is_required": binding.is_required,
+            "takes_list": kind == "query" or _takes_list(entry, variable),
+            "takes_empty_text": _takes_empty_text(binding),
             "defaults": _format_defaults(binding),
             "has_typed_default": any(isinstance(value, int | float) for value in _list_defaults(binding)),
         }
         for variable, binding in entry.forced_bindings.items()
     ]
     return {"kind": kind, "name": entry.id, "sparql": entry.sparql, "bindings": bindings}
+
+
+def _takes_list(entry: Entry, variable: str) -> bool:
+    """Return whether an update can have several values for a variable, as it can in `IN (...)`."""
+    try:
+        substitute_terms(entry.sparql, {}, {variable: ["1", "2"]})
+    except ProfileError:
+        return False
+    return True
+
+
+def _takes_empty_text(binding: ForcedBinding) -> bool:
+    return binding.type == "literal" and binding.datatype in {None, "xsd:string", f"{XSD}string"}
 
 
 def _list_defaults(binding: ForcedBinding) -> tuple[object, ...]:
@@ -137,7 +155,7 @@ def _read_values(entries: Mapping[str, Entry], submission: FormSubmission) -> di
     for variable, texts in submission.values.items():
         binding = bindings.get(variable, ForcedBinding())  # the builder reports an unknown variable
         default_texts = _format_defaults(binding)
-        if texts == default_texts:
+        if texts == default_texts and not (binding.is_required and _takes_empty_text(binding)):
             continue
         # A default that is a number or a whole term stays one beside the values that the user has added.
         typed_defaults = {

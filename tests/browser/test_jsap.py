@@ -6,6 +6,8 @@ import json
 
 import pytest
 from browser.actions import choose_file, click_button, post_update, select_tab
+from browser.audit import audit_on_desktop_and_phone
+from browser.dashboards import select_values
 from playwright.sync_api import expect
 from support.pages import lasting_highlights
 
@@ -159,3 +161,48 @@ def test_missing_include_is_reported_and_can_be_added(page):
     expect(page.locator("#profile-status")).to_have_text("home.jsap: 1 update, 1 query")
     page.reload()
     expect(page.get_by_role("form", name="Update SET")).to_be_visible()
+
+
+@pytest.mark.promise
+def test_form_follows_a_changed_default_in_an_included_file(page):
+    def open_with_default(value):
+        base = json.dumps(PROFILE).replace("21.5", value)
+        texts = {"home.jsap": json.dumps({"include": ["base.jsap"]}), "base.jsap": base}
+        files = [{"name": name, "mimeType": "", "buffer": text.encode()} for name, text in texts.items()]
+        page.locator("#jsap-file").set_input_files(files)
+        expect(form.get_by_label("value")).to_have_value(value)
+
+    form = page.get_by_role("form", name="Update SET")
+    open_with_default("1.5")
+    form.get_by_label("note").fill("typed")
+    page.reload()
+    expect(form.get_by_label("note")).to_have_value("typed")
+    open_with_default("2.5")
+
+
+@pytest.mark.parametrize(("name", "room"), [("OF", ""), ("OF", "no IRI>"), ("BROKEN", "ex:hall")])
+def test_live_switch_is_off_without_a_subscription(page, name, room):
+    broken = PROFILE["queries"]["OF"] | {"sparql": "SELECT * { ?room ?p ?o FILTER(<urn:unknown>(?o) }"}
+    open_profile(page, json.dumps(PROFILE | {"queries": PROFILE["queries"] | {"BROKEN": broken}}))
+    query = page.get_by_role("form", name=f"Query {name}")
+    query.get_by_label("room", exact=True).fill(room)
+    query.get_by_role("switch", name="Live").click()
+    expect(query.get_by_role("switch", name="Live")).not_to_be_checked()
+
+
+def test_update_form_sends_an_empty_text_on_request_and_a_longer_list(page, empty_broker, axe):
+    post_update(empty_broker, "INSERT DATA { <urn:a> <urn:p> 1 . <urn:b> <urn:p> 1 . <urn:c> <urn:p> 1 }")
+    update = {
+        "sparql": "INSERT { ?s <urn:note> ?note } WHERE { ?s <urn:p> 1 FILTER(?s IN (?rooms)) }",
+        "forcedBindings": {"note": {"type": "literal"}, "rooms": {"type": "uri", "value": ["urn:a"]}},
+    }
+    open_profile(page, json.dumps({"updates": {"NOTE": update}}))
+    form = page.get_by_role("form", name="Update NOTE")
+    click_button(form, "rooms: add a value")
+    page.keyboard.type("urn:b")
+    expect(form.locator("input:invalid")).to_have_count(1)
+    form.get_by_role("switch", name="May be empty").check()
+    click_button(form, "Send")
+    expect(form.locator("output")).to_contain_text("Done")
+    audit_on_desktop_and_phone(page, axe, "jsap-list")
+    assert select_values(empty_broker, "SELECT ?s { ?s <urn:note> '' } ORDER BY ?s") == [["urn:a"], ["urn:b"]]

@@ -35,6 +35,9 @@ export function createQueryCard(entry, profile) {
   const liveSwitch = toggleSwitch("Live", isOn => (isOn ? form.requestSubmit() : results.stop()), {
     title: "Keep the results up to date",
   });
+  const correctSwitch = () => {
+    liveSwitch.input.checked &&= results.isLive;
+  };
   let lastQuery = null;
   let isShown = true;
   let isSuspended = false;
@@ -50,10 +53,12 @@ export function createQueryCard(entry, profile) {
     isSuspended = isLive && !isShown; // the user has left while the broker was binding the values
     if (!isSuspended) results.run(query.sparql, { isLive, graphs: query.graphs });
   });
+  // The switch must not stay on if no subscription comes about.
+  for (const type of ["invalid", "refused"]) form.addEventListener(type, correctSwitch, true);
   const introduction = el("p", { class: "muted" }, "Run the query to see its results here.");
   results.addEventListener("state", () => {
     introduction.hidden = true;
-    if (results.state === "stopped") liveSwitch.input.checked = false;
+    if (["stopped", "failed"].includes(results.state)) correctSwitch();
   });
   return {
     element: el(
@@ -83,7 +88,7 @@ export function createQueryCard(entry, profile) {
   };
 }
 
-/** Create a form that calls `onSubmit({ sparql, graphs }, status)` with its values bound, and shows any error. */
+/** Create a form that calls `onSubmit({ sparql, graphs }, status)` with its values bound. An error emits "refused". */
 function createForm(entry, profile, controls, onSubmit) {
   const status = statusLine(`status-${entry.kind}-${entry.name}`);
   const refusal = createRefusalList(status);
@@ -98,6 +103,7 @@ function createForm(entry, profile, controls, onSubmit) {
       await onSubmit(await bindProfileOperation(profile.files, { kind, name, values: readValues() }), status);
     } catch (error) {
       refusal.showError(error);
+      controls[0].form.dispatchEvent(new Event("refused"));
     }
   });
   const submit = event => {
@@ -121,7 +127,7 @@ function createForm(entry, profile, controls, onSubmit) {
 const titleOf = entry => `${entry.kind === "update" ? "Update" : "Query"} ${entry.name}`;
 const storageKeyOf = entry => `${entry.kind} ${entry.name}`;
 
-/** Create the field for a forced binding. In a query, the user can add further values. */
+/** Create the field for a forced binding. If it takes a list, the user can add further values. */
 function createField(entry, binding, savedTexts) {
   const { variable } = binding;
   const id = `${entry.kind}-${entry.name}-${variable}`;
@@ -146,7 +152,7 @@ function createField(entry, binding, savedTexts) {
       input,
       inputs.length
         ? iconButton("X", `${variable}: remove this value`, remove)
-        : entry.kind === "query" && iconButton("Plus", `${variable}: add a value`, () => addInput("").focus()),
+        : binding.takes_list && iconButton("Plus", `${variable}: add a value`, () => addInput("").focus()),
     );
     inputs.push(input);
     firstTexts.set(input, value);
@@ -154,12 +160,15 @@ function createField(entry, binding, savedTexts) {
     return input;
   };
   for (const value of savedTexts ?? binding.defaults) addInput(value);
+  // A field that was only forgotten must not store an empty text.
+  const emptySwitch = toggleSwitch("May be empty", isOn => inputs[0].toggleAttribute("required", !isOn));
   const element = el(
     "div",
     { class: "field" },
     el("label", { for: id }, variable),
     el("small", {}, describeType(binding)),
     inputList,
+    binding.is_required && binding.takes_empty_text && emptySwitch.element,
   );
   const readTexts = () => inputs.map(input => restoreLineEnds(firstTexts.get(input), input.value));
   return { variable, readTexts, element };

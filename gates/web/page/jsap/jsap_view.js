@@ -15,6 +15,8 @@ const FILE_OPTIONS = { accept: ".jsap,.json,.ysap,.yaml,.yml", multiple: true };
 /** Return the texts of a saved profile's files by name, or null. */
 const toFiles = saved => saved && { ...saved.includes, [saved.name]: saved.text };
 
+const areSameFiles = (a, b) => b && Object.keys({ ...a, ...b }).every(name => a[name] === b[name]);
+
 async function readFile(file) {
   if (file.size > MAX_PROFILE_BYTES) throw new Error(`${file.name} is larger than 4 MiB`);
   return [file.name, decodeText(await file.arrayBuffer())];
@@ -64,8 +66,8 @@ export function createJsapView() {
   };
   const showProfile = (files, { name, updates, queries }) => {
     const { [name]: text, ...includes } = files;
-    const savedText = loadDraft("profile")?.text;
-    const values = (text === savedText && loadDraft("values")) || {};
+    // The saved values include the defaults, which any of the files can have changed.
+    const values = (areSameFiles(files, toFiles(loadDraft("profile"))) && loadDraft("values")) || {};
     // Both are saved together, because another window may have saved another profile.
     const save = () => {
       saveDraft("profile", { name, text, includes });
