@@ -283,3 +283,32 @@ def test_typed_value_keeps_its_zone_or_is_refused(call, datatype, old, typed, ex
     script = "(() => { try { return it.readInput(...arguments) } catch (error) { return error.message } })()"
     outcome = call("data/value_input", script, typed, {"type": "literal", "value": old, "datatype": XSD + datatype})
     assert outcome == expected if expected else outcome.startswith("Not saved")
+
+
+SIMPLE_RESULT = "<http://www.w3.org/ns/sosa/hasSimpleResult>"
+HAS_RESULT = "<http://www.w3.org/ns/sosa/hasResult>"
+NUMERIC_VALUE = "<http://qudt.org/schema/qudt/numericValue>"
+READING = f"{{0}} {SIMPLE_RESULT} 21.5 ; {HAS_RESULT} {{1}} . {{1}} {NUMERIC_VALUE} 21.5 ."
+
+
+@pytest.mark.parametrize(
+    ("observation", "result", "graph"),
+    [pytest.param(":s", ":r", "", marks=pytest.mark.promise), (":s", "_:r", "GRAPH :g"), (":o", ":s", "")],
+)
+def test_corrected_reading_has_one_value(open_with, broker, observation, result, graph):
+    triples = READING.format(observation, result) + READING.format(":other", ":otherResult")
+    page = open_with(f"{graph} {{ {triples} }}" if graph else triples)
+    page.get_by_role("button", name=re.compile("^Edit ")).click()
+    save(page, "23.5")
+    expect(page.get_by_role("dialog")).to_be_hidden()
+    for subject, value in ((observation, "23.5"), (":other", "21.5")):
+        pattern = f"{graph} {{ {subject} {SIMPLE_RESULT}|{HAS_RESULT}/{NUMERIC_VALUE} ?value }}"
+        assert read_values(broker, pattern) == [decimal(value)] * 2
+
+
+def test_reading_whose_result_is_shared_is_not_corrected_alone(open_with, broker):
+    page = open_with(READING.format(":s", ":r") + READING.format(":other", ":r"))
+    page.get_by_role("button", name=re.compile("^Edit ")).click()
+    save(page, "23.5")
+    expect(message(page)).to_contain_text("share")
+    assert read_values(broker, f"?s {SIMPLE_RESULT}|{NUMERIC_VALUE} ?value") == [decimal("21.5")] * 3

@@ -14,9 +14,11 @@ import { openDialog } from "../ui/dialog.js";
 import { button, el, preventOverlap, setText, statusLine } from "../ui/dom.js";
 import { showToast } from "../ui/toast.js";
 import { createRefusalList } from "../validation/refusal.js";
+import { writeCopyPatterns } from "./reading_copies.js";
 import { describeExpectedInput, readInput } from "./value_input.js";
 
 const MAX_SINGLE_LINE_CHARACTERS = 80;
+const COPY = "?holder ?property ?copy";
 
 /** Return whether the client can replace the value of an asserted row of { property, value, graph }. */
 export const isEditable = ({ value, graph }) =>
@@ -30,6 +32,7 @@ export class ValueEditor {
     this.property = row.property;
     this.graph = row.graph?.value ?? null;
     this.expected = row.value;
+    this.copyPatterns = writeCopyPatterns(serializeTerm(this.subject), serializeTerm(row.property));
     this.otherValues = rows
       .filter(({ property, graph }) => property.value === row.property.value && graph?.value === row.graph?.value)
       .map(({ value }) => serializeTerm(value))
@@ -74,6 +77,7 @@ export class ValueEditor {
     this.status.show("");
     try {
       const value = { ...this.expected, value: readInput(this.input.value, this.expected) };
+      await this.refuseSharedCopy();
       const { hasChanged, added } = await sendUpdate(this.buildUpdate(value));
       // A remote store does not report what it has changed.
       if (hasChanged && added !== undefined) this.finish("Saved.");
@@ -99,23 +103,38 @@ export class ValueEditor {
     return this.graph ? `GRAPH <${this.graph}> { ${pattern} }` : pattern;
   }
 
-  /** Write the pattern for a value that is asserted, and not only inferred. */
-  matchAsserted(object) {
-    const triple = this.writeTriple(object);
+  /** Write the pattern for a triple that is asserted, and not only inferred. */
+  matchAsserted(triple) {
     return `${this.inGraph(triple)} FILTER NOT EXISTS { GRAPH <${nameInferredGraph(this.graph)}> { ${triple} } }`;
   }
 
+  /** Write the pattern for the copies of the old value. A different number may have another unit, and is no copy. */
+  matchCopies() {
+    return `${this.inGraph(this.copyPatterns.copies)} ${this.matchAsserted(COPY)}
+      FILTER(?copy = ${serializeTerm(this.expected)})`;
+  }
+
+  async refuseSharedCopy() {
+    const sharing = this.copyPatterns?.sharing;
+    if (sharing && (await selectRows(`SELECT * { ${this.matchCopies()} ${this.inGraph(sharing)} } LIMIT 1`)).length > 0)
+      throw new Error("Not saved: other readings share this result. To correct them all, edit the result's value.");
+  }
+
   buildUpdate(value) {
-    const [oldObject, newObject] = [this.expected, value].map(serializeTerm);
-    return `DELETE { ${this.inGraph(this.writeTriple(oldObject))} }
-      INSERT { ${this.inGraph(this.writeTriple(newObject))} }
-      WHERE { ${this.matchAsserted(oldObject)} }`;
+    const [oldTriple, newTriple] = [this.expected, value].map(term => this.writeTriple(serializeTerm(term)));
+    // Without a copy, the variables are unbound, and their triples are left out (SPARQL 1.1 Update, 3.1.3).
+    const [oldCopy, newCopy, copies] = this.copyPatterns
+      ? [COPY, `?holder ?property ${serializeTerm(value)}`, `OPTIONAL { ${this.matchCopies()} }`]
+      : ["", "", ""];
+    return `DELETE { ${this.inGraph(`${oldTriple} . ${oldCopy}`)} }
+      INSERT { ${this.inGraph(`${newTriple} . ${newCopy}`)} }
+      WHERE { ${this.matchAsserted(oldTriple)} ${copies} }`;
   }
 
   /** Close the dialog if the property has the wanted value. Otherwise show what someone else has written. */
   async explainOutcome(wanted, mayHaveChanged) {
     const rows = await selectRows(
-      `SELECT ?value (?value = ${serializeTerm(wanted)} AS ?isWanted) { ${this.matchAsserted("?value")} } LIMIT 1000`,
+      `SELECT ?value (?value = ${serializeTerm(wanted)} AS ?isWanted) { ${this.matchAsserted(this.writeTriple("?value"))} } LIMIT 1000`,
     );
     const newRows = rows.filter(({ value }) => !this.otherValues.includes(serializeTerm(value)));
     if (newRows.some(({ isWanted }) => isWanted?.value === "true"))
