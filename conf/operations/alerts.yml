@@ -71,7 +71,7 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "Inputs of {{ $labels.instance }} have set {{ $value }} messages aside"
+          summary: "Inputs of {{ $labels.instance }} have set messages aside: {{ $value }}"
           description: "The messages could not become updates. /health names the input, and `triplewire connectors list` shows the reasons."
 
       - alert: TriplewireInputLosing

@@ -39,6 +39,7 @@ from triplewire.gates.connectors.inputs.settings import InputClosed, InputSettin
 from triplewire.gates.sparql.update import WriteExecutor
 
 from .factory import ConnectorFactory
+from .message_counts import format_messages
 from .names import SECTIONS, ConnectorName, list_configured_connectors
 from .open_connectors import OpenConnectors
 from .post import Post, PostOutcome, read_secret_hashes
@@ -306,9 +307,9 @@ class Connectors:
                 count = state["set_aside"]
                 keeps_memory = self._open.keeps_connection(name, new)
             if count and not (self._open.is_persistent(name) or keeps_memory):
-                deletions.append(f"{name} loses the {count} messages that it has only in memory")
+                deletions.append(f"{name} loses the {format_messages(count)} that it has only in memory")
             elif isinstance(new, InputConfig) and new.set_aside_bytes < state["set_aside_bytes"]:
-                deletions.append(f"{name}.set_aside_bytes has no room for the {count} messages that are set aside")
+                deletions.append(f"{name}.set_aside_bytes has no room for the {format_messages(count)} set aside")
             elif isinstance(new, InputConfig) and state["behind"] and new.url != self.configured[name].url:
                 deletions.append(f"{name} is behind, and may drop the messages that wait for its earlier url")
         return deletions

@@ -32,6 +32,7 @@ from triplewire.gates.connectors.state.shared_tables import ConnectorSession
 from triplewire.gates.subscribers.internal_subscription import load_configured_query
 
 from .fingerprints import FEED_ID_PREFIX, identify_feed
+from .message_counts import format_messages
 from .names import SECTIONS, ConnectorName, list_configured_connectors
 
 
@@ -230,7 +231,7 @@ class StoredStates:
             client_id = state.mqtt_or_kafka_client_name
             count = state.set_aside.summary.message_count
             topics = state.list_topics()
-        contents = f"{count} messages are set aside"
+        contents = f"it has {format_messages(count)} set aside"
         if not all(topic.startswith(FEED_ID_PREFIX) for topic in topics):
             contents += f", and more may wait at the server for the client {client_id}"
         return contents, client_id, topics
@@ -258,7 +259,7 @@ class StoredStates:
                         heirs.append(name)
             if not heirs:  # the output was removed and not renamed, so it misses no alarm from now on
                 queue.record_removal()
-            return f"{queue.event_count} messages are queued", heirs
+            return f"it has {format_messages(queue.event_count)} queued", heirs
 
 
 def _reads_topic(config: InputConfig, topic: str) -> bool:

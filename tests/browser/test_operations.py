@@ -11,7 +11,7 @@ from datetime import UTC, datetime, timedelta
 import httpx
 import pytest
 from browser.actions import click_button, post_update, select_tab
-from browser.audit import save_screenshots
+from browser.audit import audit_on_desktop_and_phone, save_screenshots
 from browser.building import CO2_QUERY, PREFIXES, ROOMS, load_building, set_reading
 from paho.mqtt import publish
 from playwright.sync_api import expect
@@ -310,3 +310,20 @@ def test_each_failing_input_is_a_problem_whose_text_fits_a_laptop(browser):
             save_screenshots(page, "operations-failing-phone", full_page=True)
     finally:
         broker.stop()
+
+
+def test_recovered_input_is_one_past_loss_and_commands_are_code(page, broker, axe):
+    counters = {"taken": 7, "refused": 0, "lost": 0, "last_refusal": "", "set_aside": 0, "silence_s": 0}
+    trouble = "a session was lost; this report ends with `triplewire connectors discard a --all`"
+    health = httpx.get(f"{broker.http}/health", timeout=30).json()
+    health["inputs"]["of"]["a"] = counters | {"recovered": True, "trouble": trouble}
+    health["problems"] = {"inputs": {"reason": f"a: {trouble}", "since": "2026-05-04T12:00:00Z"}}
+    alert = {"alert": "TriplewireDataLost", "severity": "ticket", "state": "firing", "since": 0, "summary": "Lost"}
+    page.route("**/health", lambda route: route.fulfill(json=health))
+    page.route("**/alerts", lambda route: route.fulfill(json={"alerts": [alert]}))
+    open_panel(page, "Overview")
+    expect(page.locator(".alerts .badge, #integrations .badge")).to_have_text(["Past loss"] * 2)
+    expect(page.locator("#alert-summary")).to_have_text("1 problem")
+    expect(page.locator(".alerts code, #integrations code")).to_have_text(["triplewire connectors discard a --all"] * 2)
+    audit_on_desktop_and_phone(page, axe, "past-loss")
+    page.unroute_all()

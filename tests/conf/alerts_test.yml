@@ -337,7 +337,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, instance: a}
             exp_annotations:
-              summary: "Inputs of a have set 7 messages aside"
+              summary: "Inputs of a have set messages aside: 7"
               description: "The messages could not become updates. /health names the input, and `triplewire connectors list` shows the reasons."
       - {alertname: TriplewireInputRefusing, eval_time: 25m}
 

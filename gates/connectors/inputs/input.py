@@ -78,6 +78,7 @@ class InputConnector:
             "caught_up": self.intake.has_caught_up,
             "lag_s": lag_s,
             "behind": is_behind and not (refusal_problem or loss),
+            "recovered": bool(loss) and not (problem or refusal_problem),
             "silence_s": silence_s,
             "client_id": self.state_file.mqtt_or_kafka_client_name,
             "warning": self.ledger.describe_warning(),

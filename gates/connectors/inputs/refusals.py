@@ -25,6 +25,7 @@ from triplewire.broker.errors import (
 )
 from triplewire.broker.telemetry.drop_share import DropShare
 from triplewire.gates.connectors.message import InputMessage
+from triplewire.gates.connectors.message_counts import format_messages
 from triplewire.gates.connectors.state.set_aside import Refusal, SetAsideSummary
 
 log = logging.getLogger("triplewire.gates.connectors")
@@ -155,7 +156,7 @@ class RefusalMonitor:
         if not max_set_aside_bytes and not summary.message_count:
             return "".join(facts)
         if summary.dropped_count:
-            facts.append(f"{summary.dropped_count} messages were lost because set_aside_bytes was reached")
+            facts.append(f"it has lost {format_messages(summary.dropped_count)} because set_aside_bytes was reached")
         elif summary.size_bytes > max_set_aside_bytes // 2:
             facts.append("set-aside messages fill more than half of set_aside_bytes")
         if not facts and not summary.has_urgent_messages:
@@ -167,7 +168,7 @@ class RefusalMonitor:
         if self._has_unresolved_last_refusal(summary, max_set_aside_bytes) and not summary.has_urgent_messages:
             remedy = f"correct the feed, or the settings and reload; {discard} deletes those that remain"
         place = "" if self._is_persistent else " in memory, where a restart loses them"
-        return "; ".join([*facts, f"{summary.message_count} messages are set aside{place}: {remedy}"])
+        return "; ".join([*facts, f"it has {format_messages(summary.message_count)} set aside{place}: {remedy}"])
 
     def _has_unresolved_last_refusal(self, summary: SetAsideSummary, max_set_aside_bytes: int) -> bool:
         is_last_refused = self._reports_last_refusal and self._is_last_dropped

@@ -28,6 +28,7 @@ from triplewire.clients.mqtt.settings import MqttSettings, MqttTlsFiles
 from triplewire.clients.settings import ClientSettings
 from triplewire.gates.connectors.events import EVENT_BODY_MEDIA_TYPE, OutputEvent
 from triplewire.gates.connectors.message import Backlog, InputMessage, SourceUnavailable
+from triplewire.gates.connectors.message_counts import format_messages
 from triplewire.gates.connectors.outputs.sink import EventDeliveryError, EventRejectedError, EventTooLargeError
 from triplewire.gates.connectors.state.input_state import InputConnectorStateFile
 
@@ -318,8 +319,8 @@ class MqttSource:
         with contextlib.suppress(StoreError):
             await self._update_state()
         if count := self.backlog.volatile_count:
-            cause = "they had QoS 0" if self._is_resumable else "the input has no stored state"
-            description = f"a stop has dropped {count} waiting messages, which do not come again because {cause}"
+            cause = "the QoS was 0" if self._is_resumable else "the input has no stored state"
+            description = f"a stop has dropped {format_messages(count)}, which will not come again because {cause}"
             with contextlib.suppress(StoreError):
                 await self._state_file.call(self._state_file.losses.record_at_stop, self._path, description, count)
 
@@ -328,7 +329,7 @@ class MqttSource:
         link, state = self._mqtt_connection, self._state_file
         if (count := self.dropped_message_count) > self._recorded_drop_count:
             self._recorded_drop_count = count
-            description = f"{count} messages with QoS 0 were dropped because in_flight messages were waiting"
+            description = f"it has dropped {format_messages(count)} with QoS 0 because in_flight messages were waiting"
             await state.call(partial(state.losses.record, self._path, description, is_ongoing=True))
         if link.lost_session_count > self._recorded_lost_session_count:
             self._recorded_lost_session_count = link.lost_session_count

@@ -3,19 +3,20 @@
 import { el, pluralize, setText } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 import { connectionName, isSlow } from "./connections_panel.js";
-import { badge, formatUptime, renderTime } from "./figures.js";
+import { badge, formatUptime, renderMessage, renderTime } from "./figures.js";
 import { setContent } from "./polled_table.js";
 
 // severity: [text, style]
 const BADGES = {
   page: ["Critical", "error"],
   failing: ["Failing", "error"],
+  loss: ["Past loss", "warning"],
   ticket: ["Warning", "warning"],
   pending: ["Pending", ""],
   advice: ["Advice", ""],
 };
 // These rules repeat what /health reports sooner and with the reason.
-const REDUNDANT_RULES = ["TriplewireStuck", "TriplewirePartFailing"];
+const REDUNDANT_RULES = ["TriplewireStuck", "TriplewirePartFailing", "TriplewireDataLost", "TriplewireInputLosing"];
 
 export function createAlertSummary() {
   const [symbol, heading, uptime] = [el("span", { class: "tools" }), el("h3", { id: "alert-summary" }), el("small")];
@@ -51,8 +52,8 @@ function collectAlerts({ health, alerts, connections }) {
       summary: `One request has blocked all updates for ${formatUptime(health.busy_s)}`,
     },
     ...Object.entries(health.problems).flatMap(([part, { reason, since }]) =>
-      splitReason(reason, health[part]?.of).map((text, _, texts) => ({
-        severity: "failing",
+      splitReason(reason, health[part]?.of).map(([text, entry], _, texts) => ({
+        severity: entry?.recovered ? "loss" : "failing",
         summary: `${part}: ${text}`,
         since: texts.length === 1 && since, // it is known only for the first of several
       })),
@@ -69,12 +70,14 @@ function collectAlerts({ health, alerts, connections }) {
   ].filter(Boolean);
 }
 
-/** Divide the reason for which a part fails into one for each of its `entries` that fails, such as each input. */
+/** Divide the reason for which a part fails into [text, entry] for each of its `entries` that fails, such as inputs. */
 function splitReason(reason, entries = {}) {
-  const troubles = Object.entries(entries).flatMap(([name, { trouble }]) => (trouble ? `${name}: ${trouble}` : []));
-  if (troubles.length < 2) return [reason];
-  const rest = troubles.reduce((text, trouble) => text.replace(trouble, ""), reason.replace(/and [\d,]+ more$/, ""));
-  return [...troubles, rest.replace(/^[; ]+|[; ]+$/g, "")].filter(Boolean);
+  const parts = Object.entries(entries).flatMap(([name, entry]) =>
+    entry.trouble ? [[`${name}: ${entry.trouble}`, entry]] : [],
+  );
+  if (parts.length < 2 && !parts[0]?.[1].recovered) return [[reason]];
+  const rest = parts.reduce((text, [trouble]) => text.replace(trouble, ""), reason.replace(/and [\d,]+ more$/, ""));
+  return [...parts, [rest.replace(/^[; ]+|[; ]+$/g, "")]].filter(([text]) => text);
 }
 
 function renderAlert({ severity, summary, description, since }) {
@@ -82,7 +85,7 @@ function renderAlert({ severity, summary, description, since }) {
     "li",
     {},
     badge(...BADGES[severity]),
-    el("span", { class: "spacer" }, summary, description && el("small", {}, description)),
+    el("span", { class: "spacer" }, renderMessage(summary), description && el("small", {}, renderMessage(description))),
     since && el("small", {}, "since ", renderTime(since)),
   );
 }

@@ -2,7 +2,7 @@
 
 import { emptyState } from "../ui/controls.js";
 import { el } from "../ui/dom.js";
-import { badge, renderTime } from "./figures.js";
+import { badge, renderMessage, renderTime } from "./figures.js";
 import { PolledTable } from "./polled_table.js";
 
 // The log line of a failed HTTP request. Any other line is shown whole.
@@ -26,7 +26,7 @@ export function createErrorsPanel() {
         ({ status, level }) =>
           status ? badge(`HTTP ${status}`, Number(status) >= 500 ? "error" : "") : badge(...BADGES[level]),
       ],
-      ["Message", ({ message }) => message, "prose"],
+      ["Message", ({ message }) => renderMessage(message), "prose"],
       ["Source", ({ request, source }) => el("code", {}, request ?? source), "name"],
       ["Client", ({ client }) => client ?? "–"],
       ["Count", ({ count }) => count, "number"],

@@ -38,3 +38,7 @@ export function renderTime(time) {
 
 /** Create a badge. `style` is "success", "warning", "error" or empty. */
 export const badge = (text, style = "") => el("span", { class: `badge ${style}` }, text);
+
+/** Render a message of the broker, which puts commands between backticks. */
+export const renderMessage = text =>
+  el("span", {}, ...text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? el("code", {}, part) : part)));

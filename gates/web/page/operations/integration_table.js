@@ -3,7 +3,7 @@
 import { showDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
 import { routeHref } from "../ui/router.js";
-import { badge, formatCount, formatSeconds, formatUptime } from "./figures.js";
+import { badge, formatCount, formatSeconds, formatUptime, renderMessage } from "./figures.js";
 import { PolledTable } from "./polled_table.js";
 
 // For each section of /health, a function that maps an entry to the table's columns.
@@ -45,7 +45,7 @@ const COLUMNS = [
   ["Failed", row => row.failed, "number"],
   ["To retry", row => formatCount(row.kept ?? null), "number"],
   ["Outcomes", row => describeOutcomes(row.outcomes ?? {}), "wrapped"],
-  ["Last problem", row => [row.trouble || row.lastFailure, row.warning].filter(Boolean).join("; ") || "–", "prose"],
+  ["Last problem", row => renderMessage(describeLastProblem(row) || "–"), "prose"],
 ];
 const EXAMPLE_SETTINGS = `[sparql.prefixes]
 ex = "http://example.org/"
@@ -114,6 +114,8 @@ function describeOutcomes(counts) {
   return parts.join(", ") || "–";
 }
 
+const describeLastProblem = row => [row.trouble || row.lastFailure, row.warning].filter(Boolean).join("; ");
+
 function renderName({ name, type }) {
   if (type !== "Trigger") return el("span", { title: name }, name); // a long name is cut
   return el("a", { href: routeHref("operations", { panel: "triggers", trigger: name }) }, name);
@@ -122,6 +124,7 @@ function renderName({ name, type }) {
 /** Render the state of an entry of /health. */
 export function renderState(row) {
   if (!row.trouble) return row.warning ? badge("Warning", "warning") : badge("OK", "success");
+  if (row.recovered) return badge("Past loss", "warning");
   if (row.behind) return badge("Behind", "warning");
   return badge(row.stopped ? "Stopped" : "Failing", "error");
 }

@@ -1,6 +1,7 @@
 // The last reload of the broker's settings, as /health reports it.
 
 import { el, setText } from "../ui/dom.js";
+import { renderMessage } from "./figures.js";
 
 const TITLES_BY_KEY = {
   added: "Added",
@@ -33,7 +34,9 @@ export function createReloadSummary() {
     const time = new Date(reload.time).toLocaleString();
     setText(result, isRefused ? `Refused on ${time}; the previous settings are in force` : `Applied on ${time}`);
     const keys = isRefused ? KEYS_AFTER_REFUSAL : Object.keys(TITLES_BY_KEY);
-    const items = keys.flatMap(key => reload[key].map(text => el("li", {}, `${TITLES_BY_KEY[key]}: ${text}`)));
+    const items = keys.flatMap(key =>
+      reload[key].map(text => el("li", {}, `${TITLES_BY_KEY[key]}: `, renderMessage(text))),
+    );
     details.replaceChildren(...(items.length ? items : [el("li", {}, "No section differed.")]));
   };
   return { element, show };

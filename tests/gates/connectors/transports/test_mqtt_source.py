@@ -74,10 +74,11 @@ async def test_lost_session_is_reported_until_it_is_dismissed(run_input, mosquit
     await create_session(run_input, mosquitto, mqtt_version=mqtt_version)
     restart_without_sessions(mosquitto)
     async with run_input(mosquitto, mqtt_version=mqtt_version) as connectors:
-        await until(lambda: read_health(connectors)["trouble"])
+        await until(lambda: read_health(connectors)["recovered"])
     async with run_input(mosquitto, mqtt_version=mqtt_version) as connectors:
         assert connectors.status().problems["inputs"]
         await connectors.get_retrier("a").discard(ALL_NUMBERS)
+        assert not read_health(connectors)["recovered"]
         assert not connectors.status().problems["inputs"]
     async with run_input(mosquitto, mqtt_version=mqtt_version) as connectors:
         assert not connectors.status().problems["inputs"]
