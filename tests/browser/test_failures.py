@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import json
 
 import pytest
@@ -114,3 +115,10 @@ def test_broker_is_not_online_while_a_query_is_reconnecting(browser, broker):
         expect(page.locator("#health")).to_have_text("Reconnecting")
         is_blocked = False
         expect(page.locator("#health")).to_have_text("Broker online")
+
+
+@pytest.mark.parametrize("name", ["cut.ttl.gz", "cut.json.gz"])
+def test_truncated_archive_is_called_incomplete(page, name):
+    select_tab(page, "Data")
+    choose_file(page, "data-file", name, gzip.compress(b"<urn:a> <urn:p> 1 ." * 50)[:-12])
+    expect(page.locator("#import-status .error")).to_contain_text("incomplete")

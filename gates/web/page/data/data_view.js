@@ -178,6 +178,8 @@ export class DataBrowser {
       const kind = await detectFileKind(file);
       if (kind === null)
         throw new Error("unknown file extension; RDF, CSV, XLSX, JSON, Parquet, JSAP and SPARQL are supported");
+      if (["rdf", "table", "update"].includes(kind) && !may("update"))
+        throw new Error("not imported, because you may only read this broker's data");
       if (kind === "rdf") {
         const { summary, warning } = await importRdfFile(file);
         message.textContent = warning ? `${summary} Warning: ${warning}` : summary;

@@ -57,7 +57,7 @@ export async function detectFileKind(file) {
   const innerName = file.name.replace(/\.(?:bz2|xz)$/i, "");
   const extension = extensionOf(innerName);
   if (innerName !== file.name) return extension === "json" || OTHER_FILE_KINDS[extension] === "table" ? "table" : null;
-  if (extension === "json") return classifyJson(await readHead(file));
+  if (extension === "json") return classifyJson(await (await readBytes(file, MAX_PARSED_BYTES)).text());
   if (extension in GRAPH_MEDIA_TYPES || extension in DATASET_MEDIA_TYPES) return "rdf";
   return OTHER_FILE_KINDS[extension] ?? null;
 }
@@ -69,23 +69,25 @@ function classifyJson(text) {
   return JSON_LD_MEMBER.test(text) && !GEOJSON_TYPE.test(text) ? "rdf" : "table";
 }
 
-/** Read the start of a file as text, and decompress it if its name ends in .gz. */
-async function readHead(file) {
-  const reader = openStream(file).pipeThrough(new TextDecoderStream()).getReader();
-  let text = "";
-  while (text.length < MAX_PARSED_BYTES) {
-    const { done, value } = await reader.read();
-    if (done) return text;
-    text += value;
+/** Read a file's bytes until there are `minBytes`, and decompress them if its name ends in .gz. */
+async function readBytes(file, minBytes = Infinity) {
+  const isCompressed = file.name.toLowerCase().endsWith(".gz");
+  const reader = (
+    isCompressed ? file.stream().pipeThrough(new DecompressionStream("gzip")) : file.stream()
+  ).getReader();
+  const chunks = [];
+  for (let size = 0; size < minBytes; size += chunks.at(-1).length) {
+    const { done, value } = await reader.read().catch(error => {
+      throw isCompressed ? new Error("the file is incomplete, or is not compressed with gzip") : error;
+    });
+    if (done) break;
+    chunks.push(value);
   }
   await reader.cancel();
-  return text;
+  return new Blob(chunks);
 }
 
 const extensionOf = fileName => fileName.toLowerCase().replace(/\.gz$/, "").split(".").at(-1);
-
-const openStream = file =>
-  file.name.toLowerCase().endsWith(".gz") ? file.stream().pipeThrough(new DecompressionStream("gzip")) : file.stream();
 
 /**
  * Upload an RDF file, remember its prefixes, and return a `summary` of how many triples came, and the broker's `warning`.
@@ -96,7 +98,7 @@ const openStream = file =>
 export async function importRdfFile(file) {
   const extension = extensionOf(file.name);
   const mediaType = DATASET_MEDIA_TYPES[extension] ?? GRAPH_MEDIA_TYPES[extension];
-  const bytes = await new Response(openStream(file)).arrayBuffer();
+  const bytes = await (await readBytes(file)).arrayBuffer();
   const head = new TextDecoder().decode(bytes.slice(0, MAX_PARSED_BYTES));
   const tripleCount = bytes.byteLength <= MAX_PARSED_BYTES ? await countDocumentTriples(head).catch(() => null) : null;
   const sizeBefore = tripleCount === null ? await countStoredTriples() : NaN;
