@@ -9,7 +9,8 @@ import uuid
 
 import httpx
 import pytest
-from browser.actions import click_button, select_tab
+from browser.actions import click_button, post_update, select_tab
+from browser.audit import audit_on_desktop_and_phone
 from playwright.sync_api import expect
 from support.pages import open_page
 from support.running import RunningBroker
@@ -143,3 +144,17 @@ def test_example_of_a_secured_broker_sends_a_token(browser, tmp_path):
             subscribe_to_events(page)
             command = page.locator("#panel-streams pre").inner_text()
             assert "Authorization: Bearer $TOKEN" in shlex.split(command, comments=True)
+
+
+def test_events_of_a_query_show_their_rows(browser, axe):
+    broker = RunningBroker.start("--set", "streams.events.query=SELECT * { ?room <urn:t> ?t }")
+    try:
+        with open_page(browser, broker.http, "streams") as page:
+            subscribe_to_events(page)
+            post_update(broker, "INSERT DATA { :hall <urn:t> 21 }")
+            post_update(broker, "DELETE DATA { :hall <urn:t> 21 } ; INSERT DATA { :hall <urn:t> 22 }")
+            body = page.locator("#panel-streams .grid tbody tr:not(.gap)").first.locator("td").last
+            expect(body).to_have_text(re.compile(r"^\+ .*t: 22.*t: 21"))
+            audit_on_desktop_and_phone(page, axe, "query-stream")
+    finally:
+        broker.stop()

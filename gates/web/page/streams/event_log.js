@@ -3,7 +3,7 @@
 import { hasToken, isAnonymous } from "../api/session.js";
 import { createChartCard } from "../operations/chart_card.js";
 import { badge, formatRate, renderTime } from "../operations/figures.js";
-import { renderTerm } from "../rdf/term_view.js";
+import { renderTerm, termText } from "../rdf/term_view.js";
 import { announce } from "../ui/announce.js";
 import { FrameBatcher } from "../ui/batching.js";
 import { el, pluralize, setText } from "../ui/dom.js";
@@ -130,10 +130,26 @@ function parseEvent(data) {
       type: event["Event-Type"] ?? "",
       source: event["Source-Id"] ?? "",
       syntax: event.Syntax ?? "",
-      body: truncate(body),
+      body: truncate(describeNotification(event.Syntax, body) || body),
     };
   } catch {
     return { type: "", source: "", syntax: "", body: truncate(data) };
+  }
+}
+
+/** List the rows that an event of a query's stream adds and removes. Return "" for any other event. */
+function describeNotification(syntax, body) {
+  if (syntax !== "application/sparql-results+json") return "";
+  try {
+    const { addedResults, removedResults } = JSON.parse(body).notification;
+    const describeRow = row =>
+      Object.entries(row)
+        .map(([name, term]) => `${name}: ${termText(term)}`)
+        .join(", ");
+    const listRows = (sign, { results }) => results.bindings.map(row => `${sign} ${describeRow(row)}`);
+    return [...listRows("+", addedResults), ...listRows("−", removedResults)].join("; ");
+  } catch {
+    return ""; // a publisher may send any body with this syntax
   }
 }
 
