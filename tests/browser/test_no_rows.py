@@ -59,6 +59,8 @@ class TestFindings:
             ("{ ?s brick:isPointOf/rdfs:lable ?name }", "rdfs:label"),
             ("{ { ?s hq:valeu ?v } UNION { ?s hq:nothing ?v } }", "hq:value"),
             ("{ ?s a brick:CO2_Sensor OPTIONAL { ?s hq:valeu ?v } FILTER(?v > 0) }", "hq:value"),
+            ("{ ?s a [] OPTIONAL { ?s hq:valeu ?v } BIND(?v * 2 AS ?w) BIND(?w AS ?x) FILTER(?x > 0) }", "hq:value"),
+            ("{ ?a hq:valeu ?v . ?b hq:valeu ?v FILTER EXISTS { ?b hq:valeu [] } }", "hq:value"),
             ("{ ?s a brick:CO2_Sensor FILTER EXISTS { ?s hq:valeu ?v } }", "hq:value"),
             ("{ ?s a brick:CO2_Sensor BIND(EXISTS { ?s hq:valeu ?v } AS ?has) FILTER(?has) }", "hq:value"),
             ("{ { SELECT ?s (MAX(?v) AS ?max) { ?s hq:Value ?v } GROUP BY ?s } }", "hq:value"),

@@ -47,13 +47,22 @@ async function findReasons(probe, steps) {
   if (step.kind !== "filter") emptyPatterns.push(...(await findEmptyParts(probe, [step])));
   if (emptyPatterns.length > 0) return explainEmptyPatterns(probe, emptyPatterns);
   // A filter fails if a pattern in its EXISTS has no matches, or one that should give a value to one of its variables.
-  const sources = step.variables.map(name => earlierSteps.find(({ variables }) => variables.includes(name)));
-  const suspects = step.kind === "filter" ? [step, ...new Set(sources.filter(isOptional))] : [];
+  const suspects = step.kind === "filter" ? [step, ...findOptionalSources(step, earlierSteps)] : [];
   const findings = await explainEmptyPatterns(probe, await findEmptyParts(probe, suspects));
   return [...findings, await explainLastRows(probe, step, earlierSteps)];
 }
 
 const isOptional = step => ["optional", "bind"].includes(step?.kind);
+
+/** Return the OPTIONAL and BIND steps that give a step's variables their values, also through other BIND steps. */
+function findOptionalSources(step, earlierSteps) {
+  const sources = new Set([step]);
+  for (const { kind, variables } of sources) {
+    if (kind !== "filter" && kind !== "bind") continue;
+    for (const name of variables) sources.add(earlierSteps.find(other => other.variables.includes(name)) ?? step);
+  }
+  return [...sources].filter(isOptional);
+}
 
 /** Return the triple patterns inside some steps that have no matches by themselves. */
 async function findEmptyParts(probe, steps) {

@@ -1,9 +1,9 @@
 // The search for IRIs in the data that resemble one in a query.
 
-import { splitIri } from "../rdf/prefixes.js";
-import { declaredPrefixes } from "../rdf/tokenizer.js";
+import { splitIri, usablePrefixes } from "../rdf/prefixes.js";
+import { declaredPrefixes, tokenize } from "../rdf/tokenizer.js";
 import { RDF_TYPE, inAnyGraph, isIri } from "./probe.js";
-import { createFix, excerpt, spellTerm } from "./query_text.js";
+import { excerpt, spellTerm } from "./query_text.js";
 
 const MAX_CANDIDATES = 5_000;
 const MAX_SUGGESTIONS = 3;
@@ -91,7 +91,7 @@ function editDistance(a, b, budget = MAX_TYPOS) {
   );
 }
 
-/** Replace a name, or the declaration of its prefix if the typo is there. */
+/** Replace each use of a name, or the declaration of its prefix if the typo is there. */
 function createNameFix(sparql, term, iri) {
   const [prefix, localName] = excerpt(sparql, term).split(":");
   const declared = declaredPrefixes(sparql).get(prefix);
@@ -103,5 +103,9 @@ function createNameFix(sparql, term, iri) {
     };
   }
   const name = spellTerm(sparql, { type: "uri", value: iri });
-  return createFix(`Use ${name}`, sparql, term.span, name);
+  const prefixes = usablePrefixes(sparql);
+  const expand = text => text.replace(/^([^:<]*):(.*)/, (_, start, rest) => `<${prefixes.get(start)}${rest}>`);
+  const uses = tokenize(sparql).filter(({ text }) => text === excerpt(sparql, term) || expand(text) === term.text);
+  const corrected = uses.reduceRight((text, { start, end }) => text.slice(0, start) + name + text.slice(end), sparql);
+  return uses.length > 0 ? { label: `Use ${name}`, sparql: corrected } : null;
 }
