@@ -30,7 +30,7 @@ from triplewire.clients.settings import ClientSettings
 
 from .broker_lists import SeveralUrls, find_responding_broker, split_urls
 from .broker_requests import BrokerRequests
-from .default_directory import find_default_directory
+from .default_directory import find_default_directory, replace_default_url
 from .help import SectionOption
 from .waiting import WaitingTransport
 
@@ -183,6 +183,8 @@ def credential_and_tls_options(command: C) -> C:
         if token is not None and not (token.isascii() and token.isprintable() and token):
             raise click.UsageError("the token is empty, or contains invalid characters")
         access = CredentialAndTlsOptions(given.pop("identity"), token, given.pop("ca"), given.pop("insecure"))
+        if access.client_id is not None and token is None:
+            replace_default_url(given)
         return command(*args, access=access, **given)
 
     options = (
@@ -310,6 +312,7 @@ def login_options(command: C) -> C:
 
     @functools.wraps(command)
     def with_access(*args: Any, identity: str, ca: str | None, insecure: bool, **given: Any) -> object:
+        replace_default_url(given)
         return command(*args, access=CredentialAndTlsOptions(identity, None, ca, insecure), **given)
 
     decorated: C = apply_click_options((_identity_option(required=True), *_tls_options()), with_access)

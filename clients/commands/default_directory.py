@@ -7,6 +7,7 @@ import socket
 import sys
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Any
 from urllib.parse import urlsplit
 
 import click
@@ -41,6 +42,20 @@ def find_default_directory(*, may_be_stopped: bool = False, choices: Iterable[st
         return directory if has_default_url or owner.is_at(url) else None
     is_candidate = may_be_stopped and has_default_url and _was_used_by_broker(directory)
     return directory if is_candidate and _confirm_stopped(url) else None
+
+
+def replace_default_url(parameters: dict[str, Any]) -> None:
+    """Replace the default of `--url` in a command's parameters by the address of the default directory's broker.
+
+    Nothing changes if `--data` is given, or if no broker runs there. A client's secret is stored under the URL, so the
+    default also stays if it leads to that broker.
+    """
+    name = "broker_url" if "broker_url" in parameters else "url"
+    if parameters.get("data") or click.get_current_context().get_parameter_source(name) is not ParameterSource.DEFAULT:
+        return
+    owner = _find_running_broker(Path(DEFAULT_DATA_DIRECTORY))
+    if owner is not None and not owner.is_at(parameters[name]):
+        parameters[name] = owner.url
 
 
 def check_default_directory_is_meant(default_url: str) -> None:
