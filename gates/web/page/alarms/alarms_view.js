@@ -4,7 +4,7 @@ import { hasToken, isAnonymous } from "../api/session.js";
 import { createProblemNotice, createStateBadge } from "../results/results_status.js";
 import { RowSearch } from "../results/row_search.js";
 import { emptyState } from "../ui/controls.js";
-import { button, el, setText } from "../ui/dom.js";
+import { button, el, setText, viewHeader } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
 import { recordRoute } from "../ui/router.js";
 import { acknowledgeEntries, chooseEntries, decideEffect } from "./acknowledge.js";
@@ -47,9 +47,7 @@ export class AlarmsView {
     this.element = el(
       "div",
       { class: "view alarms-view" },
-      el(
-        "div",
-        { class: "view-header" },
+      viewHeader(
         el("h2", {}, "Alarms"),
         this.openCount,
         createStateBadge(this.results),

@@ -185,10 +185,7 @@ function buildUrl(path, parameters) {
 async function request(url, options) {
   const response = await fetchAsUser(url, options);
   const text = await readLimitedBody(response);
-  if (!response.ok) {
-    const message = errorMessage(describePasswordProxy(response) ?? text, response.status);
-    throw Object.assign(new Error(message), { status: response.status, code: readErrorCode(text) });
-  }
+  if (!response.ok) throw createResponseError(describePasswordProxy(response) ?? text, response.status);
   const { headers } = response;
   const warning = decodeURIComponent(headers.get("Triplewire-Warning") ?? "");
   return { text, type: headers.get("Content-Type") ?? "", headers, warning };
@@ -212,20 +209,14 @@ async function readLimitedBody(response) {
   }
 }
 
-function readErrorCode(body) {
+/** Create an Error with the description, the `status` and the `code` of an error response. */
+export function createResponseError(body, status) {
   try {
-    return JSON.parse(body).error;
-  } catch {
-    return undefined;
-  }
-}
-
-/** Extract the description from the body of an error response. */
-export function errorMessage(body, status) {
-  try {
-    return JSON.parse(body).error_description ?? body;
+    const { error: code, error_description: description } = JSON.parse(body);
+    return Object.assign(new Error(description ?? body), { status, code });
   } catch {
     const isPage = body.trimStart().startsWith("<"); // as a proxy sends
-    return (!isPage && body) || `the ${isPage ? "server" : "broker"} responded with status ${status}`;
+    const message = (!isPage && body) || `the ${isPage ? "server" : "broker"} responded with status ${status}`;
+    return Object.assign(new Error(message), { status });
   }
 }

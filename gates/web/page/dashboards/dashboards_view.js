@@ -9,7 +9,7 @@ import { DASHBOARDS_GRAPH } from "../rdf/derived_graphs.js";
 import { copyLink } from "../ui/clipboard.js";
 import { field, fileButton } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
-import { el, setText } from "../ui/dom.js";
+import { el, setText, toolRow, viewHeader } from "../ui/dom.js";
 import { downloadFile } from "../ui/download.js";
 import { limitText } from "../ui/format.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
@@ -59,7 +59,7 @@ export class DashboardsView {
     this.linkParameters = null;
     this.grid = this.bar = this.watch = null;
     this.navigationCount = 0;
-    this.header = el("div", { class: "view-header" });
+    this.header = viewHeader();
     this.stateBadge = el("output", { class: "query-status", hidden: true });
     this.connectionNotice = el("p", { class: "notice warning", role: "alert", hidden: true });
     this.errorNotice = el("p", { class: "notice error", role: "alert", hidden: true });
@@ -268,9 +268,7 @@ export class DashboardsView {
       dashboard && address?.place === BROWSER && el("span", { class: "badge place" }, "In this browser"),
       dashboard && address && !mayEdit(address) && el("span", { class: "badge place" }, "View only"),
       dashboard && createSettingsWarning(dashboard),
-      el(
-        "div",
-        { class: "tools" },
+      toolRow(
         this.isInvalid &&
           !dashboard &&
           this.isEditable &&

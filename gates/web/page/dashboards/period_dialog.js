@@ -3,7 +3,7 @@
 import { DAY_MS, formatPeriod, measureRange, parsePeriod } from "../history/time_ranges.js";
 import { field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
-import { button, el } from "../ui/dom.js";
+import { button, el, toolRow } from "../ui/dom.js";
 import { LOCAL_TIME_ZONE, formatDateTime } from "../ui/format.js";
 
 const MAX_INPUT_TIME = "9999-12-30T00:00";
@@ -32,7 +32,7 @@ export function choosePeriod(range, onChoose) {
     title: "Fixed period",
     action: "Apply",
     content: [
-      el("div", { class: "tools" }, ...presetButtons),
+      toolRow(...presetButtons),
       el("div", { class: "field-row period-fields" }, field("From", inputs[0]), field("To", inputs[1])),
       el("p", { class: "muted" }, `The times are in your time zone, ${LOCAL_TIME_ZONE}.`),
     ],

@@ -5,7 +5,7 @@ import { DASHBOARDS_GRAPH } from "../rdf/derived_graphs.js";
 import { VIEWS } from "../results/results_display.js";
 import { dropdown, field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
-import { el } from "../ui/dom.js";
+import { el, fieldRow } from "../ui/dom.js";
 import { showToast } from "../ui/toast.js";
 import { fetchStoredDashboards } from "./broker_store.js";
 import { defaultSize } from "./dashboard_format.js";
@@ -59,8 +59,8 @@ export async function pinToDashboard(tile, results = null) {
     title: "Pin to a dashboard",
     action: "Pin",
     content: [
-      el("div", { class: "field-row" }, field("Title", title), results && field("Show as", view)),
-      el("div", { class: "field-row" }, field("Dashboard", target), nameField),
+      fieldRow(field("Title", title), results && field("Show as", view)),
+      fieldRow(field("Dashboard", target), nameField),
       placeField.element,
     ],
     onSubmit: async () => {

@@ -3,7 +3,7 @@
 import { decideFormat, describeProblems } from "../charts/value_format.js";
 import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
-import { el, pluralize, statusLine } from "../ui/dom.js";
+import { el, pluralize, statusLine, toolRow } from "../ui/dom.js";
 import { labeledButton } from "../ui/icons.js";
 import { bindQuery } from "./bindings.js";
 
@@ -23,7 +23,7 @@ export class QueryPreview {
     const click = event => event.target.closest("a") && event.preventDefault();
     this.rowsElement = el("div", { class: "preview-rows", hidden: true, on: { click } }, this.display.element);
     const runButton = labeledButton("Play", "Preview", () => this.run());
-    this.element = el("div", {}, el("div", { class: "tools" }, runButton, this.status.element), this.rowsElement);
+    this.element = el("div", {}, toolRow(runButton, this.status.element), this.rowsElement);
   }
 
   async run() {

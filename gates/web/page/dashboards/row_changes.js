@@ -7,10 +7,10 @@
 //     triples   column iri object (; iri object)* .?
 
 import { usablePrefixes } from "../rdf/prefixes.js";
+import { RDF_TYPE } from "../rdf/query_writer.js";
 import { tokenize, upperText } from "../rdf/tokenizer.js";
 
 const MAX_CHANGES = 4;
-const RDF_TYPE = "http://www.w3.org/1999/02/22-rdf-syntax-ns#type";
 
 class UnsupportedUpdate extends Error {}
 

@@ -4,7 +4,7 @@ import { createEditor } from "../editor/editor.js";
 import { listRanges } from "../history/time_ranges.js";
 import { dropdown, field, toggleSwitch } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
-import { el } from "../ui/dom.js";
+import { el, fieldRow, toolRow } from "../ui/dom.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
 import { validateDashboard } from "./dashboard_format.js";
 import { DialogEdit } from "./dialog_edit.js";
@@ -42,7 +42,7 @@ export async function editSettings(dashboard, editDashboard) {
     title: "Dashboard settings",
     action: "Save",
     content: [
-      el("div", { class: "field-row" }, field("Name", title), field("Default time range", range)),
+      fieldRow(field("Name", title), field("Default time range", range)),
       el("h3", {}, "Variables"),
       el("p", { class: "muted" }, VARIABLES_HINT),
       list,
@@ -89,17 +89,11 @@ function createVariableFields(variable, getSelection, onRemove) {
     element: el(
       "div",
       { class: "card variable-fields", role: "group", "aria-label": "Variable" },
-      el("div", { class: "field-row" }, field("Variable", name), field("Label", title)),
+      fieldRow(field("Variable", name), field("Label", title)),
       el("div", { class: "editor-label" }, "Query of the choices"),
       editor.element,
       preview.element,
-      el(
-        "div",
-        { class: "tools" },
-        all.element,
-        el("span", { class: "spacer" }),
-        iconButton("Trash2", "Remove variable", onRemove),
-      ),
+      toolRow(all.element, el("span", { class: "spacer" }), iconButton("Trash2", "Remove variable", onRemove)),
     ),
     read: () => ({
       name: readName(),

@@ -7,7 +7,7 @@ import { COORDINATE_CHOICES } from "../map/place_reader.js";
 import { VIEWS } from "../results/results_display.js";
 import { dropdown, field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
-import { el } from "../ui/dom.js";
+import { el, fieldRow } from "../ui/dom.js";
 import { AggregateFields } from "./aggregate_fields.js";
 import { GRID_COLUMNS, SIZE_LIMITS } from "./dashboard_format.js";
 import { findTileWarnings, renderWarnings } from "./format_warnings.js";
@@ -73,9 +73,7 @@ export async function editTile(heading, definition, onSave, hint = "") {
   const columnFields = el(
     "div",
     {},
-    el(
-      "div",
-      { class: "field-row" },
+    fieldRow(
       field("Value column", createInput("value", { placeholder: "Automatic" })),
       hiddenColumnsField,
       coordinatesField,
@@ -195,9 +193,7 @@ export async function editTile(heading, definition, onSave, hint = "") {
     content: [
       warningsElement,
       el("div", { class: "field-row tile-source" }, field("Title", title), source.element),
-      el(
-        "div",
-        { class: "field-row" },
+      fieldRow(
         viewField,
         aggregateFields.drawingField,
         field(`Width (of ${GRID_COLUMNS} columns)`, width),

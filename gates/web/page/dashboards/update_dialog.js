@@ -26,28 +26,20 @@ export async function confirmUpdate({ title, sparql, rowValues, mayRemember }) {
     throw new Error(`Its update has more than ${formatNumber(MAX_UPDATE_CHARACTERS)} characters, too many to check.`);
   const text = el("pre", { class: "whole-update", tabindex: 0 });
   for (const line of sparql.split(/\r\n?|\n/)) text.append(el("div", {}, revealCharacters(line)));
-  const checkbox = el("input", { type: "checkbox" });
   const note = mayRemember
     ? "With this choice, a click sends the update at once, with all values of its row, including hidden columns. It asks again if the button, the tile or a choice above the tiles changes."
     : "This button asks each time, because a row's values could redirect its update.";
-  const answer = confirmDialog({
+  const answer = askAboutRow(rowValues, mayRemember, {
     title: `Run “${title}”?`,
-    content: [
-      renderRowValues(rowValues),
-      el("p", {}, "For this row, the button sends this update, with your rights:"),
-      text,
-      mayRemember && el("label", { class: "remember-approval" }, checkbox, "Do not ask again for this button"),
-      el("p", { class: "muted" }, note),
-    ],
+    content: [el("p", {}, "For this row, the button sends this update, with your rights:"), text],
+    note: el("p", { class: "muted" }, note),
     action: "Run update", // not the title, which could be "Go back"
     onSubmit() {
       if (!hasBeenShown()) throw new Error("You have not seen the whole update. Scroll through it from its start.");
     },
   });
   const hasBeenShown = trackScrolling(text);
-  ignoreRepeatedClicks(text.closest("form"));
-  const isConfirmed = await answer;
-  return { isConfirmed, isRemembered: isConfirmed && checkbox.checked };
+  return answer;
 }
 
 /** Ask whether to make the changes from `listRowChanges`. Return { isConfirmed, wantsUpdate }. */
@@ -59,30 +51,36 @@ export async function confirmChanges({ title, changes, rowValues }) {
     list.closest("dialog").close();
   };
   const list = el("ul", { class: "row-changes muted" }, ...changes.map(renderChange));
-  const answer = confirmDialog({ title: `${title}?`, content: [renderRowValues(rowValues), list], action: "Confirm" });
+  const answer = askAboutRow(rowValues, false, { title: `${title}?`, content: [list] });
   const form = list.closest("form");
   form.querySelector(".dialog-actions").prepend(button("Details", showUpdate, { class: "quiet show-update" }));
-  ignoreRepeatedClicks(form);
-  const isConfirmed = await answer;
+  const { isConfirmed } = await answer;
   return { isConfirmed, wantsUpdate };
 }
 
 /** Ask whether to run a named update with `values`, which are terms. Return { isConfirmed, isRemembered }. */
-export async function confirmCall({ title, name, values, rowValues, mayRemember }) {
+export function confirmCall({ title, name, values, rowValues, mayRemember }) {
   const renderValue = ([variable, term]) => el("li", {}, `${variable}: `, renderName(term));
   const list = el("ul", { class: "row-changes muted" }, ...Object.entries(values).map(renderValue));
+  const introduction = el(
+    "p",
+    { class: "muted" },
+    "Runs the broker's update ",
+    el("strong", {}, name),
+    " in your name.",
+  );
+  return askAboutRow(rowValues, mayRemember, { title: `${title}?`, content: [introduction, list] });
+}
+
+/** Open a dialog about a row, with the options of `confirmDialog` and a `note`. Return { isConfirmed, isRemembered }. */
+async function askAboutRow(rowValues, mayRemember, { content, note, ...options }) {
+  const values = renderRowValues(rowValues);
   const checkbox = el("input", { type: "checkbox" });
-  const answer = confirmDialog({
-    title: `${title}?`,
-    content: [
-      renderRowValues(rowValues),
-      el("p", { class: "muted" }, "Runs the broker's update ", el("strong", {}, name), " in your name."),
-      list,
-      mayRemember && el("label", { class: "remember-approval" }, checkbox, "Do not ask again for this button"),
-    ],
-    action: "Confirm",
-  });
-  ignoreRepeatedClicks(list.closest("form"));
+  const offer =
+    mayRemember && el("label", { class: "remember-approval" }, checkbox, "Do not ask again for this button");
+  const answer = confirmDialog({ action: "Confirm", ...options, content: [values, ...content, offer, note] });
+  // The second half of the double click that opened the dialog must not confirm it.
+  values.closest("form").addEventListener("click", event => isRepeatedClick(event) && event.preventDefault());
   const isConfirmed = await answer;
   return { isConfirmed, isRemembered: isConfirmed && checkbox.checked };
 }
@@ -107,11 +105,6 @@ export function renderRowValues(rowValues) {
     el("dd", {}, revealCharacters(limitText(value))),
   ]);
   return el("dl", { class: "row-values" }, ...terms);
-}
-
-/** Keep the second half of the double click that opened a dialog from confirming it. */
-function ignoreRepeatedClicks(form) {
-  form.addEventListener("click", event => isRepeatedClick(event) && event.preventDefault());
 }
 
 /** Render a text, with the code point in place of each invisible character. */

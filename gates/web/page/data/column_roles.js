@@ -1,7 +1,7 @@
 // The question about the roles of a table's columns. The readings that result are shown below it.
 
 import { dropdown } from "../ui/controls.js";
-import { button, el } from "../ui/dom.js";
+import { button, el, toolRow } from "../ui/dom.js";
 import { renderTable } from "../ui/table.js";
 
 const ROLES = [
@@ -47,6 +47,6 @@ export function createRoleControls({ columns, sensor_name: sensorName, answers }
   });
   return [
     renderTable("Roles", ["Column", "Role", "First values"], columns.map(createRow)),
-    el("div", { class: "tools" }, confirmButton, sensorName && `All readings get the sensor “${sensorName}”.`),
+    toolRow(confirmButton, sensorName && `All readings get the sensor “${sensorName}”.`),
   ];
 }

@@ -9,7 +9,7 @@ import { DASHBOARDS_GRAPH, DATA_GRAPH_FILTER } from "../rdf/derived_graphs.js";
 import { clearLabelCache } from "../rdf/labels.js";
 import { fileButton } from "../ui/controls.js";
 import { showDialog } from "../ui/dialog.js";
-import { el } from "../ui/dom.js";
+import { el, viewHeader } from "../ui/dom.js";
 import { downloadFile } from "../ui/download.js";
 import { menuButton } from "../ui/menu.js";
 import { recordRoute } from "../ui/router.js";
@@ -70,9 +70,7 @@ export class DataBrowser {
     this.overviewPage = el(
       "div",
       { class: "view" },
-      el(
-        "div",
-        { class: "view-header" },
+      viewHeader(
         el("h2", { class: "spacer" }, "Data"),
         this.search.input,
         fileButton("Import", { id: "data-file", ...FILE_OPTIONS }, importFiles),
@@ -106,7 +104,7 @@ export class DataBrowser {
       this.devices.setSearch(parameters.get("devices") ?? "");
       this.devices.start();
       this.overview.selectGraph(parameters.get("graph"));
-      this.overview.startPolling();
+      this.overview.poller.start();
       this.histories.poller.start();
       this.search.setText(parameters.get("search") ?? "");
       return;
@@ -134,7 +132,7 @@ export class DataBrowser {
 
   leaveOverview() {
     this.devices.stop();
-    this.overview.stopPolling();
+    this.overview.poller.stop();
     this.histories.poller.stop();
     this.search.setText("");
   }
@@ -204,7 +202,7 @@ export class DataBrowser {
     if (this.overviewPage.offsetParent) this.recordOverview();
     this.overview.size.textContent = "Loading…";
     this.devices.poller.refreshNow();
-    this.overview.refresh();
+    this.overview.poller.refreshNow();
   }
 
   updateVisibility() {

@@ -14,16 +14,18 @@ import {
   fetchStatistics,
   locatePattern,
 } from "./dataset_statistics.js";
-import { toggleSwitch } from "../ui/controls.js";
-import { button, el, pluralize, setText, statusLine } from "../ui/dom.js";
+import { createGraphField, toggleSwitch } from "../ui/controls.js";
+import { arrangeChildren, button, el, pluralize, setText, statusLine, toolRow } from "../ui/dom.js";
 import { findDistinguishingPrefixes, prefixesByNamespace, splitIri } from "../rdf/prefixes.js";
 import { MAX_SORTED_ROWS, buildClassQuery, buildPropertyQuery } from "../rdf/query_builder.js";
+import { Poller } from "../ui/poller.js";
 import { navigate } from "../ui/router.js";
 import { renderTable } from "../ui/table.js";
 import { renderResourceLink, renderTerm, shortName } from "../rdf/term_view.js";
 
 const GRAPH_TITLES = { [ALL_GRAPHS]: "All graphs", "": "Default graph" };
 const MIN_POLL_INTERVAL_MS = 5000;
+const REJECTED_POLL_INTERVAL_MS = 60_000; // the broker is likely to reject the request again
 const POLL_INTERVAL_FACTOR = 50; // times the duration of a refresh, which limits the load on the broker
 
 /** Overview of all graphs or of one, which refreshes itself while it is visible. */
@@ -36,13 +38,8 @@ export class DatasetOverview {
     this.classTable = new CountTable("Classes", ["Class", "Instances"], iri => this.subscribeToClass(iri, this.graph));
     this.propertyTable = new CountTable("Properties", ["Property", "Triples"], iri => this.subscribeToProperty(iri));
     this.graphNames = [];
-    this.graphSelect = el("select", { id: "graph", on: { change: () => this.refresh() } });
-    this.graphField = el(
-      "div",
-      { class: "tools", hidden: true },
-      el("label", { for: "graph" }, "Graph"),
-      this.graphSelect,
-    );
+    this.graphSelect = el("select", { id: "graph", on: { change: () => this.poller.refreshNow() } });
+    this.graphField = createGraphField(this.graphSelect);
     this.showsAll = toggleSwitch("Show schema, inferred triples and all blank nodes", () => this.showTables(), {
       hidden: true,
     });
@@ -50,17 +47,10 @@ export class DatasetOverview {
       "div",
       { class: "data-stack" },
       renderDescription(datasetDescription),
-      el(
-        "div",
-        { class: "tools" },
-        this.graphField,
-        this.size,
-        el("span", { class: "spacer" }, this.status.element),
-        this.showsAll.element,
-      ),
+      toolRow(this.graphField, this.size, el("span", { class: "spacer" }, this.status.element), this.showsAll.element),
       el("div", { class: "data-columns" }, this.classTable.element, this.propertyTable.element),
     );
-    this.latestRefreshId = 0;
+    this.poller = new Poller(signal => this.refresh(signal), MIN_POLL_INTERVAL_MS);
   }
 
   /** The IRI of the selected graph, null for the default graph, or ALL_GRAPHS. */
@@ -77,28 +67,14 @@ export class DatasetOverview {
   selectGraph(parameter) {
     if (parameter === this.graphParameter) return;
     this.requestedGraph = parameter ?? ALL_GRAPHS;
-    if (this.isPolling) this.refresh();
+    this.poller.refreshNow();
   }
 
-  startPolling() {
-    if (this.isPolling) return;
-    this.isPolling = true;
-    this.refresh();
-  }
-
-  stopPolling() {
-    this.isPolling = false;
-    clearTimeout(this.pollTimer);
-  }
-
-  async refresh() {
-    clearTimeout(this.pollTimer);
-    this.latestRefreshId += 1;
-    const refreshId = this.latestRefreshId;
+  async refresh(signal) {
     const startedAt = performance.now();
     try {
       const graphs = await fetchGraphNames();
-      if (refreshId !== this.latestRefreshId) return;
+      if (signal.aborted) return;
       this.setGraphOptions(graphs);
       for (const option of this.graphSelect.options) if (option.value === this.requestedGraph) option.selected = true;
       this.requestedGraph = null;
@@ -108,21 +84,20 @@ export class DatasetOverview {
       for (const maxTriples of needsSample ? [SAMPLE_TRIPLES, MAX_COUNTED_TRIPLES] : [MAX_COUNTED_TRIPLES]) {
         const statistics = await fetchStatistics(graph, maxTriples);
         const ownStatistics = await fetchOwnStatistics(graph, this.graphNames, maxTriples);
-        if (refreshId !== this.latestRefreshId) return;
+        if (signal.aborted) return;
         Object.assign(this, { statistics, ownStatistics, countedGraph: graph });
         this.showTables();
         setText(this.size, describeSize(statistics, maxTriples === SAMPLE_TRIPLES));
         this.onRefresh(statistics.tripleCount === 0 && graphs.length === 0);
       }
+      this.poller.intervalMs = Math.max(MIN_POLL_INTERVAL_MS, POLL_INTERVAL_FACTOR * (performance.now() - startedAt));
     } catch (error) {
-      if (refreshId !== this.latestRefreshId) return;
+      if (signal.aborted) return;
       this.status.show(error.message, true);
       setText(this.size, "");
       this.onRefresh(false);
-      if (error.status) return; // do not repeat a request that the broker has rejected
+      if (error.status) this.poller.intervalMs = REJECTED_POLL_INTERVAL_MS;
     }
-    const intervalMs = Math.max(MIN_POLL_INTERVAL_MS, POLL_INTERVAL_FACTOR * (performance.now() - startedAt));
-    if (this.isPolling) this.scheduleRefresh(intervalMs);
   }
 
   /** Show the user's own things, or everything if the user asks for that or the graph has nothing else. */
@@ -136,14 +111,6 @@ export class DatasetOverview {
     this.propertyTable.show(properties, statistics.isComplete);
     const isListCut = Math.max(classes.length, properties.length) >= MAX_LISTED_IRIS;
     this.status.show(isListCut ? `Only the ${MAX_LISTED_IRIS} most used classes and properties are listed.` : "");
-  }
-
-  /** Refresh after an interval, and postpone that while the browser tab is hidden. */
-  scheduleRefresh(intervalMs) {
-    this.pollTimer = setTimeout(
-      () => (document.hidden ? this.scheduleRefresh(intervalMs) : this.refresh()),
-      intervalMs,
-    );
   }
 
   setGraphOptions(graphs) {
@@ -243,10 +210,7 @@ class CountTable {
     }
     this.rowsByIri = rowsByIri;
     const elements = [...rowsByIri.values()].map(row => row.element);
-    const { children } = this.body;
-    if (elements.some((element, index) => children[index] !== element) || children.length !== elements.length) {
-      this.body.replaceChildren(...elements);
-    }
+    arrangeChildren(this.body, elements);
   }
 
   createRow(iri) {

@@ -1,7 +1,7 @@
 // The part of the import form that says how a file is written: its encoding, separator, header and numbers.
 
 import { dropdown, field } from "../ui/controls.js";
-import { el } from "../ui/dom.js";
+import { fieldRow } from "../ui/dom.js";
 import { UNSTATED_ROLES } from "./column_roles.js";
 import { textInput } from "./table_settings.js";
 
@@ -31,9 +31,7 @@ export function createFileFields(preview, corrections, correct) {
     field(label, textInput(label, value, onChange, { placeholder }));
   const setHeaderLine = text => correctTable({ header_line: text || undefined });
   const setMissingValues = text => correct({ missing_values: text.split(/[;\s]+|, /).filter(Boolean) });
-  return el(
-    "div",
-    { class: "field-row" },
+  return fieldRow(
     choose("Number format", NUMBER_FORMATS, corrections.decimal ?? "", decimal => correct({ decimal })),
     preview.kind === "readings" &&
       enter("Missing values", settings.missing_values.join(" "), "Such as -999 9999", setMissingValues),

@@ -1,6 +1,6 @@
 // The questions of an import: what the file does not prove, although it can change a stored value or time.
 
-import { button, el, pluralize } from "../ui/dom.js";
+import { button, el, pluralize, toolRow } from "../ui/dom.js";
 import { LOCAL_TIME_ZONE } from "../ui/format.js";
 import { createRoleControls } from "./column_roles.js";
 
@@ -12,14 +12,14 @@ export function createDoubtNotice(doubt, correct) {
   const choices = subject === "zone" ? listZoneAnswers(answers) : answers;
   const buttons = choices.map(({ meaning, corrections }) => button(meaning, () => correct(corrections)));
   const advice = subject === "zone" && "Or enter another time zone.";
-  return createNotice(`${sentence}:`, el("div", { class: "tools" }, ...buttons, advice));
+  return createNotice(`${sentence}:`, toolRow(...buttons, advice));
 }
 
 /** Create the question whether a sensor with a guessed name is the one that already has `count` other readings. */
 export const createSharedSensorNotice = (name, count, accept) =>
   createNotice(
     `The name of the sensor “${name}” is a guess, and it already has ${pluralize(count, "reading")} from elsewhere.`,
-    el("div", { class: "tools" }, button("It is the same sensor", accept), "Or enter another sensor name."),
+    toolRow(button("It is the same sensor", accept), "Or enter another sensor name."),
   );
 
 const createNotice = (question, ...controls) =>

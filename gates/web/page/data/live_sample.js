@@ -6,7 +6,7 @@ import { session } from "../api/session.js";
 import { SAMPLE_DASHBOARD_ID, deleteDashboard, loadDashboard, saveDashboard } from "../dashboards/dashboard_store.js";
 import { rememberPrefixes } from "../rdf/prefixes.js";
 import { termToTimestamp } from "../rdf/terms.js";
-import { el, preventOverlap } from "../ui/dom.js";
+import { el, preventOverlap, toolRow } from "../ui/dom.js";
 import { icon, labeledButton } from "../ui/icons.js";
 import { navigate } from "../ui/router.js";
 import { loadValue, saveValue } from "../ui/storage.js";
@@ -39,9 +39,7 @@ export class LiveSample {
       el("h3", {}, "Sample weather stations"),
       this.badge,
       el("span", { class: "spacer" }),
-      el(
-        "div",
-        { class: "tools" },
+      toolRow(
         actionButton("LayoutDashboard", "Open dashboard", openDashboard),
         this.pauseButton,
         actionButton("Trash2", "Remove sample", () => this.remove(), "needs-update"),

@@ -2,7 +2,7 @@
 
 import { selectRows } from "../api/broker.js";
 import { dropdown, field } from "../ui/controls.js";
-import { el, pluralize } from "../ui/dom.js";
+import { el, fieldRow, pluralize } from "../ui/dom.js";
 import { renderTable } from "../ui/table.js";
 import { columnDropdown, createDateOrderField, createZoneField, textInput } from "./table_settings.js";
 
@@ -45,9 +45,7 @@ export function createRegisterForm(settings, corrections, correct) {
   return el(
     "div",
     { class: "import-settings" },
-    el(
-      "div",
-      { class: "field-row" },
+    fieldRow(
       textField("Register", "register_name"),
       textField("Class", "class_name"),
       field("ID", columnDropdown("id", columns, first, null, setColumns)),

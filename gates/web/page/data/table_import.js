@@ -6,7 +6,7 @@ import { brokerUrl } from "../api/settings.js";
 import { buildObservationQuery } from "../rdf/query_builder.js";
 import { copyButton } from "../ui/clipboard.js";
 import { dropdown, field } from "../ui/controls.js";
-import { button, el, pluralize, preventOverlap, statusLine } from "../ui/dom.js";
+import { button, el, pluralize, preventOverlap, statusLine, toolRow } from "../ui/dom.js";
 import { downloadFile } from "../ui/download.js";
 import { iconButton, labeledButton } from "../ui/icons.js";
 import { navigate } from "../ui/router.js";
@@ -67,9 +67,7 @@ export class TableImport {
       file.name,
       () => this.request?.abort(),
       el("div", { class: "data-columns" }, this.controls, this.result),
-      el(
-        "div",
-        { class: "tools" },
+      toolRow(
         this.viewButton,
         this.importButton,
         labeledButton("Download", "Save mapping", saveMapping),
@@ -303,7 +301,7 @@ function createCard(title, onClose, ...content) {
     onClose();
     card.remove();
   };
-  const header = el("div", { class: "tools" }, el("h3", { class: "spacer" }, title), iconButton("X", "Close", close));
+  const header = toolRow(el("h3", { class: "spacer" }, title), iconButton("X", "Close", close));
   const card = el("section", { class: "card table-import", "aria-label": title }, header, ...content);
   return card;
 }
@@ -324,11 +322,7 @@ const createList = (title, items, kind = "") =>
 const createCommandAdvice = (advice, commands) => [
   el("p", { class: "notice warning" }, advice),
   el("pre", { tabindex: 0, role: "group", "aria-label": "Commands" }, commands),
-  el(
-    "div",
-    { class: "tools" },
-    copyButton("Copy", () => commands),
-  ),
+  toolRow(copyButton("Copy", () => commands)),
 ];
 
 const importCommand = file =>

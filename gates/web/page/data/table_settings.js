@@ -1,7 +1,7 @@
 // The form in which the user corrects the broker's draft for a table file: the time, the sensor, the values and units.
 
 import { dropdown, field } from "../ui/controls.js";
-import { el } from "../ui/dom.js";
+import { el, fieldRow } from "../ui/dom.js";
 import { LOCAL_TIME_ZONE } from "../ui/format.js";
 import { renderTable } from "../ui/table.js";
 import { withdrawRoles } from "./column_roles.js";
@@ -25,8 +25,8 @@ export function createSettingsForm(settings, corrections, correct) {
   return el(
     "div",
     { class: "import-settings" },
-    el("div", { class: "field-row" }, ...createTimeFields(settings, correctKey)),
-    el("div", { class: "field-row" }, ...createSensorFields(settings, correctKey)),
+    fieldRow(...createTimeFields(settings, correctKey)),
+    fieldRow(...createSensorFields(settings, correctKey)),
     createValueTable(settings, corrections, correct),
   );
 }

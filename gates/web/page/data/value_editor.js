@@ -10,8 +10,8 @@ import { clearLabelCache } from "../rdf/labels.js";
 import { termText } from "../rdf/term_view.js";
 import { XSD, serializeTerm } from "../rdf/terms.js";
 import { dropdown, field } from "../ui/controls.js";
-import { openDialog } from "../ui/dialog.js";
-import { button, el, preventOverlap, setText, statusLine } from "../ui/dom.js";
+import { confirmDialog } from "../ui/dialog.js";
+import { el, setText } from "../ui/dom.js";
 import { showToast } from "../ui/toast.js";
 import { createRefusalList } from "../validation/refusal.js";
 import { writeCopyPatterns } from "./reading_copies.js";
@@ -39,30 +39,21 @@ export class ValueEditor {
       .filter(value => value !== serializeTerm(row.value));
     this.input = createInput(row.value);
     this.hint = el("small", { id: "value-hint" });
-    this.status = statusLine();
-    this.refusal = createRefusalList(this.status);
-    const saveButton = el("button", { class: "primary" }, "Save");
-    const save = preventOverlap(saveButton, () => this.save());
-    const submit = event => {
-      event.preventDefault();
-      save();
-    };
-    const form = el(
-      "form",
-      { class: "value-editor", on: { submit } },
-      el("p", { class: "muted" }, termText(this.subject)),
-      field("New value", this.input),
-      this.hint,
-      this.status.element,
-      this.refusal.element,
-      el(
-        "div",
-        { class: "tools dialog-actions" },
-        button("Cancel", () => this.dialog.close()),
-        saveButton,
-      ),
-    );
-    this.dialog = openDialog(`Edit ${termText(row.property)}`, form);
+    confirmDialog({
+      title: `Edit ${termText(row.property)}`,
+      content: [
+        el(
+          "div",
+          { class: "value-editor" },
+          el("p", { class: "muted" }, termText(this.subject)),
+          field("New value", this.input),
+          this.hint,
+        ),
+      ],
+      action: "Save",
+      onSubmit: () => this.save(),
+      createErrorView: createRefusalList,
+    });
     this.input.select?.();
     this.showHint();
   }
@@ -73,8 +64,6 @@ export class ValueEditor {
   }
 
   async save() {
-    this.refusal.clear();
-    this.status.show("");
     try {
       const value = { ...this.expected, value: readInput(this.input.value, this.expected) };
       await this.refuseSharedCopy();
@@ -83,15 +72,13 @@ export class ValueEditor {
       if (hasChanged && added !== undefined) this.finish("Saved.");
       else await this.explainOutcome(value, hasChanged);
     } catch (error) {
-      if (error.status === 403) this.status.show(`You may not change this value: ${error.message}`, true);
-      else this.refusal.showError(error);
+      this.input.focus();
+      throw error.status === 403 ? new Error(`You may not change this value: ${error.message}`) : error;
     }
-    this.input.focus();
   }
 
   finish(message) {
     clearLabelCache();
-    this.dialog.close();
     showToast(message);
   }
 

@@ -2,7 +2,7 @@
 
 import { paths } from "../api/settings.js";
 import { copyButton } from "../ui/clipboard.js";
-import { el, svg } from "../ui/dom.js";
+import { el, svg, toolRow } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 
 const FEATURES = [
@@ -57,7 +57,7 @@ export function createWelcome(sampleButton, importButton) {
           {},
           "Triplewire is a SPARQL event broker. It stores RDF data, and notifies you the moment the results of a query change.",
         ),
-        el("div", { class: "tools" }, sampleButton, importButton),
+        toolRow(sampleButton, importButton),
         el(
           "small",
           {},
@@ -83,12 +83,7 @@ function drawIllustration() {
     "div",
     { class: "welcome-illustration", "aria-hidden": "true" },
     el("code", {}, "SELECT ?time ?value WHERE { … }"),
-    el(
-      "div",
-      { class: "tools" },
-      el("strong", { class: "spacer" }, "21.4 °C"),
-      el("span", { class: "badge success" }, "Live"),
-    ),
+    toolRow(el("strong", { class: "spacer" }, "21.4 °C"), el("span", { class: "badge success" }, "Live")),
     svg(
       "svg",
       { viewBox: "0 10 308 110" },

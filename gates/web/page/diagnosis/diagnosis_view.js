@@ -1,6 +1,6 @@
 // The answer to "Why no rows?": the findings with their fixes, and then the counts.
 
-import { button, el } from "../ui/dom.js";
+import { button, el, renderSparql, toolRow } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
 import { renderTable } from "../ui/table.js";
 import { MAX_COUNT } from "./probe.js";
@@ -29,7 +29,7 @@ function renderFinding({ title, text, fixes = [] }, isFirst, runText) {
     { class: "finding" },
     el("h3", { tabindex: -1 }, title),
     el("p", {}, text),
-    buttons.length > 0 && el("div", { class: "tools" }, ...buttons),
+    buttons.length > 0 && toolRow(...buttons),
   );
 }
 
@@ -39,7 +39,7 @@ function renderSteps(steps) {
     el(
       "tr",
       {},
-      el("td", {}, renderLabel(step.label)),
+      el("td", {}, el("code", {}, ...renderSparql(step.label))),
       renderCount(step.matches, step.matches === 0),
       renderCount(step.rowsLeft, step === firstEmptyStep),
     );
@@ -50,10 +50,6 @@ function renderSteps(steps) {
   ];
   return renderTable("Matches of each pattern", headings, steps.map(renderRow));
 }
-
-/** Render SPARQL so that no line ends between a question mark and its variable name. */
-const renderLabel = label =>
-  el("code", {}, ...label.split(/(\?\w)/).map((part, index) => (index % 2 ? el("span", {}, part) : part)));
 
 function renderCount(count, isReason) {
   if (count == null) return el("td", { class: "number muted" }, count === null ? "Unknown" : "");

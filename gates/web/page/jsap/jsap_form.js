@@ -5,7 +5,7 @@ import { QueryResults } from "../results/query_results.js";
 import { createProblemNotice, createStateBadge } from "../results/results_status.js";
 import { ResultsView } from "../results/results_view.js";
 import { toggleSwitch } from "../ui/controls.js";
-import { el, preventOverlap, statusLine } from "../ui/dom.js";
+import { el, handleSubmit, preventOverlap, statusLine, toolRow } from "../ui/dom.js";
 import { icon, iconButton } from "../ui/icons.js";
 import { restoreLineEnds } from "../ui/line_ends.js";
 import { CANCELED_MESSAGE, confirmRemovals } from "../update/removal_dialog.js";
@@ -106,20 +106,16 @@ function createForm(entry, profile, controls, onSubmit) {
       controls[0].form.dispatchEvent(new Event("refused"));
     }
   });
-  const submit = event => {
-    event.preventDefault();
-    submitOnce();
-  };
   return el(
     "form",
     {
       "aria-label": titleOf(entry),
-      on: { submit, input: () => profile.saveValues(storageKeyOf(entry), readValues()) },
+      on: { ...handleSubmit(submitOnce), input: () => profile.saveValues(storageKeyOf(entry), readValues()) },
     },
     el("h4", {}, entry.name),
     ...fields.map(field => field.element),
     el("details", {}, el("summary", {}, "SPARQL"), el("pre", { tabindex: 0 }, entry.sparql)),
-    el("div", { class: "tools" }, ...controls, status.element),
+    toolRow(...controls, status.element),
     refusal.element,
   );
 }

@@ -3,7 +3,7 @@
 
 import { describeProfile } from "../api/broker.js";
 import { emptyState, fileButton } from "../ui/controls.js";
-import { button, el, pluralize, statusLine } from "../ui/dom.js";
+import { button, el, pluralize, statusLine, toolRow, viewHeader } from "../ui/dom.js";
 import { loadDraft, saveDraft } from "../ui/storage.js";
 import { decodeText } from "../ui/text_decoding.js";
 import { EXAMPLE_PROFILE } from "./example_profile.js";
@@ -24,8 +24,8 @@ async function readFile(file) {
 
 export function createJsapView() {
   const status = statusLine("profile-status");
-  const includeOffer = el("div", { class: "tools" });
-  const actions = el("div", { class: "tools" });
+  const includeOffer = toolRow();
+  const actions = toolRow();
   const content = el("div", { id: "forms" });
   let queryCards = [];
   let unreadFiles = toFiles(loadDraft("profile")); // the broker reads a saved profile when the tab is first shown
@@ -127,15 +127,7 @@ export function createJsapView() {
   const element = el(
     "div",
     { class: "view jsap-view" },
-    el(
-      "div",
-      { class: "view-header" },
-      el("h2", {}, "JSAP"),
-      status.element,
-      includeOffer,
-      el("span", { class: "spacer" }),
-      actions,
-    ),
+    viewHeader(el("h2", {}, "JSAP"), status.element, includeOffer, el("span", { class: "spacer" }), actions),
     content,
   );
   return {

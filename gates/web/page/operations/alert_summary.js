@@ -1,6 +1,6 @@
 // The broker's health in one card: the problems that /health reports, slow clients, and alerts.
 
-import { el, pluralize, setText } from "../ui/dom.js";
+import { el, pluralize, setText, toolRow } from "../ui/dom.js";
 import { icon } from "../ui/icons.js";
 import { connectionName, isSlow } from "./connections_panel.js";
 import { badge, formatUptime, renderMessage, renderTime } from "./figures.js";
@@ -24,7 +24,7 @@ export function createAlertSummary() {
   const element = el(
     "div",
     { class: "card alert-summary" },
-    el("div", { class: "tools" }, symbol, heading, el("span", { class: "spacer" }), uptime),
+    toolRow(symbol, heading, el("span", { class: "spacer" }), uptime),
     list,
   );
   return {

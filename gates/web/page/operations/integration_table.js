@@ -1,7 +1,7 @@
 // The table of a broker's inputs, outputs, alarm rules and other parts that process data, as /health reports them.
 
 import { showDialog } from "../ui/dialog.js";
-import { button, el } from "../ui/dom.js";
+import { button, el, toolRow } from "../ui/dom.js";
 import { routeHref } from "../ui/router.js";
 import { badge, formatCount, formatSeconds, formatUptime, renderMessage } from "./figures.js";
 import { PolledTable } from "./polled_table.js";
@@ -85,9 +85,7 @@ export function createIntegrationTable() {
       ),
       el("pre", { tabindex: 0 }, EXAMPLE_SETTINGS),
     );
-  const placeholder = el(
-    "div",
-    { class: "tools" },
+  const placeholder = toolRow(
     el(
       "span",
       { class: "muted" },

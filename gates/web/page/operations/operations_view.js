@@ -7,7 +7,7 @@ import { awaitNetwork } from "../api/connection_error.js";
 import { fetchAsUser } from "../api/session.js";
 import { paths } from "../api/settings.js";
 import { segmentedControl } from "../ui/controls.js";
-import { el, setText } from "../ui/dom.js";
+import { el, setText, viewHeader } from "../ui/dom.js";
 import { recordRoute } from "../ui/router.js";
 import { createConnectionsPanel } from "./connections_panel.js";
 import { createErrorsPanel } from "./errors_panel.js";
@@ -74,7 +74,7 @@ export function createOperationsView() {
     }
   }
 
-  const header = el("div", { class: "view-header" }, el("h2", { class: "spacer" }, "Operations"), switcher.element);
+  const header = viewHeader(el("h2", { class: "spacer" }, "Operations"), switcher.element);
   return {
     id: "operations",
     title: "Operations",

@@ -1,6 +1,6 @@
 // The last reload of the broker's settings, as /health reports it.
 
-import { el, setText } from "../ui/dom.js";
+import { el, setText, toolRow } from "../ui/dom.js";
 import { renderMessage } from "./figures.js";
 
 const TITLES_BY_KEY = {
@@ -22,7 +22,7 @@ export function createReloadSummary() {
   const element = el(
     "section",
     { id: "reload-summary", class: "titled", hidden: true },
-    el("div", { class: "tools" }, el("h3", {}, "Last reload"), result),
+    toolRow(el("h3", {}, "Last reload"), result),
     details,
   );
   const show = ({ last_reload: reload }) => {

@@ -3,7 +3,7 @@
 import { renderTerm } from "../rdf/term_view.js";
 import { serializeTerm } from "../rdf/terms.js";
 import { emptyState } from "../ui/controls.js";
-import { arrangeChildren, el, pluralize, setText } from "../ui/dom.js";
+import { arrangeChildren, el, pluralize, renderSparql, setText, toolRow } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
 import { badge, renderTime } from "./figures.js";
 import { renderState } from "./integration_table.js";
@@ -58,7 +58,7 @@ class TriggerCard {
     this.element = el(
       "section",
       { class: "card trigger", tabindex: -1, "aria-label": `Trigger ${name}` },
-      el("div", { class: "tools" }, el("h3", {}, name), this.state, el("span", { class: "spacer" }), this.counts),
+      toolRow(el("h3", {}, name), this.state, el("span", { class: "spacer" }), this.counts),
       el(
         "div",
         { class: "columns" },
@@ -70,7 +70,7 @@ class TriggerCard {
 
   /** Show an entry of /triggers, and the trigger's entry in /health if there is one. */
   show({ update, runs }, health) {
-    if (this.text.textContent !== update.trim()) this.text.replaceChildren(...renderUpdate(update.trim()));
+    if (this.text.textContent !== update.trim()) this.text.replaceChildren(...renderSparql(update.trim()));
     if (health) {
       setContent(this.state, renderState(health));
       setText(this.counts, `${pluralize(health.runs, "run")}, ${pluralize(health.failures, "failure")}`);
@@ -92,11 +92,6 @@ class TriggerCard {
   }
 }
 
-/** Render an update's text so that no line breaks between a question mark and the name of its variable. */
-function renderUpdate(text) {
-  return text.split(/(\?\w)/).map((part, index) => (index % 2 ? el("span", {}, part) : part));
-}
-
 function renderRun({ time, solutions, added, removed, error, attempts }) {
   const changes = [
     ...removed.quads.map(quad => ({ ...quad, sign: "−", meaning: "Removed" })),
@@ -106,9 +101,7 @@ function renderRun({ time, solutions, added, removed, error, attempts }) {
   return el(
     "li",
     {},
-    el(
-      "div",
-      { class: "tools" },
+    toolRow(
       renderTime(time),
       added.count > 0 && badge(`${formatNumber(added.count)} added`, "success"),
       removed.count > 0 && badge(`${formatNumber(removed.count)} removed`, "warning"),

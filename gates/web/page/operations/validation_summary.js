@@ -1,7 +1,7 @@
 // The figures of validation, as /health reports them.
 
 import { showDialog } from "../ui/dialog.js";
-import { button, el, pluralize, setText } from "../ui/dom.js";
+import { button, el, pluralize, setText, toolRow } from "../ui/dom.js";
 import { routeHref } from "../ui/router.js";
 import { formatSeconds } from "./figures.js";
 import { setContent } from "./polled_table.js";
@@ -26,9 +26,7 @@ export function createValidationSummary() {
   const element = el(
     "section",
     { id: "validation-summary", class: "titled", hidden: true },
-    el(
-      "div",
-      { class: "tools" },
+    toolRow(
       el("h3", {}, "Validation"),
       shapeCount,
       skippedButton,

@@ -5,7 +5,7 @@ import { addFilter } from "../rdf/query_filter.js";
 import { queryForm } from "../rdf/tokenizer.js";
 import { dropdown, field } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
-import { el } from "../ui/dom.js";
+import { el, fieldRow } from "../ui/dom.js";
 import { labeledButton } from "../ui/icons.js";
 import { showToast } from "../ui/toast.js";
 
@@ -43,13 +43,7 @@ export function createConditionFields(results) {
   const operator = dropdown(OPERATORS, numericName ? ">" : "contains");
   const valueInput = el("input", { autocomplete: "off" });
   return {
-    element: el(
-      "div",
-      { class: "field-row" },
-      field("Column", column),
-      field("Comparison", operator),
-      field("Value", valueInput),
-    ),
+    element: fieldRow(field("Column", column), field("Comparison", operator), field("Value", valueInput)),
     valueInput,
     applyTo: sparql => addFilter(sparql, column.value, operator.value, valueInput.value, sampleTerm(column.value)),
   };

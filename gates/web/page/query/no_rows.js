@@ -6,7 +6,7 @@ import { diagnose } from "../diagnosis/diagnose.js";
 import { renderDiagnosis } from "../diagnosis/diagnosis_view.js";
 import { inAnyGraph } from "../data/dataset_statistics.js";
 import { emptyState } from "../ui/controls.js";
-import { el, preventOverlap, statusLine } from "../ui/dom.js";
+import { el, preventOverlap, statusLine, toolRow } from "../ui/dom.js";
 import { labeledButton } from "../ui/icons.js";
 import { routeHref } from "../ui/router.js";
 
@@ -40,7 +40,7 @@ export function createNoRowsPlaceholder(results, runText) {
         status.show(`The query could not be checked: ${error.message}`, true);
       }
     });
-    return el("div", { class: "tools" }, control, status.element);
+    return toolRow(control, status.element);
   };
   for (const type of ["reset", "rejected"]) results.addEventListener(type, clear);
   results.addEventListener("rows", () => {

@@ -6,7 +6,7 @@ import { queryForm } from "../rdf/tokenizer.js";
 import { copyButton } from "../ui/clipboard.js";
 import { dropdown, field, segmentedControl } from "../ui/controls.js";
 import { confirmDialog } from "../ui/dialog.js";
-import { el } from "../ui/dom.js";
+import { el, toolRow } from "../ui/dom.js";
 import { showToast } from "../ui/toast.js";
 import { createConditionFields } from "./filter_dialog.js";
 import { queryTitle } from "./query_title.js";
@@ -70,9 +70,7 @@ function createSnippetViewer(buildQuery) {
     }
   };
   show(selectedId);
-  const toolbar = el(
-    "div",
-    { class: "tools" },
+  const toolbar = toolRow(
     segmentedControl("Kind of code", choices, show).element,
     el("span", { class: "spacer" }),
     copyButton("Copy", () => code.textContent),

@@ -2,7 +2,7 @@
 
 import { announce } from "../ui/announce.js";
 import { field } from "../ui/controls.js";
-import { button, el, statusLine } from "../ui/dom.js";
+import { button, el, handleSubmit, statusLine } from "../ui/dom.js";
 import { clientName, hasToken, logIn, session, setToken } from "../api/session.js";
 import { confirmDialog } from "../ui/dialog.js";
 import { deleteUserStorage, hasUserStorage } from "../ui/storage.js";
@@ -19,8 +19,7 @@ export function createLoginView() {
   const secretField = createField("secret", "Secret", "password");
   const tokenField = createField("token", "Token", "password");
   const createForm = (title, fields, buttonText, onSubmit) => {
-    const submit = async event => {
-      event.preventDefault();
+    const submit = async () => {
       try {
         await onSubmit();
       } catch (error) {
@@ -31,7 +30,7 @@ export function createLoginView() {
     };
     return el(
       "form",
-      { class: "card", "aria-label": title, on: { submit } },
+      { class: "card", "aria-label": title, on: handleSubmit(submit) },
       el("h3", {}, title),
       ...fields.map(({ element }) => element),
       el("button", { class: fields.includes(secretField) ? "primary" : null }, buttonText),

@@ -6,7 +6,7 @@ import { badge, formatRate, renderTime } from "../operations/figures.js";
 import { renderTerm, termText } from "../rdf/term_view.js";
 import { announce } from "../ui/announce.js";
 import { FrameBatcher } from "../ui/batching.js";
-import { el, pluralize, setText } from "../ui/dom.js";
+import { el, pluralize, setText, toolRow } from "../ui/dom.js";
 import { Grid } from "../ui/grid.js";
 
 const MAX_EVENTS = 1000;
@@ -49,7 +49,7 @@ export class EventLog {
     this.element = el(
       "div",
       { class: "event-log", hidden: true },
-      el("div", { class: "tools" }, ...controls, el("span", { class: "spacer" }), this.summary),
+      toolRow(...controls, el("span", { class: "spacer" }), this.summary),
       this.chart.element,
       this.grid.element,
       this.placeholder,

@@ -1,6 +1,6 @@
 // A client for server-sent events. It uses fetch, because an EventSource cannot send an Authorization header.
 
-import { errorMessage } from "../api/broker.js";
+import { createResponseError } from "../api/broker.js";
 import { ConnectionError, awaitNetwork } from "../api/connection_error.js";
 import { fetchAsUser } from "../api/session.js";
 
@@ -52,10 +52,7 @@ export class EventStream {
     const headers = { Accept: "text/event-stream" };
     if (this.lastEventId !== null) headers["Last-Event-ID"] = this.lastEventId;
     const response = await fetchAsUser(this.url, { headers, signal: this.abortController.signal });
-    if (!response.ok) {
-      const error = new Error(errorMessage(await awaitNetwork(response.text()), response.status));
-      throw Object.assign(error, { status: response.status });
-    }
+    if (!response.ok) throw createResponseError(await awaitNetwork(response.text()), response.status);
     onAccepted();
     this.callbacks.onConnect();
     let buffer = "";
@@ -75,7 +72,7 @@ export class EventStream {
     const fieldValues = name => fields.filter(field => field[1] === name).map(field => field[2]);
     this.lastEventId = fieldValues("id").at(-1) ?? this.lastEventId;
     const data = fieldValues("data").join("\n");
-    if (fieldValues("event").at(-1) === "error") throw new Error(errorMessage(data, 0));
+    if (fieldValues("event").at(-1) === "error") throw createResponseError(data, 0);
     if (data) this.callbacks.onEvent(data);
   }
 }

@@ -6,7 +6,7 @@ import { badge, formatRate, renderTime } from "../operations/figures.js";
 import { PolledTable } from "../operations/polled_table.js";
 import { Poller } from "../ui/poller.js";
 import { emptyState } from "../ui/controls.js";
-import { button, el, setText } from "../ui/dom.js";
+import { button, el, setText, viewHeader } from "../ui/dom.js";
 import { labeledButton } from "../ui/icons.js";
 import { recordRoute } from "../ui/router.js";
 import { EventLog } from "./event_log.js";
@@ -100,9 +100,7 @@ export function createStreamsView() {
     }
   }
 
-  const header = el(
-    "div",
-    { class: "view-header" },
+  const header = viewHeader(
     el("h2", { class: "spacer" }, "Streams"),
     labeledButton("RefreshCw", "Refresh", () => poller.start(), { class: "quiet" }),
   );

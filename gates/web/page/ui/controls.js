@@ -1,6 +1,6 @@
 // Small controls that several views use. Their styles are in controls.css.
 
-import { button, el } from "./dom.js";
+import { button, el, toolRow } from "./dom.js";
 import { icon, labeledButton } from "./icons.js";
 
 let fieldCount = 0;
@@ -10,6 +10,10 @@ export function field(label, input) {
   input.id ||= `field-${(fieldCount += 1)}`;
   return el("div", { class: "field" }, el("label", { for: input.id }, label), input);
 }
+
+/** Put the choice of a graph beside its label. It is hidden until there is something to choose. */
+export const createGraphField = select =>
+  el("div", { class: "tools", hidden: true }, el("label", { for: select.id }, "Graph"), select);
 
 /** Create a <select> from [[value, text], ...]. */
 export function dropdown(choices, selectedValue, attributes = {}) {
@@ -78,6 +82,6 @@ export function emptyState(iconName, title, text, ...actions) {
     icon(iconName),
     el("h3", {}, title),
     el("p", {}, text),
-    el("div", { class: "tools" }, ...actions),
+    toolRow(...actions),
   );
 }

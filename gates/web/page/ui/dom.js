@@ -22,9 +22,21 @@ function populate(element, { on = {}, ...attributes }, children) {
   return element;
 }
 
+export const toolRow = (...children) => el("div", { class: "tools" }, ...children);
+export const fieldRow = (...fields) => el("div", { class: "field-row" }, ...fields);
+export const viewHeader = (...children) => el("div", { class: "view-header" }, ...children);
+
 export function button(text, onClick, attributes = {}) {
   return el("button", { type: "button", ...attributes, on: { click: onClick } }, text);
 }
+
+/** Return the listeners of a form that calls `onSubmit` in place of loading another page. */
+export const handleSubmit = onSubmit => ({
+  submit(event) {
+    event.preventDefault();
+    onSubmit();
+  },
+});
 
 /** Set an element's text only if it differs, which preserves the user's selection and avoids repeated announcements. */
 export function setText(element, text) {
@@ -39,6 +51,10 @@ export function arrangeChildren(parent, elements) {
     if (parent.children[index] !== element) parent.insertBefore(element, parent.children[index] ?? null);
   });
 }
+
+/** Render SPARQL so that no line ends between a question mark and the name of its variable. */
+export const renderSparql = text =>
+  text.split(/(\?\w)/).map((part, index) => (index % 2 ? el("span", {}, part) : part));
 
 /** Wrap an async action so that calls are ignored while it runs. `control` is shown as disabled during that time. */
 export function preventOverlap(control, action) {

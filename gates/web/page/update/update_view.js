@@ -3,7 +3,7 @@
 import { createEditor } from "../editor/editor.js";
 import { errorRanges } from "../editor/syntax_errors.js";
 import { prefixDeclarations } from "../rdf/query_builder.js";
-import { el, preventOverlap, statusLine } from "../ui/dom.js";
+import { el, preventOverlap, statusLine, toolRow, viewHeader } from "../ui/dom.js";
 import { formatTime } from "../ui/format.js";
 import { labeledButton } from "../ui/icons.js";
 import { loadDraft, saveDraft } from "../ui/storage.js";
@@ -54,19 +54,11 @@ export function createUpdateView() {
   const element = el(
     "div",
     { class: "view update-view" },
-    el(
-      "div",
-      { class: "view-header" },
+    viewHeader(
       el("h2", {}, "Update"),
       el("span", { class: "muted" }, "An update that removes triples shows them and asks first."),
     ),
-    el(
-      "div",
-      { class: "card" },
-      editor.element,
-      el("div", { class: "tools" }, sendButton, status.element),
-      refusal.element,
-    ),
+    el("div", { class: "card" }, editor.element, toolRow(sendButton, status.element), refusal.element),
     history.element,
   );
   return { id: "update", title: "Update", icon: "Pencil", element, setText };

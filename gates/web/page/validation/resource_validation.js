@@ -4,7 +4,7 @@ import { isValidationEnabled } from "../api/settings.js";
 import { findReportSource } from "../rdf/derived_graphs.js";
 import { rowKey } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
-import { arrangeChildren, el, setText } from "../ui/dom.js";
+import { arrangeChildren, el, setText, toolRow } from "../ui/dom.js";
 import { routeHref } from "../ui/router.js";
 import { MAX_RESULTS, buildResourceQuery } from "./report_queries.js";
 import { keepPreferredLanguage, messageText, renderResultItem } from "./result_view.js";
@@ -26,13 +26,7 @@ export class ResourceValidation {
     this.element = el(
       "section",
       { class: "card resource-validation", hidden: true },
-      el(
-        "div",
-        { class: "tools" },
-        el("h3", {}, "Validation"),
-        this.note,
-        el("a", { href: routeHref("validation") }, "Whole report"),
-      ),
+      toolRow(el("h3", {}, "Validation"), this.note, el("a", { href: routeHref("validation") }, "Whole report")),
       this.list,
     );
     for (const type of ["rows", "rejected"]) this.results.addEventListener(type, () => this.render());

@@ -7,8 +7,8 @@ import { rowKey } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { createStateBadge } from "../results/results_status.js";
 import { throttle } from "../ui/batching.js";
-import { emptyState } from "../ui/controls.js";
-import { arrangeChildren, button, el, setText } from "../ui/dom.js";
+import { createGraphField, emptyState } from "../ui/controls.js";
+import { arrangeChildren, button, el, setText, viewHeader } from "../ui/dom.js";
 import { navigate } from "../ui/router.js";
 import { MessageGroup } from "./message_group.js";
 import { buildGapsQuery, buildMessagesQuery, buildReportsQuery, buildTotalsQuery } from "./report_queries.js";
@@ -39,12 +39,7 @@ export class ValidationView {
       id: "validated-graph",
       on: { change: ({ target }) => navigate(this.id, target.value ? { report: target.value } : {}) },
     });
-    this.graphField = el(
-      "div",
-      { class: "tools", hidden: true },
-      el("label", { for: "validated-graph" }, "Graph"),
-      this.graphSelect,
-    );
+    this.graphField = createGraphField(this.graphSelect);
     this.state = el("span", { class: "tools spacer" });
     this.totalBadges = el("div", { class: "tools validation-totals", role: "status" });
     this.problem = el("p", { class: "notice error", role: "alert", hidden: true });
@@ -60,7 +55,7 @@ export class ValidationView {
     this.element = el(
       "div",
       { class: "view validation-view" },
-      el("div", { class: "view-header" }, el("h2", {}, "Validation"), this.state, this.graphField),
+      viewHeader(el("h2", {}, "Validation"), this.state, this.graphField),
       this.problem,
       this.gapNotice,
       this.totalBadges,
