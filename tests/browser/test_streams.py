@@ -147,7 +147,8 @@ def test_example_of_a_secured_broker_sends_a_token(browser, tmp_path):
 
 
 def test_events_of_a_query_show_their_rows(browser, axe):
-    broker = RunningBroker.start("--set", "streams.events.query=SELECT * { ?room <urn:t> ?t }")
+    settings = ("kind=subscription", "query=SELECT * { ?room <urn:t> ?t }")
+    broker = RunningBroker.start(*(f"--set=streams.events.{setting}" for setting in settings))
     try:
         with open_page(browser, broker.http, "streams") as page:
             subscribe_to_events(page)

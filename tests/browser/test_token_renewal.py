@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import uuid
 
-import httpx
 import pytest
 from browser.actions import PANEL, choose_file, click_button, query_status, select_tab, subscribe
 from browser.dashboards import build_storing_update
@@ -20,8 +19,9 @@ RENEWAL_URL = "**/oauth/session/renew"
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):
-    settings = [f"history.values.{setting}" for setting in HISTORY]
-    with SecuredBroker(tmp_path_factory.mktemp("renewal"), *settings, permissions=PERMISSIONS + FOLLOWER) as broker:
+    folder = tmp_path_factory.mktemp("renewal")
+    settings = [f"store.data={folder / 'data'}", *(f"history.values.{setting}" for setting in HISTORY)]
+    with SecuredBroker(folder, *settings, permissions=PERMISSIONS + FOLLOWER) as broker:
         broker.update("INSERT DATA { <urn:a> <urn:value> 1 }").raise_for_status()
         yield broker
 
@@ -58,7 +58,7 @@ def refuse_token(page, token):
 def publish(secured, body):
     event = {"Event-Id": str(uuid.uuid4()), "Source-Id": "s", "Syntax": "text/plain", "Body": body}
     url = f"{secured.running.streams}/events/publish"
-    httpx.post(url, json=event, headers=secured.headers(), verify=secured.authority.context()).raise_for_status()
+    secured.http.post(url, json=event, headers=secured.headers()).raise_for_status()
 
 
 @pytest.mark.parametrize(

@@ -49,6 +49,7 @@ export class AcknowledgeAction extends NamedRowAction {
     if (decideEffect(row) !== "end") {
       const isApproved = await super.approve(text, row, rowValues, isCurrent);
       if (!isApproved || !wouldEndUnasked(this.results, row)) return isApproved;
+      rowValues = rowValues.filter(([, shownText]) => shownText !== row.state.value); // that state is outdated
     }
     const warning = "Its sensor is missing, so this ends the alarm and sends the all-clear.";
     return confirmDialog({

@@ -2,6 +2,8 @@
 
 import { getJson } from "../api/broker.js";
 import { paths } from "../api/settings.js";
+import { renderMessage } from "../operations/figures.js";
+import { setContent } from "../operations/polled_table.js";
 import { el, pluralize, setText } from "../ui/dom.js";
 import { formatNumber } from "../ui/format.js";
 import { Poller } from "../ui/poller.js";
@@ -37,7 +39,7 @@ export class RuleList {
     setText(this.summary, pluralize(rules.length, "rule"));
     this.body.replaceChildren(...rules.map(renderRule));
     this.details.hidden = rules.length === 0;
-    setText(this.warning, warning);
+    setContent(this.warning, renderMessage(warning));
     this.warning.hidden = !warning;
   }
 }
