@@ -152,8 +152,8 @@ def test_events_of_a_query_show_their_rows(browser, axe):
     try:
         with open_page(browser, broker.http, "streams") as page:
             subscribe_to_events(page)
-            post_update(broker, "INSERT DATA { :hall <urn:t> 21 }")
-            post_update(broker, "DELETE DATA { :hall <urn:t> 21 } ; INSERT DATA { :hall <urn:t> 22 }")
+            post_update(broker, "INSERT DATA { <urn:hall> <urn:t> 21 }")
+            post_update(broker, "DELETE DATA { <urn:hall> <urn:t> 21 } ; INSERT DATA { <urn:hall> <urn:t> 22 }")
             body = page.locator("#panel-streams .grid tbody tr:not(.gap)").first.locator("td").last
             expect(body).to_have_text(re.compile(r"^\+ .*t: 22.*t: 21"))
             audit_on_desktop_and_phone(page, axe, "query-stream")

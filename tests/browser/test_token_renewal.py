@@ -148,6 +148,7 @@ def test_events_vanish_when_the_right_to_follow_is_withdrawn(page, secured):
     publish(secured, "confidential")
     expect(page.locator("body")).to_contain_text("confidential")
     secured.permissions.write_text(PERMISSIONS + FOLLOWER.replace('["events"]', "[]"), encoding="utf-8")
+    secured.http.post("/reload", headers=secured.owner_headers()).raise_for_status()
     expect(page.locator("body")).not_to_contain_text("confidential")
 
 
