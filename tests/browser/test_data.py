@@ -39,6 +39,7 @@ def page(shared_page, empty_broker):
     """Reload the shared page on the Data tab of an empty broker."""
     shared_page.evaluate("localStorage.clear(); history.replaceState(null, '', '#data')")
     shared_page.reload()
+    expect(shared_page.locator(".data-view")).to_be_visible()  # the page takes no dropped file before that
     return shared_page
 
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from browser.actions import select_tab
+from browser.actions import click_button, select_tab
 from playwright.sync_api import expect
 from support.pages import open_page
+from support.running import RunningBroker
 
 pytestmark = pytest.mark.slow
 TABS = ["Data", "Query", "Dashboards", "Update", "Operations"]
@@ -85,6 +86,17 @@ def test_content_security_policy_blocks_inline_scripts_and_inner_html(browser, b
 
 def test_sidebar_shows_the_broker_health_on_every_tab(page):
     expect(page.locator("#health")).to_have_text("Broker online")
-    expect(page.locator("#in-memory")).to_be_visible()
+    expect(page.locator("#in-memory")).to_be_hidden()
     select_tab(page, "JSAP")
     expect(page.locator("#health")).to_be_visible()
+
+
+def test_broker_in_memory_says_that_it_loses_data_and_dashboards(browser):
+    running = RunningBroker.start()
+    try:
+        with open_page(browser, running.http, "dashboards") as page:
+            expect(page.locator("#in-memory")).to_be_visible()
+            click_button(page, "New dashboard")
+            expect(page.get_by_role("dialog").get_by_text("no data directory")).to_be_visible()
+    finally:
+        running.stop()

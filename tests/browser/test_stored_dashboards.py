@@ -83,7 +83,7 @@ def test_browser_dashboard_is_saved_to_the_broker_listed_and_deleted(page, brows
     choose_file(page, "dashboard-file", "a.json", json.dumps({"title": title, "tiles": PLAIN_TILES}))
     with open_page(browser, broker.http, "dashboards") as other_page:
         choose_action(page, "Dashboard actions", "Save to the broker")
-        expect(page.get_by_role("dialog").get_by_text("no data directory")).to_be_visible()
+        expect(page.get_by_role("dialog").get_by_text("no data directory")).to_be_hidden()
         page.get_by_role("dialog").get_by_role("button", name="Save").dblclick()
         other_page.get_by_role("link", name=title).click()
         expect(titles(other_page)).to_have_text(["a", "b"])
