@@ -61,7 +61,7 @@ def test_plotted_data_equal_the_rows(call, seed):
     assert plan["type"] == ("line" if is_history else "bar")
     plotted = [
         (
-            (panel["unit"]["value"], item["row"]["sensor"]["value"]),
+            (f"urn:{panel['scale']}", item["row"]["sensor"]["value"]),
             sorted(item.get("points") or [item["value"]]),
         )
         for panel in plan["panels"]
@@ -106,10 +106,10 @@ def test_present_values_are_labeled_bars_that_follow_updates(page, building):
     select_view(page, "Chart")
     bars = page.locator(f"{PANEL} .bar-chart")
     expect(bars.locator(".name")).to_have_text([f"Room {room}" for room in ROOMS])
-    expect(bars.locator(".value")).to_have_text([f"{simulate_reading('co2', room)} ppm" for room in ROOMS])
+    expect(bars.locator(".amount")).to_have_text([f"{simulate_reading('co2', room)} ppm" for room in ROOMS])
     bars.get_by_role("link").first.focus()
     set_reading(building, "co2-102", 1860)
-    expect(bars.locator(".value").nth(1)).to_have_text("1,860 ppm")
+    expect(bars.locator(".amount").nth(1)).to_have_text("1,860 ppm")
     expect(bars.get_by_role("link").first).to_be_focused()
     widths = bars.locator(".bar").evaluate_all("bars => bars.map(bar => bar.offsetWidth)")
     assert widths[0] / widths[1] == pytest.approx(int(simulate_reading("co2", 101)) / 1860, abs=0.01)
@@ -173,6 +173,7 @@ def test_number_view_shows_values_answers_and_counts(page):
     quantities = page.locator(f"{PANEL} .quantity")
     for query, texts in [
         ("SELECT (1234.567 AS ?mean) ('W' AS ?unit) {}", ["1,234.57 W"]),
+        ("SELECT (9007199254740993 AS ?n) {}", ["9,007,199,254,740,993"]),
         ("ASK {}", ["true"]),
         ("SELECT * { VALUES ?name { 'a' 'b' 'c' } }", ["3 rows"]),
         ("SELECT * { ?s <urn:absent> ?o }", ["\u2013"]),

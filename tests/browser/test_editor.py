@@ -128,6 +128,7 @@ def test_filter_form_adds_a_filter_to_the_query(page):
 
 ROWS = """VALUES (?name ?n ?time) { ("a" 1 "2026-05-01T11:30:00.5Z"^^xsd:dateTime)
     ("a" 2 "2026-05-01T11:45:00Z"^^xsd:dateTime) ("b" 5 "2026-05-01T12:30:00Z"^^xsd:dateTime) }"""
+LONG_NUMBERS = "SELECT * { VALUES (?name ?n) { ('a' 9007199254740992) ('b' 9007199254740993) } }"
 
 
 @pytest.mark.parametrize(
@@ -141,6 +142,8 @@ ROWS = """VALUES (?name ?n ?time) { ("a" 1 "2026-05-01T11:30:00.5Z"^^xsd:dateTim
         ),
         ("SELECT ?name (?n + 1 AS ?m) (?m * 2 AS ?k) { ROWS }", ["k", "=", "12"], ["b"]),
         ("SELECT * { SELECT ?name (MAX(?n) AS ?top) { ROWS } GROUP BY ?name }", ["top", "<", "3"], ["a"]),
+        (LONG_NUMBERS, ["n", "=", "9007199254740993"], ["b"]),
+        (LONG_NUMBERS, ["n", "<", "+9007199254740993."], ["a"]),
         # The page's time zone is 12 hours ahead of UTC.
         ("SELECT * { ROWS }", ["time", "=", "2026-05-01 23:30:00"], ["a"]),
         ("SELECT * { ROWS }", ["time", ">", "2026-05-01 23:40"], ["a", "b"]),

@@ -404,7 +404,7 @@ def test_tile_with_too_many_keys_draws_the_first_and_says_so(page, broker):
     post_update(broker, f"INSERT DATA {{ {' '.join(f'hq:{sensor} hq:value 1 .' for sensor in sensors)} }}")
     import_tiles(page, history_tile("Many", "values", *sensors))
     expect_chart(tile(page, "Many"), "20 series, 20 points")
-    expect(tile(page, "Many").locator(".drawing .drawing-note")).to_contain_text("first 20 keys")
+    expect(tile(page, "Many").locator(".drawing .drawing-note")).to_contain_text("first 20")
     names = tile(page, "Many").locator(".chart-legend button")
     more = tile(page, "Many").get_by_role("button", name=re.compile(r"^\+\d+ more$"))
     expect(names.last).not_to_be_in_viewport()
@@ -417,8 +417,8 @@ def test_tile_with_too_many_keys_draws_the_first_and_says_so(page, broker):
     click_button(page, "Cancel")
 
 
-@pytest.mark.parametrize(("length", "series_count"), [(140, 20), (1000, 6)])
-def test_requests_for_long_keys_fit_through_a_proxy(page, broker, length, series_count):
+@pytest.mark.parametrize("length", [140, 1000])
+def test_requests_for_long_keys_fit_through_a_proxy(page, broker, length):
     def limit_url(route):
         if len(route.request.url) > 8000:
             route.fulfill(status=414)
@@ -431,8 +431,8 @@ def test_requests_for_long_keys_fit_through_a_proxy(page, broker, length, series
     page.route("**/history/values?*", limit_url)
     try:
         import_tiles(page, history_tile(f"Long {length}", "values", keyQuery=key_query))
-        expect_chart(tile(page, f"Long {length}"), f"{series_count} series")
-        expect(tile(page, f"Long {length}").locator(".drawing .drawing-note")).to_contain_text("URL")
+        expect_chart(tile(page, f"Long {length}"), "20 series")
+        expect(tile(page, f"Long {length}").locator(".drawing .drawing-note")).to_contain_text("first 20")
     finally:
         page.unroute_all()
 

@@ -63,6 +63,29 @@ def test_room_shows_the_live_value_of_its_sensor(page, empty_broker, model):
     assert_incremental(empty_broker)
 
 
+@pytest.mark.promise
+@pytest.mark.parametrize(
+    "result", ["sosa:hasSimpleResult {} ; qudt:unit {}", "sosa:hasResult [ qudt:value {} ; qudt:unit {} ]"]
+)
+def test_room_follows_a_new_unit_and_a_new_quantity(page, empty_broker, result):
+    def observe(second, facts):
+        insert(
+            empty_broker,
+            f'[] sosa:madeBySensor hq:s ; sosa:resultTime "2020-05-01T00:00:0{second}Z"^^xsd:dateTime ; {facts}',
+        )
+
+    insert(empty_broker, "hq:room sosa:hosts hq:s . hq:s a hq:Sensor ; qudt:hasUnit unit:DEG_C")
+    open_resource(page, "room")
+    expect(sensors(page)).to_contain_text(["No value"])
+    values = sensors(page).locator("p > span")
+    observe(1, "sosa:hasSimpleResult 21")
+    expect(values).to_have_text(["21 °C"])
+    observe(2, result.format(70, "unit:DEG_F"))
+    expect(values).to_have_text(["70 °F"])
+    observe(3, result.format(40, "unit:PERCENT") + " ; sosa:observedProperty hq:humidity")
+    expect(values.filter(has_text="humidity")).to_have_text("40 % humidity")
+
+
 @pytest.mark.parametrize(("kind", "heading"), [("Sensor", "Sensors"), ("Setpoint", "Sensors and setpoints")])
 def test_heading_says_if_a_card_is_a_setpoint(page, empty_broker, kind, heading):
     insert(empty_broker, f"hq:s a brick:Temperature_{kind} ; brick:isPointOf hq:room ; hq:value 22")

@@ -75,7 +75,8 @@ def test_cells_show_names_units_and_local_times_and_exact_terms_on_demand(page):
         '"warm"@en': "warm",
         f'"2026-05-01T20:30:00Z"^^<{XSD}dateTime>': "2026-05-02 08:30:00",  # in Auckland
         f'"2026-05-01T20:30:00"^^<{XSD}dateTime>': "2026-05-01 20:30:00",
-        f'"21.333333333333"^^<{XSD}decimal>': "21.333333",
+        f'"21.333333333333"^^<{XSD}decimal>': "≈21.333333",
+        f'"1.0000000004"^^<{XSD}decimal>': "≈1",
     }
     run_query(page, f"SELECT ?term {{ VALUES ?term {{ {' '.join(terms)} }} }}")
     expect(result_cells(page)).to_have_text(list(terms.values()))

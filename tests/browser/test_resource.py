@@ -79,8 +79,7 @@ def test_room_leads_to_a_live_sensor_whose_subscriptions_end_with_its_page(page,
     expect(page.get_by_role("heading", name="Room 101")).to_be_focused()
     expect(page.locator(".linked-sensors li")).to_have_count(3)
     assert_incremental(building)
-    links = call("data/resource_queries", "it.fetchLinks(arguments[0], true)", f"{HQ}R101")
-    assert call("data/series_discovery", "it.discoverSeries(arguments[0])", links) == []
+    expect(present_values(page)).to_have_count(0)
     page.get_by_role("table", name="References").get_by_role("link", name="CO2 101").click()
     expect(history_summary(page)).to_have_text("12 readings")
     set_reading(building, "co2-101", 1234)

@@ -123,10 +123,12 @@ def test_rows_follow_an_unselected_expression_unless_the_user_sorts_them(page, b
 
 def test_pause_freezes_the_table_without_losing_rows(page, broker):
     subscribe(page, "SELECT ?o { <urn:paused> <urn:p> ?o }")
+    page.get_by_role("button", name="Recent changes").click()
     pause = page.get_by_role("button", name="Pause")
     pause.click()
     post_update(broker, "INSERT DATA { <urn:paused> <urn:p> 'meanwhile' }")
-    expect(row_count(page)).to_have_text("1 row (paused)")
+    expect(page.locator(f"{PANEL} .change-log")).to_contain_text("meanwhile")
+    expect(row_count(page)).to_have_text("0 rows (paused)")
     expect(page.locator(f"{PANEL} .grid")).not_to_contain_text("meanwhile")
     pause.click()
     expect(page.locator(f"{PANEL} .grid")).to_contain_text("meanwhile")

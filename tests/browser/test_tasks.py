@@ -115,7 +115,7 @@ def test_watch_a_class_of_sensors_and_read_the_chart(page, building):
         set_reading(building, f"co2-{room}", value)
         values[room] = value
     expect(page.locator(f"{PANEL} .bar-chart .name")).to_have_text([f"CO2 {room}" for room in ROOMS])
-    expect(page.locator(f"{PANEL} .bar-chart .value")).to_have_text([f"{value} ppm" for value in values.values()])
+    expect(page.locator(f"{PANEL} .bar-chart .amount")).to_have_text([f"{value} ppm" for value in values.values()])
 
 
 def test_be_alerted_above_a_limit_while_on_another_tab(page, building):

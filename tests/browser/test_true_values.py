@@ -180,6 +180,8 @@ def test_each_resource_shows_only_its_own_values_with_their_units(site, broker):
         check_cards(site, dump, resource)
         check_observation_charts(site, dump.list_readings(resource)[0])
         check_recorded_charts(site, dump, resource)
+        if shorten(resource) == "Reykjavik":  # The station's sensors have histories.
+            expect(site.locator(".resource-note")).to_contain_text("come from sensors")
         if shorten(resource) in ("Reykjavik", "Reykjavik-temperature", "mill"):
             save_screenshots(site, f"values-{shorten(resource)}")
 

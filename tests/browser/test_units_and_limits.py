@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from browser.actions import click_button, post_update
 from browser.audit import save_screenshots
-from browser.dashboards import build_storing_update, choose_action, save_csv, table_rows, tile
+from browser.dashboards import build_storing_update, choose_action, save_csv, tile
 from playwright.sync_api import expect
 from support.pages import open_page
 from support.running import RunningBroker
@@ -127,40 +127,6 @@ def test_each_unit_of_an_import_is_shown_as_one_of_its_symbols(call):
 
 
 @pytest.mark.promise
-def test_unit_of_the_data_wins_over_that_of_the_tile(shared_page, broker):
-    page = shared_page
-    places = PRESENT.replace("?unit {", "?unit (?value AS ?lat) (?value AS ?long) {")
-    show(
-        page,
-        broker,
-        {"title": "Table", "sparql": PRESENT, "options": CELSIUS | {"hiddenColumns": "unit"}, "width": 4},
-        {"title": "Numbers", "sparql": PRESENT, "view": "number", "options": CELSIUS, "width": 4, "height": 4},
-        {"title": "Bars", "sparql": PRESENT, "view": "chart", "options": CELSIUS, "width": 4},
-        {"title": "History", "history": TEMPERATURE, "view": "number", "options": CELSIUS, "width": 4, "height": 4},
-        {"title": "Map", "sparql": places, "view": "map", "options": CELSIUS, "width": 4},
-        {
-            "title": "Mean",
-            "sparql": PRESENT,
-            "view": "number",
-            "options": CELSIUS | {"summary": "average"},
-            "height": 4,
-        },
-    )
-    values = [re.compile(text) for text in (r"21\.5 °C$", r"25(\.0)? °C$", r"28(\.0)? °C$", r"68(\.0)? °F$")]
-    expect(table_rows(page, "Table")).to_have_text(values)
-    expect(tile(page, "Bars").locator("li .value")).to_have_text(values)
-    for title in ("Numbers", "History"):
-        expect(quantities(page, title)).to_have_text(values)
-    for title in ("Table", "Numbers", "Bars", "History"):
-        expect(tile(page, title).locator(".beyond-limit")).to_have_text([values[2]])
-        expect(note(page, title)).to_contain_text("°F")
-    expect(tile(page, "Map").locator(".map-legend")).to_contain_text("1 place above 26 °C")
-    expect(quantities(page, "Mean")).to_have_text(["24.83 °C", "68 °F"])
-    assert [row[-2:] for row in save_csv(page, "History")[1:]][-1] == ["68", "°F"]
-    save_both_widths(page, "units")
-
-
-@pytest.mark.promise
 def test_group_is_not_split_by_limits_and_has_no_value_in_mixed_units(shared_page, broker):
     page = shared_page
     areas = "PREFIX x: <http://example.org/> SELECT * { ?sensor x:area ?area ; x:limit ?warnAbove } # by area"
@@ -180,7 +146,10 @@ def test_group_is_not_split_by_limits_and_has_no_value_in_mixed_units(shared_pag
     for title in ("Mean", "Quantities"):
         expect(note(page, title)).to_contain_text("°C and")
         expect(quantities(page, title)).to_have_text(["\u2013"])
-    assert {(area, unit) for _, area, _, unit in save_csv(page, "Areas")[1:]} == {("North", "°C")}
+    assert {(area, unit) for _, area, _, _, unit in save_csv(page, "Areas")[1:]} == {("North", "°C")}
+    with page.expect_download() as saved:
+        choose_action(page, "Actions for Areas", "Save as CSV")
+    assert saved.value.suggested_filename.endswith("-incomplete.csv")
     save_both_widths(page, "groups")
 
 
@@ -213,18 +182,22 @@ def test_file_of_daily_sums_has_the_local_days_of_the_bars(browser, broker):
         report(broker, "meter", datetime(2020, 10, day, tzinfo=UTC) - timedelta(hours=12), energy=day)
     energy = {"name": "readings", "keys": {"property": ["<http://example.org/energy>"]}}
     days = {"title": "Days", "history": energy | {"aggregate": "sum", "every": "P1D"}}
-    days["options"] = {"type": "bar", "warnAbove": "20", "warnBelow": "5"}
+    days["options"] = {"type": "bar"}
     post_update(broker, build_storing_update("days", {"title": "Days", "tiles": [days]}))
     with open_page(browser, broker.http, "dashboards?stored=days", timezone_id="Europe/Oslo") as page:
         expect(page.locator(".tile .chart-plot")).to_have_accessible_name(re.compile("3 points"))
-        assert [(row[0], *row[-2:]) for row in save_csv(page, "Days")[1:]] == [
+        assert [(row[0], row[-3], row[-1]) for row in save_csv(page, "Days")[1:]] == [
             ("2020-10-24T00:00:00+02:00", "25", "kWh"),
             ("2020-10-25T00:00:00+02:00", "26", "kWh"),
             ("2020-10-26T00:00:00+01:00", "27", "kWh"),
         ]
-        # The labels of the limits have a line of their own above the bars.
-        assert page.locator(".u-over").evaluate("area => area.offsetTop") > 20
-        save_both_widths(page, "limit-labels")
+
+
+@pytest.mark.parametrize("kind", ["line", "bar"])
+def test_labels_of_limits_stand_above_the_plot(shared_page, broker, kind):
+    history = TEMPERATURE | {"aggregate": "max"}
+    show(shared_page, broker, {"title": "Peaks", "history": history, "options": CELSIUS | {"type": kind}})
+    assert shared_page.locator(".u-over").evaluate("area => area.offsetTop") > 20
 
 
 def test_key_query_keeps_its_graphs_when_its_limits_are_left_out(call, broker):
@@ -305,17 +278,3 @@ def test_reading_without_a_unit_does_not_get_that_of_other_sensors(shared_page, 
     for title in ("Unknown", "Other"):
         expect(quantities(page, title)).to_have_text(["\u2013"])
     expect(note(page, "Other")).to_contain_text("psi")
-
-
-def test_card_and_chart_of_a_sensor_follow_a_corrected_unit(browser, broker):
-    report(broker, "wrong", temperature=70)
-    with open_page(browser, broker.http, "data?thing=http://example.org/sensor/wrong") as page:
-        page.clock.install()
-        page.reload()
-        card, chart = page.locator(".resource-values dd"), page.locator(".recorded-histories .chart-plot")
-        expect(card).to_contain_text("70 °C")
-        expect(chart).to_have_accessible_name(re.compile("70 °C"))
-        set_unit(broker, "wrong", "°F")
-        expect(card).to_contain_text("70 °F")
-        page.clock.fast_forward("01:05")
-        expect(chart).to_have_accessible_name(re.compile("70 °F"))

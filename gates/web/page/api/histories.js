@@ -8,7 +8,7 @@ const TIMEOUT_MS = 90_000; // a connection can die without closing
 const MAX_URL_PARAMETER_BYTES = 7600; // nginx refuses a request line of more than 8 KB by default
 const RESULTS_TYPE = "application/sparql-results+json";
 
-const withTimeout = signal => AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
+const withTimeout = signal => AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)].filter(Boolean));
 
 /** Fetch the descriptions of the histories. With `key`, a term in N-Triples, fetch only those that have that key. */
 export async function fetchHistories(signal, key = null) {
@@ -46,6 +46,9 @@ export function parseTime(text) {
   const [, microseconds = 0] = /\.\d{3}(\d{3})Z$/.exec(text) ?? [];
   return Date.parse(text) + microseconds / 1000;
 }
+
+/** Convert milliseconds since 1970 to a parameter, which is left out for an open end. */
+export const toParameter = time => (Number.isFinite(time) ? new Date(time).toISOString() : null);
 
 function parsePeriod(text) {
   const [start, end] = text.trim().split("/");

@@ -9,8 +9,9 @@
 //
 // Years are times too. Counts get columns or interrupted lines, so as not to bridge the periods that have no row.
 
-import { shortName } from "../rdf/term_view.js";
+import { shortName, termText } from "../rdf/term_view.js";
 import { rowKey, termToNumber, termToTimestamp } from "../rdf/terms.js";
+import { ColumnFormat } from "./column_format.js";
 import { COUNT_WORDS, classifyColumns, countDistinct, lastWord } from "./columns.js";
 import { findGaps, findPeriod, hasWholeNumbers, isCountVariable } from "./counts.js";
 import { findYearVariable, isRanking, readYear } from "./years.js";
@@ -40,14 +41,14 @@ const PLOT_TIME = Symbol("plot time"); // cached in a term, because live results
  *
  * @param options The user's choices of `type`, `value` and `series`. Choices that do not apply are ignored.
  * @param sparql The query, which helps to recognize years.
- * @returns `panels`, each { id, variable, unit, hasOwnUnit, items }, where an item is a bar { row, value } or a series
- *   { id, row, latestRow, points };
+ * @returns `panels`, each { id, variable, column, scale, items }, where `column` is a ColumnFormat, `scale` a result of
+ *   its `findScale`, and an item is a bar { row, value, exactValue } or a series { id, row, latestRow, points };
  *   the `type`, `columns` and `keys` in use; `itemCount`, which includes items beyond the limits;
  *   `incompleteRowCount`, the number of rows that lack a number or a time; `hasTime`, whether a time axis is possible;
  *   and `hasYears`, whether the times of the points are years instead of milliseconds. A panel of counts also has
  *   their `period`, and its series have a point with the value null wherever a line must be interrupted.
  */
-export function planChart(variables, rows, options = {}, sparql = "") {
+export function planChart(variables, rows, options = {}, sparql = "", textOf = termText) {
   const { type, keys, columns, hasTime, hasYears } = chooseLayout(variables, rows, options, sparql);
   const readTime = hasYears ? readYear : readPlotTime;
   const values = columns.numbers.includes(options.value)
@@ -59,17 +60,22 @@ export function planChart(variables, rows, options = {}, sparql = "") {
       values.some(name => termToNumber(row[name]) !== null) && (type === "bar" || readTime(row[columns.time]) !== null),
   );
   const panels = values.flatMap(variable => {
-    const unitVariable = columns.unitsByValue.get(variable) ?? columns.units[0];
+    // The options and the rows' limits are for the first column that is drawn.
+    const column =
+      variable === values[0]
+        ? new ColumnFormat(options, variable, columns, rows, textOf)
+        : new ColumnFormat({}, variable, { ...columns, limits: [] }, rows, textOf);
     const numericRows =
       values.length === 1 ? plottableRows : plottableRows.filter(row => termToNumber(row[variable]) !== null);
-    return groupRows(numericRows, [unitVariable]).map(([unitKey, unitRows]) => ({
-      id: `${variable} ${unitKey}`,
+    const groups = [...Map.groupBy(numericRows, column.findScale)].sort(([a], [b]) => (a < b ? -1 : 1));
+    return groups.map(([scale, unitRows]) => ({
+      id: `${variable} ${scale}`,
       variable,
-      unit: unitRows[0][unitVariable],
-      hasOwnUnit: columns.unitsByValue.has(variable),
+      column,
+      scale,
       items:
         type === "bar"
-          ? unitRows.map(row => ({ row, value: termToNumber(row[variable]) }))
+          ? unitRows.map(row => ({ row, value: termToNumber(row[variable]), exactValue: row[variable].value }))
           : buildSeries(unitRows, keys, row => readTime(row[columns.time]), variable),
     }));
   });
@@ -96,8 +102,8 @@ export function planChart(variables, rows, options = {}, sparql = "") {
 }
 
 /** Return whether a panel has readings of several quantities, without a unit that shows them to be comparable. */
-export function mixesQuantities({ unit, variable, items }, { keys }) {
-  if (unit || COUNT_WORDS.test(lastWord(variable))) return false;
+export function mixesQuantities({ scale, variable, items }, { keys }) {
+  if (scale || COUNT_WORDS.test(lastWord(variable))) return false;
   const rows = items.map(({ row }) => row);
   return keys.some(name => QUANTITY_WORDS.test(lastWord(name)) && countDistinct(rows, [name]) > 1);
 }
@@ -145,15 +151,13 @@ const isChartType = type => CHART_TYPES.some(([id]) => id === type);
 /** Return [[key, rows], ...] in an order that does not depend on the order of the rows. */
 function groupRows(rows, variables) {
   // Building a key for each of many rows is slow. So split by one variable at a time, where an IRI is its own key.
-  const groups = variables
-    .filter(Boolean)
-    .reduce(
-      (parents, name) =>
-        parents.flatMap(parent => [
-          ...Map.groupBy(parent, row => (row[name]?.type === "uri" ? row[name].value : rowKey(row, [name]))).values(),
-        ]),
-      rows.length ? [rows] : [],
-    );
+  const groups = variables.reduce(
+    (parents, name) =>
+      parents.flatMap(parent => [
+        ...Map.groupBy(parent, row => (row[name]?.type === "uri" ? row[name].value : rowKey(row, [name]))).values(),
+      ]),
+    rows.length ? [rows] : [],
+  );
   return groups.map(group => [rowKey(group[0], variables), group]).sort(([a], [b]) => (a < b ? -1 : 1));
 }
 

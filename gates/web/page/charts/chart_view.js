@@ -6,7 +6,7 @@ import { CHART_TYPES, mixesQuantities, planChart } from "./chart_model.js";
 import { DrawingView, describeLimit, variableChoices } from "./drawing_view.js";
 import { nameRows, nameUnboundRow } from "./row_names.js";
 import { TimeChart } from "./time_chart.js";
-import { MIXED_QUANTITIES_NOTE, decideFormat, describeProblems } from "./value_format.js";
+import { MIXED_QUANTITIES_NOTE } from "./value_format.js";
 
 const NAME_ORDER = new Intl.Collator("en", { numeric: true });
 
@@ -19,7 +19,7 @@ export class ChartView extends DrawingView {
   }
 
   draw(variables, rows) {
-    const plan = planChart(variables, rows, this.options, this.sparql);
+    const plan = planChart(variables, rows, this.options, this.sparql, this.textOf);
     const { type, columns, keys, panels, itemCount, incompleteRowCount } = plan;
     const hasBars = type === "bar";
     this.showControls(
@@ -27,24 +27,21 @@ export class ChartView extends DrawingView {
       ["value", "Value", variableChoices(columns.numbers)],
       ["series", "Series", variableChoices([...columns.keys, ...(columns.values.length > 1 ? columns.values : [])])],
     );
-    const descriptions = panels.map(panel => this.describePanel(panel, panels));
-    this.prepareCharts(plan, descriptions);
+    const titles = panels.map(panel => namePanel(panel, panels));
+    this.prepareCharts(plan, titles);
     const nameColumns = { keys, time: hasBars && columns.time };
     // The names tell the series of all panels apart, so that a panel with one series still says what that is.
     const allRows = [...new Set(panels.flatMap(({ items }) => items.map(({ row }) => row)))];
-    const namesByRow = new Map(
-      nameRows(allRows, nameColumns, this.textOf).map((name, index) => [allRows[index], name]),
-    );
-    const formats = [];
+    const names = nameRows(allRows, nameColumns, this.textOf);
+    const namesByRow = new Map(allRows.map((row, index) => [row, names[index]]));
     panels.forEach((panel, panelIndex) => {
-      const { items, variable, period } = panel;
+      const { items, variable, column, period } = panel;
       const namedItems = items.map(item => ({
         ...item,
-        format: this.findFormat(panel, panels, [item.latestRow ?? item.row]),
+        format: column.formatOf(item.latestRow ?? item.row),
         iri: namesByRow.get(item.row).iri,
         name: namesByRow.get(item.row).name || nameUnboundRow(item.row, nameColumns) || variable,
       }));
-      formats.push(...namedItems.map(({ format }) => format));
       this.charts[panelIndex].show(
         hasBars ? namedItems : namedItems.sort((a, b) => NAME_ORDER.compare(a.name, b.name)),
         type === "column" ? { barWidth: period } : {},
@@ -56,8 +53,8 @@ export class ChartView extends DrawingView {
       ...this.charts.map(({ note }, index) =>
         note && hasSeveralColumns ? `${panels[index].variable}: ${note}` : note,
       ),
-      !this.options.unit && panels.some(panel => mixesQuantities(panel, columns)) && MIXED_QUANTITIES_NOTE,
-      describeProblems(formats),
+      panels.some(panel => mixesQuantities(panel, columns)) && MIXED_QUANTITIES_NOTE,
+      panels[0]?.column.note,
       limit,
       limit && !this.isCompact && "Search or filter the rows to see the others.",
       incompleteRowCount &&
@@ -65,40 +62,19 @@ export class ChartView extends DrawingView {
     );
   }
 
-  /** Return the format of a panel's values. The options and the rows' limits are for the first column that is drawn. */
-  findFormat(panel, panels, rows = []) {
-    const readUnit = ({ unit, hasOwnUnit }) => (hasOwnUnit ? this.textOf(unit) : "");
-    if (panel.variable !== panels[0].variable) return decideFormat({}, readUnit(panel));
-    const allUnits = panels.filter(({ variable }) => variable === panel.variable).map(readUnit);
-    return decideFormat(this.options, readUnit(panel), { rows, allUnits });
-  }
-
-  /** Return a panel's title and format. */
-  describePanel(panel, panels) {
-    const { id, variable, unit } = panel;
-    const unitText = this.textOf(unit);
-    const format = this.findFormat(panel, panels);
-    if (format.unit) return { id, format, title: `${variable} (${format.unit})` };
-    const isSplitByUnit = unitText && panels.some(other => other.id !== id && other.variable === variable);
-    return { id, format, title: isSplitByUnit ? `${variable} (rows with ${unitText})` : variable };
-  }
-
   /** Create a chart for each panel. While the panels stay the same, the charts keep their zoom and hidden series. */
-  prepareCharts({ type, hasYears, keys }, panels) {
-    const layoutKey = JSON.stringify([type, hasYears, keys, panels]);
+  prepareCharts({ type, hasYears, keys }, titles) {
+    const layoutKey = JSON.stringify([type, hasYears, keys, titles]);
     if (layoutKey === this.layoutKey) return;
     this.layoutKey = layoutKey;
     for (const chart of this.charts) chart.destroy();
     const { isCompact, label } = this;
     const Chart = type === "bar" ? BarChart : TimeChart;
-    this.charts = panels.map(
-      ({ title, format }) =>
-        new Chart(panels.length > 1 ? `${label}, ${title}` : label, {
+    this.charts = titles.map(
+      title =>
+        new Chart(titles.length > 1 ? `${label}, ${title}` : label, {
           isCompact,
-          namesLoneSeries: !isCompact || (panels.length > 1 && keys.length > 0),
-          format,
-          unit: format.unit,
-          limits: format.limits,
+          namesLoneSeries: !isCompact || (titles.length > 1 && keys.length > 0),
           isScatter: type === "point",
           startAtZero: type === "column",
           hasYears,
@@ -106,11 +82,11 @@ export class ChartView extends DrawingView {
     );
     this.body.dataset.type = type;
     this.body.replaceChildren(
-      ...panels.map(({ title }, index) =>
+      ...titles.map((title, index) =>
         el(
           "div",
           { class: "chart-panel" },
-          (panels.length > 1 || !isCompact) && el("div", { class: "chart-title name" }, title),
+          (titles.length > 1 || !isCompact) && el("div", { class: "chart-title name" }, title),
           this.charts[index].element,
         ),
       ),
@@ -121,4 +97,13 @@ export class ChartView extends DrawingView {
     for (const chart of this.charts) chart.destroy();
     super.destroy();
   }
+}
+
+/** Return a panel's title. */
+function namePanel({ id, variable, column, scale, items }, panels) {
+  const { unit } = column.formatOf(items[0].row);
+  const isSplitByOtherColumn =
+    scale && scale !== unit && panels.some(other => other.id !== id && other.variable === variable);
+  const detail = isSplitByOtherColumn ? `rows with ${scale}` : unit;
+  return detail ? `${variable} (${detail})` : variable;
 }

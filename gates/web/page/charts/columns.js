@@ -25,6 +25,7 @@ export const countDistinct = (rows, variables) => new Set(rows.map(row => rowKey
  * @returns `time`: the variable for a time axis, if any. `numbers`: all numeric variables except coordinates.
  *   `values`: the numbers that are measurements, the likeliest first. `keys`: the variables that say what was measured.
  *   `units`: the variables that hold units. `unitsByValue`: a map from a value's variable to that of its unit.
+ *   `limits`: the variables that hold limits.
  */
 export function classifyColumns(variables, rows, yearVariable = null) {
   const samples = new Map(variables.map(name => [name, sampleBoundRows(rows, name)]));
@@ -53,7 +54,8 @@ export function classifyColumns(variables, rows, yearVariable = null) {
   const unitsByValue = matchUnits(variables, values, units);
   const rank = name => Number(unitsByValue.has(name)) + Number(VALUE_WORDS.test(lastWord(name)));
   const [time] = times.toSorted((a, b) => countDistinct(samples.get(b), [b]) - countDistinct(samples.get(a), [a]));
-  return { time, numbers, values: values.toSorted((a, b) => rank(b) - rank(a)), keys, units, unitsByValue };
+  values.sort((a, b) => rank(b) - rank(a));
+  return { time, numbers, values, keys, units, unitsByValue, limits: variables.filter(isLimitVariable) };
 }
 
 function sampleBoundRows(rows, name) {

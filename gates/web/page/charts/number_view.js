@@ -2,12 +2,12 @@
 
 import { isMeasurement, termToNumber } from "../rdf/terms.js";
 import { el } from "../ui/dom.js";
-import { formatNumber } from "../ui/format.js";
+import { ColumnFormat } from "./column_format.js";
 import { classifyColumns } from "./columns.js";
 import { DrawingView, describeLimit, renderName, variableChoices } from "./drawing_view.js";
 import { patchChildren } from "./patch.js";
 import { nameRows, nameUnboundRow } from "./row_names.js";
-import { chooseDecimals, decideFormat, describeProblems, renderLimitSign } from "./value_format.js";
+import { chooseDecimals, decideFormat, describeProblems } from "./value_format.js";
 import { findExtent } from "./values.js";
 
 const sum = numbers => numbers.reduce((a, b) => a + b);
@@ -19,7 +19,7 @@ const SUMMARIES = [
 ];
 const ROW_COUNT = "*"; // as in COUNT(*); no variable can have this name
 const MAX_TILES = 300;
-export const NO_VALUE = "–";
+const NO_VALUE = "–";
 
 export class NumberView extends DrawingView {
   constructor(label, settings) {
@@ -36,15 +36,12 @@ export class NumberView extends DrawingView {
       ["value", "Value", [[ROW_COUNT, "Number of rows"], ...variableChoices(variables)]],
       ["summary", "Summary", canSummarize && rows.length > 1 ? SUMMARIES : []],
     );
-    const readUnit = row => this.textOf(row[columns.unitsByValue.get(variable)]);
-    const allUnits = [...new Set(rows.map(readUnit))];
-    const findFormat = (row, limitRows) => decideFormat(this.options, readUnit(row), { rows: limitRows, allUnits });
+    const column = new ColumnFormat(this.options, variable, columns, rows, this.textOf);
     let figures;
     if (variable === ROW_COUNT) figures = [this.describeCount(rows.length)];
-    else if (summary) figures = this.summarize(rows, variable, summary, readUnit, findFormat);
-    else figures = this.readFigures(rows.slice(0, MAX_TILES), columns, variable, findFormat);
-    const hasLimits = (figures[0]?.format ?? decideFormat(this.options)).limits.length > 0;
-    patchChildren(this.body, [renderFigures(figures, hasLimits, "No rows")]);
+    else if (summary) figures = this.summarize(rows, variable, summary, column);
+    else figures = this.readFigures(rows.slice(0, MAX_TILES), variable, column);
+    patchChildren(this.body, [renderFigures(figures, "No rows")]);
     this.showNotes(
       describeProblems(figures.map(({ format }) => format)),
       variable !== ROW_COUNT && !summary && describeLimit(figures.length, rows.length, "rows"),
@@ -65,81 +62,74 @@ export class NumberView extends DrawingView {
   }
 
   /** Return one figure for each unit, because values in different units cannot be combined. */
-  summarize(rows, variable, [, name, compute], readUnit, findFormat) {
+  summarize(rows, variable, [id, name, compute], column) {
     const numericRows = rows.filter(row => termToNumber(row[variable]) !== null);
-    const groups = [...Map.groupBy(numericRows, readUnit).values()].map(group => ({
-      group,
-      format: findFormat(group[0], []),
-    }));
-    // Rows that state the tile's unit belong with those that state none.
-    return [...Map.groupBy(groups, ({ format }) => format.unit).values()].slice(0, MAX_TILES).map(parts => {
-      const number = compute(parts.flatMap(({ group }) => group).map(row => termToNumber(row[variable])));
-      const [{ format }] = parts;
-      const limit = format.findExceededLimit(number);
-      return { name, format, unit: format.unit, text: format.formatNumber(number), limit };
+    const groups = [...Map.groupBy(numericRows, column.findScale)];
+    return groups.slice(0, MAX_TILES).map(([scale, group]) => {
+      const value = compute(group.map(row => termToNumber(row[variable])));
+      // An extreme is the value of a row, and so has that row's limits.
+      const sources = ["min", "max"].includes(id) ? group.filter(row => termToNumber(row[variable]) === value) : group;
+      const detail = !column.unitVariable && groups.length > 1 && `Rows with ${scale || "no unit"}`;
+      return { name, detail, value, format: column.decide(sources[0], sources) };
     });
   }
 
   describeCount(count) {
-    const format = decideFormat(this.options);
-    const unit = format.unit || (this.isCompact ? "" : `row${count === 1 ? "" : "s"}`);
-    return { format, text: formatNumber(count), unit, limit: format.findExceededLimit(count) };
+    const unit = this.options.unit || (this.isCompact ? "" : `row${count === 1 ? "" : "s"}`);
+    return { format: decideFormat({ ...this.options, unit, decimals: "0" }), value: count };
   }
 
-  readFigures(rows, { keys, time, values }, variable, findFormat) {
+  readFigures(rows, variable, column) {
+    const { keys, time, values } = column.columns;
     const nameColumns = { keys: keys.filter(name => name !== variable), time };
     const names = nameRows(rows, nameColumns, this.textOf);
     const decimals = rows.length > 1 ? chooseDecimals(rows.map(row => termToNumber(row[variable]) ?? 0)) : null;
-    return rows.map((row, index) => {
-      const number = termToNumber(row[variable]);
-      const format = findFormat(row, [row]);
-      return {
-        format,
-        iri: names[index].iri,
-        name: names[index].name || nameUnboundRow(row, nameColumns) || (values.length > 1 ? variable : ""),
-        text: number === null ? this.textOf(row[variable]) || NO_VALUE : format.formatNumber(number, decimals),
-        unit: format.unit,
-        limit: format.findExceededLimit(number),
-      };
-    });
+    return rows.map((row, index) => ({
+      format: column.formatOf(row),
+      iri: names[index].iri,
+      name: names[index].name || nameUnboundRow(row, nameColumns) || (values.length > 1 ? variable : ""),
+      value: termToNumber(row[variable]) === null ? null : row[variable].value,
+      decimals,
+      text: this.textOf(row[variable]),
+    }));
   }
 }
 
 /**
  * Render one large number, or a small tile for each of several.
  *
- * Each figure is { name, iri, text, unit, limit }, and optionally has a `trend` line, a line of `detail`, and `isOld`.
+ * Each figure is { name, iri, format, value }. It can have the `decimals` of its column, a `text` for the case that the
+ * value is null, a `trend` line, a line of `detail`, and `isOld`.
  */
-export function renderFigures(figures, hasLimits, emptyText) {
+export function renderFigures(figures, emptyText) {
   if (figures.length > 1) return renderTiles(figures);
-  return renderLargeFigure(figures[0] ?? { text: NO_VALUE, unit: "", name: emptyText }, hasLimits);
+  return renderLargeFigure(figures[0] ?? { format: decideFormat({}), value: null, name: emptyText });
 }
 
 const renderDetail = ({ detail }) => (detail ? el("div", { class: "figure-detail" }, detail) : null);
 
-function renderQuantity({ text, unit, limit, isOld }) {
-  return el(
-    "div",
-    { class: `quantity${isOld ? " old" : ""}${limit ? ` beyond-limit ${limit.id}` : ""}` },
-    limit && renderLimitSign(limit),
-    el("span", { class: "value" }, text),
-    unit && el("span", { class: "unit" }, ` ${unit}`),
-  );
+function renderQuantity({ format, value, decimals, text, isOld }) {
+  const className = isOld ? "quantity old" : "quantity";
+  if (value !== null) return format.render(value, { decimals, className });
+  return el("span", { class: className }, el("span", { class: "value" }, text || NO_VALUE));
 }
 
-/** With `hasLimits`, there is always room for a limit's sign and caption, so that the number keeps its size and line. */
-function renderLargeFigure(figure, hasLimits) {
-  const { text, unit, limit } = figure;
-  const caption = { ...figure, name: [figure.name, limit?.text].filter(Boolean).join(" · ") };
+/** With limits, there is always room for a limit's sign and caption, so that the number keeps its size and line. */
+function renderLargeFigure(figure) {
+  const { format, value } = figure;
+  const hasLimits = format.limits.length > 0;
+  const quantity = renderQuantity(figure);
+  const caption = { ...figure, name: [figure.name, format.findExceededLimit(value)?.text].filter(Boolean).join(" · ") };
   const element = el(
     "div",
     { class: "large-number" },
-    renderQuantity(figure),
+    quantity,
     (caption.name || hasLimits) && renderName(caption),
     renderDetail(figure),
     figure.trend,
   );
-  element.style.setProperty("--characters", text.length + 0.6 * unit.length + (hasLimits ? 1 : 0)); // the font shrinks to fit
+  const { length } = quantity.querySelector(".value").textContent;
+  element.style.setProperty("--characters", length + 0.6 * format.unit.length + (hasLimits ? 1 : 0)); // the font shrinks to fit
   return element;
 }
 

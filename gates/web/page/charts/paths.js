@@ -139,11 +139,8 @@ const findMinSpacing = positions =>
 
 /** Hatch periods, each [start, end], across the plot's height. */
 export function shadePeriods(plot, periods, color) {
-  const {
-    ctx: context,
-    bbox: { left, top, width, height },
-    scales: { x: axis },
-  } = plot;
+  const { left, top, width, height } = plot.bbox;
+  const axis = plot.scales.x;
   const area = new Path2D();
   for (const period of periods.filter(([start, end]) => start < axis.max && end > axis.min)) {
     const [start, end] = period.map(time => plot.valToPos(Math.max(axis.min, Math.min(axis.max, time)), "x", true));
@@ -154,46 +151,32 @@ export function shadePeriods(plot, periods, color) {
     hatching.moveTo(x, top + height);
     hatching.lineTo(x + height, top);
   }
-  context.save();
-  context.clip(area);
-  Object.assign(context, { strokeStyle: color, lineWidth: devicePixelRatio });
-  context.stroke(hatching);
-  context.restore();
+  drawClipped(plot, 0, context => {
+    context.clip(area);
+    Object.assign(context, { strokeStyle: color, lineWidth: devicePixelRatio });
+    context.stroke(hatching);
+  });
 }
 
-/** Draw each limit of a ValueFormat as a dashed line, and tint the area beyond it. With `haloColor`, add its text. */
-export function drawLimits(plot, limits, haloColor) {
+/** Return the area of a plot that is beyond a limit. */
+function buildAreaBeyond(plot, { value, direction }) {
   const { left, top, width, height } = plot.bbox;
-  const { ctx: context } = plot;
-  const scale = devicePixelRatio;
-  const labels = [];
-  for (const { value, direction, color, sign, text, owners } of limits) {
-    const exactY = plot.valToPos(value, "y", true);
-    const y = Math.max(top, Math.min(top + height, exactY));
-    const areaHeight = direction > 0 ? y - top : top + height - y;
-    if (areaHeight === 0 && y !== exactY) continue;
-    context.save();
-    Object.assign(context, { fillStyle: color, strokeStyle: color, lineWidth: scale, globalAlpha: LIMIT_AREA_OPACITY });
-    if (!owners) context.fillRect(left, direction > 0 ? top : y, width, areaHeight);
-    context.globalAlpha = 1;
-    context.setLineDash([4 * scale, 4 * scale]);
-    if (y === exactY) context.stroke(new Path2D(`M${left} ${y}h${width}`));
-    context.setLineDash([]);
-    const hasRoomBeyond = areaHeight > 18 * scale;
-    const labelY = y - (hasRoomBeyond ? 1 : -1) * direction * 10 * scale;
-    // The labels of limits that are close together stand side by side.
-    const neighbors = labels.filter(other => Math.abs(other.y - labelY) < LIMIT_LABEL_PIXELS * scale);
-    const labelX = Math.max(left, ...neighbors.map(({ right }) => right)) + 6 * scale;
-    const label = [`${sign} ${text}`, labelX, labelY];
-    context.font = LABEL_FONT.replace(/\d+/, size => size * scale);
-    Object.assign(context, { textAlign: "left", textBaseline: "middle", strokeStyle: haloColor, lineWidth: 3 * scale });
-    const right = labelX + context.measureText(label[0]).width;
-    if (haloColor && (neighbors.length === 0 || right <= left + width)) {
-      context.strokeText(...label);
-      context.fillText(...label);
-      labels.push({ y: labelY, right });
-    }
-    context.restore();
+  const y = Math.max(top, Math.min(top + height, plot.valToPos(value, "y", true)));
+  const area = new Path2D();
+  area.rect(left, direction > 0 ? top : y, width, direction > 0 ? y - top : top + height - y);
+  return area;
+}
+
+/** Draw each limit of a ValueFormat as a dashed line, and tint the area beyond it. */
+export function drawLimits(plot, limits) {
+  for (const limit of limits) {
+    drawClipped(plot, 0, context => {
+      Object.assign(context, { fillStyle: limit.color, strokeStyle: limit.color, lineWidth: devicePixelRatio });
+      context.setLineDash([4 * devicePixelRatio, 4 * devicePixelRatio]);
+      context.stroke(new Path2D(`M${plot.bbox.left} ${plot.valToPos(limit.value, "y", true)}h${plot.bbox.width}`));
+      context.globalAlpha = LIMIT_AREA_OPACITY;
+      if (!limit.owners) context.fill(buildAreaBeyond(plot, limit));
+    });
   }
 }
 
@@ -225,13 +208,9 @@ export function drawLimitLabels({ ctx: context }, limits, positions) {
 }
 
 /** Highlight the part of a series' path that is beyond a limit. Bars are filled, and a line gets a halo. */
-export function drawExcess(plot, path, { value, direction }, color, isFilled) {
-  const { left, top, width, height } = plot.bbox;
-  const y = Math.max(top, Math.min(top + height, plot.valToPos(value, "y", true)));
-  const area = new Path2D();
-  area.rect(left, direction > 0 ? top : y, width, direction > 0 ? y - top : top + height - y);
+export function drawExcess(plot, path, limit, color, isFilled) {
   drawClipped(plot, devicePixelRatio, context => {
-    context.clip(area);
+    context.clip(buildAreaBeyond(plot, limit));
     Object.assign(context, { fillStyle: color, strokeStyle: color, lineCap: "round", lineJoin: "round" });
     if (isFilled) return void context.fill(path);
     Object.assign(context, { globalAlpha: EXCESS_OPACITY, lineWidth: EXCESS_PIXELS * devicePixelRatio });

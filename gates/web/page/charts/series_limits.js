@@ -1,6 +1,6 @@
 // The limits of the series in a time chart. A limit that only some series have is drawn in the color of the first.
 
-import { findValueExtent } from "./values.js";
+import { isBeyond } from "./value_format.js";
 
 const MAX_NAMED_SERIES = 2; // in the label of one limit
 
@@ -12,13 +12,12 @@ const MAX_NAMED_SERIES = 2; // in the label of one limit
  */
 export function collectLimits(allSeries) {
   const pairs = allSeries.flatMap(series => series.limits.map(limit => ({ series, limit })));
-  return [...Map.groupBy(pairs, ({ limit }) => `${limit.id} ${limit.value}`).values()].map(group => {
+  return [...Map.groupBy(pairs, ({ limit }) => `${limit.id} ${limit.amount}`).values()].map(group => {
     const [{ limit }] = group;
     const owners = [...new Set(group.map(({ series }) => series))];
-    const isExceeded = owners.some(({ points }) => {
-      const [min, max] = findValueExtent(points);
-      return limit.direction > 0 ? max > limit.value : min < limit.value;
-    });
+    const isExceeded = owners.some(({ points }) =>
+      points.some(([, ...values]) => values.some(y => isBeyond(y, limit))),
+    );
     if (owners.length === allSeries.length) return { ...limit, isExceeded };
     const names = owners.length > MAX_NAMED_SERIES ? [`${owners.length} series`] : owners.map(({ name }) => name);
     return { ...limit, isExceeded, owners, text: `${names.join(", ")}: ${limit.word.toLowerCase()} ${limit.amount}` };

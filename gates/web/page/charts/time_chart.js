@@ -21,7 +21,7 @@ import {
 } from "./paths.js";
 import { downloadChartAsPng } from "./png_export.js";
 import { collectLimits } from "./series_limits.js";
-import { alignSeries, findExtent, findNearestPoint, findValueExtent, formatQuantity } from "./values.js";
+import { alignSeries, findExtent, findNearestPoint, findValueExtent } from "./values.js";
 import { createZoomTools } from "./viewport.js";
 
 const MAX_READOUT_SERIES = 8;
@@ -47,14 +47,13 @@ export class TimeChart {
    * @param label Accessible name.
    * @param settings With `isCompact`, the buttons appear only on hover or focus, and a single series has no legend
    *   unless `namesLoneSeries` is set. With `isScatter`, no lines join the points. The time axis covers at least `minSpanMs` until the user zooms.
-   *   `onZoom` is called with the [start, end] to which the user zooms, or with null. `limits` are those of a
-   *   ValueFormat. With `hasYears`, all times are numbers of years instead of milliseconds.
+   *   `onZoom` is called with the [start, end] to which the user zooms, or with null. With `hasYears`, all times
+   *   are numbers of years instead of milliseconds.
    */
   constructor(label, settings = {}) {
-    const { isCompact = false, startAtZero = false, unit = "", isScatter = false, minSpanMs = 0, onZoom } = settings;
-    Object.assign(this, { label, isCompact, startAtZero, unit, isScatter, minSpanMs, onZoom });
+    const { isCompact = false, startAtZero = false, isScatter = false, minSpanMs = 0, onZoom } = settings;
+    Object.assign(this, { label, isCompact, startAtZero, isScatter, minSpanMs, onZoom });
     this.timeUnit = settings.hasYears ? YEARS : MILLISECONDS;
-    this.limits = settings.limits ?? [];
     this.namesLoneSeries = settings.namesLoneSeries ?? !isCompact;
     this.series = [];
     this.details = {};
@@ -93,12 +92,12 @@ export class TimeChart {
   }
 
   /**
-   * Replace the data with [{ id, name, points, isStepped }, ...]. Points may be in any order.
+   * Replace the data with [{ id, name, format, points, isStepped }, ...]. Points may be in any order.
    *
    * A point is [milliseconds, value], or [milliseconds, mean, min, max]. The value null interrupts the line. With
    * `isStepped`, a value holds until the next point. A series can also have `partialTimes`, the set of the times whose
    * points are drawn as incomplete, and `describeTime`, which returns the readout's heading for the time of a point. Its
-   * `format` is a ValueFormat whose limits and unit take the place of the chart's.
+   * `format` is a ValueFormat with its limits and unit. If the series share no unit, the legend names that of each.
    *
    * @param details All are optional. `timeRange` is the [start, end] of the time axis, if the points are only those of
    *   the visible part. `levels` are the texts for the values 0, 1, 2..., with which several series each get a lane.
@@ -109,27 +108,19 @@ export class TimeChart {
    */
   show(series, details = {}) {
     this.details = details;
-    this.series = series.map(
-      ({
-        name,
-        id = name,
-        points,
-        isStepped = false,
-        partialTimes = new Set(),
-        describeTime = this.timeUnit.format,
-        format,
-      }) => ({
-        format,
-        partialTimes,
-        describeTime,
-        id,
-        name,
-        isStepped,
-        points: points
-          .filter(point => Number.isFinite(point[0]) && (isGap(point) || point.every(Number.isFinite)))
-          .sort((a, b) => a[0] - b[0]),
-      }),
-    );
+    const units = new Set(series.filter(({ points }) => points.length > 0).map(({ format }) => format.unit));
+    this.unit = units.size === 1 && !details.levels ? [...units][0] : "";
+    this.series = series.map(({ name, points, ...settings }) => ({
+      id: name,
+      name: units.size > 1 && settings.format.unit ? `${name} (${settings.format.unit})` : name,
+      isStepped: false,
+      partialTimes: new Set(),
+      describeTime: this.timeUnit.format,
+      ...settings,
+      points: points
+        .filter(point => Number.isFinite(point[0]) && (isGap(point) || point.every(Number.isFinite)))
+        .sort((a, b) => a[0] - b[0]),
+    }));
     this.states = details.levels && series.length > 1 ? listStates(details.levels) : null; // if there are lanes
     this.legend.show(
       this.states ?? this.series.map(({ id, name, points }) => ({ id, name, isEmpty: points.every(isGap) })),
@@ -156,7 +147,7 @@ export class TimeChart {
       ...series,
       points: series.points.filter(point => !isGap(point)),
       pointsAndGaps: series.points,
-      limits: levels ? [] : (series.format?.limits ?? this.limits),
+      limits: levels ? [] : series.format.limits,
     }));
     this.visibleLimits = collectLimits(this.visibleSeries);
     const points = [].concat(...this.visibleSeries.map(series => series.points));
@@ -179,8 +170,8 @@ export class TimeChart {
     }
     // The plot is reused while its colors and axes stay the same, so that new data does not interrupt a drag.
     const colors = [getComputedStyle(this.element).color, ...legendEntries.map(({ color }) => color)];
-    // Bars leave no free room for the labels of limits, so those stand above the plot.
-    this.limitLabels = layOutLimitLabels(this.hasBars ? this.visibleLimits : [], width);
+    // The labels of limits stand above the plot, where they cover no value.
+    this.limitLabels = layOutLimitLabels(this.visibleLimits, width);
     const { unit, hasBars, visibleSeries, limitLabels } = this;
     const styleKey = JSON.stringify([colors, unit, levels, hasBars, visibleSeries.length, limitLabels.height]);
     if (styleKey !== this.styleKey) this.removePlot();
@@ -193,7 +184,8 @@ export class TimeChart {
 
   describe(points) {
     const [min, max] = this.valueRange;
-    const values = this.details.levels?.join(" or ") ?? `${formatNumber(min)} to ${formatQuantity(max, this.unit)}`;
+    const values =
+      this.details.levels?.join(" or ") ?? `${formatNumber(min)} to ${formatNumber(max)} ${this.unit}`.trimEnd();
     const exceededLimits = this.visibleLimits.filter(({ isExceeded }) => isExceeded);
     const partialCount = this.visibleSeries.reduce((count, { partialTimes }) => count + partialTimes.size, 0);
     const formatRange = range => range.map(this.timeUnit.format).join(" to ");
@@ -229,7 +221,7 @@ export class TimeChart {
       };
     });
     const shadeColor = resolveColor(fadeColor("var(--edge)", HATCH_OPACITY_PERCENT));
-    const haloColor = resolveColor("var(--page)");
+    const backgroundColor = resolveColor("var(--page)");
     const findValueRange = (_, ...visibleRange) => {
       const { timeRange, levels } = this.details;
       if (levels) return [-0.5, (this.states ? this.visibleSeries : levels).length - 0.5];
@@ -259,8 +251,8 @@ export class TimeChart {
         drawAxes: [plot => this.details.shadedPeriods && shadePeriods(plot, this.details.shadedPeriods, shadeColor)],
         draw: [
           plot => drawnStates && drawLanes(plot, this.visibleSeries, drawnStates),
-          plot => this.drawPartialPoints(plot, haloColor),
-          plot => this.drawVisibleLimits(plot, haloColor),
+          plot => this.drawPartialPoints(plot, backgroundColor),
+          plot => this.drawVisibleLimits(plot),
         ],
         setCursor: [plot => this.showReadout(plot)],
         setSelect: [plot => this.zoomToSelection(plot)],
@@ -291,7 +283,7 @@ export class TimeChart {
   }
 
   /** Draw the limits. An area would seem to apply to all series, so a series is highlighted beyond its own limit. */
-  drawVisibleLimits(plot, haloColor) {
+  drawVisibleLimits(plot) {
     for (const limit of this.visibleLimits.filter(({ isExceeded }) => isExceeded)) {
       for (const series of limit.owners ?? []) {
         const { pointsAndGaps, isStepped } = series;
@@ -306,7 +298,7 @@ export class TimeChart {
       ...limit,
       color: resolveColor(limit.owners?.[0].color ?? limit.color),
     }));
-    drawLimits(plot, limits, this.hasBars ? null : haloColor);
+    drawLimits(plot, limits);
     drawLimitLabels(plot, limits, this.limitLabels.positions);
   }
 
@@ -421,15 +413,15 @@ export class TimeChart {
             { class: entry === nearest && "nearest" },
             createSwatch(entry.color),
             el("span", { class: "name" }, entry.name),
-            this.formatPoint(entry.point, entry.format?.unit ?? this.unit),
+            this.renderPoint(entry),
           ),
         ),
     ];
   }
 
-  formatPoint([, value, min, max], unit) {
-    const range = min < max ? ` (${formatNumber(min)} to ${formatNumber(max)})` : "";
-    return this.details.levels?.[value] ?? formatQuantity(value, unit) + range;
+  renderPoint({ point: [, value, min, max], format }) {
+    const range = min < max && ` (${format.formatNumber(min)} to ${format.formatNumber(max)})`;
+    return this.details.levels?.[value] ?? el("span", {}, format.render(value), range);
   }
 
   removePlot() {

@@ -26,7 +26,7 @@ export function renderTrendLine(points, timeRange, format) {
   const line = runs.map(run => `M${toX(run[0][0])} ${toY(run[0][1])}${trace(run)}`);
   const area = runs.map(run => `M${toX(run[0][0])} ${SIZE}${trace(run)}V${SIZE}Z`);
   const [first, last, lowest, highest] = [values[0], values.at(-1), min, max].map(value =>
-    format.appendUnit(format.formatNumber(value)),
+    format.formatQuantity(value),
   );
   const label = `Trend from ${first} to ${last}, between ${lowest} and ${highest}`;
   return svg(

@@ -2,7 +2,7 @@
 
 import { plainValue, rowKey, termToNumber } from "../rdf/terms.js";
 import { el } from "../ui/dom.js";
-import { formatNumber, limitText } from "../ui/format.js";
+import { formatNumber, isRounded, limitText } from "../ui/format.js";
 import { findExtent } from "./values.js";
 
 export const MIXED_QUANTITIES_NOTE = "Different quantities share this axis, and their units may differ.";
@@ -28,12 +28,12 @@ export const isLimitVariable = name => /^warn(Above|Below)\d*$/.test(name);
  * and `warnBelow`, which are in the tile's unit, and so do not apply to a value in another.
  *
  * @param options The options of the view.
- * @param statedUnit The unit that the data states for the value, or "".
+ * @param statedUnit The unit that the data states for the value, or "". It is null for a count, which has no unit.
  * @param context `rows` are those that describe the value, and may have limits. If the value combines several keys,
  *   `keyColumns` tell their rows apart. `allUnits` are the stated units of all values that the options are for.
  */
 export function decideFormat(options, statedUnit = "", { rows = [], keyColumns = [], allUnits = [] } = {}) {
-  const unit = statedUnit || options.unit || "";
+  const unit = statedUnit === null ? "" : statedUnit || options.unit || "";
   const problems = [];
   const readOptionLimits = side => {
     // A dashboard warns of a limit such as "20 °C", and reads the number at its start.
@@ -43,14 +43,17 @@ export function decideFormat(options, statedUnit = "", { rows = [], keyColumns =
     if (options.unit ? unit === options.unit : units.length < 2) return [limit];
     problems.push(
       options.unit
-        ? `The tile's limits are in ${limitText(options.unit)}, and do not apply to values in ${limitText(unit)}.`
+        ? `The tile's limits are in ${limitText(options.unit)}, and do not apply to ${unit ? `values in ${limitText(unit)}` : "a count"}.`
         : `The values are in ${limitText(units.join(" and "))}, so the tile's limits apply only once you set its unit.`,
     );
     return [];
   };
+  const rowsOfKeys = rows.length ? [...Map.groupBy(rows, row => rowKey(row, keyColumns)).values()] : [[]];
   const limits = LIMIT_SIDES.flatMap(side => {
-    const ownLimits = readOwnLimits(side, rows, keyColumns, problems);
-    return (ownLimits.length ? ownLimits : readOptionLimits(side)).map(value => ({ ...side, value }));
+    const limitsOfKeys = rowsOfKeys.map(keyRows => readOwnLimits(side, keyRows, problems) ?? readOptionLimits(side));
+    const differ = new Set(limitsOfKeys.map(String)).size > 1;
+    if (differ) problems.push("The combined values have different limits, so none of those applies.");
+    return (differ ? readOptionLimits(side) : limitsOfKeys[0]).map(value => ({ ...side, value }));
   });
   const decimals = /^\d$/.test(options.decimals) ? Number(options.decimals) : null;
   return new ValueFormat(limitText(unit), decimals, limits, problems);
@@ -63,23 +66,21 @@ export function describeProblems(formats) {
   return [...problems.slice(0, MAX_PROBLEMS), ...rest].join(" ");
 }
 
-/** Return the limits of one side in some rows, the outermost first. Add to `problems` why any cannot be used. */
-function readOwnLimits({ option, direction }, rows, keyColumns, problems) {
-  const limitsOfKeys = [...Map.groupBy(rows, row => rowKey(row, keyColumns)).values()].map(keyRows => {
-    const limits = new Set();
-    for (const [name, term] of keyRows.flatMap(Object.entries)) {
-      if (!term || !name.startsWith(option) || !isLimitVariable(name)) continue;
-      const text = plainValue(term);
-      const limit = termToNumber(term) ?? (DECIMAL_TEXT.test(text) ? Number(text) : null);
-      if (limit !== null) limits.add(limit);
-      else problems.push(`The limit “${text.slice(0, MAX_QUOTED_CHARACTERS)}” is not a number.`);
-    }
-    return [...limits].sort((a, b) => direction * (b - a));
-  });
-  if (new Set(limitsOfKeys.map(String)).size <= 1) return limitsOfKeys[0] ?? [];
-  problems.push("The keys of a group have different limits, so none of those applies.");
-  return [];
+/** Return the limits of one side in some rows, the outermost first, or null. Add to `problems` why any cannot be used. */
+function readOwnLimits({ option, direction }, rows, problems) {
+  const limits = new Set();
+  for (const [name, term] of rows.flatMap(Object.entries)) {
+    if (!term || !name.startsWith(option) || !isLimitVariable(name)) continue;
+    const text = plainValue(term);
+    const limit = termToNumber(term) ?? (DECIMAL_TEXT.test(text) ? Number(text) : null);
+    if (limit !== null) limits.add(limit);
+    else problems.push(`The limit “${text.slice(0, MAX_QUOTED_CHARACTERS)}” is not a number.`);
+  }
+  return limits.size ? [...limits].sort((a, b) => direction * (b - a)) : null;
 }
+
+/** Return whether a number is beyond a limit. */
+export const isBeyond = (number, { value, direction }) => number !== null && direction * (number - value) > 0;
 
 /** Result of `decideFormat`. */
 class ValueFormat {
@@ -91,11 +92,41 @@ class ValueFormat {
     });
   }
 
-  /** Format a number without its unit. `columnDecimals` applies unless the options fix the decimal places. */
-  formatNumber(number, columnDecimals = null) {
+  /**
+   * Format a value without its unit. `columnDecimals` applies unless the options fix the decimal places.
+   *
+   * A value is a number, or the text of a numeric literal, which can have more digits than a number.
+   */
+  formatNumber(value, columnDecimals = null) {
     const decimals = this.decimals ?? columnDecimals;
-    if (decimals === null) return formatNumber(number);
-    return number.toLocaleString("en-US", { minimumFractionDigits: decimals, maximumFractionDigits: decimals });
+    if (decimals === null) return formatNumber(value);
+    return new Intl.NumberFormat("en-US", { minimumFractionDigits: decimals, maximumFractionDigits: decimals }).format(
+      value,
+    );
+  }
+
+  /** Format a value with its unit. */
+  formatQuantity(value, columnDecimals = null) {
+    return this.appendUnit(this.formatNumber(value, columnDecimals));
+  }
+
+  /**
+   * Render a value with its unit, and with signs if it is beyond a limit or rounded. Its tooltip is the exact value.
+   *
+   * Decimal places that the options ask for get no sign.
+   */
+  render(value, { decimals = null, showsUnit = true, className = "" } = {}) {
+    const text = this.formatNumber(value, decimals);
+    const limit = this.findExceededLimit(Number(value));
+    const lacksDigits = this.decimals === null && isRounded(text, String(value));
+    return el(
+      "span",
+      { class: limit ? `${className} beyond-limit ${limit.id}` : className, title: this.appendUnit(String(value)) },
+      limit && renderSign("limit-sign", limit.sign, limit.text),
+      lacksDigits && renderSign("rounding-sign", "≈", "Rounded"),
+      el("span", { class: "value" }, text),
+      showsUnit && this.unit && el("span", { class: "unit" }, ` ${this.unit}`),
+    );
   }
 
   appendUnit(text) {
@@ -104,7 +135,7 @@ class ValueFormat {
 
   /** Return the limit that a number is beyond, as { id, text, sign, color, value }, or undefined. */
   findExceededLimit(number) {
-    return this.limits.find(({ value, direction }) => number !== null && direction * (number - value) > 0);
+    return this.limits.find(limit => isBeyond(number, limit));
   }
 }
 
@@ -116,6 +147,5 @@ export function chooseDecimals(numbers) {
   return Math.min(needed, MAX_DECIMALS, Math.max(USUAL_MAX_DECIMALS, 2 - Math.floor(Math.log10(largest))));
 }
 
-/** Render the sign that marks a number beyond a limit. */
-export const renderLimitSign = ({ sign, text }) =>
-  el("span", { class: "limit-sign", role: "img", "aria-label": text, title: text, "data-sign": sign });
+const renderSign = (className, sign, text) =>
+  el("span", { class: className, role: "img", "aria-label": text, title: text, "data-sign": sign });

@@ -1,9 +1,5 @@
 // Calculations on numbers, and on series of [x, y] points that are sorted by x.
 
-import { formatNumber } from "../ui/format.js";
-
-export const formatQuantity = (value, unit) => (unit ? `${formatNumber(value)} ${unit}` : formatNumber(value));
-
 /** Return [min, max]. Unlike Math.min(...numbers), this works for arrays of any length. */
 export function findExtent(numbers) {
   return [numbers.reduce((a, b) => Math.min(a, b), Infinity), numbers.reduce((a, b) => Math.max(a, b), -Infinity)];

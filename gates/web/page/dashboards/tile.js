@@ -3,10 +3,11 @@
 import { setCuttableText } from "../charts/text.js";
 import { REPEAT_INTERVAL_S } from "../results/repeated_query.js";
 import { el, pluralize, setText } from "../ui/dom.js";
-import { downloadFile } from "../ui/download.js";
+import { downloadFile, nameFile } from "../ui/download.js";
 import { limitText } from "../ui/format.js";
 import { iconButton } from "../ui/icons.js";
 import { menuButton } from "../ui/menu.js";
+import { showToast } from "../ui/toast.js";
 import { toFileName } from "./dashboard_format.js";
 import { createTileWarning } from "./format_warnings.js";
 import { createContent } from "./tile_content.js";
@@ -101,8 +102,13 @@ export class Tile {
     setText(this.status, status);
   }
 
-  downloadCsv() {
-    downloadFile(`${toFileName(this.definition.title)}.csv`, "text/csv", this.content.toCsv());
+  async downloadCsv() {
+    try {
+      const { text, isWhole } = await this.content.toCsv();
+      downloadFile(`${nameFile(toFileName(this.definition.title), isWhole)}.csv`, "text/csv", text);
+    } catch (error) {
+      showToast(`Not saved: ${error.message}`);
+    }
   }
 
   destroy() {

@@ -4,7 +4,8 @@
 // - `results` and `display`: the model and its view.
 // - `select(selection)`: follow the dashboard's selection (see bindings.js). It loads only if the tile is affected.
 // - `state`, `error` and `isEmpty`, which change before `onChange()` is called.
-// - `toCsv()`, `restart()` and `stop()`.
+// - `toCsv()`: return the `text` of a file, and whether that `isWhole`, or a promise of those.
+// - `restart()` and `stop()`.
 
 import { isLimitVariable } from "../charts/value_format.js";
 import { WHOLE_RANGE, isAggregating } from "../history/aggregates.js";
@@ -18,7 +19,7 @@ import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
 import { csvLine, resultsToCsv } from "../ui/download.js";
 import { formatIsoTime } from "../ui/format.js";
-import { bindQuery, isNameable } from "./bindings.js";
+import { bindQuery } from "./bindings.js";
 import { Retrier } from "./retrier.js";
 import { createRowAction } from "./row_action.js";
 
@@ -87,11 +88,15 @@ class QueryContent extends BoundQuery {
   }
 
   toCsv() {
-    return resultsToCsv(this.results.variables, this.results.rows());
+    return { text: resultsToCsv(this.results.variables, this.results.rows()), isWhole: !this.results.warning };
   }
 }
 
-/** Base class for content from a history. A subclass implements `readKeySelection()` and `toCsv()`. */
+/**
+ * Base class for content from a history. A subclass implements `tabulate(excerpt)`.
+ *
+ * The broker evaluates the key query, and the page subscribes to it to notice changes, and for its limits.
+ */
 class HistoryContent {
   constructor(history, results, display, onChange) {
     Object.assign(this, { history, results, display, onChange, isEmpty: false });
@@ -99,6 +104,7 @@ class HistoryContent {
     this.results.addEventListener("state", onChange);
     this.keyQuery = history.keyQuery && new BoundQuery(history.keyQuery, () => this.load());
     this.keyQuery?.results.addEventListener("rows", () => {
+      results.noteModelChange();
       this.load();
       if (this.keyQuery.results.variables.some(isLimitVariable)) display.setLimitRows(this.keyQuery.results.rows());
     });
@@ -137,7 +143,7 @@ class HistoryContent {
         ...this.readKeySelection(),
         defaultKeys: Object.fromEntries(variables),
       };
-      // Without terms, a history would give all its keys.
+      this.isEmpty = this.keyQuery?.results.bag.size === 0;
       const selection = this.isEmpty ? null : JSON.stringify(changes);
       if (selection !== this.loadedSelection) {
         this.loadedSelection = selection;
@@ -148,13 +154,36 @@ class HistoryContent {
     this.onChange();
   }
 
-  /** Serialize the `lines` of each series. A last column has the series' unit, if any series has one. */
-  serializeSeries(headings, allSeries) {
-    const formats = this.display.decideFormats(allSeries.map(({ row }) => row));
-    const hasUnits = formats.some(({ unit }) => unit) && !headings.includes("unit");
-    const append = (line, cell) => (hasUnits ? [...line, cell] : line);
-    const lines = allSeries.flatMap((series, index) => series.lines.map(line => append(line, formats[index].unit)));
-    return [append(headings, "unit"), ...lines].map(csvLine).join("");
+  readKeySelection() {
+    if (!this.keyQuery) return {};
+    // A column of the query takes the place of the checked terms of that key.
+    const { sparql, results } = this.keyQuery;
+    const keys = Object.entries(this.history.keys).filter(([name]) => !results.variables.includes(name));
+    return { keys: Object.fromEntries(keys), keysSparql: omitLimitColumns(sparql, results.variables) };
+  }
+
+  /** Serialize all keys in the chosen period. A last column has the series' unit, if any series has one. */
+  async toCsv() {
+    const [start, end] = this.results.period;
+    const excerpt = await this.results.loadAllKeys();
+    const { history, labelColumns, omittedPeriod, missingPeriods, hasMoreKeys } = excerpt;
+    const overlaps = period => period && period[1] > start && period[0] <= end;
+    const { valueHeadings, listRecords } = this.tabulate(excerpt);
+    const allSeries = this.display.describeSeries(excerpt.listSeries(this.display.options.unit), excerpt);
+    const keyHeadings = labelColumns.map(column => history.key[history.key_columns.indexOf(column)] ?? column);
+    const hasUnits = allSeries.some(({ format }) => format.unit) && !keyHeadings.includes("unit");
+    const writeLine = (cells, unit) => csvLine(hasUnits ? [...cells, unit] : cells);
+    const lines = allSeries.flatMap(series => {
+      const labels = labelColumns.map(column => plainValue(series.row[column]));
+      return listRecords(series)
+        .filter(({ period }) => overlaps(period))
+        .map(({ period, values }) => writeLine([formatIsoTime(period[0]), ...labels, ...values], series.format.unit));
+    });
+    const lacksSeries = hasMoreKeys || allSeries.some(({ mixedUnits }) => mixedUnits);
+    return {
+      text: writeLine(["time", ...keyHeadings, ...valueHeadings], "unit") + lines.join(""),
+      isWhole: !lacksSeries && ![omittedPeriod, ...missingPeriods].some(overlaps) && !this.results.warning,
+    };
   }
 
   restart() {
@@ -171,52 +200,25 @@ class HistoryContent {
   }
 }
 
-/** The points of a history's keys. The page evaluates the key query, and requests its terms. */
+/** The points of a history's keys. */
 class PointsContent extends HistoryContent {
   constructor({ title, history, options }, onChange) {
     const results = new HistoryResults(history);
     super(history, results, new HistoryDisplay(results, title, { options }), onChange);
   }
 
-  readKeySelection() {
-    return { keys: { ...this.history.keys, ...this.readQueriedKeys() } };
-  }
-
-  /** Return the terms in each column of the key query, and note whether there are none. */
-  readQueriedKeys() {
-    if (!this.keyQuery) return {};
-    const rows = this.keyQuery.results.rows();
-    const variables = this.keyQuery.results.variables.filter(name => !isLimitVariable(name));
-    const columns = variables.map(name => {
-      const terms = rows.map(row => row[name]).filter(isNameable);
-      return [name, [...new Set(terms.map(serializeTerm))].sort()];
-    });
-    this.isEmpty = columns.some(([, terms]) => terms.length === 0);
-    return Object.fromEntries(columns);
-  }
-
-  /** Serialize the points in the visible period. A long period has the mean, minimum and maximum of each interval. */
-  toCsv() {
-    const { excerpt, zoomRange, timeRange } = this.results;
-    const { history, interval } = excerpt;
-    const [start, end] = zoomRange ?? timeRange ?? [];
-    const allSeries = excerpt.listSeries().map(({ row, points, isAggregated }) => ({
-      row,
-      lines: points
-        .filter(({ time }) => time + (isAggregated ? interval.ms : 0) >= start && time <= end)
-        .map(({ time, term, value, min = value, max = value, count }) => [
-          formatIsoTime(time),
-          ...history.key_columns.map(column => plainValue(row[column])),
-          term ? plainValue(term) : (value ?? ""),
-          ...(interval ? [min ?? "", max ?? "", count] : []),
-        ]),
-    }));
-    const valueColumns = interval ? ["mean", "min", "max", "count"] : ["value"];
-    return this.serializeSeries(["time", ...history.key, ...valueColumns], allSeries);
+  /** Describe the columns of a file. A long period has the mean, minimum and maximum of each interval. */
+  tabulate({ interval }) {
+    const listRecords = ({ points, isAggregated }) =>
+      points.map(({ time, term, value, min = value, max = value, count }) => ({
+        period: [time, time + (isAggregated ? interval.ms : 1)],
+        values: [term ? plainValue(term) : (value ?? ""), ...(interval ? [min ?? "", max ?? "", count] : [])],
+      }));
+    return { valueHeadings: interval ? ["mean", "min", "max", "count"] : ["value"], listRecords };
   }
 }
 
-/** Aggregates of a history. The broker evaluates the key query, and the page subscribes to it to notice changes. */
+/** Aggregates of a history. */
 class AggregationContent extends HistoryContent {
   constructor({ title, history, view, options }, onChange) {
     const isNumber = view === "number";
@@ -230,33 +232,15 @@ class AggregationContent extends HistoryContent {
     };
     const results = new HistoryResults(selection, Aggregation);
     super(history, results, new displayClass(results, title, options), onChange);
-    this.keyQuery?.results.addEventListener("rows", () => results.noteModelChange());
   }
 
-  readKeySelection() {
-    if (!this.keyQuery) return {};
-    // As in a tile of points, a column of the query takes the place of the checked terms of that key.
-    const { sparql, results } = this.keyQuery;
-    const keys = Object.entries(this.history.keys).filter(([name]) => !results.variables.includes(name));
-    return { keys: Object.fromEntries(keys), keysSparql: omitLimitColumns(sparql, results.variables) };
-  }
-
-  /** Serialize the intervals in the visible period, or the totals if the whole range is one interval. */
-  toCsv() {
-    const { excerpt: aggregation, zoomRange, timeRange } = this.results;
-    const { history, labelColumns, aggregate } = aggregation;
-    const [start, end] = zoomRange ?? timeRange ?? [];
-    const allSeries = aggregation.listSeries(this.display.options.unit).map(({ row, points, total }) => ({
-      row,
-      lines: (aggregation.hasTotals ? [total].filter(Boolean) : points)
-        .filter(point => point.end > start && point.time <= end)
-        .map(({ time, value }) => [
-          formatIsoTime(time),
-          ...labelColumns.map(column => plainValue(row[column])),
-          value ?? "",
-        ]),
-    }));
-    const headings = labelColumns.map(column => history.key[history.key_columns.indexOf(column)] ?? column);
-    return this.serializeSeries(["time", ...headings, aggregate], allSeries);
+  /** Describe the columns of a file, which has the totals if the whole range is one interval. */
+  tabulate({ aggregate, hasTotals }) {
+    const listRecords = ({ points, total }) =>
+      (hasTotals ? [total].filter(Boolean) : points).map(({ time, end, value, isPartial }) => ({
+        period: [time, end],
+        values: [value ?? "", !isPartial],
+      }));
+    return { valueHeadings: [aggregate, "complete"], listRecords };
   }
 }

@@ -5,31 +5,23 @@ import { OPEN_ALARMS_QUERY } from "../alarms/alarm_query.js";
 import { fetchHistories } from "../api/histories.js";
 import { hasAlarms } from "../api/settings.js";
 import { patchChildren } from "../charts/patch.js";
-import { decideFormat } from "../charts/value_format.js";
 import { renderTrouble } from "../devices/device_rows.js";
-import { INPUT_READING_LINK, findBase, findMaxReadingAge, isDiagnostic } from "../devices/reading_vocabulary.js";
-import { requestLabel } from "../rdf/labels.js";
-import { renderResourceLink, termText } from "../rdf/term_view.js";
-import { termToTimestamp } from "../rdf/terms.js";
+import { INPUT_READING_LINK, findBase, findMaxReadingAge } from "../devices/reading_vocabulary.js";
+import { renderResourceLink } from "../rdf/term_view.js";
 import { UNIT_PROPERTY } from "../rdf/units.js";
 import { QueryResults } from "../results/query_results.js";
 import { RecoveringResults } from "../results/recovering_results.js";
 import { arrangeChildren, el, setText } from "../ui/dom.js";
 import { renderAge } from "../ui/relative_time.js";
 import { inAnyGraph } from "./dataset_statistics.js";
-import { findOwnUnit, listPresentValues } from "./present_values.js";
-import { buildSeriesQuery, fetchLinks } from "./resource_queries.js";
 import { discoverSensors, isValueProperty } from "./sensor_discovery.js";
-import { describeSeries, discoverSeries } from "./series_discovery.js";
-import { SteadyDecimals } from "./steady_decimals.js";
+import { SensorReadings } from "./sensor_readings.js";
 
 const MAX_SENSORS = 24;
 const MAX_EMPTY_CARDS = 3; // more sensors without a value are only counted
 const MAX_VALUES_PER_SENSOR = 3;
 // A sensor that is added to a room's zone does not change the room, so no subscription reports it.
 const SEARCH_INTERVAL_MS = 30_000;
-
-const isDiagnosticSeries = ({ quantity }) => isDiagnostic(quantity?.value);
 
 /** Section with the live values and the open alarms of each sensor. */
 export class LinkedSensors {
@@ -57,11 +49,10 @@ export class LinkedSensors {
     const { signal } = (this.controller = new AbortController());
     try {
       const sensors = await discoverSensors(this.iri, links, isSensor, new Set(this.cardsByIri.keys()), signal);
-      if (sensors.some(({ hasReadings }) => hasReadings)) this.histories = await fetchHistories(signal).catch(() => []);
+      if (sensors.length > 0) this.histories = await fetchHistories(signal).catch(() => []);
       signal.throwIfAborted();
       this.show(sensors.slice(0, MAX_SENSORS));
       setText(this.note, sensors.length > MAX_SENSORS ? `Only the first ${MAX_SENSORS} are shown.` : "");
-      for (const sensor of sensors.slice(0, MAX_SENSORS)) await this.cardsByIri.get(sensor.iri).inspect(sensor, signal);
     } catch (error) {
       if (signal.aborted) return;
       setText(this.note, error.message);
@@ -107,7 +98,9 @@ export class LinkedSensors {
 
   markTrouble() {
     const alarmsByIri = Map.groupBy(this.alarms.rows(), ({ about }) => about.value);
-    for (const [iri, card] of this.cardsByIri) card.markTrouble(alarmsByIri.get(iri) ?? [], this.histories);
+    // The descriptions of the histories say when a reading is outdated.
+    for (const [iri, card] of this.cardsByIri)
+      Object.assign(card, { alarms: alarmsByIri.get(iri) ?? [], histories: this.histories }).render();
   }
 
   foldEmptyCards() {
@@ -128,13 +121,8 @@ export class LinkedSensors {
 class SensorCard {
   /** @param onRender Called when `isEmpty` may have changed. */
   constructor({ iri, holder }, onRender) {
-    this.onRender = onRender;
-    this.iri = iri;
-    this.series = null; // until the sensor has been inspected
-    this.readings = new Map(); // a QueryResults for the key of each series that is shown
-    this.decimals = new SteadyDecimals();
-    this.alarms = [];
-    this.histories = [];
+    Object.assign(this, { onRender, alarms: [], histories: [] });
+    this.readings = new SensorReadings(iri, () => this.render(), MAX_VALUES_PER_SENSOR);
     this.values = el("div");
     this.element = el(
       "li",
@@ -143,60 +131,22 @@ class SensorCard {
       this.values,
       holder && el("small", {}, "via ", renderResourceLink(holder)),
     );
-    this.properties = this.subscribe(`SELECT DISTINCT ?property ?value { ${inAnyGraph(`<${iri}> ?property ?value`)}
-      FILTER(isLiteral(?value) || REGEX(STR(?property), "${UNIT_PROPERTY.source}", "i")) }`);
-    this.render();
-  }
-
-  subscribe(sparql) {
-    const results = new QueryResults();
-    for (const type of ["rows", "state"]) results.addEventListener(type, () => this.render());
-    results.run(sparql, { isLive: true });
-    return results;
-  }
-
-  /** Subscribe to the latest readings of a sensor without a main value, unless that has been done. */
-  async inspect({ hasMainValue, hasReadings }, signal) {
-    // A series ends if its reading gets another unit.
-    const hasEndedSeries = [...this.readings.values()].some(({ hasResults, bag }) => hasResults && bag.size === 0);
-    const hasNews = this.series === null || (hasReadings && !this.hadReadings) || hasEndedSeries;
-    if (hasMainValue || !hasNews) return;
-    const links = await Promise.all([true, false].map(isIncoming => fetchLinks(this.iri, isIncoming, signal)));
-    const allSeries = await discoverSeries(links.flat(), signal);
-    signal.throwIfAborted();
-    this.hadReadings = hasReadings;
-    this.series = allSeries.toSorted((a, b) => isDiagnosticSeries(a) - isDiagnosticSeries(b));
-    const subjects = Map.groupBy(describeSeries(this.series), ({ subject }) => subject);
-    const shownSeries = [...subjects.values()].slice(0, MAX_VALUES_PER_SENSOR).flat();
-    for (const results of this.readings.values()) results.stop();
-    this.readings = new Map(
-      shownSeries.map(series => [series.key, this.subscribe(buildSeriesQuery("Latest reading", series, { limit: 1 }))]),
-    );
-    for (const { term } of shownSeries.flatMap(({ dimensions }) => dimensions))
-      if (term?.type === "uri") requestLabel(term.value, () => this.render());
-    this.render();
-  }
-
-  /** Show the rows of the sensor's open alarms. The descriptions of the histories say when a reading is outdated. */
-  markTrouble(alarms, histories) {
-    Object.assign(this, { alarms, histories });
-    this.render();
+    this.properties = new QueryResults();
+    for (const type of ["rows", "state"]) this.properties.addEventListener(type, () => this.render());
+    const sparql = `SELECT DISTINCT ?property ?value { ${inAnyGraph(`<${iri}> ?property ?value`)}
+      FILTER(isLiteral(?value) || REGEX(STR(?property), "${UNIT_PROPERTY.source}", "i")) }`;
+    this.properties.run(sparql, { isLive: true });
   }
 
   /** Return whether a value is an input's reading that no longer holds. Other values may be meant to last. */
-  isOutdated({ series, time }) {
+  isOutdated({ series, timestamp }) {
     if (!INPUT_READING_LINK.test(series?.link.property)) return false;
-    return Date.now() - termToTimestamp(time) > findMaxReadingAge(findBase(series.link.property), this.histories);
+    return Date.now() - timestamp > findMaxReadingAge(findBase(series.link.property), this.histories);
   }
 
   /** Return the results of `listPresentValues` to show. Other numbers only stand in for a sensor's values. */
   listValues() {
-    const rows = this.properties.rows();
-    const readings = describeSeries(this.series ?? [], findOwnUnit(rows)).map(series => ({
-      series,
-      ...this.readings.get(series.key)?.rows()[0],
-    }));
-    const allValues = listPresentValues(rows, readings);
+    const allValues = this.readings.describe(this.properties.rows()).values;
     const values = allValues.filter(({ series, property }) => series || isValueProperty(property));
     if (values.length === 0) return allValues;
     const [first] = values;
@@ -204,12 +154,10 @@ class SensorCard {
   }
 
   render() {
-    if (!this.properties) return;
-    const subscriptions = [this.properties, ...this.readings.values()];
-    const problem = subscriptions.find(results => results.problem)?.problem;
+    const problem = this.properties.problem || this.readings.problem;
     const values = this.listValues().slice(0, MAX_VALUES_PER_SENSOR);
     const isSilent = values.length > 0 && values.every(value => this.isOutdated(value));
-    const isLoading = this.series === null || subscriptions.some(({ hasResults }) => !hasResults);
+    const isLoading = this.readings.isLoading || !this.properties.hasResults;
     const isBlank = values.length === 0 && !problem;
     this.isEmpty = isBlank && !isLoading && this.alarms.length === 0;
     this.element.classList.toggle("is-stale", Boolean(problem));
@@ -223,24 +171,18 @@ class SensorCard {
     this.onRender();
   }
 
-  renderValue({ name, value, unit, time, series }) {
-    const timestamp = termToTimestamp(time);
+  renderValue({ name, text, unitText, timestamp, series }) {
     return el(
       "p",
-      { class: this.isOutdated({ series, time }) && "is-stale" },
-      el(
-        "span",
-        {},
-        el("strong", {}, this.decimals.format(name, value)),
-        ` ${decideFormat({}, termText(unit)).unit} `,
-        name && el("small", {}, name),
-      ),
+      { class: this.isOutdated({ series, timestamp }) && "is-stale" },
+      el("span", {}, el("strong", {}, text), ` ${unitText} `, name && el("small", {}, name)),
       timestamp !== null && renderAge(timestamp),
     );
   }
 
   destroy() {
-    for (const results of [this.properties, ...this.readings.values()]) results.stop();
+    this.properties.stop();
+    this.readings.stop();
     this.element.remove();
   }
 }

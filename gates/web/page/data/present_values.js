@@ -22,7 +22,12 @@ const isValueRow = ({ property, value }) =>
 const isValueTimeRow = ({ property, value }) =>
   termToTimestamp(value) !== null && VALUE_TIME_NAME.test(property.value.replace(/^.*[#/:]/, ""));
 
-const readTime = ({ time }) => termToTimestamp(time) ?? -Infinity;
+/** Return the reading with the latest `timestamp` for each result of `getSubject`. */
+export function selectLatest(readings, getSubject) {
+  const isLater = (a, b) => (a.timestamp ?? -Infinity) > (b.timestamp ?? -Infinity);
+  const groups = [...Map.groupBy(readings, getSubject).values()];
+  return groups.map(group => group.reduce((latest, reading) => (isLater(reading, latest) ? reading : latest)));
+}
 
 /** Return the unit among the rows of a resource's properties, if there is exactly one. */
 export function findOwnUnit(rows) {
@@ -31,17 +36,14 @@ export function findOwnUnit(rows) {
 }
 
 /**
- * Return { name, value, unit, time } for each present value. A reading also has its `series`, and a value among the
+ * Return { name, value, unit, time, timestamp } for each present value. A reading also has its `series`, and a value among the
  * resource's properties has its `property` and `isMain`.
  *
  * @param rows The rows of the resource's properties.
- * @param latestReadings For each result of `describeSeries`, { series, value, time }, or { series, error }.
+ * @param latestReadings The latest reading of each series, in that form.
  */
 export function listPresentValues(rows, latestReadings) {
-  const candidates = latestReadings.filter(({ value, error }) => value || error);
-  const readings = [...Map.groupBy(candidates, ({ series }) => series.subject).values()]
-    .map(group => group.reduce((latest, reading) => (readTime(reading) > readTime(latest) ? reading : latest)))
-    .map(reading => ({ ...reading, name: reading.series.name, unit: reading.series.unit }));
+  const readings = selectLatest(latestReadings, ({ series }) => series.subject);
   // A property with the name of a quantity, such as a register's column, must not pass for that quantity's reading.
   const readingNames = readings.map(({ name }) => name.toLowerCase());
   const ownValues = findOwnValues(rows).filter(({ name }) => !readingNames.includes(name.toLowerCase()));
@@ -50,7 +52,7 @@ export function listPresentValues(rows, latestReadings) {
   // The main value of a sensor with one quantity is a reading of that quantity, so only the newer of the two is present.
   if (mainValues.length !== 1 || readings.length !== 1 || (reading.name && !main.time))
     return [...readings, ...ownValues];
-  const isCurrent = !main.time || readTime(main) >= readTime(reading);
+  const isCurrent = !main.time || !(reading.timestamp > main.timestamp);
   return [isCurrent ? main : reading, ...ownValues.filter(value => value !== main)];
 }
 
@@ -66,6 +68,7 @@ function findOwnValues(rows) {
   return valueRows.slice(0, MAX_SERIES).map(({ property, value }) => {
     const isMain = MAIN_VALUE_PROPERTY.test(property.value);
     const unit = isMain ? findOwnUnit(rows) : undefined;
-    return { property: property.value, name: readableName(property.value), value, time, isMain, unit };
+    const name = readableName(property.value);
+    return { property: property.value, name, value, time, timestamp: termToTimestamp(time), isMain, unit };
   });
 }

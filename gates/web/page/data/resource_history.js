@@ -1,9 +1,11 @@
 // The live chart of one of a resource's series of observations. A period with too many readings is shown as averages.
 
+import { selectRows } from "../api/broker.js";
 import { pinToDashboard } from "../dashboards/pin_dialog.js";
-import { ALL_TIME, TIME_RANGES, measureRange } from "../history/time_ranges.js";
+import { ALL_TIME, HOUR_MS, TIME_RANGES, measureRange } from "../history/time_ranges.js";
 import { queryParameters } from "../query/query_route.js";
 import { termText } from "../rdf/term_view.js";
+import { termToTimestamp } from "../rdf/terms.js";
 import { QueryResults } from "../results/query_results.js";
 import { ResultsDisplay } from "../results/results_display.js";
 import { createProblemNotice } from "../results/results_status.js";
@@ -13,13 +15,6 @@ import { labeledButton } from "../ui/icons.js";
 import { navigate } from "../ui/router.js";
 import { MAX_POINTS, buildSeriesQuery } from "./resource_queries.js";
 
-const HOUR_MS = 3_600_000;
-const PERIODS = TIME_RANGES.map(({ id, title }) => ({
-  id,
-  title,
-  duration: id === ALL_TIME ? undefined : id,
-  ms: measureRange(id),
-}));
 const BUCKETS = [
   { name: "second", ms: 1000, length: 19, suffix: "" },
   { name: "minute", ms: 60_000, length: 16, suffix: ":00" },
@@ -41,6 +36,12 @@ function nameChoice(series, allSeries) {
   return (series.name || "Value") + (details.length > 0 ? ` (${details.join(", ")})` : "");
 }
 
+/** Fetch the time between the first and the last reading of a series, or Infinity if that fails. */
+async function fetchSpan(series) {
+  const [row] = await selectRows(buildSeriesQuery("Span", series, { isSpan: true })).catch(() => []);
+  return row ? termToTimestamp(row.last) - termToTimestamp(row.first) : Infinity;
+}
+
 /** Card with a chart, and the choice of its series and period. */
 export class ResourceHistory {
   /**
@@ -50,7 +51,7 @@ export class ResourceHistory {
   constructor(getResourceName, address) {
     this.getResourceName = getResourceName;
     this.address = address;
-    this.period = PERIODS.find(({ id }) => id === address.get("range")) ?? PERIODS[0];
+    this.period = TIME_RANGES.find(({ id }) => id === address.get("range"))?.id ?? ALL_TIME;
     this.results = new QueryResults();
     this.display = new ResultsDisplay(this.results, "History", {
       isCompact: true,
@@ -62,12 +63,12 @@ export class ResourceHistory {
       this.update();
     };
     this.seriesSelect = el("select", { "aria-label": "Series", on: { change } });
-    const periodSwitch = segmentedControl("Period", PERIODS, id => {
-      this.period = PERIODS.find(period => period.id === id);
+    const periodSwitch = segmentedControl("Period", TIME_RANGES, id => {
+      this.period = id;
       address.set("range", id);
       this.update();
     });
-    periodSwitch.select(this.period.id);
+    periodSwitch.select(this.period);
     this.summary = el("span", { class: "muted spacer history-summary" });
     this.heading = el("h3", { tabindex: -1 }, "History");
     const openQuery = () => navigate("query", queryParameters({ ...this.describeTile(), isLive: true }));
@@ -88,6 +89,10 @@ export class ResourceHistory {
       this.display.element,
     );
     this.results.addEventListener("rows", () => this.handleRows());
+  }
+
+  get duration() {
+    return this.period === ALL_TIME ? undefined : this.period;
   }
 
   setTitle(title) {
@@ -113,20 +118,22 @@ export class ResourceHistory {
   }
 
   update() {
-    const { duration } = this.period;
     this.series = this.allSeries[this.seriesSelect.selectedIndex];
-    const selection = this.series && buildSeriesQuery("History", this.series, { duration });
+    const selection = this.series && buildSeriesQuery("History", this.series, { duration: this.duration });
     if (selection === this.selection) return;
     this.selection = selection;
-    if (this.series) this.subscribe(!duration && this.series.count >= MAX_POINTS);
+    if (this.series) this.subscribe(!this.duration && this.series.count >= MAX_POINTS);
     else this.results.stop();
   }
 
-  subscribe(isAveraged) {
-    const spanMs = Math.min(this.period.ms, this.series.spanMs);
-    const fits = ({ ms }) => spanMs / ms < 0.8 * MAX_POINTS && (!this.series.hasDates || ms > HOUR_MS);
-    this.bucket = isAveraged ? BUCKETS.find(fits) : null;
+  async subscribe(isAveraged) {
+    const { selection, series } = this;
+    this.results.stop();
     setText(this.summary, "Loading…");
+    const spanMs = Math.min(measureRange(this.period), isAveraged ? await fetchSpan(series) : Infinity);
+    if (selection !== this.selection) return;
+    const fits = ({ ms }) => spanMs < 0.8 * MAX_POINTS * ms && (!series.hasDates || ms > HOUR_MS);
+    this.bucket = isAveraged ? (BUCKETS.find(fits) ?? BUCKETS.at(-1)) : null;
     this.results.run(this.describeTile().sparql, { isLive: true });
   }
 
@@ -141,11 +148,7 @@ export class ResourceHistory {
   }
 
   describeTile() {
-    const {
-      series,
-      bucket,
-      period: { duration },
-    } = this;
+    const { series, bucket, duration } = this;
     const title = [this.getResourceName(), series.name, bucket && `average per ${bucket.name}`]
       .filter(Boolean)
       .join(", ");
@@ -153,6 +156,7 @@ export class ResourceHistory {
   }
 
   destroy() {
+    this.selection = null;
     this.results.stop();
     this.display.destroy();
   }

@@ -99,12 +99,13 @@ export const dimensionPattern = (writer, { path, ignoresBlank }, variable) =>
  * Build the query for the latest readings of a series, with the variables ?time, ?value and perhaps ?unit.
  *
  * @param options `duration` is an xsd:duration before now. `bucket` is { length, suffix }: readings whose times have the
- *   same first `length` characters are averaged, and `suffix` completes those characters to a time.
+ *   same first `length` characters are averaged, and `suffix` completes those characters to a time. With
+ *   `isSpan`, the query has only the ?first and the ?last time.
  */
 export function buildSeriesQuery(
   title,
   { link, valuePath, timePath, absentPaths, dimensions, unit, hasDates },
-  { limit = MAX_POINTS, duration, bucket } = {},
+  { limit = MAX_POINTS, duration, bucket, isSpan } = {},
 ) {
   const writer = new QueryWriter();
   const xsd = name => writer.iri(XSD + name);
@@ -128,6 +129,7 @@ export function buildSeriesQuery(
     bucket &&
       `BIND(${xsd("dateTime")}(CONCAT(SUBSTR(STR(${time}), 1, ${bucket.length}), "${bucket.suffix}", TZ(${time}))) AS ?time)`,
   ];
+  if (isSpan) return writer.select(title, ["(MIN(?time) AS ?first) (MAX(?time) AS ?last)"], patterns);
   return writer.select(
     title,
     ["?time", bucket ? `(AVG(${value}) AS ?value)` : value, unit && `(${writer.term(unit)} AS ?unit)`],

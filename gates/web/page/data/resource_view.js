@@ -2,7 +2,7 @@
 // and histories. All update live.
 //
 // The page first inspects the resource with ordinary queries, to choose subscriptions of a bounded size. It inspects the
-// resource again when its links change, for example because the first observation has arrived.
+// resource again when its links change, for example because a sensor has been added.
 
 import { ResourceAlarms } from "../alarms/resource_alarms.js";
 import { ConnectionError } from "../api/connection_error.js";
@@ -20,21 +20,22 @@ import { recordRoute, routeHref } from "../ui/router.js";
 import { ResourceValidation } from "../validation/resource_validation.js";
 import { LinkedSensors } from "./linked_sensors.js";
 import { Neighborhood } from "./neighborhood.js";
-import { findOwnUnit } from "./present_values.js";
 import { RecordedHistories } from "./recorded_histories.js";
 import { ResourceHistory } from "./resource_history.js";
 import { ResourcePlace } from "./resource_place.js";
 import { renderClassBadges } from "./resource_search.js";
 import { ResourceTriples } from "./resource_triples.js";
 import { ResourceValues } from "./resource_values.js";
-import { fetchHasSensorClass, isSensorClass } from "./sensor_discovery.js";
-import { MAX_SERIES, describeSeries, discoverSeries, isObservedByOthers } from "./series_discovery.js";
+import { fetchHasObservingParts, fetchHasSensorClass, isSensorClass } from "./sensor_discovery.js";
+import { SensorReadings } from "./sensor_readings.js";
+import { MAX_SERIES, findShape, isObservedByOthers } from "./series_discovery.js";
 
 // The pause between inspections doubles, because the shape of a busy sensor's data rarely changes.
 const [MIN_PAUSE_MS, MAX_PAUSE_MS] = [1000, 60_000];
 const NO_HISTORY =
   "No history is stored for this sensor. To record its values, add a [history.NAME] to the broker’s settings. " +
   "A chart also appears when it has several SOSA observations, each with a time and a number.";
+const HISTORY_OF_PARTS = "These values come from sensors, whose pages have their histories. Properties links to them.";
 
 let showsExactTerms = false; // stays as it is from one resource to the next
 
@@ -84,7 +85,6 @@ export class ResourceView {
     this.iri = iri;
     this.controller = new AbortController();
     this.pauseMs = MIN_PAUSE_MS;
-    this.series = null; // until the first inspection ends
     this.heading = el("h2", { tabindex: -1 }, shortName(iri) || "Resource");
     this.classes = el("span", { class: "tools" });
     this.problem = el("p", { class: "notice error", role: "alert", hidden: true });
@@ -109,17 +109,13 @@ export class ResourceView {
     this.exactTermsButton = iconButton("Code", "Show IRIs and datatypes", () => this.setExactTerms(!showsExactTerms));
     this.properties.header.append(this.exactTermsButton);
     this.setExactTerms(showsExactTerms);
-    this.values = new ResourceValues(
-      iri,
-      () => this.heading.textContent,
-      this.properties,
-      () => this.requestInspection(),
-    );
+    this.values = new ResourceValues(iri, () => this.heading.textContent, this.properties);
     this.sensors = new LinkedSensors(iri);
     this.place = new ResourcePlace(iri);
     this.diagram = new Neighborhood();
     this.alarms = new ResourceAlarms((properties, isFirst) => {
-      this.values.markAlarms(properties);
+      this.alarmProperties = properties;
+      this.render();
       // A later alarm must not replace the chart that the user is reading.
       if (isFirst && properties.length > 0) this.recordedHistories.prefer(properties);
     });
@@ -158,6 +154,7 @@ export class ResourceView {
     this.validation.subscribe(iri);
     requestLabel(iri, label => setText(this.heading, label), this.heading);
     this.scheduleRender = throttle(() => this.render(), 100);
+    this.readings = new SensorReadings(iri, () => this.render());
     for (const { results, inferred } of [this.properties, this.references]) {
       for (const type of ["rows", "rejected"]) inferred.addEventListener(type, () => this.render());
       results.addEventListener("rows", () => this.render());
@@ -217,17 +214,14 @@ export class ResourceView {
       );
       this.instancesButton.hidden = !incoming.some(({ property }) => property === RDF_TYPE);
       const links = [...incoming, ...outgoing].filter(({ leadsToNodes }) => leadsToNodes);
-      this.series = await discoverSeries(links, signal);
-      const isSensor = !this.series.every(isObservedByOthers) || (await fetchHasSensorClass(this.iri, signal));
-      for (const { term } of this.series.flatMap(({ dimensions }) => dimensions))
-        if (term?.type === "uri") requestLabel(term.value, this.scheduleRender);
+      const isSensor =
+        links.some(link => findShape(link) && !isObservedByOthers({ link })) ||
+        (await fetchHasSensorClass(this.iri, signal));
+      this.hasObservingParts = await fetchHasObservingParts(this.iri, outgoing, signal);
       signal.throwIfAborted();
       // The neighbors that are the resource's own readings are no sensors.
-      const readingLinks = new Set(this.series.map(({ link }) => link));
-      this.sensors.search(
-        links.filter(link => !readingLinks.has(link)),
-        isSensor,
-      );
+      const otherLinks = links.filter(link => !findShape(link));
+      this.sensors.search(otherLinks, isSensor);
       this.error = "";
     } catch (error) {
       this.error = error.message;
@@ -245,7 +239,8 @@ export class ResourceView {
   render() {
     if (this.controller.signal.aborted) return;
     const { results } = this.properties;
-    setText(this.problem, this.error || results.problem || this.references.results.problem);
+    const problem = this.error || results.problem || this.references.results.problem || this.readings.problem;
+    setText(this.problem, problem ?? "");
     this.problem.hidden = !this.problem.textContent;
     if (!results.hasResults || !this.properties.hasMarks) return;
     const rows = results.rows();
@@ -256,9 +251,9 @@ export class ResourceView {
     if (assertedClasses.join() !== this.shownClasses)
       this.classes.replaceChildren(...renderClassBadges(assertedClasses));
     this.shownClasses = assertedClasses.join();
-    const allSeries = describeSeries(this.series?.slice(0, MAX_SERIES) ?? [], findOwnUnit(rows));
+    const { allSeries, values } = this.readings.describe(rows);
     const isSensor = classes.some(isSensorClass) || allSeries.length > 0 || this.recordedHistories.seriesCount > 0;
-    this.values.show(isSensor ? rows : [], allSeries);
+    this.values.show(rows, isSensor ? values : [], this.alarmProperties ?? []);
     this.place.show(rows);
     this.offerObservations(allSeries.filter(({ count, hasNumbers }) => count > 1 && hasNumbers));
     this.history.setTitle(this.recordedHistories.element.hidden ? "History" : "Observations in the dataset");
@@ -286,9 +281,11 @@ export class ResourceView {
   }
 
   describeHistory(isSensor) {
-    if (this.series?.length > MAX_SERIES) return `Only the first ${MAX_SERIES} series are shown.`;
+    if (this.readings.series.length > MAX_SERIES) return `Only the first ${MAX_SERIES} series are shown.`;
     if (!isSensor || this.error || !this.history.element.hidden || !this.recordedHistories.element.hidden) return "";
-    return this.series === null || !this.recordedHistories.hasSearched ? "Looking for history…" : NO_HISTORY;
+    if (this.hasObservingParts) return HISTORY_OF_PARTS;
+    const hasSearched = this.hasObservingParts === false && this.recordedHistories.hasSearched;
+    return hasSearched && !this.readings.isLoading ? NO_HISTORY : "Looking for history…";
   }
 
   destroy() {
@@ -296,8 +293,8 @@ export class ResourceView {
     this.alarms.destroy();
     this.validation.destroy();
     clearTimeout(this.pauseTimer);
+    this.readings?.stop();
     for (const part of [
-      this.values,
       this.place,
       this.sensors,
       this.recordedHistories,

@@ -15,7 +15,6 @@ import { isPlaceLink } from "../devices/device_queries.js";
 import { INPUT_READING_LINK } from "../devices/reading_vocabulary.js";
 import { COORDINATE_PROPERTY } from "../rdf/query_builder.js";
 import { RDF_TYPE } from "../rdf/query_writer.js";
-import { MAIN_VALUE_PROPERTY } from "../rdf/units.js";
 import { inAnyGraph } from "./dataset_statistics.js";
 
 const VALUE_PROPERTY = /(value|reading)$/i;
@@ -52,10 +51,16 @@ export const isValueProperty = iri => VALUE_PROPERTY.test(iri) && !LIMIT_PROPERT
 /** Return whether a class says that its instances are sensors. */
 export const isSensorClass = iri => SENSOR_CLASS.test(iri);
 
+const ask = async (condition, signal) =>
+  (await sendQuery(`${PREFIXES} ASK { FILTER(${condition}) }`, {}, signal)).results.boolean;
+
 /** Ask the broker whether a resource has such a class. */
-export async function fetchHasSensorClass(iri, signal) {
-  const { results } = await sendQuery(`ASK { FILTER(${hasClass(`<${iri}>`, SENSOR_CLASS)}) }`, {}, signal);
-  return results.boolean;
+export const fetchHasSensorClass = (iri, signal) => ask(hasClass(`<${iri}>`, SENSOR_CLASS), signal);
+
+/** Ask the broker whether a device's readings are sensors with observations, given the device's outgoing links. */
+export function fetchHasObservingParts(iri, links, signal) {
+  const path = links.filter(({ property }) => INPUT_READING_LINK.test(property)).map(writePath);
+  return path.length > 0 && ask(exists(`<${iri}> (${path.join("|")})/(${READING_PATH}) ?reading`), signal);
 }
 
 const nameLink = ({ property, isIncoming }) => (isIncoming ? "^" : "") + property.replace(/^.*[#/:]/, "");
@@ -67,7 +72,7 @@ const hasClass = (variable, regex) => exists(`${variable} a ?class FILTER(${matc
 /**
  * Fetch the sensors of a resource, given the results of `fetchLinks`. Those with values come first.
  *
- * Each is { iri, holder, hasMainValue, hasReadings, isSetpoint, isCertain }. `holder` is the holder's IRI, or undefined for a
+ * Each is { iri, holder, isSetpoint, isCertain }. `holder` is the holder's IRI, or undefined for a
  * neighbor. `isSensor` says that the resource itself is a sensor. `knownIris` is the Set of the sensors that an earlier
  * call has returned.
  */
@@ -113,17 +118,14 @@ async function selectSensors(iris, knownIris, signal) {
   if (iris.length === 0) return [];
   const valuePattern = `?sensor ?property ?value
     FILTER(isLiteral(?value) && ${matches("?property", VALUE_PROPERTY)} && !${matches("?property", LIMIT_PROPERTY)})`;
-  const mainValuePattern = `?sensor ?property ?value
-    FILTER(isLiteral(?value) && ${matches("?property", MAIN_VALUE_PROPERTY)})`;
   const readingPattern = `?sensor ?property ?reading FILTER(isIRI(?reading) && ${matches("?property", INPUT_READING_LINK)})`;
   const numberPattern = `?sensor ?property ?value
     FILTER(isNumeric(?value) && !${matches("?property", COORDINATE_PROPERTY)})`;
   const rows = await selectRows(
-    `${PREFIXES} SELECT ?sensor ?hasMainValue ?hasReadings ?isSetpoint ?isCertain {
+    `${PREFIXES} SELECT ?sensor ?isSetpoint ?isCertain {
       VALUES ?sensor { ${iris.map(iri => `<${iri}>`).join(" ")} }
       BIND(${exists(`?sensor ${READING_PATH} ?reading`)} || ${exists(readingPattern)} AS ?hasReadings)
       BIND(${exists(valuePattern)} AS ?hasValue)
-      BIND(${exists(mainValuePattern)} AS ?hasMainValue)
       BIND(${hasClass("?sensor", /setpoint$/)} AS ?isSetpoint)
       BIND(${exists(numberPattern)} AS ?hasNumber)
       BIND(?hasReadings || ${hasClass("?sensor", SENSOR_CLASS)} AS ?isCertain)
@@ -140,11 +142,9 @@ async function selectSensors(iris, knownIris, signal) {
   );
   return candidates
     .filter(row => isSensor(row) || recordedIris.includes(row.sensor.value))
-    .map(({ sensor, hasMainValue, hasReadings, isSetpoint, isCertain }) => ({
+    .map(({ sensor, isSetpoint, isCertain }) => ({
       iri: sensor.value,
       isCertain: isCertain.value === "true",
-      hasMainValue: hasMainValue.value === "true",
-      hasReadings: hasReadings.value === "true",
       isSetpoint: isSetpoint.value === "true",
     }));
 }

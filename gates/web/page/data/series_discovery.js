@@ -4,16 +4,16 @@
 // The readings of one link that agree in their *dimensions* are a series:
 //
 //   { key, link, timePath, valuePath, absentPaths, dimensions: [{ role, path, term, ignoresBlank }], quantity, unit,
-//     hasDates, count, hasNumbers, spanMs }
+//     hasDates, count, hasNumbers }
 //
 // The role of a dimension is "quantity", "unit", "procedure", "feature" or "sensor". Its `term` can be undefined.
 // A reading with one of the `absentPaths` belongs to another series, whose path to the time or the value is preferred.
 
-import { selectRows } from "../api/broker.js";
 import { INPUT_READING_LINK, findBase } from "../devices/reading_vocabulary.js";
 import { QueryWriter, inGraphsOf } from "../rdf/query_writer.js";
 import { termText } from "../rdf/term_view.js";
-import { plainValue, serializeTerm, termToTimestamp } from "../rdf/terms.js";
+import { plainValue, serializeTerm } from "../rdf/terms.js";
+import { inAnyGraph } from "./dataset_statistics.js";
 import { dimensionPattern, linkPattern, pathPattern } from "./resource_queries.js";
 
 export const MAX_SERIES = 50;
@@ -75,7 +75,7 @@ const SHAPES_BY_LINK = new Map([
 ]);
 
 /** Return the paths from a link's readings to their parts, or undefined if the link does not lead to readings. */
-function findShape({ property, isIncoming }) {
+export function findShape({ property, isIncoming }) {
   if (isIncoming || !INPUT_READING_LINK.test(property)) return SHAPES_BY_LINK.get((isIncoming ? "^" : "") + property);
   const base = findBase(property);
   return {
@@ -88,16 +88,31 @@ function findShape({ property, isIncoming }) {
 /** Return whether a series has the readings that other sensors have made of the resource, such as a room. */
 export const isObservedByOthers = ({ link }) => findShape(link) === OBSERVATION_OF_FEATURE;
 
-/** Fetch the series behind the links of a resource, in a stable order. */
-export async function discoverSeries(links, signal) {
+/** Return the series of a resource, in a stable order. `follow(sparql)` returns the present rows of a live query. */
+export function discoverSeries(iri, follow) {
   const seriesByKey = new Map();
-  for (const link of links.filter(findShape).slice(0, MAX_LINKS)) {
-    for (const series of await fetchSeries(link, findShape(link), signal)) {
+  for (const link of readLinks(iri, follow).filter(findShape).slice(0, MAX_LINKS)) {
+    for (const series of readSeries(link, findShape(link), follow)) {
       // Two links can lead to the same readings, as sosa:madeBySensor and sosa:madeObservation do.
       if (series.count > (seriesByKey.get(series.key)?.count ?? 0)) seriesByKey.set(series.key, series);
     }
   }
   return [...seriesByKey.values()].sort((a, b) => a.key.localeCompare(b.key));
+}
+
+/** Return the links that may lead to readings. The incoming ones are named, because a class can have millions of others. */
+function readLinks(iri, follow) {
+  const incoming = [...SHAPES_BY_LINK.keys()].filter(name => name.startsWith("^")).map(name => name.slice(1));
+  const branches = [
+    `{ <${iri}> ?property ?reading FILTER(!isLiteral(?reading)) BIND(STR(?property) AS ?link) }`,
+    ...incoming.map(property => `{ ?reading <${property}> <${iri}> BIND("^${property}" AS ?link) }`),
+  ];
+  const rows = follow(`SELECT DISTINCT ?link (BOUND(?graph) AS ?isNamed) { ${inAnyGraph(branches.join(" UNION "))} }`);
+  return [...new Set(rows.map(({ link }) => link.value))].sort().map(name => {
+    const has = isNamed => rows.some(row => row.link.value === name && row.isNamed.value === isNamed);
+    const property = name.replace(/^\^/, "");
+    return { iri, property, isIncoming: name !== property, inDefaultGraph: has("false"), inNamedGraphs: has("true") };
+  });
 }
 
 /** Write the patterns that bind ?NAME to the literal at the first path that has a value, and ?NAMEPath to its index. */
@@ -110,7 +125,7 @@ function writeFirstMatch(writer, name, paths) {
   };
 }
 
-async function fetchSeries(link, shape, signal) {
+function readSeries(link, shape, follow) {
   const writer = new QueryWriter();
   const candidates = Object.entries(shape.dimensions).flatMap(([role, paths]) =>
     paths.map((path, index) => ({
@@ -136,11 +151,11 @@ async function fetchSeries(link, shape, signal) {
   ];
   const projection = [
     groups,
-    "(COUNT(DISTINCT ?reading) AS ?count) (MIN(?time) AS ?first) (MAX(?time) AS ?last)",
-    "(SUM(IF(isNumeric(?value), 1, 0)) AS ?numbers)",
+    "(COUNT(*) AS ?count) (SUM(IF(isNumeric(?value), 1, 0)) AS ?numbers)",
+    '(SUM(IF(CONTAINS(STR(?time), "T"), 0, 1)) AS ?dates)',
   ];
   const modifiers = [`GROUP BY ${groups} ORDER BY ${groups} LIMIT ${MAX_SERIES + 1}`];
-  const rows = await selectRows(writer.select("Series", projection, patterns, modifiers), signal);
+  const rows = follow(writer.select("Series", projection, patterns, modifiers));
   // A series without a quantity or a unit says so in its queries, so that it never takes later readings that have one.
   const usedCandidates = candidates.filter(
     ({ role, variable, isUsual }) =>
@@ -151,7 +166,7 @@ async function fetchSeries(link, shape, signal) {
       .slice(0, row[variable].value)
       .filter((_, index) => rows.some(other => other[variable].value === String(index)));
   return rows
-    .filter(row => row.first && !Object.values(row).some(({ type }) => type === "bnode")) // no query can name those
+    .filter(row => !Object.values(row).some(({ type }) => type === "bnode")) // no query can name those
     .map(row => {
       const dimensions = usedCandidates.map(({ variable, isUsual, ...dimension }) => ({
         ...dimension,
@@ -172,10 +187,9 @@ async function fetchSeries(link, shape, signal) {
         dimensions,
         quantity: findTerm({ dimensions }, "quantity"),
         unit: findTerm({ dimensions }, "unit"),
-        hasDates: !row.first.value.includes("T"),
+        hasDates: Number(row.dates.value) > 0,
         count: Number(row.count.value),
         hasNumbers: Number(row.numbers.value) > 0,
-        spanMs: termToTimestamp(row.last) - termToTimestamp(row.first),
       };
     });
 }

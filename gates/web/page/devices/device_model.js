@@ -1,6 +1,7 @@
 // Derives the list of devices from the rows of its subscriptions. Nothing here depends on the page.
 
 import { isShapeLiteral } from "../charts/coordinates.js";
+import { selectLatest } from "../data/present_values.js";
 import { chooseLabel } from "../rdf/labels.js";
 import { readableName } from "../rdf/query_writer.js";
 import { shortName } from "../rdf/term_view.js";
@@ -70,16 +71,6 @@ function toReading(row) {
   return readingsByRow.get(row);
 }
 
-/** Return one reading for each quantity. Another graph can have a copy of a reading, or an older one. */
-function selectLatestReadings(rows) {
-  const readingsByIri = new Map();
-  for (const reading of rows.map(toReading)) {
-    const other = readingsByIri.get(reading.property.value);
-    if (!other || reading.timestamp > other.timestamp) readingsByIri.set(reading.property.value, reading);
-  }
-  return [...readingsByIri.values()];
-}
-
 /**
  * Give some results of `describeDevices` their `readings`, the `timestamp` of the last one or null, their `alarms` and
  * `isSilent`. Return the devices with those in trouble first, and those that have never reported last.
@@ -91,7 +82,9 @@ export function assessDevices(devices, readingRows, alarmRows, histories) {
   const maxAgesByBase = new Map();
   const now = Date.now();
   for (const device of devices) {
-    device.readings = selectLatestReadings(readingRowsByIri.get(device.iri) ?? []);
+    // Another graph can have a copy of a reading, or an older one.
+    const readings = (readingRowsByIri.get(device.iri) ?? []).map(toReading);
+    device.readings = selectLatest(readings, ({ property }) => property.value);
     device.timestamp = null;
     for (const reading of device.readings) {
       const { base, timestamp } = reading;

@@ -1,77 +1,46 @@
 // One aggregate of a history for each interval, of single keys or of groups that a query forms. The broker computes it.
 
-import { fetchHistories, fetchHistoryRows, parseTime } from "../api/histories.js";
+import { fetchHistoryRows, parseTime, toParameter } from "../api/histories.js";
 import { findExtent } from "../charts/values.js";
 import { rowKey, termToNumber } from "../rdf/terms.js";
-import { LOCAL_TIME_ZONE, formatIsoTime, formatNumber } from "../ui/format.js";
+import { formatNumber } from "../ui/format.js";
 import { AGGREGATES, HELD_AGGREGATES, METER_AGGREGATES, WHOLE_RANGE } from "./aggregates.js";
 import { CALENDAR_INTERVALS, findIntervalEnd } from "./calendar_intervals.js";
 import { markCoverage } from "./coverage.js";
 import { IntervalReader, MAX_REREAD_DELAY_MS, deleteFrom } from "./interval_reader.js";
-import { MAX_KEYS, findHistory, nameKeys, toKeyParameters } from "./key_selection.js";
-import { fetchKeyUnits } from "./key_units.js";
 import { Pacer } from "./pacer.js";
-import { Recency, summarizeRecency } from "./recency.js";
-import { MINUTE_MS, parsePeriod } from "./time_ranges.js";
+import { summarizeRecency } from "./recency.js";
+import { BAD_REQUEST, MAX_GROWTH, SeriesSet, countKeys, loadInLocalZone, sortPoints } from "./series_set.js";
+import { MINUTE_MS } from "./time_ranges.js";
 
-const MAX_LISTED_KEYS = 100_000; // the most that a key query can choose
 const MAX_INTERVALS = 10_000;
-const MAX_GROWTH = 2; // a whole history that has grown by this factor is loaded again, with longer intervals
 const CLOCK_CHANGE_MS = 3_600_000; // by which a day can be longer than usual
 const NUMBER_INTERVALS = 90; // at most, in the range of a number, whose meaning must not depend on its width
 const MIN_SPACING_SHARE = 0.9; // hourly readings that come a little late still get hourly intervals
 const METER_MAX_HOLD = "1ms"; // if a meter's last reading held, the unknown use after it would be 0
 const MIN_ROUNDED_SPAN_MS = 60 * MINUTE_MS;
-const BAD_REQUEST = 400;
-
-const toParameter = time => (Number.isFinite(time) ? new Date(time).toISOString() : null);
 
 /** Counterpart of an Excerpt for a tile that chooses its aggregate, interval or grouping. */
-export class Aggregation {
+export class Aggregation extends SeriesSet {
   /**
-   * Load the aggregates. Errors are thrown as in api/broker.js.
-   *
-   * @param selection As for an Excerpt, with a tile's optional `aggregate`, `every`, `combine` and `closed`.
-   *   `keysSparql` is the query that selects and labels the series. A chart sets `intervalPixels`, the least width
-   *   of an automatic interval.
-   * @param period As for an Excerpt.
+   * @param selection Also has a tile's optional `aggregate`, `every`, `combine` and `closed`.
+   *   A chart sets `intervalPixels`, the least width of an automatic interval.
    */
-  static async load(selection, period, signal) {
-    const history = findHistory(await fetchHistories(signal), selection.name);
-    const aggregation = new Aggregation(history, selection, period);
-    await aggregation.load(signal);
-    return aggregation;
-  }
-
-  constructor(history, selection, { bounds, spanMs, pixels }) {
-    Object.assign(this, { history, selection, bounds, spanMs });
+  constructor(history, selection, period) {
+    super(history, selection, period);
     // Keys report at different times, so a combination of plain means would lack those that were silent.
     this.aggregate = selection.aggregate ?? (history.time && !selection.combine ? "mean" : "weighted_mean");
     this.isMeter = METER_AGGREGATES.includes(this.aggregate);
     this.isFilled = !history.time || this.isMeter || HELD_AGGREGATES.includes(this.aggregate);
     // The last value of a whole range would include keys that were removed long before its end.
     this.hasTotals = selection.every === WHOLE_RANGE && this.aggregate !== "last";
-    this.maxCount = selection.intervalPixels ? pixels / selection.intervalPixels : NUMBER_INTERVALS;
-    this.fixedPeriod = parsePeriod(selection.range);
-    this.limits = this.fixedPeriod ?? [-Infinity, Infinity];
+    this.maxCount = selection.intervalPixels ? period.pixels / selection.intervalPixels : NUMBER_INTERVALS;
     this.pacer = new Pacer();
     this.totalsById = new Map(); // the aggregate of the whole range, for each series
-    this.seriesById = new Map(); // each is { id, row, pointsByTime }, where `row` has the `labelColumns`
-    this.hasMoreKeys = false;
   }
 
   get title() {
     return AGGREGATES.get(this.aggregate);
-  }
-
-  /** The result of `summarizeRecency` for all keys. */
-  get silence() {
-    return summarizeRecency(this.recency.keys);
-  }
-
-  /** The time of the last reading if all keys are silent, or else null. */
-  get silentSince() {
-    return this.silence.silentSince;
   }
 
   get missingPeriods() {
@@ -94,19 +63,23 @@ export class Aggregation {
    */
   listSeries(tileUnit) {
     const keysById = Map.groupBy(this.recency.keys, ({ row }) => rowKey(row, this.labelColumns));
-    return [...this.seriesById.values()].map(({ id, row, pointsByTime }) => {
+    return this.allSeries.map(({ id, row, pointsByTime }) => {
       const keys = keysById.get(id) ?? [];
       const units = this.units.listUnits(row, tileUnit);
       if (units.length > 1) return { id, row, silence: summarizeRecency(keys), points: [], mixedUnits: units };
-      const points = [...pointsByTime.values()].sort((a, b) => a.time - b.time);
+      const points = markCoverage(sortPoints(pointsByTime), keys, this);
       const [total] = this.totalsById.has(id) ? markCoverage([this.totalsById.get(id)], keys, this) : [];
-      return { id, row, silence: summarizeRecency(keys), total, points: markCoverage(points, keys, this) };
+      // A total lacks what any of its intervals lacks, except for the present one, whose readings may still come.
+      for (const { time, lostKeyCount } of total ? points.filter(({ end }) => end <= Date.now()) : [])
+        if (time >= total.time && lostKeyCount > total.lostKeyCount)
+          Object.assign(total, { lostKeyCount, isPartial: true });
+      return { id, row, silence: summarizeRecency(keys), total, points };
     });
   }
 
   /** Return the [start, end] that the intervals cover, or null if there are none. */
   findTimeExtent() {
-    const times = [...this.seriesById.values()].flatMap(({ pointsByTime }) => [...pointsByTime.keys()]);
+    const times = this.allSeries.flatMap(({ pointsByTime }) => [...pointsByTime.keys()]);
     const [first, last] = findExtent(times);
     return times.length ? [first, Math.max(last, Math.min(Date.now(), findIntervalEnd(last, this.interval)))] : null;
   }
@@ -118,37 +91,34 @@ export class Aggregation {
 
   /** Fetch what has changed, and return whether there is anything. */
   async update(signal) {
-    const change = await this.reader.update(signal);
+    // The reader returns a change only once, so it is kept in case the next requests fail.
+    const change = (this.pendingChange ??= await this.reader.update(signal));
+    // The unit and the start of a new key must be known before its values are shown.
+    const hasCheckedKeys = await this.updateKeys(change?.rows ?? [], signal);
+    await this.recency.loadFirstTimes(this.bounds[0] - this.interval.ms, signal);
     if (change) {
-      // The unit of a new key must be known before its values are shown.
-      if (change.rows.some(row => this.readValue(row).keyCount > this.units.countKeys(row)))
-        await this.loadUnits(signal);
       for (const { pointsByTime } of this.seriesById.values()) deleteFrom(pointsByTime, change.start);
       this.addRows(change.rows);
-      this.hasOldSummaries = true;
+      Object.assign(this, { pendingChange: null, hasOldTotals: true });
     }
-    return (await this.pacer.run(() => this.updateSummaries(signal))) || Boolean(change);
+    return (await this.pacer.run(() => this.updateTotals(signal))) || Boolean(change) || hasCheckedKeys;
   }
 
-  /** Fetch the totals and the times of the last readings, if they may have changed. Return whether either may have. */
-  async updateSummaries(signal) {
-    const { hasOldSummaries, recency } = this;
+  /** Fetch the totals if they may have changed, and return whether they may have. */
+  async updateTotals(signal) {
     const isSliding = !this.fixedPeriod && this.spanMs !== Infinity;
     const hasMoved = isSliding && Math.abs(Date.now() - this.totalsReadAt) >= MAX_REREAD_DELAY_MS;
-    const needsTotals = this.hasTotals && (hasOldSummaries || hasMoved);
-    const needsCheck = recency.isDue || (hasOldSummaries && (this.isMeter || this.silence.silentCount > 0));
-    if (recency.isDue) await this.loadUnits(signal); // a sensor can change its unit
-    if (needsCheck) await recency.check(signal);
+    const needsTotals = this.hasTotals && (this.hasOldTotals || hasMoved);
     if (needsTotals) await this.loadTotals(signal);
-    this.hasOldSummaries = false;
-    return needsTotals || needsCheck;
+    this.hasOldTotals = false;
+    return needsTotals;
   }
 
   async load(signal) {
     const { history, selection, aggregate, isFilled } = this;
-    const keyParameters = (this.keyParameters = await this.selectKeys(signal));
+    await this.selectKeys(signal);
     this.parameters = {
-      ...keyParameters,
+      ...this.keyParameters,
       aggregates: aggregate,
       fill: isFilled ? "previous" : null,
       max_hold: this.isMeter && history.time ? METER_MAX_HOLD : null,
@@ -156,18 +126,10 @@ export class Aggregation {
       closed: selection.closed,
       restarts: selection.restarts?.toString(),
     };
-    this.recency = new Recency(history, keyParameters, this.limits[1], this.isMeter);
-    await this.recency.load(signal);
     this.interval = this.chooseInterval();
     await this.loadRows(this.bounds, signal);
+    await this.recency.loadFirstTimes(this.bounds[0] - this.interval.ms, signal);
     if (this.hasTotals) await this.loadTotals(signal);
-    await this.loadUnits(signal);
-  }
-
-  async loadUnits(signal) {
-    const parameters = { ...this.keyParameters, last: 1, limit: MAX_LISTED_KEYS };
-    const { rows } = await fetchHistoryRows(this.history.name, parameters, signal);
-    this.units = await fetchKeyUnits(this, rows, signal);
   }
 
   chooseInterval() {
@@ -186,16 +148,6 @@ export class Aggregation {
     throw Object.assign(new Error(message), { status: BAD_REQUEST });
   }
 
-  /** Return the parameters that select the series. If too many would be drawn singly, select only the first. */
-  async selectKeys(signal) {
-    const { history, selection } = this;
-    const parameters = { ...toKeyParameters(history, selection), keys: selection.keysSparql };
-    if (selection.combine) return parameters;
-    const { rows, hasMore } = await fetchHistoryRows(history.name, { ...parameters, last: 1, limit: MAX_KEYS }, signal);
-    this.hasMoreKeys = hasMore;
-    return { ...parameters, ...(hasMore && nameKeys(history, rows)) };
-  }
-
   async loadRows([start, end], signal) {
     const { history, interval } = this;
     // The intervals at the edges are loaded whole, except where a fixed period cuts them.
@@ -207,10 +159,7 @@ export class Aggregation {
       this.reader = new IntervalReader(history.name, { ...this.parameters, ...intervals }, interval.ms);
       return this.reader.load(signal);
     };
-    const { variables, rows } = await load(LOCAL_TIME_ZONE).catch(error => {
-      if (error.status !== BAD_REQUEST) throw error;
-      return load(formatIsoTime(Date.now()).slice(-6)); // the offset, because the broker may not know the zone's name
-    });
+    const { variables, rows } = await loadInLocalZone(load);
     this.labelColumns = variables.slice(0, variables.indexOf("time"));
     this.addRows(rows);
     this.initialCount = this.countIntervals();
@@ -231,20 +180,15 @@ export class Aggregation {
   }
 
   readValue(row) {
-    return { value: termToNumber(row[this.aggregate]), keyCount: termToNumber(row.series) ?? 1 };
+    return { value: termToNumber(row[this.aggregate]), keyCount: countKeys(row) };
   }
 
   addRows(rows) {
     for (const row of rows) {
       if (this.isMeter && !row[this.aggregate]) continue; // the interval begins with the last reading
-      const id = rowKey(row, this.labelColumns);
-      if (!this.seriesById.has(id)) {
-        if (this.seriesById.size === MAX_KEYS) this.hasMoreKeys = true;
-        else this.seriesById.set(id, { id, row, pointsByTime: new Map() });
-      }
       const time = parseTime(row.time.value);
       const point = { time, end: findIntervalEnd(time, this.interval), ...this.readValue(row) };
-      this.seriesById.get(id)?.pointsByTime.set(time, point);
+      this.findSeries(row)?.pointsByTime.set(time, point);
     }
   }
 

@@ -1,54 +1,38 @@
 // The views of a history's aggregates: a chart of lines or bars, numbers with trend lines, and bars of totals.
 
 import { BarChart } from "../charts/bar_chart.js";
-import { NO_VALUE, renderFigures } from "../charts/number_view.js";
+import { renderFigures } from "../charts/number_view.js";
 import { patchChildren } from "../charts/patch.js";
-import { nameRows } from "../charts/row_names.js";
 import { TimeChart } from "../charts/time_chart.js";
 import { renderTrendLine } from "../charts/trend_line.js";
-import { decideFormat, describeProblems } from "../charts/value_format.js";
 import { findExtent } from "../charts/values.js";
-import { el, pluralize, setText } from "../ui/dom.js";
-import { formatAge, formatDateTime, formatNumber } from "../ui/format.js";
+import { el, setText } from "../ui/dom.js";
+import { formatAge } from "../ui/format.js";
 import { ADDITIVE_AGGREGATES, COMBINATIONS } from "./aggregates.js";
 import { describeSpan, labelInterval, listIntervals } from "./calendar_intervals.js";
 import { coversInterval, describeCoverage } from "./coverage.js";
-import { HistoryDrawing, describeMissingPeriods } from "./history_display.js";
+import { HistoryDrawing } from "./history_display.js";
 import { findPauses } from "./history_model.js";
 import { UNKNOWN_UNIT } from "./key_units.js";
-import { describeLastReading } from "./recency.js";
 
 const EMPTY_TEXT = "No values in this period.";
-const MIXED_TEXT = "The units differ.";
 const MAX_NAMED_GROUPS = 3;
 const MAX_ROW_DELAY_MS = 60_000; // by which the present interval may arrive late, or the clocks may differ
 
-/** Base class for views of a HistoryResults that loads an Aggregation. A subclass implements `drawSeries`. */
+/** Base class for views of a HistoryResults that loads an Aggregation. A subclass's `drawSeries` can return a note. */
 class AggregationDisplay extends HistoryDrawing {
   redraw() {
-    const { excerpt: aggregation, timeRange, zoomRange } = this.history;
+    const { excerpt: aggregation, period } = this.history;
     if (!aggregation) return;
-    const [start, end] = zoomRange ?? timeRange ?? [-Infinity, Infinity];
-    const allSeries = aggregation.listSeries(this.options.unit);
-    const names = nameSeries(allSeries, aggregation, this.textOf);
-    const formats = this.decideFormats(allSeries.map(({ row }) => row));
-    const series = allSeries.map(({ points, ...details }, index) => ({
-      ...details,
-      ...names[index],
-      format: formats[index],
-      points: points.filter(point => point.end > start && point.time <= end),
-    }));
-    const missingPeriods = aggregation.missingPeriods.filter(period => period[0] < end && period[1] > start);
-    this.drawSeries(series, aggregation, missingPeriods);
-    const { silence } = aggregation;
-    this.element.classList.toggle("silent", silence.silentSince !== null);
-    this.showNotes(
-      describeSilence(silence, this.history.isPast),
-      describeMissingPeriods(missingPeriods),
+    const [start, end] = period;
+    const series = this.describeSeries(aggregation.listSeries(this.options.unit), aggregation);
+    for (const item of series) item.points = item.points.filter(point => point.end > start && point.time <= end);
+    const note = this.drawSeries(series, aggregation);
+    this.showHistoryNotes(
+      series,
+      note,
       describeMixedGroups(series),
-      this.describeAxis(series.filter(({ mixedUnits }) => !mixedUnits)),
-      describeProblems(formats),
-      aggregation.hasMoreKeys && `Showing the first ${series.length} series.`,
+      this.chart && this.describeAxis(series.filter(({ mixedUnits }) => !mixedUnits)),
       aggregation.reader.warning && `Warning: ${aggregation.reader.warning}`,
     );
   }
@@ -58,19 +42,16 @@ class AggregationDisplay extends HistoryDrawing {
 export class AggregationChart extends AggregationDisplay {
   constructor(history, label, options) {
     super(history, label, options);
-    const onZoom = zoomRange => {
-      history.zoomTo(zoomRange);
-      this.redraw();
-    };
     this.hasBars = options.type === "bar";
-    this.chart = new TimeChart(label, { isCompact: true, onZoom });
+    this.chart = new TimeChart(label, { isCompact: true, onZoom: this.zoomTo });
     this.caption = el("p", { class: "history-caption" });
     this.body.append(this.caption, this.chart.element);
   }
 
-  drawSeries(series, aggregation, missingPeriods) {
+  drawSeries(series, aggregation) {
+    const { missingPeriods } = this;
     const { timeRange, zoomRange } = this.history;
-    const { interval, isFilled, silentSince, title } = aggregation;
+    const { interval, isFilled, silence, title } = aggregation;
     const intervals = series.flatMap(({ points }) => points);
     const endsByTime = new Map(intervals.map(({ time, end }) => [time, end]));
     // The axis has room for the whole of each bar, and for the point of an interval that began before the range.
@@ -81,22 +62,22 @@ export class AggregationChart extends AggregationDisplay {
       intervals.some(({ isPartial }) => isPartial) && (this.hasBars ? "pale:\u00a0incomplete" : "○\u00a0incomplete");
     const description = describeAggregation(`${title} per ${interval.name}`, aggregation);
     setText(this.caption, [loneName, description, partialHint].filter(Boolean).join(" · "));
-    const drawnSeries = series.filter(({ mixedUnits }) => !mixedUnits);
-    Object.assign(this.chart, { zoomRange, unit: this.findSharedUnit(drawnSeries) });
+    this.chart.zoomRange = zoomRange;
     this.chart.startAtZero = this.hasBars || ADDITIVE_AGGREGATES.includes(aggregation.aggregate);
     this.chart.show(
       series.map(({ id, name, format, points }) => ({
         id,
         format,
-        name: this.appendOwnUnit(name || this.label, format, drawnSeries),
+        name: name || this.label,
         points: toLine(points, isFilled),
         partialTimes: new Set(points.filter(({ isPartial }) => isPartial).map(({ time }) => time)),
         describeTime: time => describeCoverage(points.find(point => point.time === time)),
       })),
       {
         timeRange: axisRange,
-        shadedPeriods: silentSince === null ? missingPeriods : [...missingPeriods, [silentSince, Date.now()]],
-        emptyText: series.length > drawnSeries.length ? MIXED_TEXT : EMPTY_TEXT,
+        shadedPeriods:
+          silence.silentSince === null ? missingPeriods : [...missingPeriods, [silence.silentSince, Date.now()]],
+        emptyText: describeEmptiness(series),
         ...(this.hasBars && {
           barEnds: endsByTime,
           barAxis: {
@@ -109,11 +90,6 @@ export class AggregationChart extends AggregationDisplay {
       },
     );
   }
-
-  destroy() {
-    this.chart.destroy();
-    super.destroy();
-  }
 }
 
 /** The number of the whole range or of the last interval for each series, with a small line of all intervals. */
@@ -121,11 +97,6 @@ export class TrendNumbers extends AggregationDisplay {
   constructor(history, label, options) {
     super(history, label, options);
     this.enableScrolling();
-  }
-
-  /** Return no note, because numbers share no axis. */
-  describeAxis() {
-    return "";
   }
 
   drawSeries(series, aggregation) {
@@ -137,7 +108,6 @@ export class TrendNumbers extends AggregationDisplay {
     const title = isPresentValue ? "" : aggregation.title;
     const isAlone = series.length === 1;
     const figures = series.map(({ name, iri, format, points, silence: { silentSince } }, index) => {
-      const number = finalPoints[index]?.value ?? null;
       const isOld = silentSince !== null;
       // The unfinished sum of an interval would look like a collapse.
       const trendPoints = ADDITIVE_AGGREGATES.includes(aggregation.aggregate) ? points.filter(coversInterval) : points;
@@ -145,17 +115,17 @@ export class TrendNumbers extends AggregationDisplay {
       return {
         ...(isAlone ? { name: title, detail: sharedSpan } : { name, iri, detail: ownDetail }),
         isOld,
-        text: number === null ? NO_VALUE : format.formatNumber(number),
-        unit: number === null ? "" : format.unit,
-        limit: format.findExceededLimit(number),
+        format,
+        value: finalPoints[index]?.value ?? null,
         trend: renderTrendLine(toLine(trendPoints, aggregation.isFilled), history.timeRange, format),
       };
     });
     const caption = series.length > 1 && [title, sharedSpan].filter(Boolean).join(" · ");
     patchChildren(this.body, [
       ...(caption ? [el("p", { class: "history-caption" }, caption)] : []),
-      renderFigures(figures, (series[0]?.format ?? decideFormat(this.options)).limits.length > 0, EMPTY_TEXT),
+      renderFigures(figures, EMPTY_TEXT),
     ]);
+    return describeLostKeys(series.filter((_, index) => finalPoints[index]?.lostKeyCount > 0));
   }
 }
 
@@ -164,7 +134,7 @@ export class TotalBars extends AggregationDisplay {
   constructor(history, label, options) {
     super(history, label, options);
     this.enableScrolling();
-    this.chart = new BarChart(label, { isCompact: true, format: decideFormat(options) });
+    this.chart = new BarChart(label, { isCompact: true });
     this.caption = el("p", { class: "history-caption" });
     this.body.append(this.caption, this.chart.element);
   }
@@ -177,12 +147,14 @@ export class TotalBars extends AggregationDisplay {
         ...findFinalPoint(item, aggregation, this.history.timeRange),
       }))
       .filter(({ value }) => Number.isFinite(value));
-    const emptyText = series.some(({ mixedUnits }) => mixedUnits) ? MIXED_TEXT : EMPTY_TEXT;
-    const span = bars.length ? describeSpan(findExtent(bars.flatMap(bar => bar.span))) : emptyText;
+    const span = bars.length ? describeSpan(findExtent(bars.flatMap(bar => bar.span))) : describeEmptiness(series);
     setText(this.caption, `${describeAggregation(aggregation.title, aggregation)} · ${span}`);
     this.chart.show(bars);
+    return describeLostKeys(bars.filter(({ lostKeyCount }) => lostKeyCount > 0));
   }
 }
+
+const describeEmptiness = series => (series.some(({ mixedUnits }) => mixedUnits) ? "The units differ." : EMPTY_TEXT);
 
 /** Return the point that stands for a series as one number, or undefined. */
 function findFinalPoint({ points, total }, { hasTotals, history }, timeRange) {
@@ -198,25 +170,17 @@ function describeMixedGroups(series) {
   if (groups.length === 0) return "";
   const units = [...new Set(groups.flatMap(({ mixedUnits }) => mixedUnits))];
   const advice = `Select keys with one unit${units.includes(UNKNOWN_UNIT) ? ", or state the missing one" : ""}.`;
+  return `Values in ${units.join(" and ")} cannot be combined${nameGroups(groups)}. ${advice}`;
+}
+
+/** Return the note on some groups whose one number lacks readings. */
+const describeLostKeys = groups => groups.length > 0 && `Incomplete${nameGroups(groups)}: some keys lack readings.`;
+
+/** Return the end of a phrase, such as " for North, South". */
+function nameGroups(groups) {
   const names =
     groups.length > MAX_NAMED_GROUPS ? `${groups.length} groups` : groups.map(({ name }) => name).join(", ");
-  return `Values in ${units.join(" and ")} cannot be combined${names && ` for ${names}`}. ${advice}`;
-}
-
-function describeSilence({ keyCount, silentCount, silentSince }, isPast) {
-  if (silentSince !== null)
-    return isPast
-      ? `This period has no reading after ${formatDateTime(silentSince)}.`
-      : describeLastReading(silentSince);
-  const subject = isPast ? "No reading at the end of this period" : "No recent reading";
-  return silentCount > 0 && `${subject} from ${formatNumber(silentCount)} of ${pluralize(keyCount, "key")}.`;
-}
-
-/** Return { name, iri } for each series. The name is empty if all keys are combined into one series. */
-function nameSeries(series, { labelColumns: keys }, textOf) {
-  const rows = series.map(({ row }) => row);
-  const names = nameRows(rows, { keys }, textOf);
-  return names.map(({ name, iri }) => ({ name: name || (keys.length ? "(none)" : ""), iri }));
+  return names && ` for ${names}`;
 }
 
 /** Return a caption such as "Mean per hour, sum for each area". */

@@ -1,36 +1,49 @@
-// How much of its interval and of its group an aggregate covers.
+// How much of its interval and of its group an aggregate covers. Charts, numbers and files all take that from here.
 
+import { findExtent } from "../charts/values.js";
 import { pluralize } from "../ui/dom.js";
+import { HELD_AGGREGATES } from "./aggregates.js";
 import { describeSpan } from "./calendar_intervals.js";
 import { summarizeRecency } from "./recency.js";
 
 /**
  * Return { time, end, value, span, lostKeyCount, isPartial } for each point of one series of an Aggregation.
  *
- * `span` is the part of the interval that the value covers. `lostKeyCount` counts the keys of a group that have
- * stopped contributing since the first point.
+ * `span` is the part of the interval that the value covers. `lostKeyCount` counts the keys of a group that lack all or
+ * some of that span. A key is not missed before its first interval, or if it had ended before the first point.
  *
  * @param keys The `keys` of the Recency that belong to the series.
  */
-export function markCoverage(points, keys, { history, isMeter, isFilled, limits, recency, selection }) {
+export function markCoverage(points, keys, aggregation) {
+  const { history, aggregate, isMeter, isFilled, limits, missingPeriods, recency, selection } = aggregation;
   const { silentSince, reportedUntil } = summarizeRecency(keys);
   const [earliest, latest] = limits;
-  const { spacingMs } = recency;
   // A meter's use is known up to its last reading. Any other reading stands for the time until the next is due,
   // unless it counts for the interval that it ends.
-  const looksBack = selection?.closed === "end" && !isFilled;
-  const knownUntil = isMeter ? reportedUntil : (silentSince ?? Infinity) + (looksBack ? 0 : spacingMs);
-  const firstTime = history.first ? Date.parse(history.first) - (looksBack ? spacingMs : 0) : -Infinity;
-  const stoppedMeters = isMeter ? keys.filter(({ isSilent, time }) => isSilent && time >= points[0]?.time) : [];
-  let maxKeyCount = 0;
+  const spacingMs = isFilled ? 0 : recency.spacingMs;
+  const looksBack = selection.closed === "end";
+  const findEnd = lastTime => lastTime + (looksBack || isMeter ? 0 : recency.spacingMs);
+  const findStart = (firstTime, start) => {
+    const knownFrom = firstTime - (looksBack ? spacingMs : 0);
+    return knownFrom - start >= spacingMs ? knownFrom : start;
+  };
+  const knownUntil = findEnd(isMeter && history.time ? reportedUntil : (silentSince ?? Infinity));
+  const firstTimeOf = ({ id }) => recency.firstTimesById.get(id) ?? Date.parse(history.first);
+  const firstTime = keys.length ? findExtent(keys.map(firstTimeOf))[0] : Date.parse(history.first);
+  const holdMs = HELD_AGGREGATES.includes(aggregate) ? 1000 * (history.max_hold_s ?? 0) : 0;
+  // A key adds nothing to a count while it has no points, nor to a history of states while it has no value.
+  const canLoseKeys = selection.combine && history.time && aggregate !== "count";
+  const members = canLoseKeys ? keys.filter(key => !key.isSilent || key.time + holdMs >= points[0]?.time) : [];
   return points.map(({ time, end, value, keyCount }) => {
-    const startsLate = firstTime < end && firstTime - time >= (isFilled ? 0 : spacingMs);
-    const start = Math.max(time, earliest, startsLate ? firstTime : time);
+    const start = Math.max(time, earliest, firstTime < end ? findStart(firstTime, time) : time);
     const span = [start, Math.max(start, Math.min(end, latest, knownUntil, Date.now()))];
-    maxKeyCount = Math.max(maxKeyCount, keyCount);
-    const expiredCount = isFilled && history.time ? maxKeyCount - keyCount : 0;
-    const lostKeyCount = isMeter ? stoppedMeters.filter(key => key.time < span[1]).length : expiredCount;
-    return { time, end, value, span, lostKeyCount, isPartial: span[0] > time || span[1] < end || lostKeyCount > 0 };
+    const dueKeys = members.filter(key => firstTimeOf(key) < span[1]);
+    const isCut = key => findStart(firstTimeOf(key), start) > start || (key.isSilent && findEnd(key.time) < span[1]);
+    const cutCount = HELD_AGGREGATES.includes(aggregate) ? 0 : dueKeys.filter(isCut).length;
+    const lostKeyCount = Math.max(dueKeys.length - keyCount, cutCount);
+    const hasGap = missingPeriods.some(period => period[0] < end && period[1] > time);
+    const isPartial = !coversInterval({ time, end, span }) || lostKeyCount > 0 || hasGap;
+    return { time, end, value, span, lostKeyCount, isPartial };
   });
 }
 
@@ -40,6 +53,6 @@ export const coversInterval = ({ time, end, span }) => span[0] === time && span[
 /** Describe the period that a point covers, and what the point lacks. */
 export function describeCoverage({ time, end, span, lostKeyCount, isPartial }) {
   if (span[0] === span[1]) return `${describeSpan([time, end])} (no reading)`;
-  if (lostKeyCount > 0) return `${describeSpan(span)} (lacks ${pluralize(lostKeyCount, "key")})`;
+  if (lostKeyCount > 0) return `${describeSpan(span)} (lacks readings of ${pluralize(lostKeyCount, "key")})`;
   return describeSpan(span) + (isPartial ? " (incomplete)" : "");
 }

@@ -7,15 +7,15 @@ import { TimeChart } from "../charts/time_chart.js";
 import { MIXED_QUANTITIES_NOTE, decideFormat, describeProblems, isLimitVariable } from "../charts/value_format.js";
 import { rowKey } from "../rdf/terms.js";
 import { el, pluralize } from "../ui/dom.js";
-import { formatDateTime } from "../ui/format.js";
+import { formatAge, formatDateTime, formatNumber } from "../ui/format.js";
 import { labeledButton } from "../ui/icons.js";
+import { COUNTING_AGGREGATES } from "./aggregates.js";
 import { planHistory } from "./history_model.js";
-import { describeLastReading } from "./recency.js";
 
 const MAX_TABLE_ROWS = 100;
 const MAX_DESCRIBED_PERIODS = 2;
 
-/** Base class for views of a HistoryResults. A subclass implements `redraw`. */
+/** Base class for views of a HistoryResults. A subclass implements `redraw`, and can have a `chart`. */
 export class HistoryDrawing extends DrawingView {
   constructor(history, label, options) {
     super(label, { isCompact: true, options });
@@ -28,34 +28,58 @@ export class HistoryDrawing extends DrawingView {
     this.resizeObserver.observe(this.element);
   }
 
+  zoomTo = zoomRange => {
+    this.history.zoomTo(zoomRange);
+    this.redraw();
+  };
+
   /** Take the limits of the series from the rows of a tile's key query. */
   setLimitRows(rows) {
     this.limitRows = rows;
     this.redraw();
   }
 
-  /** Return the format for each series of the excerpt, by the series' rows. */
-  decideFormats(seriesRows) {
-    const { history, units } = this.history.excerpt;
+  /** Return some series of an Excerpt or an Aggregation, each with its `name`, `iri` and `format`. */
+  describeSeries(allSeries, { history, units, aggregate, selection, labelColumns }) {
     const { key, key_columns: columns } = history;
-    const allUnits = seriesRows.flatMap(row => units.listUnits(row, this.options.unit));
-    return seriesRows.map(row => {
+    const seriesRows = allSeries.map(({ row }) => row);
+    const listUnits = row => units.listUnits(row, this.options.unit);
+    const allUnits = [...new Set(seriesRows.flatMap(listUnits))];
+    const names = nameRows(seriesRows, { keys: labelColumns }, this.textOf);
+    return allSeries.map((series, seriesIndex) => {
+      const { row } = series;
       const terms = { ...row, ...Object.fromEntries(key.map((name, index) => [name, row[columns[index]]])) };
       // The row of a group has its labels in place of a key. A label can be unbound.
-      const groupColumns = this.history.selection.combine && this.history.excerpt.labelColumns;
+      const groupColumns = selection.combine && labelColumns;
       const rows = this.limitRows.filter(limitRow => {
-        const names = groupColumns || Object.keys(limitRow).filter(name => terms[name] && !isLimitVariable(name));
-        return rowKey(limitRow, names) === rowKey(terms, names);
+        const variables = groupColumns || Object.keys(limitRow).filter(name => terms[name] && !isLimitVariable(name));
+        return rowKey(limitRow, variables) === rowKey(terms, variables);
       });
-      const [unit, otherUnit] = units.listUnits(row, this.options.unit);
-      return decideFormat(this.options, otherUnit ? "" : unit, { rows, keyColumns: key, allUnits });
+      const unit = COUNTING_AGGREGATES.includes(aggregate) ? null : listUnits(row).join(" or ");
+      const format = decideFormat(this.options, unit, { rows, keyColumns: key, allUnits });
+      // The name is empty if all keys are combined into one series.
+      const { name, iri } = names[seriesIndex];
+      return { ...series, format, iri, name: name || (labelColumns.length ? "(none)" : "") };
     });
   }
 
-  /** Return the unit that all series have, or "". */
-  findSharedUnit(series) {
-    const units = new Set(series.map(({ format }) => format.unit));
-    return units.size === 1 ? [...units][0] : "";
+  /** The periods that the broker lacks in the chosen one. */
+  get missingPeriods() {
+    const [start, end] = this.history.period;
+    return this.history.excerpt?.missingPeriods.filter(([from, to]) => from < end && to > start) ?? [];
+  }
+
+  /** Show what some results of `describeSeries` lack, and further sentences. */
+  showHistoryNotes(series, ...sentences) {
+    const { silence, hasMoreKeys } = this.history.excerpt;
+    this.element.classList.toggle("silent", silence.silentSince !== null);
+    this.showNotes(
+      describeSilence(silence, this.history.isPast),
+      describeMissingPeriods(this.missingPeriods),
+      ...sentences,
+      describeProblems(series.map(({ format }) => format)),
+      hasMoreKeys && `Showing the first ${series.length} series.`,
+    );
   }
 
   /** Return the note for series on one axis whose units differ or may differ, or "". */
@@ -66,11 +90,6 @@ export class HistoryDrawing extends DrawingView {
     return isUnknown && this.history.excerpt.units.hasSeveralQuantities ? MIXED_QUANTITIES_NOTE : "";
   }
 
-  /** Return the name of one of some series for a legend, with its unit if the series do not share one. */
-  appendOwnUnit(name, { unit }, series) {
-    return unit && !this.findSharedUnit(series) ? `${name} (${unit})` : name;
-  }
-
   /** Draw again, as a ResultsDisplay does. */
   refresh() {
     this.redraw();
@@ -78,6 +97,7 @@ export class HistoryDrawing extends DrawingView {
 
   destroy() {
     this.resizeObserver.disconnect();
+    this.chart?.destroy();
     super.destroy();
   }
 }
@@ -88,14 +108,13 @@ export class HistoryDisplay extends HistoryDrawing {
   constructor(history, label, { options = {}, onDraw = () => {} }) {
     super(history, label, options);
     this.onDraw = onDraw;
-    const onZoom = zoomRange => {
-      history.zoomTo(zoomRange);
-      this.redraw();
-    };
-    this.chart = new TimeChart(label, { isCompact: true, onZoom });
+    this.chart = new TimeChart(label, { isCompact: true, onZoom: this.zoomTo });
     this.table = el("table", { "aria-label": label });
     this.tableArea = el("div", { class: "wide", role: "group", "aria-label": label, tabindex: 0 }, this.table);
-    this.resetButton = labeledButton("Maximize", "Reset zoom", () => onZoom(null), { class: "quiet", hidden: true });
+    this.resetButton = labeledButton("Maximize", "Reset zoom", () => this.zoomTo(null), {
+      class: "quiet",
+      hidden: true,
+    });
     this.body.append(this.chart.element, this.tableArea, this.resetButton);
     this.redraw();
   }
@@ -105,31 +124,16 @@ export class HistoryDisplay extends HistoryDrawing {
     if (!excerpt || !timeRange) return this.drawNothing(excerpt);
     const period = zoomRange ?? timeRange;
     const plan = planHistory(excerpt, period, this.textOf);
-    const names = nameRows(
-      plan.series.map(({ row }) => row),
-      { keys: excerpt.history.key_columns },
-      this.textOf,
-    );
-    const formats = this.decideFormats(plan.series.map(({ row }) => row));
-    const series = plan.series
-      .map((item, index) => ({ ...item, format: formats[index] }))
-      .map((item, index, all) => ({ ...item, name: this.appendOwnUnit(names[index].name, item.format, all) }));
-    const overlaps = ([start, end]) => start < period[1] && end > period[0];
-    // The axis of a whole history starts at its first point, so it may not show a missing period.
-    const missingPeriods = excerpt.missingPeriods.filter(missing => excerpt.spanMs === Infinity || overlaps(missing));
-    const { omittedPeriod, interval, silentSince } = excerpt;
-    const isCut = omittedPeriod !== null && overlaps(omittedPeriod);
+    const series = this.describeSeries(plan.series, excerpt);
+    const { missingPeriods } = this;
+    const { omittedPeriod, interval } = excerpt;
+    const isCut = omittedPeriod !== null && omittedPeriod[0] < period[1] && omittedPeriod[1] > period[0];
     this.showTable(Boolean(plan.isTable));
     if (plan.isTable) this.drawTable(series);
     else this.drawChart(series, plan.levels, isCut ? [...missingPeriods, omittedPeriod] : missingPeriods);
-    this.element.classList.toggle("silent", silentSince !== null);
-    this.showNotes(
-      silentSince !== null && describeLastReading(silentSince),
-      describeMissingPeriods(missingPeriods),
+    this.showHistoryNotes(
+      series,
       !plan.isTable && !plan.levels && this.describeAxis(series),
-      describeProblems(formats),
-      excerpt.hasMoreKeys && `Showing the first ${pluralize(series.length, "key")}.`,
-      describeOmittedTerms(excerpt),
       plan.omittedCount && `Not drawn: ${pluralize(plan.omittedCount, "value")} without a number.`,
       plan.isTable
         ? plan.valueCount > MAX_TABLE_ROWS && `Showing the latest ${MAX_TABLE_ROWS} values.`
@@ -143,19 +147,15 @@ export class HistoryDisplay extends HistoryDrawing {
   drawNothing(excerpt) {
     this.showTable(false);
     this.chart.show([], { emptyText: excerpt ? "No values are recorded yet." : "Loading…" });
-    this.showNotes(describeMissingPeriods(excerpt?.missingPeriods ?? []), describeOmittedTerms(excerpt));
+    this.showNotes(describeMissingPeriods(this.missingPeriods));
     this.onDraw("");
   }
 
   drawChart(series, levels, shadedPeriods) {
-    const {
-      excerpt: { latestTime },
-      timeRange,
-      zoomRange,
-    } = this.history;
+    const { excerpt, timeRange, zoomRange } = this.history;
+    const { latestTime } = excerpt;
     const hasOnlyOlderPoints = Number.isFinite(latestTime) && latestTime < timeRange[0];
     const hint = hasOnlyOlderPoints ? ` The history ends at ${formatDateTime(latestTime)}.` : "";
-    this.chart.unit = levels ? "" : this.findSharedUnit(series);
     this.chart.zoomRange = zoomRange;
     this.chart.show(series, { timeRange, levels, shadedPeriods, emptyText: `No values in this period.${hint}` });
   }
@@ -184,15 +184,10 @@ export class HistoryDisplay extends HistoryDrawing {
     this.chart.element.hidden = isShown;
     this.resetButton.hidden = !isShown || !this.history.zoomRange;
   }
-
-  destroy() {
-    this.chart.destroy();
-    super.destroy();
-  }
 }
 
 /** Return the note on the periods that the broker lacks, which is empty if there are none. */
-export function describeMissingPeriods(periods) {
+function describeMissingPeriods(periods) {
   const texts = periods.slice(0, MAX_DESCRIBED_PERIODS).map(([start, end]) => {
     if (start === -Infinity) return end === Infinity ? "of any time" : `before ${formatDateTime(end)}`;
     return end === Infinity
@@ -203,7 +198,9 @@ export function describeMissingPeriods(periods) {
   return texts.length ? `This broker lacks the values ${texts.join(", and ")}.` : "";
 }
 
-function describeOmittedTerms(excerpt) {
-  const count = excerpt?.omittedTermCount;
-  return count && `Not requested: ${pluralize(count, "more key")}, for which the URL has no room.`;
+function describeSilence({ keyCount, silentCount, silentSince }, isPast) {
+  if (silentSince !== null && isPast) return `This period has no reading after ${formatDateTime(silentSince)}.`;
+  if (silentSince !== null) return `Last reading: ${formatAge(silentSince)}.`;
+  const subject = isPast ? "No reading at the end of this period" : "No recent reading";
+  return silentCount > 0 && `${subject} from ${formatNumber(silentCount)} of ${pluralize(keyCount, "key")}.`;
 }

@@ -1,7 +1,7 @@
 // Derives a drawing from an excerpt of a history. Nothing here depends on the page.
 
 import { countValues } from "./excerpt.js";
-import { findSilenceLimit } from "./recency.js";
+import { findSilenceLimit, findUsualSpacing } from "./recency.js";
 
 const MAX_LEVELS = 8;
 const MAX_SPACING_FACTOR = 3; // aggregates that are this many times further apart than usual are not joined
@@ -77,7 +77,7 @@ function sliceWithNeighbors(points, [start, end]) {
 /** Return a time within each long pause. Aggregates do not say whether the value was removed before a pause. */
 export function findPauses(points) {
   const spacings = points.slice(1).map(([time], index) => time - points[index][0]);
-  const usualSpacing = spacings.toSorted((a, b) => a - b)[Math.floor((spacings.length - 1) / 2)];
+  const usualSpacing = findUsualSpacing(points.map(([time]) => time));
   return spacings.flatMap((spacing, index) =>
     spacing > MAX_SPACING_FACTOR * usualSpacing ? [points[index][0] + spacing / 2] : [],
   );

@@ -5,9 +5,9 @@
 
 import { ConnectionError } from "../api/connection_error.js";
 import { session } from "../api/session.js";
-import { formatAge } from "../ui/format.js";
 import { Poller } from "../ui/poller.js";
 import { Excerpt } from "./excerpt.js";
+import { MAX_LISTED_KEYS } from "./key_selection.js";
 import { measureRange, parsePeriod } from "./time_ranges.js";
 
 const POLL_INTERVAL_MS = 1500;
@@ -61,6 +61,12 @@ export class HistoryResults extends EventTarget {
     return parsePeriod(this.selection.range)?.[1] < Date.now();
   }
 
+  /** The [start, end] that the user has chosen. */
+  get period() {
+    const isUnlimited = !this.timeRange || measureRange(this.selection.range) === Infinity;
+    return this.zoomRange ?? (isUnlimited ? [-Infinity, Infinity] : this.timeRange);
+  }
+
   /** One of "running", "live", "interrupted", "stopped" and "failed". */
   get state() {
     if (!this.isLive) return this.error ? "failed" : "stopped";
@@ -102,6 +108,13 @@ export class HistoryResults extends EventTarget {
     this.start();
   }
 
+  /** Return the excerpt, or if that has only the first keys, load another with all. */
+  loadAllKeys() {
+    if (!this.excerpt.hasMoreKeys) return this.excerpt;
+    const selection = { ...this.selection, maxKeys: MAX_LISTED_KEYS };
+    return this.excerptClass.load(selection, { ...this.planPeriod(), pixels: this.pixels });
+  }
+
   /** Set the width of the chart. */
   setWidth(width) {
     const pixels = Math.max(MIN_PIXELS, Math.round(width));
@@ -116,22 +129,13 @@ export class HistoryResults extends EventTarget {
     try {
       const hasChanged = await this.fetchPoints(signal);
       Object.assign(this, { warning: "", failures: 0 });
-      const hasAged = this.updateSilence();
-      if (this.moveTimeRange(hasChanged) || hasAged) this.emit("points");
+      this.isSilent = !this.isPast && this.excerpt.silence.silentSince !== null;
+      if (this.moveTimeRange(hasChanged)) this.emit("points");
     } catch (error) {
       if (signal.aborted) return;
       this.handleFailure(error);
     }
     if (this.state !== previousState || this.isSilent !== wasSilent) this.emit("state");
-  }
-
-  /** Update `isSilent`, and return whether the age that a view shows for the last reading has changed. */
-  updateSilence() {
-    const { silentSince } = this.excerpt;
-    const previousAge = this.ageText;
-    this.isSilent = !this.isPast && silentSince !== null;
-    this.ageText = silentSince === null ? "" : formatAge(silentSince);
-    return this.ageText !== previousAge;
   }
 
   /** Update the excerpt, or replace it if that is necessary. Return whether anything has changed. */

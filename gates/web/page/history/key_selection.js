@@ -6,6 +6,10 @@ import { tokenize, upperText } from "../rdf/tokenizer.js";
 
 /** The number of series that a chart draws at most. */
 export const MAX_KEYS = 20;
+/** The number of keys that one request can list. */
+export const MAX_LISTED_KEYS = 100_000;
+
+const MAX_TERM_PARAMETERS = 900; // the broker accepts 1,000 parameters in a request
 
 const createNotFoundError = message => Object.assign(new Error(message), { status: 404 });
 
@@ -27,18 +31,20 @@ export function checkKeyVariables({ name, key: variables }, names) {
 }
 
 /**
- * Return the terms to request for each key column.
+ * Return the parameters that select the keys of a tile.
  *
  * @param selection `keys` maps variables to lists of terms in N-Triples. `defaultKeys` is alike, but applies only to
- *   variables of the history's key for which `keys` has no terms.
+ *   variables of the history's key for which `keys` has no terms. `keysSparql` is a query that selects and labels keys.
  */
-export function toKeyParameters(history, { keys, defaultKeys = {} }) {
+export function toKeyParameters(history, { keys, defaultKeys = {}, keysSparql }) {
   const { key: variables, key_columns: columns } = history;
   checkKeyVariables(history, Object.keys(keys));
   const defaults = Object.entries(defaultKeys).filter(([name]) => variables.includes(name) && !keys[name]?.length);
-  return Object.fromEntries(
-    [...Object.entries(keys), ...defaults].map(([name, terms]) => [columns[variables.indexOf(name)], terms]),
-  );
+  const lists = Object.entries({ ...keys, ...Object.fromEntries(defaults) }).filter(([, terms]) => terms.length > 0);
+  if (!keysSparql && lists.flatMap(([, terms]) => terms).length > MAX_TERM_PARAMETERS)
+    return { keys: `SELECT * { ${lists.map(([name, terms]) => `VALUES ?${name} { ${terms.join(" ")} }`).join(" ")} }` };
+  const termsByColumn = Object.fromEntries(lists.map(([name, terms]) => [columns[variables.indexOf(name)], terms]));
+  return { ...termsByColumn, keys: keysSparql };
 }
 
 /** Return a key query without its columns of limits, which the broker would take for labels that split the groups. */

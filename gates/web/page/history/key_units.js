@@ -17,13 +17,13 @@ import { rowKey, serializeTerm } from "../rdf/terms.js";
 import { tokenize } from "../rdf/tokenizer.js";
 import { MAIN_VALUE_PROPERTY, UNIT_PROPERTY } from "../rdf/units.js";
 import { COUNTING_AGGREGATES } from "./aggregates.js";
+import { MAX_LISTED_KEYS } from "./key_selection.js";
 
 const SOSA = "http://www.w3.org/ns/sosa/";
 const FORBIDDEN = 403;
 export const UNKNOWN_UNIT = "an unknown unit";
 const MAX_BASES = 10;
 const MAX_SENSORS_PER_QUERY = 500;
-const MAX_LISTED_KEYS = 100_000;
 
 /** The units of the series of an Excerpt or an Aggregation. A series is one key, or a group of keys. */
 class KeyUnits {
@@ -45,11 +45,7 @@ class KeyUnits {
     return [...new Set(units)].sort().sort((a, b) => (a === UNKNOWN_UNIT) - (b === UNKNOWN_UNIT));
   }
 
-  /** Return how many keys the series with a row had when the units were fetched. */
-  countKeys(row) {
-    return this.findKeys(row).length;
-  }
-
+  /** Return the keys that the series with a row had when the units were fetched. */
   findKeys(row) {
     return this.keysBySeries.get(rowKey(row, this.labelColumns)) ?? [];
   }
@@ -57,11 +53,6 @@ class KeyUnits {
 
 /** Fetch the KeyUnits of an Excerpt or an Aggregation, given a row for each of its keys. */
 export async function fetchKeyUnits({ history, labelColumns, aggregate }, keyRows, signal) {
-  if (COUNTING_AGGREGATES.includes(aggregate))
-    return new KeyUnits(
-      labelColumns,
-      keyRows.map(row => ({ row, units: [] })),
-    );
   const index = findQuantityIndex(history);
   const sensorColumn = history.key_columns[index === 0 ? 1 : 0];
   const keys = keyRows.map(row => ({
@@ -94,18 +85,14 @@ export async function fetchKeyUnits({ history, labelColumns, aggregate }, keyRow
     unitsByQuantity.set(quantity, quantity && units.length === 1 ? units : []);
   }
   const findUnits = ({ units, quantity, hasReading }) => {
+    if (COUNTING_AGGREGATES.includes(aggregate)) return []; // so a count can combine any keys
     if (units.length > 0) return units;
     if (history.units?.[quantity]) return [history.units[quantity]];
     return hasReading ? [] : unitsByQuantity.get(quantity);
   };
   const convert = unit => (aggregate === "rate" ? `${unit}/h`.replace(/Wh\/h$/, "W") : unit);
-  return new KeyUnits(
-    labelColumns,
-    statedKeys.map(key => ({
-      ...key,
-      units: findUnits(key).map(convert),
-    })),
-  );
+  for (const key of statedKeys) key.units = findUnits(key).map(convert);
+  return new KeyUnits(labelColumns, statedKeys);
 }
 
 /** Fetch rows of { sensor, property, unit, isOwn } for the sensors of some keys. A reading can lack the unit. */

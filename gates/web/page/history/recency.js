@@ -4,14 +4,15 @@
 // has missed several readings at its usual spacing. That is a guess, so it only marks numbers, and never changes them.
 // A history without a time column records only changes, so its keys are never silent.
 
-import { fetchHistoryRows, parseTime } from "../api/histories.js";
+import { fetchHistoryRows, parseTime, toParameter } from "../api/histories.js";
 import { findExtent } from "../charts/values.js";
 import { rowKey } from "../rdf/terms.js";
-import { formatAge } from "../ui/format.js";
+import { nameKeys } from "./key_selection.js";
 import { DAY_MS } from "./time_ranges.js";
 
 const SAMPLE = { last: 8, limit: 2000 }; // the readings from which the spacing is estimated
 const MAX_CHECKED_KEYS = 10_000;
+const MAX_YOUNG_KEYS = 50; // each needs a request
 const MAX_MISSED_READINGS = 3;
 const MIN_SILENCE_MS = 300_000; // the clocks of a device and of the browser can differ by this much
 const CHECK_INTERVAL_MS = 60_000;
@@ -28,9 +29,6 @@ export function findSilenceLimit(history, spacingMs) {
   return spacingMs ? Math.max(MIN_SILENCE_MS, MAX_MISSED_READINGS * spacingMs) : DAY_MS;
 }
 
-/** Return a note such as "Last reading: 2 days ago." */
-export const describeLastReading = time => `Last reading: ${formatAge(time)}.`;
-
 /** The spacing and the latest readings of some keys of a history. */
 export class Recency {
   /**
@@ -39,18 +37,18 @@ export class Recency {
    */
   constructor(history, keyParameters, end, usesLaterReadings) {
     Object.assign(this, { history, end, usesLaterReadings });
-    this.parameters = { ...keyParameters, to: Number.isFinite(end) ? new Date(end).toISOString() : null };
+    this.parameters = { ...keyParameters, to: toParameter(end) };
     this.spacingMs = 0; // of a typical key, or 0 if that is unknown
     this.keys = []; // each is { id, row, time, isSilent }, where `row` also has the labels of the key
+    this.spacingsById = new Map();
+    this.firstTimesById = new Map();
   }
 
   async load(signal) {
-    if (!this.history.time) return;
     const { rows } = await fetchHistoryRows(this.history.name, { ...this.parameters, ...SAMPLE }, signal);
-    this.spacingsById = new Map();
     for (const [id, keyRows] of Map.groupBy(rows, row => rowKey(row, this.history.key_columns))) {
       const times = new Set(keyRows.map(({ time }) => parseTime(time.value))); // a point has a row for each label
-      if (times.size > 1) this.spacingsById.set(id, findUsualSpacing([...times]));
+      if (times.size > 1 && this.history.time) this.spacingsById.set(id, findUsualSpacing([...times]));
     }
     this.spacingMs = findMedian([...this.spacingsById.values()]) ?? 0;
     await this.check(signal);
@@ -64,7 +62,6 @@ export class Recency {
   /** Fetch the time of each key's last reading. */
   async check(signal) {
     const { history } = this;
-    if (!history.time) return;
     const present = Math.min(Date.now(), this.end);
     const parameters = {
       ...this.parameters,
@@ -80,6 +77,26 @@ export class Recency {
       return { id, row, time, isSilent: present - time > limitMs };
     });
     this.checkedAt = present;
+  }
+
+  /** Fetch when the keys began that are younger than a time. The others count as being as old as the history. */
+  async loadFirstTimes(since, signal) {
+    const { history, firstTimesById } = this;
+    const read = async parameters => (await fetchHistoryRows(history.name, parameters, signal)).rows;
+    const newKeys = this.keys.filter(({ id }) => !firstTimesById.has(id));
+    if (newKeys.length === 0) return;
+    const first = Date.parse(history.first) || 0;
+    const oldRows = await read({
+      ...this.parameters,
+      to: null,
+      at: toParameter(Math.max(since, first + 1)),
+    });
+    const oldIds = new Set(oldRows.map(row => rowKey(row, history.key_columns)));
+    for (const { id, row } of newKeys.filter(key => !oldIds.has(key.id)).slice(0, MAX_YOUNG_KEYS)) {
+      const [point] = await read({ ...nameKeys(history, [row]), limit: 1 });
+      if (point) firstTimesById.set(id, parseTime(point.time.value));
+    }
+    for (const { id } of newKeys) if (!firstTimesById.has(id)) firstTimesById.set(id, first);
   }
 }
 

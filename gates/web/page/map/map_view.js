@@ -45,13 +45,13 @@ export class MapView extends DrawingView {
     const isUnambiguous = positionColumns.every(({ system }) => system === "degrees");
     this.showControls(
       ["value", "Value", variableChoices(marks.columns.numbers)],
-      ["unit", "Unit", marks.unitChoices],
+      ["unit", "Unit", variableChoices(marks.units)],
       ["coordinates", "Coordinates", isUnambiguous && !this.options.coordinates ? [] : COORDINATE_CHOICES],
     );
     this.showNotes(
       describeProblems(problems, marks),
-      marks.hasOtherUnits && "Values in other units have no color.",
-      marks.note,
+      marks.hasOtherUnits && "Values in other units have a color only if they are beyond a limit.",
+      marks.column.note,
     );
     if (isPlan) this.hasBeenBlank = false;
     this.showLegend(marks);

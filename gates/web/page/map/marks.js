@@ -1,10 +1,10 @@
 // What markers, shapes and the legend say about places. A marker shows a value, or counts places.
 
+import { ColumnFormat } from "../charts/column_format.js";
 import { classifyColumns } from "../charts/columns.js";
 import { nameRows } from "../charts/row_names.js";
-import { decideFormat, describeProblems, isLimitVariable } from "../charts/value_format.js";
 import { findExtent } from "../charts/values.js";
-import { plainValue, termToNumber } from "../rdf/terms.js";
+import { termToNumber } from "../rdf/terms.js";
 import { el, pluralize } from "../ui/dom.js";
 import { findUsualRange } from "./color_range.js";
 
@@ -20,34 +20,30 @@ export const MARKER_CHOICES = [
 /** Names, values and colors of the places of one drawing. */
 export class Marks {
   /**
-   * Give each place its `value`. Those in the chosen unit also get a `level`, and an exceeded `limit`.
+   * Give each place its `value`, its `format` and an exceeded `limit`. Those in the chosen unit also get a `level`.
    *
    * The levels 0 and 1 are the ends of the scale of colors. Only an outlier has a level beyond them.
    */
   constructor(places, variables, rows, options, textOf) {
     const columns = classifyColumns(variables, rows);
     const variable = columns.numbers.includes(options.value) ? options.value : columns.values[0];
-    Object.assign(this, { variables, options, textOf, columns, variable, hasDots: options.markers === "dots" });
-    this.unitVariable = columns.unitsByValue.get(variable);
-    const unitOf = ({ row }) => row[this.unitVariable ?? columns.units[0]];
-    for (const place of places) place.value = termToNumber(place.row[variable]);
-    // Values in different units cannot share a color scale or limits, so only one unit has them.
+    const column = new ColumnFormat(options, variable, columns, rows, textOf);
+    Object.assign(this, { variables, column, textOf, columns, variable, hasDots: options.markers === "dots" });
+    for (const place of places) {
+      place.value = termToNumber(place.row[variable]);
+      place.format = column.formatOf(place.row);
+      place.limit = place.format.findExceededLimit(place.value);
+    }
+    // Values in different units cannot share a color scale, so only one unit has colors.
     const placesByUnit = Map.groupBy(
       places.filter(({ value }) => value !== null),
-      place => plainValue(unitOf(place)),
+      ({ row }) => column.findScale(row),
     );
-    const unitIds = [...placesByUnit.keys()].filter(Boolean).sort().slice(0, MAX_UNIT_CHOICES);
-    this.unitChoices = unitIds.map(id => [id, textOf(unitOf(placesByUnit.get(id)[0]))]);
+    this.units = [...placesByUnit.keys()].filter(Boolean).sort().slice(0, MAX_UNIT_CHOICES);
     this.hasOtherUnits = placesByUnit.size > 1;
-    // The option `unit` can name one of the units in the data by its IRI, as the control for it does.
-    const [chosenId, chosenText] = this.unitChoices.find(choice => choice.includes(options.unit)) ?? [];
-    if (chosenId || /^\w+:\S/.test(options.unit)) this.options = { ...options, unit: chosenText };
-    this.allUnits = this.unitVariable ? this.unitChoices.map(([, text]) => text) : [];
-    this.coloredPlaces = placesByUnit.get(chosenId ?? unitIds[0] ?? "") ?? [];
-    this.format = this.formatOf(this.coloredPlaces[0]?.row ?? {}, []);
-    const hasOwnLimits = variables.some(isLimitVariable);
-    const formats = this.coloredPlaces.map(({ row }) => (hasOwnLimits ? this.formatOf(row, [row]) : this.format));
-    this.note = describeProblems([...new Set(formats)]);
+    this.coloredPlaces = placesByUnit.get(column.options.unit) ?? placesByUnit.get(this.units[0] ?? "") ?? [];
+    this.format = column.decide(this.coloredPlaces[0]?.row ?? {});
+    this.exceededLimits = places.map(({ limit }) => limit).filter(Boolean);
     const values = this.coloredPlaces.map(({ value }) => value);
     this.extent = findExtent(values);
     // The scale of colors ends at the limits, because values beyond them have the color of their limit.
@@ -57,14 +53,8 @@ export class Marks {
       this.format.findExceededLimit(this.extent[side]) ? this.fullScale[side] : clamp(end),
     );
     const [min, max] = (this.scale = usualScale[0] < usualScale[1] ? usualScale : this.fullScale);
-    for (const [index, place] of this.coloredPlaces.entries()) {
+    for (const place of this.coloredPlaces)
       place.level = max > min ? (clamp(place.value) / 2 - min / 2) / (max / 2 - min / 2) : 0.5;
-      place.limit = formats[index].findExceededLimit(place.value);
-    }
-  }
-
-  formatOf(row, rows) {
-    return decideFormat(this.options, this.textOf(row[this.unitVariable]), { rows, allUnits: this.allUnits });
   }
 
   /** Return { name, iri } for each place. */
@@ -74,12 +64,6 @@ export class Marks {
       this.columns,
       this.textOf,
     );
-  }
-
-  formatQuantity({ row, value, level }) {
-    if (value === null) return "";
-    const format = level === undefined ? this.formatOf(row, []) : this.format;
-    return format.appendUnit(format.formatNumber(value));
   }
 
   /** Format a value in few enough characters for a marker. */
@@ -104,18 +88,17 @@ export class Marks {
     if (!subject)
       return share ? `${share} ${limits.map(describeLimit).join(" or ")}` : pluralize(places.length, "place");
     const others = places.length > 1 && (share || `and ${pluralize(places.length - 1, "more place")}`);
-    const parts = [name, this.formatQuantity(subject), ...limits.map(describeLimit), others];
+    const quantity = subject.value !== null && subject.format.formatQuantity(subject.value);
+    const parts = [name, quantity, ...limits.map(describeLimit), others];
     return parts.filter(Boolean).join(", ") || "1 place";
   }
 
   /** Render the entries of the legend. */
   renderLegend(explainsCounts) {
-    const { format, coloredPlaces, extent, scale, fullScale } = this;
+    const { format, coloredPlaces, exceededLimits, extent, scale, fullScale } = this;
     const entry = (...children) => el("span", { class: "entry" }, ...children);
     const sample = (classes, text) => el("span", { class: `mark ${classes}` }, text);
     const [hasLowOutliers, hasHighOutliers] = scale.map((end, side) => end !== fullScale[side]);
-    const formatQuantity = value => format.appendUnit(format.formatNumber(value));
-    const exceededLimits = coloredPlaces.map(({ limit }) => limit).filter(Boolean);
     const limits = summarizeLimits(coloredPlaces.length ? [...format.limits, ...exceededLimits] : []);
     return [
       coloredPlaces.some(({ limit }) => !limit) &&
@@ -123,10 +106,10 @@ export class Marks {
           el("span", { class: "name" }, this.variable),
           el("span", {}, hasLowOutliers && "≤\u00a0", format.formatNumber(scale[0])),
           el("span", { class: "ramp" }),
-          el("span", {}, hasHighOutliers && "≥\u00a0", formatQuantity(scale[1])),
+          el("span", {}, hasHighOutliers && "≥\u00a0", format.formatQuantity(scale[1])),
         ),
       (hasLowOutliers || hasHighOutliers) &&
-        entry(`All values: ${format.formatNumber(extent[0])} to ${formatQuantity(extent[1])}`),
+        entry(`All values: ${format.formatNumber(extent[0])} to ${format.formatQuantity(extent[1])}`),
       ...limits.map(limit =>
         entry(
           sample(limit.id, limit.sign),
@@ -149,7 +132,7 @@ export const clampLevel = level => Math.max(0, Math.min(1, level));
 function summarizeLimits(limits) {
   return [...Map.groupBy(limits, ({ id }) => id).values()]
     .map(([first, ...others]) =>
-      others.every(({ value }) => value === first.value) ? first : { ...first, amount: "the limit" },
+      others.every(({ amount }) => amount === first.amount) ? first : { ...first, amount: "the limit" },
     )
     .sort((a, b) => b.direction - a.direction);
 }
@@ -164,7 +147,7 @@ const describeLimit = ({ word, amount }) => `${word.toLowerCase()} ${amount}`;
  */
 export function summarize(places) {
   const coloredPlaces = places.filter(({ level }) => level !== undefined);
-  const exceedingPlaces = coloredPlaces.filter(({ limit }) => limit);
+  const exceedingPlaces = places.filter(({ limit }) => limit);
   const subjects = [exceedingPlaces, coloredPlaces, places].find(list => list.length > 0);
   const meanLevel = coloredPlaces.reduce((sum, { level }) => sum + level, 0) / coloredPlaces.length;
   return {

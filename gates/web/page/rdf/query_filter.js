@@ -8,6 +8,7 @@ import { tokenize, upperText } from "./tokenizer.js";
 
 const XSD_DATE_TIME = "http://www.w3.org/2001/XMLSchema#dateTime";
 const TYPED_TIME = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d?:\d\d)(:\d\d)?(\.\d+)?)? ?(Z|[+-]\d\d:\d\d)?$/;
+const NUMBER = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$/i;
 const GROUPING_KEYWORD = /^(GROUP|COUNT|SUM|AVG|MIN|MAX|SAMPLE|GROUP_CONCAT)$/i;
 
 /**
@@ -72,9 +73,9 @@ function buildCondition(expression, operator, value, sampleTerm, writeIri) {
   if (datatype?.startsWith(XSD_DATE_TIME)) return compareTime(expression, operator, value, sampleTerm, writeIri);
   if (operator !== "contains" && termToNumber(sampleTerm) !== null) {
     if (/^[\d.\s-]+,[\d,.\s]+$/.test(value)) throw new Error("write the number without a comma, as in 1000 or 21.5");
-    if (value.trim() === "" || !Number.isFinite(Number(value)))
-      throw new Error(`${value || "an empty value"} is not a number`);
-    return `${expression} ${operator} ${Number(value)}`;
+    // The digits stay as they are typed, because a JavaScript number would round a long one.
+    if (!NUMBER.test(value.trim())) throw new Error(`${value || "an empty value"} is not a number`);
+    return `${expression} ${operator} ${value.trim().replace(/\.$/, "")}`;
   }
   if (operator !== "contains" && datatype) {
     return `${expression} ${operator} ${JSON.stringify(validateLexicalForm(value, datatype))}^^${writeIri(datatype)}`;

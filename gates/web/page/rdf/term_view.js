@@ -4,7 +4,7 @@
 import { setCuttableText } from "../charts/text.js";
 import { showDialog } from "../ui/dialog.js";
 import { button, el } from "../ui/dom.js";
-import { LOCAL_TIME_ZONE, formatDateTime } from "../ui/format.js";
+import { LOCAL_TIME_ZONE, formatDateTime, isRounded } from "../ui/format.js";
 import { routeHref } from "../ui/router.js";
 import { cachedLabel, requestLabel } from "./labels.js";
 import { shortName } from "./short_name.js";
@@ -28,7 +28,8 @@ export function termText(term) {
     return `« ${["subject", "predicate", "object"].map(part => termText(term.value[part])).join(" ")} »`;
   const number = termToNumber(term);
   if (number !== null && LONG_FRACTION.test(term.value)) {
-    return String(Number(Math.abs(number) < 1 ? number.toPrecision(6) : number.toFixed(6)));
+    const text = String(Number(Math.abs(number) < 1 ? number.toPrecision(6) : number.toFixed(6)));
+    return isRounded(text, term.value) ? `≈${text}` : text;
   }
   const timestamp = termToTimestamp(term);
   if (timestamp === null) return term.value;

@@ -16,6 +16,7 @@ export class ResultsDisplay {
    * @param label Accessible name of the table or drawing.
    * @param settings `placeholder` is shown while there are no rows. `filterEntries(entries)` returns the entries to
    *   show. `isCompact` and `onOptionsChange()` are as in visualizations.js. `rowAction` is as for a ResultsTable.
+   *   `onPause()` is called when the display has been paused or resumed, or has taken other rows for its pause.
    */
   constructor(results, label, settings = {}) {
     const {
@@ -25,7 +26,7 @@ export class ResultsDisplay {
       onOptionsChange = () => {},
       rowAction = null,
     } = settings;
-    Object.assign(this, { results, label, isCompact, filterEntries, onOptionsChange });
+    Object.assign(this, { results, label, isCompact, filterEntries, onOptionsChange, onPause: settings.onPause });
     this.view = TABLE_VIEW;
     this.options = {};
     this.visualization = null;
@@ -72,6 +73,12 @@ export class ResultsDisplay {
       this.results.bag.entries.filter(({ state }) => state !== "removed").map(({ row }) => ({ row, state: "" }));
     this.pausedEntries = isPaused ? copyEntries() : null;
     this.refresh();
+    this.onPause?.();
+  }
+
+  /** The number of rows, as of the pause if there is one. */
+  get rowCount() {
+    return this.pausedEntries?.length ?? this.results.bag.size;
   }
 
   /** Return the rows that are shown. */
@@ -101,7 +108,7 @@ export class ResultsDisplay {
     const entries = this.entries();
     this.showOnly(entries.length ? this.table.element : this.placeholder);
     this.table.show(entries);
-    setText(this.tableNote, this.table.tileColumns?.note ?? "");
+    setText(this.tableNote, this.table.tileColumns?.column.note ?? "");
   }
 
   draw() {

@@ -7,7 +7,7 @@ import { announce } from "../ui/announce.js";
 import { throttle } from "../ui/batching.js";
 import { segmentedControl } from "../ui/controls.js";
 import { el, pluralize, setText } from "../ui/dom.js";
-import { downloadFile, resultsToCsv } from "../ui/download.js";
+import { downloadFile, nameFile, resultsToCsv } from "../ui/download.js";
 import { iconButton } from "../ui/icons.js";
 import { menuButton } from "../ui/menu.js";
 import { ChangeLog } from "./change_log.js";
@@ -31,6 +31,7 @@ export class ResultsView {
     this.display = new ResultsDisplay(results, label, {
       placeholder: el("div", {}, this.noRows, this.noMatches),
       onOptionsChange: onViewChange,
+      onPause: () => this.handleRows(),
       filterEntries: entries => this.search.filter(entries, results.variables),
     });
     this.viewSwitch = segmentedControl("View", VIEWS, id => {
@@ -108,7 +109,7 @@ export class ResultsView {
   }
 
   handleRows() {
-    const { size } = this.results.bag;
+    const size = this.display.rowCount;
     setText(this.rowCount, pluralize(size, "row") + (this.display.isPaused ? " (paused)" : ""));
     this.noRows.hidden = size > 0;
     this.noMatches.hidden = size === 0;
@@ -136,7 +137,6 @@ export class ResultsView {
   setPaused(isPaused) {
     this.display.setPaused(isPaused);
     this.pauseButton.setAttribute("aria-pressed", String(isPaused));
-    this.handleRows();
   }
 
   showChangeLog(isVisible) {
@@ -166,10 +166,11 @@ export class ResultsView {
           ? { head: {}, boolean: rows[0].boolean.value === "true" }
           : { head: { vars: variables }, results: { bindings: rows } },
       );
+    const name = nameFile("results", !this.results.warning && this.display.rows().length === this.display.rowCount);
     const item = (title, extension, type, serialize) => [
       "Download",
       title,
-      () => downloadFile(`results.${extension}`, type, serialize(this.display.rows())),
+      () => downloadFile(`${name}.${extension}`, type, serialize(this.display.rows())),
     ];
     return [
       item("CSV", "csv", "text/csv", rows => resultsToCsv(variables, rows)),

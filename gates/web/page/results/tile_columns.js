@@ -1,19 +1,14 @@
 // The columns of a table in a tile. Unlike the exact values of the Query view, they are made to be read at a glance.
 
+import { ColumnFormat } from "../charts/column_format.js";
 import { classifyColumns } from "../charts/columns.js";
-import {
-  chooseDecimals,
-  decideFormat,
-  describeProblems,
-  isLimitVariable,
-  renderLimitSign,
-} from "../charts/value_format.js";
+import { chooseDecimals, decideFormat } from "../charts/value_format.js";
 import { cachedLabel } from "../rdf/labels.js";
 import { TIME_WITH_ZONE, renderCuttableLink, renderTerm, shortName, termText } from "../rdf/term_view.js";
-import { rowKey, serializeTerm, termToNumber, termToTimestamp } from "../rdf/terms.js";
-import { el } from "../ui/dom.js";
+import { termToNumber, termToTimestamp } from "../rdf/terms.js";
 import { renderRelativeTime } from "../ui/relative_time.js";
 import { deriveTitle, parseColumnTitles } from "./column_titles.js";
+import { entriesToRows } from "./row_bag.js";
 
 const MAX_SAMPLED_ROWS = 500;
 const MAX_MEASURED_ROWS = 50;
@@ -26,9 +21,7 @@ export class TileColumns {
     this.options = options;
     this.hiddenNames = new Set(options.hiddenColumns?.match(/[^\s,?$]+/g));
     this.valueName = null; // of the column that has the unit and the limits
-    this.unitName = undefined; // of the column that states the unit of that one
-    this.allUnits = [];
-    this.note = ""; // on the limits that are not used
+    this.column = null; // the ColumnFormat of that one
     this.decimalsByName = new Map();
     this.titlesByName = parseColumnTitles(options.columnTitles);
     this.lengthsByName = new Map(); // the characters of a column's title and its longest value so far
@@ -47,16 +40,10 @@ export class TileColumns {
     if (isNarrow !== this.showsAges) this.lengthsByName.clear(); // ages need less room than times
     this.showsAges = isNarrow;
     const rows = entries.slice(-MAX_SAMPLED_ROWS).map(({ row }) => row);
-    const { numbers, values, unitsByValue } = classifyColumns(variables, rows);
-    this.valueName = variables.includes(this.options.value) ? this.options.value : values[0];
-    this.unitName = unitsByValue.get(this.valueName);
-    // A row that is out of sight can have another unit, or a wrong limit, too.
-    const describingNames = [this.unitName, ...variables.filter(isLimitVariable)].filter(Boolean);
-    const allRows = describingNames.length ? entries.map(({ row }) => row) : [];
-    const distinctRows = [...new Map(allRows.map(row => [rowKey(row, describingNames), row])).values()];
-    this.allUnits = [...new Set(distinctRows.map(row => termText(row[this.unitName])))].sort();
-    this.note = describeProblems(distinctRows.map(row => this.findFormat(this.valueName, row)));
-    for (const name of numbers) {
+    const columns = classifyColumns(variables, rows);
+    this.valueName = variables.includes(this.options.value) ? this.options.value : columns.values[0];
+    this.column = new ColumnFormat(this.options, this.valueName, columns, entriesToRows(entries), termText);
+    for (const name of columns.numbers) {
       const decimals = chooseDecimals(rows.map(row => termToNumber(row[name]) ?? 0));
       // The decimal places never decrease, so that live values do not make the column jitter.
       this.decimalsByName.set(name, Math.max(decimals, this.decimalsByName.get(name) ?? 0));
@@ -67,7 +54,13 @@ export class TileColumns {
       const length = this.getTitle(name).length + Math.max(0, ...lengths);
       this.lengthsByName.set(name, Math.max(length, this.lengthsByName.get(name) ?? 0));
     }
-    return JSON.stringify([this.valueName, this.allUnits, [...this.decimalsByName], isNarrow, this.namesakes.size]);
+    return JSON.stringify([
+      this.valueName,
+      this.column.allUnits,
+      [...this.decimalsByName],
+      isNarrow,
+      this.namesakes.size,
+    ]);
   }
 
   addNamesakes(terms) {
@@ -78,13 +71,12 @@ export class TileColumns {
   }
 
   findFormat(name, row) {
-    if (name !== this.valueName) return PLAIN_FORMAT;
-    return decideFormat(this.options, termText(row[this.unitName]), { rows: [row], allUnits: this.allUnits });
+    return name === this.valueName ? this.column.formatOf(row) : PLAIN_FORMAT;
   }
 
   /** Return whether a change of some columns changes how another column's cell looks. */
   dependsOn(name, changedNames) {
-    return name === this.valueName && changedNames.some(other => other === this.unitName || isLimitVariable(other));
+    return name === this.valueName && changedNames.some(other => this.column.describingVariables.includes(other));
   }
 
   /** Estimate the characters of a cell. */
@@ -95,7 +87,7 @@ export class TileColumns {
   }
 
   showsUnitColumn(row) {
-    return Boolean(row[this.unitName]) && !this.hiddenNames.has(this.unitName);
+    return Boolean(row[this.column.unitVariable]) && !this.hiddenNames.has(this.column.unitVariable);
   }
 
   /** A time without a zone has no known age. */
@@ -111,20 +103,14 @@ export class TileColumns {
       );
     }
     if (this.isShownAsAge(term)) return renderRelativeTime(termToTimestamp(term));
-    const number = termToNumber(term);
-    if (number === null) return term ? renderText(term) : "";
+    if (termToNumber(term) === null) return term ? renderText(term) : "";
     const format = this.findFormat(name, row);
     const decimals = format.decimals ?? this.decimalsByName.get(name);
     // Years, IDs and coordinates must get no separators and lose no digits. A unit or a limit marks a quantity.
     const isAsWritten = format.decimals === null && !decimals && !format.unit && format.limits.length === 0;
-    const limit = format.findExceededLimit(number);
-    const text = isAsWritten ? termText(term) : format.formatNumber(number, decimals);
-    return el(
-      "span",
-      { class: limit && `beyond-limit ${limit.id}`, title: serializeTerm(term) },
-      limit && renderLimitSign(limit),
-      this.showsUnitColumn(row) ? text : format.appendUnit(text),
-    );
+    return isAsWritten
+      ? renderTerm(term)
+      : format.render(term.value, { decimals, showsUnit: !this.showsUnitColumn(row) });
   }
 }
 

@@ -25,6 +25,9 @@ export function csvLine(values) {
 
 const isNumber = text => !Number.isNaN(Number(text));
 
+/** Return a file's name without its extension. It says if the file lacks some of the data. */
+export const nameFile = (name, isWhole) => (isWhole ? name : `${name}-incomplete`);
+
 /** Make the browser save a text as a file. */
 export function downloadFile(fileName, type, text) {
   const url = URL.createObjectURL(new Blob([text], { type }));

@@ -12,8 +12,14 @@ const pad = number => String(number).padStart(2, "0");
 export const limitText = text =>
   text.length > MAX_TEXT_CHARACTERS ? `${text.slice(0, MAX_TEXT_CHARACTERS - 1).toWellFormed()}…` : text;
 
-/** Round a number for reading: 4,139 or 21.35 or 0.00421. */
+/** Round a number, or the text of a numeric literal, for reading: 4,139 or 21.35 or 0.00421. */
 export const formatNumber = number => (Math.abs(number) < 1 ? SMALL : WHOLE_OR_ROUNDED).format(number);
+
+/** Return whether the text that shows a number has other digits than the number's exact text. */
+export function isRounded(text, exactText) {
+  const readDigits = number => number.replace(/e.*|\D/gi, "").replace(/^0+|(?<!0)0+$/g, "");
+  return readDigits(text) !== readDigits(exactText);
+}
 
 /** Format milliseconds since 1970 as the local time of day: 17:38:23. */
 export function formatTime(timestamp) {

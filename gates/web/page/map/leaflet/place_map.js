@@ -2,9 +2,9 @@
 //
 // Leaflet's controls and string contents parse markup, which the page forbids. So these modules build such elements.
 
-import { formatQuantity } from "../../charts/values.js";
 import { createZoomTools } from "../../charts/viewport.js";
 import { el, pluralize, setText } from "../../ui/dom.js";
+import { formatNumber } from "../../ui/format.js";
 import { CRS, LeafletMap } from "../../vendor/leaflet.js";
 import { findBounds, measureBounds } from "../geometry.js";
 import { Background } from "./background.js";
@@ -107,7 +107,7 @@ export class PlaceMap {
       .map(factor => factor * 10 ** Math.floor(Math.log10(maxMeters)))
       .find(length => length <= maxMeters);
     this.ruler.style.setProperty("--length", `${meters / metersPerPixel}px`);
-    setText(this.ruler, meters < 1000 ? formatQuantity(meters, "m") : formatQuantity(meters / 1000, "km"));
+    setText(this.ruler, meters < 1000 ? `${formatNumber(meters)} m` : `${formatNumber(meters / 1000)} km`);
   }
 
   destroy() {

@@ -2,7 +2,6 @@
 
 import { describeLimit, renderName } from "../../charts/drawing_view.js";
 import { patchChildren } from "../../charts/patch.js";
-import { renderLimitSign } from "../../charts/value_format.js";
 import { plainValue } from "../../rdf/terms.js";
 import { button, el, pluralize } from "../../ui/dom.js";
 import { iconButton } from "../../ui/icons.js";
@@ -86,13 +85,7 @@ export class PlacePopup {
     this.zoomButton.hidden = places.length < 2 || measureBounds(this.findBounds()) === 0;
     const listedPlaces = places.toSorted((a, b) => !a.limit - !b.limit).slice(0, MAX_LISTED_PLACES);
     const names = marks.name(listedPlaces).map(({ name, iri }) => renderName({ name: name || "Place", iri }));
-    const renderValue = place =>
-      el(
-        "span",
-        { class: place.limit && `beyond-limit ${place.limit.id}` },
-        place.limit && renderLimitSign(place.limit),
-        marks.formatQuantity(place),
-      );
+    const renderValue = ({ row, value, format }) => value !== null && format.render(row[marks.variable].value);
     const renderCell = (place, name) => {
       const term = place.row[name];
       if (name === marks.variable && place.value !== null) return renderValue(place);
@@ -101,7 +94,7 @@ export class PlacePopup {
     const [place] = places;
     const isSingle = places.length === 1;
     const repeatsOtherCell = name =>
-      name === marks.unitVariable || marks.textOf(place.row[name]) === names[0].textContent;
+      name === marks.column.unitVariable || marks.textOf(place.row[name]) === names[0].textContent;
     const pairs = isSingle
       ? marks.variables
           .filter(name => place.row[name] && !repeatsOtherCell(name))
