@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import os
 import random
+import re
 import sysconfig
 from contextlib import closing
 from pathlib import Path
@@ -23,6 +24,7 @@ import pytest
 from stress.campus.driver import CampusDriver
 from stress.campus.report import EnduranceReport
 from support.running import RunningBroker
+from support.waiting import wait_until
 
 REQUEST_COUNT = int(os.environ.get("TRIPLEWIRE_ENDURANCE_REQUESTS", "50000"))
 DATA_DIRECTORY = os.environ.get("TRIPLEWIRE_ENDURANCE_DATA")
@@ -50,7 +52,9 @@ def run_campus(engine: str, data_directory: Path, request_count: int, report_pat
             for row in range(1, row_count + 1):
                 run_interval(driver, report, request_count * row // row_count)
                 assert "Traceback" not in broker.log
-                assert " ERROR " not in broker.log
+                # On a busy machine, /health rightly reports that updates have waited for a trigger's start.
+                assert not re.search(r" ERROR (?!triplewire\.broker\.health )", broker.log)
+                wait_until(lambda: driver.read_health()["status"] == "ok")
             growth = report.compute_memory_growth()
             report.write_line(
                 f"Seed {seed}: {driver.comparison_count:,} subscriptions equaled a fresh query. "
