@@ -466,6 +466,18 @@ def test_triggers_do_not_run_again_for_their_handled_solutions(stored):
         assert len(client.select("SELECT * { ?ticket <urn:ticketFor> <urn:pump> }")) == 7
 
 
+@with_stored("protected")
+def test_shapes_stay_required_and_rules_and_a_trigger_on_a_sum_continue(stored):
+    assert "unprotect shapes" in run("serve", "--data", "data", *FREE_PORTS, status=1).stderr
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        query = "SELECT ?node { ?node a <urn:Fed> } ORDER BY ?node"
+        stored.check("fed nodes", client.select(query))
+        client.update("DELETE DATA { <urn:south> <urn:open> true } ; INSERT DATA { <urn:north> <urn:open> true }")
+        assert [row["node"]["value"] for row in client.select(query)] == ["urn:mill", "urn:plant", "urn:south"]
+        assert len(client.select("SELECT * { ?ticket <urn:ticketFor> <urn:north> }")) == 1
+
+
 @with_stored("late")
 def test_late_alarm_remains_and_its_readings_raise_no_second_one(stored):
     # A broker deletes the marks of waiting readings soon after its start, so read them before starting one.

@@ -403,6 +403,19 @@ def write_handled():
         Client(broker.http).update(f"INSERT DATA {{ <urn:pump> <urn:fault> {faults} }}")
 
 
+def write_protected():
+    """Write the demand for shapes, a count of deleted terms, a recursive rule's triples, and the mark of a sum."""
+    with serve("--config", "broker.toml") as broker:
+        client = Client(broker.http)
+        houses = " ".join(f"<urn:house{n}> <urn:on> <urn:north> ; <urn:load> {n}.1e0 ." for n in range(20))
+        client.update(f"""INSERT DATA {{ {houses}
+            <urn:plant> a <urn:Fed> ; <urn:feeds> <urn:north>, <urn:south> . <urn:south> <urn:open> true .
+            <urn:north> <urn:feeds> <urn:farm> . <urn:south> <urn:feeds> <urn:mill> ; <urn:note> "{"old " * 50_000}"
+        }}""")
+        client.update("DELETE WHERE { ?line <urn:note> ?note }")
+    assert Path("data/dead-terms.json").exists()
+
+
 def write_unpaged():
     """Write the state of a removed pager, the quantities that an input has seen, and a pending alarm of two results."""
     pager = WebhookServer().start()
@@ -506,6 +519,7 @@ WRITERS = {
     "copied": write_copied,
     "late": write_late,
     "handled": write_handled,
+    "protected": write_protected,
     "unpaged": write_unpaged,
     "undoing": write_undoing,
     "followed": write_followed,
