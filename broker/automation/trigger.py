@@ -89,6 +89,7 @@ class Trigger:
         self._unconfirmed: dict[Row, Cause] = {}
         self._stopped: set[Row] = set()
         self._stop_reason = ""
+        self._handled_roundings: dict[Row, Row] = {}  # for a solution that is done because a close one had its run
         self._new_values: deque[int] = deque(maxlen=_MAX_REMEMBERED_NEW_VALUES)  # hashes, as a value can be long
         self._batch_size = _MAX_BATCH_SIZE
         self._backlog_since_ns: int | None = None
@@ -119,6 +120,7 @@ class Trigger:
         for row in delta.removed:
             if row not in self._rows:
                 self._cancel_run(row)
+                self._handled_roundings.pop(row, None)
         self._clear_error_if_recovered()
         if self.marks is not None:
             self.marks.must_read |= not notification.sequence
@@ -143,8 +145,21 @@ class Trigger:
 
     def _drop_rows_close_to_done_rows(self, new_rows: list[Row], removed_rows: Iterable[Row]) -> list[Row]:
         """Leave out the solutions that take the place of done ones, and differ only in the last digits of a sum."""
-        done = {round_row(row, self.summed_columns) for row in removed_rows if self.is_done(row)}
-        return [row for row in new_rows if done.isdisjoint(list_close_roundings(row, self.summed_columns))]
+        # A new solution is compared with the one that had the run. Otherwise many small changes could add up unnoticed.
+        handled_roundings = {
+            self._handled_roundings.get(row) or round_row(row, self.summed_columns)
+            for row in removed_rows
+            if self.is_done(row)
+        }
+        changed_rows = []
+        for row in new_rows:
+            for rounding in list_close_roundings(row, self.summed_columns):
+                if rounding in handled_roundings:
+                    self._handled_roundings[row] = rounding
+                    break
+            else:
+                changed_rows.append(row)
+        return changed_rows
 
     def record_subscription_failure(self, error: BrokerError, now_ns: int) -> None:
         """Suspend the trigger until it has subscribed again."""
@@ -160,6 +175,7 @@ class Trigger:
         self._backlog_since_ns = None
         for rows in (self._rows, self._pending, self._failed, self._unconfirmed, self._stopped):
             rows.clear()
+        self._handled_roundings.clear()
         self._run_retry.reset()
         self.subscribe_retry.reset()
         if self.marks is not None:

@@ -253,6 +253,16 @@ def test_rounding_error_of_a_sum_causes_no_run_when_its_query_becomes_slow():
         assert broker.select(TICKETS) == ["s3"]
 
 
+def test_small_changes_of_a_sum_cause_a_run_once_they_add_up(start):
+    with start(overload=OVERLOAD % "SUM(?kw)") as broker:
+        broker.update("INSERT DATA { [] :at :s1 ; :kw '1200000'^^xsd:float . [] :at :s2 ; :kw '1500000'^^xsd:float }")
+        broker.update("DELETE WHERE { ?ticket :for ?site }")
+        for update_count, expected_tickets in ((1, []), (4, ["s1", "s2"])):
+            for _ in range(update_count):
+                broker.update("INSERT { [] :at ?site ; :kw '0.5'^^xsd:float } WHERE { VALUES ?site { :s1 :s2 } }")
+            assert broker.select(TICKETS) == expected_tickets
+
+
 def test_mark_of_a_sum_without_a_rounded_digest_is_recognized(start):
     with start(overload=OVERLOAD % "SUM(?kw)") as broker:
         add_meters(broker)
