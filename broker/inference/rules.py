@@ -20,8 +20,8 @@ from triplewire.broker.sparql.prologue import Prologue, end_of_declarations
 from triplewire.broker.sparql.unbound_variables import describe_unbound_variables
 from triplewire.broker.sparql.validation import check_syntax
 
-from .clauses import Atom, Clause, Rule
-from .facts import AUXILIARY_PREFIX, FactSet, is_auxiliary
+from .clauses import Atom, Clause, Rule, is_variable
+from .facts import AUXILIARY_PREFIX, FactSet, is_auxiliary, parse_term
 from .paths import MAX_BRANCHES, TooManyBranchesError
 from .strata import Dependencies, NegativeCycleError
 from .translation import InvalidRuleError, RuleTranslator
@@ -220,4 +220,12 @@ def _is_plain_pattern(item: object) -> bool:
 
 
 def _list_terms(atoms: Iterable[Atom]) -> list[list[str]]:
-    return [[term.removeprefix("?") for term in atom] for atom in atoms]
+    """Spell patterns for a digest. The spelling must not change, because brokers of other versions compare digests."""
+    blank_node_names: dict[str, str] = {}
+
+    def spell(term: str) -> str:
+        if term.startswith("?_:"):
+            return blank_node_names.setdefault(term, f"\0{len(blank_node_names)}")
+        return term[1:] if is_variable(term) else str(parse_term(term))
+
+    return [list(map(spell, atom)) for atom in atoms]

@@ -97,6 +97,15 @@ def test_shared_digests(checked):
     }
 
 
+def test_shared_digest_of_a_rule_with_blank_nodes_and_a_triple_term(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    where = "?a <urn:p> [ <urn:q> ?b ], _:x, <<( <urn:s> <urn:p> 1 )>>"
+    Path("rules.rq").write_text(f"CONSTRUCT {{ ?a <urn:r> ?b }} WHERE {{ {where} }}")
+    Path("broker.toml").write_text('inference.rules = ["rules.rq"]')
+    checked = check_settings(load(Path("broker.toml"), environment={}))
+    assert checked.shared_digests == {"inference": "9635f958c16ae2bf238a81cc89d03684"}  # as in version 2.0.0
+
+
 def test_digests_of_conversions(checked):
     assert {name: converter.digest for name, converter in checked.sections[ConnectorsPart].items()} == {
         "listed": "84624e391f7e8b1cca2b49d0a8ad775f",
