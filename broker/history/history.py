@@ -62,6 +62,7 @@ class History:
         """Return the history's entry in the health report."""
         skipping = "" if self.definition.settings.filters else self.tracker.skipped_rows.describe_problem()
         failures = self.damage, self.writer.describe_problem(), self.tracker.error
+        loss = self.file.loss_report.describe_problem()
         return {
             "recorded": self.file.recorded_point_count,
             "waiting": self.writer.waiting_change_count,
@@ -69,7 +70,8 @@ class History:
             "deleted": self.writer.deleted_point_count,
             "failures": self.writer.failure_count + self.tracker.failure_count,
             "size": self.file.size_bytes,
-            "trouble": join_problems((*failures, skipping, self.file.loss_report.describe_problem())),
+            "recovered": bool(loss) and not (any(failures) or skipping),
+            "trouble": join_problems((*failures, skipping, loss)),
         }
 
     def close(self) -> None:

@@ -81,6 +81,7 @@ def test_updates_are_refused_while_the_file_cannot_be_written_and_no_point_is_lo
         health = read_health(broker)
         assert health["problems"]["history"]["reason"].startswith("values:")
         assert health["history"]["waiting"] == count
+        assert not health["history"]["of"]["values"]["recovered"]
         assert get_history(broker, "values").headers["Triplewire-Missing"].endswith("/..")
     wait_until(lambda: read_health(broker)["status"] == "ok")
     set_value(broker, "a", count)

@@ -157,6 +157,7 @@ def test_period_whose_records_are_deleted_is_reported_as_missing(start, tmp_path
     assert values == [("changed", "1"), ("changed", "3"), ("removed", "1"), ("removed", ""), ("same", "1")]
     missing_from, missing_to = response.headers["Triplewire-Missing"].split("/")
     assert missing_from == first_time
+    assert HTTP.get(f"{broker.http}/health").json()["history"]["of"]["values"]["recovered"]
     assert HTTP.get(f"{broker.http}/history").json()["histories"][0]["missing"] == [
         {"from": missing_from, "to": missing_to}
     ]
