@@ -208,6 +208,35 @@ def test_key_query_keeps_its_graphs_when_its_limits_are_left_out(call, broker):
     assert response.text.split() == ["s", "urn:a"]
 
 
+@pytest.mark.promise
+def test_key_query_of_points_may_have_only_limits_but_no_misspelled_key(shared_page, broker):
+    page = shared_page
+    show(
+        page,
+        broker,
+        {"title": "Limit", "history": TEMPERATURE | {"keyQuery": "SELECT (26 AS ?warnAbove) {}"}},
+        {
+            "title": "Typo",
+            "history": {
+                "name": "readings",
+                "keyQuery": "SELECT ?sensor (ex:temperature AS ?propety) { ?sensor ex:limit [] }",
+            },
+        },
+    )
+    expect(tile(page, "Limit").locator(".chart-plot")).to_have_accessible_name(re.compile("above 26", re.IGNORECASE))
+    expect(tile(page, "Typo")).to_have_attribute("data-state", "failed")
+    expect(tile(page, "Typo")).to_contain_text("?propety")
+
+
+@pytest.mark.promise
+def test_limit_of_single_rows_applies_to_their_average_but_not_to_their_sum(shared_page, broker):
+    rows = {"sparql": "SELECT * { VALUES (?value ?warnAbove) { (35 30) (40 30) } }", "view": "number"}
+    tiles = [rows | {"title": name, "options": {"summary": name, "warnAbove": "100"}} for name in ("average", "sum")]
+    show(shared_page, broker, *tiles)
+    expect(shared_page.locator(".quantity")).to_have_text(["37.5", "75"])
+    expect(shared_page.locator(".quantity.beyond-limit")).to_have_text(["37.5"])
+
+
 def test_number_disappears_when_a_key_in_another_unit_joins_its_group(shared_page, broker):
     post_update(broker, "INSERT DATA { sensor:a a ex:Roof . sensor:late a ex:Roof }")
     roof = TEMPERATURE | {"keyQuery": "SELECT ?sensor { ?sensor a ex:Roof }", "combine": "mean"}

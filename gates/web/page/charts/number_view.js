@@ -67,10 +67,10 @@ export class NumberView extends DrawingView {
     const groups = [...Map.groupBy(numericRows, column.findScale)];
     return groups.slice(0, MAX_TILES).map(([scale, group]) => {
       const value = compute(group.map(row => termToNumber(row[variable])));
-      // An extreme is the value of a row, and so has that row's limits.
+      // An extreme is the value of a row, and so has that row's limits. Those of single rows do not apply to a sum.
       const sources = ["min", "max"].includes(id) ? group.filter(row => termToNumber(row[variable]) === value) : group;
       const detail = !column.unitVariable && groups.length > 1 && `Rows with ${scale || "no unit"}`;
-      return { name, detail, value, format: column.decide(sources[0], sources) };
+      return { name, detail, value, format: column.decide(sources[0], id === "sum" ? [] : sources) };
     });
   }
 

@@ -155,11 +155,11 @@ class HistoryContent {
   }
 
   readKeySelection() {
-    if (!this.keyQuery) return {};
+    const { sparql, results } = this.keyQuery ?? {};
+    const queryColumns = results?.variables.filter(name => !isLimitVariable(name)) ?? [];
     // A column of the query takes the place of the checked terms of that key.
-    const { sparql, results } = this.keyQuery;
-    const keys = Object.entries(this.history.keys).filter(([name]) => !results.variables.includes(name));
-    return { keys: Object.fromEntries(keys), keysSparql: omitLimitColumns(sparql, results.variables) };
+    const keys = Object.fromEntries(Object.entries(this.history.keys).filter(([name]) => !queryColumns.includes(name)));
+    return { keys, queryColumns, keysSparql: omitLimitColumns(sparql, results?.variables ?? []) };
   }
 
   /** Serialize all keys in the chosen period. A last column has the series' unit, if any series has one. */

@@ -14,7 +14,7 @@ import { fetchHistoryRows, parseTime, toParameter } from "../api/histories.js";
 import { findExtent } from "../charts/values.js";
 import { termToNumber } from "../rdf/terms.js";
 import { IntervalReader, deleteFrom } from "./interval_reader.js";
-import { nameKeys } from "./key_selection.js";
+import { checkKeyVariables, nameKeys } from "./key_selection.js";
 import { MAX_GROWTH, SeriesSet, loadInLocalZone, sortPoints } from "./series_set.js";
 import { DAY_MS, chooseInterval } from "./time_ranges.js";
 
@@ -24,6 +24,7 @@ const STATE_AGGREGATES = { aggregates: "count,min,max,weighted_mean", fill: "pre
 export class Excerpt extends SeriesSet {
   constructor(history, selection, period) {
     super(history, selection, period);
+    checkKeyVariables(history, selection.queryColumns ?? []); // the broker would take a misspelled key for a label
     const [from, to] = period.bounds.map(toParameter);
     this.parameters = { from, to }; // and those that select the keys
     this.liveRequests = []; // each is { parameters, cursor }

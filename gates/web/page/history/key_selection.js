@@ -47,12 +47,13 @@ export function toKeyParameters(history, { keys, defaultKeys = {}, keysSparql })
   return { ...termsByColumn, keys: keysSparql };
 }
 
-/** Return a key query without its columns of limits, which the broker would take for labels that split the groups. */
+/** Return a key query without its limits, which the broker would take for labels, or null if it has nothing else. */
 export function omitLimitColumns(sparql, variables) {
   const columns = variables.filter(name => !isLimitVariable(name));
+  if (columns.length === 0) return null;
   const tokens = tokenize(sparql);
   const select = tokens.find(token => upperText(token) === "SELECT");
-  if (!select || [0, variables.length].includes(columns.length)) return sparql;
+  if (!select || columns.length === variables.length) return sparql;
   // A subquery has no prologue and no FROM, so those stay outside.
   const first = tokens.findIndex(token => upperText(token) === "FROM");
   const next = first < 0 ? undefined : tokens.slice(first).find(token => ["WHERE", "{"].includes(upperText(token)));
