@@ -48,7 +48,7 @@ def fill_until_refused(broker, size):
     ("engine", "free_megabytes", "size"),
     [
         ("memory", 100, 900),
-        ("memory", 80, 20),
+        ("memory", 100, 20),  # With less, the stacks of new threads can take all that is above the floor.
         ("memory", 140, 500),
         ("memory", 200, 900),
         ("memory", 140, 3000),
