@@ -213,3 +213,16 @@ def test_tiles_pages_and_files_agree_while_units_and_limits_change(browser, brok
             wait_until(lambda: panels.evaluate("area => area.scrollHeight <= area.clientHeight"))
             save_screenshots(dashboard, f"same-values-{name}")
         save_screenshots(room, "same-values-room")
+
+
+def test_small_tiles_show_their_places_and_each_note_once(browser, broker):
+    sparql = """SELECT * { VALUES (?sensor ?value ?unit ?warnAbove ?lat ?long) {
+        (<urn:a> 30 "°C" 20 0 0) (<urn:b> 35 "°C" 25 1 1) (<urn:c> 70 "°F" 60 0 2) (<urn:d> 80 "°F" 65 1 3) } }"""
+    tiles = [
+        {"title": "Bars", "sparql": sparql, "view": "chart"},
+        {"title": "Map", "sparql": sparql, "view": "map", "width": 4, "height": 2},
+    ]
+    post_update(broker, build_storing_update("small", {"title": "Small", "tiles": tiles}))
+    with open_page(browser, broker.http, "dashboards?stored=small") as page:
+        expect(tile(page, "Bars").locator(".drawing-note")).to_have_text(re.compile(r"^[^.]*limits[^.]*\.$"))
+        expect(tile(page, "Map").locator(".marker > .mark").first).to_be_in_viewport()

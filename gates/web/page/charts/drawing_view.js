@@ -76,7 +76,7 @@ export class DrawingView {
 
   /** Show sentences below the drawing, skipping those that are false or empty. */
   showNotes(...sentences) {
-    setText(this.note, sentences.filter(Boolean).join(" "));
+    setText(this.note, [...new Set(sentences)].filter(Boolean).join(" "));
   }
 
   /** Let the body scroll, also by keyboard. */

@@ -50,7 +50,9 @@ const THEME = EditorView.theme({
   ".cm-tooltip.cm-tooltip-autocomplete > ul": { maxHeight: "none", overflow: "hidden" },
   ".cm-tooltip-autocomplete ul li[aria-selected]": { background: "var(--accent)", color: "var(--page)" },
   ".cm-error": {
-    textDecoration: "underline wavy var(--error)",
+    textDecoration: "underline",
+    textDecorationStyle: "wavy", // WebKit ignores a shorthand with a style or a color
+    textDecorationColor: "var(--error)",
     textUnderlineOffset: "3px",
     background: "var(--error-soft)",
   },

@@ -55,7 +55,8 @@ export function termToTimestamp(term) {
     DATE_PATTERN.exec(term.value) ?? [];
   if (match === undefined) return null;
   const expandedYear = sign || year.length > 4 ? `${sign || "+"}${year.padStart(6, "0")}` : year; // ECMA-262, 21.4.1.32.1
-  const timestamp = Date.parse(expandedYear + month + day + time + zone);
+  const truncatedTime = time.slice(0, "T00:00:00.000".length); // WebKit rounds 23:59:59.9999999 to the next day
+  const timestamp = Date.parse(expandedYear + month + day + truncatedTime + zone);
   return Number.isNaN(timestamp) ? null : timestamp;
 }
 

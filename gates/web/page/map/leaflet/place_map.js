@@ -16,6 +16,7 @@ const EARTH = { crs: CRS.EPSG3857, minZoom: 0, maxZoom: 24 };
 const PLAN = { crs: CRS.Simple, minZoom: -36, maxZoom: 24 };
 const FIT_PADDING = { paddingTopLeft: [32, 20], paddingBottomRight: [32, 48] }; // room for markers, labels and the attribution
 const ROOMS_PADDING = { padding: [8, 20] }; // the markers of a plan's areas lie inside them
+const MIN_PADDED_HEIGHT = 80; // Leaflet zooms in all the way if the padding leaves no room
 const MAX_RULER_PIXELS = 80;
 
 export class PlaceMap {
@@ -80,8 +81,11 @@ export class PlaceMap {
     if (this.places.length === 0) return;
     const maxZoom = measureBounds(this.bounds) > 0 ? undefined : (this.background?.singlePlaceZoom ?? 0);
     const hasOnlyRooms = this.isPlan && this.places.every(({ shape }) => shape.polygons.length > 0);
+    const height = this.map.getSize().y;
+    const fullPadding = hasOnlyRooms ? ROOMS_PADDING : FIT_PADDING;
+    const padding = height < MIN_PADDED_HEIGHT ? { padding: [32, height / 4] } : fullPadding;
     this.isFitting = true;
-    this.map.fitBounds(this.bounds, { ...(hasOnlyRooms ? ROOMS_PADDING : FIT_PADDING), maxZoom, animate: false });
+    this.map.fitBounds(this.bounds, { ...padding, maxZoom, animate: false });
     Object.assign(this, { isFitting: false, hasView: true });
     this.setMoved(false);
     this.drawView();
