@@ -64,7 +64,7 @@ test-lower-bounds: typing-links  ## the quick tests on the oldest supported Pyth
 	$(INSTALL_BOUNDS) --editable .
 	$(PYTEST) $(NOT_SLOW) --override-ini=filterwarnings= $(AGENT_TESTS)
 
-interop: $(VENV)/dev.ok       ## other people's clients, proxies and stores
+interop: $(VENV)/dev.ok       ## other people's clients, browsers, proxies and stores
 	$(PYTEST) --timeout 600 -m interop
 
 soak: $(VENV)/dev.ok typing-links  ## random search, fuzzing and endurance; gates nothing
