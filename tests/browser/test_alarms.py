@@ -244,6 +244,7 @@ def test_view_is_accessible_and_fits_a_phone(site, browser, axe):
         describe_alarm("Lecture hall", 320, rule="stale_air", value=1725, is_open=False, seen_by="reception"),
         describe_alarm("Server room", 1500, value=28.2, is_open=False, seen_by="caretaker"),
     ]
+    post_update(site, "INSERT DATA { :hall <urn:t> 20 }")  # or the view would warn that the rule watches nothing
     insert_alarms(site, alarms)
     with open_page(browser, site.http, "alarms", viewport={"width": 1280, "height": 480}) as page:
         expect(alarm_rows(page)).to_contain_text(["Meeting room", "Cold store", "Server room", "Library"])
