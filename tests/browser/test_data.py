@@ -243,3 +243,11 @@ def test_deleting_all_data_keeps_the_dashboards(page, broker):
     click_button(page.get_by_role("dialog", name="Remove 5 triples?"), "Remove")
     expect(page.locator(".welcome")).to_be_visible()
     assert count_quads(broker) == 1
+
+
+@pytest.mark.promise
+def test_overview_loads_in_a_tab_that_was_opened_in_the_background(browser, building):
+    with open_page(browser, building.http, "update") as page:
+        page.evaluate("Object.defineProperty(document, 'hidden', { value: true }) && null")
+        select_tab(page, "Data")
+        expect(page.get_by_role("table", name="Classes")).to_be_visible()

@@ -9,7 +9,7 @@ from urllib.parse import quote
 import pytest
 from browser.actions import post_update
 from browser.audit import save_screenshots
-from browser.dashboards import build_storing_update, save_csv, tile
+from browser.dashboards import build_storing_update, choose_action, save_csv, tile
 from playwright.sync_api import expect
 from support.pages import open_page
 from support.running import RunningBroker
@@ -72,6 +72,16 @@ def test_file_has_the_keys_that_its_chart_has_no_room_for(page):
     assert {meter for _, meter, _ in lines} == set(METERS)
     assert len(lines) == 25 * 36 - 4 - 6
     assert {meter for _, meter, _ in save_csv(page, "Listed")[1:]} == {METERS[-1]}
+
+
+def test_file_has_the_drawn_keys_and_says_so_if_all_are_too_many_rows(browser, broker, page):
+    with open_page(browser, broker.http, page.url.partition("#")[2], expected=["Failed to load"]) as other:
+        expect(tile(other, "Points")).to_have_attribute("data-state", "live")
+        other.route(re.compile(r"\?(?!.*key=).*every="), lambda route: route.fulfill(status=413, json={}))
+        with other.expect_download() as saved:
+            choose_action(other, "Actions for Points", "Save as CSV")
+        assert saved.value.suggested_filename == "points-incomplete.csv"
+        assert len(set(re.findall(r"urn:meter:\d+", saved.value.path().read_text()))) == 20
 
 
 def test_file_marks_the_week_that_the_period_cuts(page):

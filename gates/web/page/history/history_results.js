@@ -108,11 +108,12 @@ export class HistoryResults extends EventTarget {
     this.start();
   }
 
-  /** Return the excerpt, or if that has only the first keys, load another with all. */
+  /** Return the excerpt, or if that has only the first keys, load another with all, unless that is too large. */
   loadAllKeys() {
     if (!this.excerpt.hasMoreKeys) return this.excerpt;
     const selection = { ...this.selection, maxKeys: MAX_LISTED_KEYS };
-    return this.excerptClass.load(selection, { ...this.planPeriod(), pixels: this.pixels });
+    const loading = this.excerptClass.load(selection, { ...this.planPeriod(), pixels: this.pixels });
+    return loading.catch(error => (error.status === TOO_LARGE ? this.excerpt : Promise.reject(error)));
   }
 
   /** Set the width of the chart. */

@@ -1,6 +1,6 @@
 // Periodic refreshing of a view.
 
-/** Timer that calls an async function repeatedly, except while the browser tab is hidden. */
+/** Timer that calls an async function repeatedly. It skips the repetitions while the browser tab is hidden. */
 export class Poller {
   /** @param refresh Gets an AbortSignal, which is aborted if polling was stopped or restarted during the call. */
   constructor(refresh, intervalMs) {
@@ -13,11 +13,9 @@ export class Poller {
     this.stop();
     this.abortController = new AbortController();
     const { signal } = this.abortController;
-    while (!signal.aborted) {
-      if (!document.hidden) await this.refresh(signal);
-      await new Promise(resolve => {
-        setTimeout(resolve, this.intervalMs);
-      });
+    for (let isFirst = true; !signal.aborted; isFirst = false) {
+      if (isFirst || !document.hidden) await this.refresh(signal);
+      await new Promise(resolve => setTimeout(resolve, this.intervalMs));
     }
   }
 
