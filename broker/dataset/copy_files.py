@@ -17,7 +17,8 @@ replaced.
 
 The files can be the last copy of the dataset. So a replaced store is deleted only if the journal is known to have the
 last *confirmed* record, and is otherwise set aside. Only a writer on Kafka marks records that are not confirmed
-yet.
+yet. A running broker that loads a new snapshot sets its store aside by the same rule, if the new dataset lacks any of
+its triples. Records that Kafka has pruned are compared only by their numbers.
 
 A start on a full disk cannot replay anything. It opens the store read-only, and serves it if it is exactly the state
 after one of the marked records (whole_state.py).

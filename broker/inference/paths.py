@@ -6,6 +6,9 @@ any inferred triple.
 
 All pairs of a network would be far too many. So the predicate has only the pairs that begin at a *root*: a constant, or
 a value that the other patterns allow for one end of the path. Those patterns are the *selection*.
+
+If they restrict both ends, an end with a pattern such as `?s a ex:Source` is preferred, and otherwise the subject. A
+path in a negation has all subjects of its property as roots if the other patterns can follow from the rule's results.
 """
 
 from __future__ import annotations

@@ -9,6 +9,18 @@ changes of the earlier ones. The rows of a VALUES block belong to one operation,
 The graphs of `using-graph-uri` and `using-named-graph-uri` are not part of a shape, because each client may have its
 own. The overlay holds them, and a slot holds the WHERE clause's default graph.
 
+A WHERE clause can have:
+
+- Triple patterns whose subject or object is a constant or is already bound, also in OPTIONAL and in GRAPH. `WITH` is
+  allowed, but property paths, blank nodes and `USING` are not. A request with `using-graph-uri` or
+  `using-named-graph-uri` must list the graphs that the patterns read, with at most one default graph.
+- One VALUES block at its start.
+- BIND with `IRI`, `CONCAT`, `STR`, `ENCODE_FOR_URI`, `UUID`, `STRUUID`, `NOW`, and the sum or difference of two
+  numbers. Inside GRAPH, it must end a block that starts the clause.
+- FILTER with `BOUND`, `!`, `&&`, `||`, and comparisons of two numbers, plain strings, IRIs, or times that have a zone.
+
+Those numbers are integers, or decimals with up to three places. A request can have up to 50,000 readings.
+
 This planner refuses nothing. If an update is unsupported or invalid, may exceed a limit or the client's rights, or uses
 up its budget of steps, the planner declines, and the general planner computes the delta or the error.
 """

@@ -3,7 +3,9 @@
 Ten times 0.2 gives 1.9999999999999998 in doubles. Adding decimals instead would cost several times as much, and the
 stored totals of days are doubles anyway. But the error of such a sum has a known bound: each number is rounded once
 when it is parsed, and once in each addition that it passes through. If the readings have few enough decimal places,
-only one number with that many places lies within the bound, and it is the exact sum.
+only one number with that many places lies within the bound, and it is the exact sum. For n readings with d decimal
+places and absolute values of up to M, that is certain while n * n * M * 10**d is below 10**15, or below 10**12 if they
+have both signs.
 
 The smallest and the largest reading serve as a sample. The sum keeps at least their decimal places, so readings that
 use all digits of a double are not rounded at all.

@@ -1,6 +1,15 @@
 """The doubts of a draft: what the file does not prove, although it can change a stored value or time (`doubts.py`).
 
 A doubt has its answers as data, so that the mapping's marker, the terminal and the web interface offer the same ones.
+
+A file settles these questions by itself:
+
+- The zone, by a zone in the header of the times, in a column, or as an offset above the table.
+- The order in a date, as `date_order.py` describes.
+- The decimal mark in `1.012`, by another number such as `21,5`. In a comma-separated file, a point is the decimal mark,
+  unless the column also has whole numbers such as `998`.
+- Whether `-999` means no value, by that number above the table.
+- Whether a line with numbers or dates is the header, by a name such as `Time` above the times.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 The export has a row for each change of an entity, and no units. Thermostats and the like have further columns, so the
 other rows are shorter than the header. The rows are grouped by entity, so the draft reads all of them.
+
+An entity continues the history's series whose sensor and quantity its name has. A switch or a thermostat continues its
+device's only series of states. If a meter's totals differ about a thousandfold, the line gets a `factor`, as a doubt.
 """
 
 from __future__ import annotations

@@ -3,6 +3,13 @@
 // A string or a number does not remember its term: 21.5 can be a decimal or a double, and "urn:ann" an IRI or a text.
 // So this module notes each plain value that a row has had for another term than `sparql` would write, and `sparql`
 // refuses that value wherever the difference matters. A new value that equals such a value cannot be told from it.
+//
+// A noted value is accepted only in these places:
+//
+// - As an argument of a text function, or in a comparison with `STR`. But in the first argument of a function that
+//   keeps the language, such as `LCASE`, a text with a language is refused, unless only the result's characters count.
+// - In a cast, and for a number also in a comparison or a query's calculation, unless the number is rounded.
+// - For an IRI, as a subject, a predicate or a graph name.
 
 import { XSD, bindingToValue } from "./terms.js";
 import { TextFilter } from "./text_filter.js";
