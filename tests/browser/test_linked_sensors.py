@@ -86,6 +86,19 @@ def test_room_follows_a_new_unit_and_a_new_quantity(page, empty_broker, result):
     expect(values.filter(has_text="humidity")).to_have_text("40 % humidity")
 
 
+def test_card_does_not_show_a_limit_while_it_waits_for_the_reading(page, empty_broker):
+    insert(empty_broker, f"hq:room sosa:hosts hq:s . hq:s hq:limit 75 . {OBSERVATION.replace('VALUE', '21')}")
+    page.evaluate("""() => {
+        window.shownValues = new Set();
+        const record = () => document.querySelectorAll(".linked-sensors strong").forEach(
+            node => shownValues.add(node.textContent));
+        new MutationObserver(record).observe(document, { subtree: true, childList: true, characterData: true });
+    }""")
+    open_resource(page, "room")
+    expect(sensors(page)).to_contain_text(["21 °C"])
+    assert page.evaluate("[...shownValues]") == ["21"]
+
+
 @pytest.mark.parametrize(("kind", "heading"), [("Sensor", "Sensors"), ("Setpoint", "Sensors and setpoints")])
 def test_heading_says_if_a_card_is_a_setpoint(page, empty_broker, kind, heading):
     insert(empty_broker, f"hq:s a brick:Temperature_{kind} ; brick:isPointOf hq:room ; hq:value 22")

@@ -148,7 +148,7 @@ class SensorCard {
   listValues() {
     const allValues = this.readings.describe(this.properties.rows()).values;
     const values = allValues.filter(({ series, property }) => series || isValueProperty(property));
-    if (values.length === 0) return allValues;
+    if (values.length === 0) return this.readings.isLoading ? [] : allValues;
     const [first] = values;
     return values.length === 1 && (first.series || first.isMain) ? [{ ...first, name: "" }] : values;
   }
