@@ -26,11 +26,11 @@ PYTEST = $(BIN)/pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder $(PY
 NOT_SLOW = -m "not slow and not interop and not soak"
 PYTEST_FULL = $(PYTEST) --hypothesis-profile=full --timeout 600
 
-# These need no program besides Python, and no outside data. Spark's test comes first, because it takes longest.
+# The protocol, subscriptions, JSAP, OAuth, the Python clients, streams, the journal, and one import on Spark.
 MAIN_TESTS = tests/clients/historic/test_example.py tests/project/test_readme.py \
   tests/gates/sparql tests/gates/websocket tests/spu tests/jsap tests/gates/oauth \
   tests/clients/test_with_broker.py tests/clients/test_application.py tests/clients/test_live_query.py \
-  tests/clients/streams tests/broker/journal
+  tests/gates/stream tests/clients/streams tests/broker/journal
 
 test: $(VENV)/dev.ok          ## the quick tests of the main parts
 	$(PYTEST) $(NOT_SLOW) $(MAIN_TESTS)
