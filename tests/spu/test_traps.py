@@ -160,7 +160,7 @@ def sort_star_columns(monkeypatch):
 
 def join_only_with_new_state(monkeypatch):
     """Report a solution once for each of its changed quads."""
-    monkeypatch.setattr(deltas, "Step", lambda item, _: codegen.Step(item, NEW))
+    monkeypatch.setattr(deltas, "JoinItem", lambda item, _: codegen.JoinItem(item, NEW))
 
 
 def assume_removed_solution_was_last(monkeypatch):
