@@ -56,7 +56,7 @@ BENCHMARKS = {
     "filters": ("test_stream_filters.py", "", {}),
     "endpoint": ("test_remote.py", "routed", {"REMOTE_UPDATES": "150"}),
     "fuseki": ("test_remote.py", "fuseki", {}),
-    "chat": ("test_chat_latency.py", "two_users and journal", {}),
+    "chat": ("test_chat_latency.py", "two_users and memory", {}),
     "crowd": (
         "test_stream_fanout.py",
         "consumer_count",

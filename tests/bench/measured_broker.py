@@ -158,10 +158,11 @@ def list_executables() -> dict[str, str]:
 
 
 @contextmanager
-def start_brokers() -> Iterator[list[MeasuredBroker]]:
-    """Start a broker with the default settings for each of `list_executables`."""
+def start_brokers(*arguments: str) -> Iterator[list[MeasuredBroker]]:
+    """Start a broker for each of `list_executables`. Without `arguments`, it has the default settings."""
     with ExitStack() as stack:
-        yield [stack.enter_context(closing(MeasuredBroker(name, path))) for name, path in list_executables().items()]
+        brokers = (MeasuredBroker(name, path, arguments) for name, path in list_executables().items())
+        yield [stack.enter_context(closing(broker)) for broker in brokers]
 
 
 @contextmanager

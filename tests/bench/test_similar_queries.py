@@ -186,7 +186,7 @@ def build_relation(label, start, end):
 
 def measure_engines(drasi_interpreter, workload):
     """Return each engine's CPU time per update, after checking the rows that it delivered."""
-    with start_brokers() as brokers:
+    with start_brokers("--memory") as brokers:  # Drasi keeps nothing on disk either
         measurements = {f"Triplewire, {broker.name}": measure_triplewire(broker, workload) for broker in brokers}
     measurements["Drasi"] = measure_drasi(drasi_interpreter, workload)
     expected_rows = workload.compute_expected_rows()

@@ -67,6 +67,6 @@ def test_reports_cpu_time_of_an_order():
         "CPU time in ms", "orders", "triples", "order alone", "with 22 questions", "evaluating again"
     )
     for order_count in ORDER_COUNTS:
-        with closing(MeasuredBroker("current")) as broker:
+        with closing(MeasuredBroker("current", store_arguments=["--memory"])) as broker:
             table.add(f"{order_count:,}", *measure_size(broker, order_count))
     table.print()
