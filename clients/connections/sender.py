@@ -600,5 +600,5 @@ async def _call_update_refused_callback(
         result = function(update, error)
         if inspect.isawaitable(result):
             await result
-    except Exception:
+    except (Exception, SystemExit):
         logger.exception("on_refused raised an exception")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import multiprocessing
+import sys
 import threading
 
 import pytest
@@ -58,3 +59,9 @@ def test_forked_child_starts_its_own_loop():
     alive = child.is_alive()
     child.kill()
     assert (alive, child.exitcode) == (False, 0)
+
+
+def test_loop_continues_after_a_callback_exits():
+    loop_thread = EventLoopThread()
+    loop_thread.call_soon(sys.exit)
+    assert loop_thread.submit(asyncio.sleep(0, "done")).result(30) == "done"
