@@ -55,7 +55,7 @@ def test_document_has_each_path_of_the_manual(tmp_path):
         line.partition(" | ")[0]
         for page in ("http", "connectors")
         for line in (ROOT / f"docs/reference/{page}.md").read_text(encoding="utf-8").splitlines()
-        if line.startswith("| `")
+        if line.startswith("| `") and "JSON Pointer" not in line
     )
     documented_paths = {
         path.replace("NAME", "{name}").replace("PATH", "{path}")
