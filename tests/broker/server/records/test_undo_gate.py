@@ -174,14 +174,16 @@ def test_undo_on_the_disk_engine_outlasts_a_kill(tmp_path):
 
 
 @pytest.mark.slow
-def test_broker_without_a_journal_says_so(fresh_broker, oxigraph, capsys):
+def test_broker_without_a_journal_says_so(oxigraph, capsys):
     endpoints = f"--set=store.query_endpoint={oxigraph.query}", f"--set=store.update_endpoint={oxigraph.update}"
     remote = RunningBroker.start(*endpoints, memory=False)
+    in_memory = RunningBroker.start(memory=True)
     try:
-        for broker, remedy in ((fresh_broker, "--data"), (remote, "store.query_endpoint")):
+        for broker, remedy in ((in_memory, "--data"), (remote, "store.query_endpoint")):
             assert undo(broker.http, 1, "--yes") == cli.EXIT_REFUSED
             assert remedy in capsys.readouterr().err
     finally:
+        in_memory.stop()
         remote.stop()
 
 
