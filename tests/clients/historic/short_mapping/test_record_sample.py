@@ -192,6 +192,6 @@ def test_draft_gives_the_same_quads_with_spark(spark, tmp_path, name):
     path = tmp_path / "data.json.gz"
     path.write_bytes(gzip.compress(json.dumps(DOCUMENTS[name][0]).encode("utf-16" if name == "features" else "utf-8")))
     preview = preview_draft(path)
-    with map_to_quads(spark, read_mapping(path.with_suffix(".toml"))) as mapped:
+    with map_to_quads(spark, read_mapping(path.with_suffix(".toml")), force=True) as mapped:  # with the drafted roles
         quads = {format_quad(tuple(filter(None, row))) for row in mapped.quads.collect()}
     assert set(map(format_quad, preview.quads)) == quads != set()

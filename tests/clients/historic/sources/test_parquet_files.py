@@ -54,5 +54,5 @@ def test_spark_gives_the_quads_of_the_dry_run(spark, tmp_path, drift, time_unit,
     if is_remote:
         get_hadoop_configuration(spark).set(f"fs.viewfs.mounttable.{time_unit}.link./in", tmp_path.as_uri())
         mapping = override_source_paths(mapping, {mapping.sources[0].name: f"viewfs://{time_unit}/in/lake"})
-    with map_to_quads(spark, mapping) as result:
+    with map_to_quads(spark, mapping, force=True) as result:  # The draft asks whether the year may be left out.
         assert {row[:3] for row in result.quads.collect()} == expected
