@@ -108,7 +108,9 @@ class BasicGraphPatternRewriter:
         if offset in self._inside_distinct:
             self._record_union_branches(group)
         if offset in self._distinct_as_whole:
-            self._rewriter.enclose_content(group, *self._format_distinct([group]))
+            opening, closing = self._format_distinct([group])
+            # Other rewrites append to the group, and nothing may follow a sub-SELECT that lacks its own braces.
+            self._rewriter.enclose_content(group, f"{{ {opening}", f"{closing} }}")
 
     def format_single_pattern(
         self, triple: Triple, group: GroupGraphPattern, format_blank_node: Callable[[str], str]

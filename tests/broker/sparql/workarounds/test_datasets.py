@@ -72,6 +72,13 @@ def test_query_counts_each_triple_once(store, clauses, request_, total):
     assert ask(store, SUM.format(clauses), **request_) == [total]
 
 
+def test_merged_default_graph_joins_with_any_graph_in_a_store_with_derived_datatypes():
+    """Such a store adds a FILTER for `?g` to the group that also gets the DISTINCT."""
+    store = filled("GRAPH :g { :a :n '1'^^xsd:int ; :p :b } GRAPH :h { :a :n '1'^^xsd:int }")
+    query = "SELECT ?o FROM :g FROM :h FROM NAMED :g { ?s :n ?n GRAPH ?g { ?s :p* ?o } }"
+    assert ask(store, query) == [f"{EX}a", f"{EX}b"]
+
+
 @pytest.mark.parametrize("before", ["", "INSERT DATA { :x :y 1 } ; "], ids=["alone", "second operation"])
 @pytest.mark.parametrize(
     ("using", "pattern", "count"),
