@@ -27,8 +27,6 @@ CHEAP_QUERIES = [
     "SELECT * { ?a :next ?b ; a :Sensor ; :value ?v . ?b a :Sensor ; :value ?w FILTER(?v > ?w) }",
     "SELECT * { ?a a :Sensor ; :in ?r ; :value ?v . ?b a :Setpoint ; :in ?r ; :value ?w FILTER(?v > ?w) }",
     "SELECT * { :r0 :partOf* ?r . ?s :in ?r ; a/:sub* :Device ; :value ?v }",
-    "SELECT * { ?s :in ?r . ?r :partOf+ ?whole }",
-    "SELECT * { ?s a ?c FILTER NOT EXISTS { ?c :sub* ?s } }",
     "SELECT * { :s0 (:next|^:next)+ ?x }",
     "SELECT * { :r0 :partOf?/:label? ?x }",
     "SELECT * { ?asset :tag ?id . ?s :id ?id ; :value ?v }",
@@ -101,6 +99,14 @@ def measure_growth(text):
 
 def list_kinds(text):
     return [warning.kind for warning in find_cost_warnings(plan_text(text))]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("where", ["?s :in ?r . ?r :partOf+ ?whole", "?s a ?c FILTER NOT EXISTS { ?c :sub* ?s }"])
+def test_path_without_roots_has_a_warning_but_does_not_grow_in_a_hierarchy(where):
+    text = f"SELECT * {{ {where} }}"
+    assert list_kinds(text) == ["open_path"]
+    assert measure_growth(text) <= 2
 
 
 @pytest.mark.slow
