@@ -7,6 +7,7 @@ need it are skipped, except in CI, where they fail.
 from __future__ import annotations
 
 import fcntl
+import json
 import os
 import re
 import shutil
@@ -51,13 +52,17 @@ def python_packages(name: str, *requirements: str) -> Path:
 
 
 def node_packages(name: str) -> Path:
-    """Install the dependencies of js/<name>/package.json, and return the folder for NODE_PATH."""
+    """Install the dependencies of js/<name>/package.json, and return the folder for NODE_PATH.
+
+    The manifest's `config` has further options for npm.
+    """
     manifest = HERE / "js" / name / "package.json"
+    options = [f"--{key}={value}" for key, value in json.loads(manifest.read_bytes()).get("config", {}).items()]
 
     def make(folder: Path) -> None:
         shutil.copy(manifest, folder)
         run(
-            ["npm", "install", "--no-audit", "--no-fund", "--no-update-notifier", "--loglevel=error"],
+            ["npm", "install", "--no-audit", "--no-fund", "--no-update-notifier", "--loglevel=error", *options],
             cwd=folder,
         )
 
