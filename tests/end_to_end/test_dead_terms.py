@@ -170,6 +170,9 @@ def test_rewrite_waits_for_room_and_leaves_the_rest_to_updates(tmp_path, start):
         broker = start(disk / "data")
         for number in range(5):
             replace_observations(broker, number)
+        # A flush or a snapshot that is still under way would take or free space after the disk has been filled.
+        broker.stop()
+        broker = start(disk / "data")
         filler = fill_disk(disk, left=3 * ROUND_BYTES)
         update(broker, "DROP ALL")
         wait_until(lambda: "rewrites" in read_health(broker)["problems"])

@@ -132,6 +132,8 @@ class KafkaOutput(Output):
     def loses_power(self):
         """The last update gives more messages than a batch has."""
         self.settings = {"key": "n"}
+        # With the small limit on messages, Kafka would refuse each batch until it has been halved many times.
+        recreate_topic(self.site.kafka, self.site.name)
         super().loses_power()
 
     def expect_confirmation(self):
