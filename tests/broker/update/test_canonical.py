@@ -13,6 +13,7 @@ from support.stores import embedded
 
 from triplewire.broker.errors import TermTooLong
 from triplewire.broker.model import Update
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.canonical import (
     canonicalize_quads,
     may_be_noncanonical,
@@ -60,7 +61,7 @@ def quad_with_object(value):
 
 
 def store_and_read_back(quads):
-    store = pyoxigraph.Store()
+    store = OxigraphStore()  # unlike pyoxigraph's own store, this keeps derived datatypes
     store.extend(quads)
     return set(store)
 
