@@ -215,6 +215,7 @@ def test_key_query_of_points_may_have_only_limits_but_no_misspelled_key(shared_p
         page,
         broker,
         {"title": "Limit", "history": TEMPERATURE | {"keyQuery": "SELECT (26 AS ?warnAbove) {}"}},
+        {"title": "Unset", "history": TEMPERATURE | {"keyQuery": "SELECT ?warnAbove { ex:site ex:none ?warnAbove }"}},
         {
             "title": "Typo",
             "history": {
@@ -224,6 +225,7 @@ def test_key_query_of_points_may_have_only_limits_but_no_misspelled_key(shared_p
         },
     )
     expect(tile(page, "Limit").locator(".chart-plot")).to_have_accessible_name(re.compile("above 26", re.IGNORECASE))
+    expect(tile(page, "Unset").locator(".chart-plot")).to_be_visible()
     expect(tile(page, "Typo")).to_have_attribute("data-state", "failed")
     expect(tile(page, "Typo")).to_contain_text("?propety")
 

@@ -143,7 +143,7 @@ class HistoryContent {
         ...this.readKeySelection(),
         defaultKeys: Object.fromEntries(variables),
       };
-      this.isEmpty = this.keyQuery?.results.bag.size === 0;
+      this.isEmpty = changes.queryColumns.length > 0 && this.keyQuery.results.bag.size === 0;
       const selection = this.isEmpty ? null : JSON.stringify(changes);
       if (selection !== this.loadedSelection) {
         this.loadedSelection = selection;
