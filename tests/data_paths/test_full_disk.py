@@ -115,10 +115,10 @@ class Plant:
     def read_reason(self, part):
         return self.read_health()["problems"].get(part, {}).get("reason", "")
 
-    def expect_recovery(self):
+    def expect_recovery(self, tolerated_problems=()):
         """Check that a further number is accepted, and that the history and the output have each number once."""
         wait_until(self.send, message=self.read_health)
-        wait_until(lambda: self.read_health()["status"] == "ok", message=self.read_health)
+        wait_until(lambda: self.read_health()["problems"].keys() <= set(tolerated_problems), message=self.read_health)
         history = self.http.get("/history/a", headers={"Accept": "text/csv"})
         assert [int(row[-1]) for row in parse_rows(history)] == self.accepted
         assert "Triplewire-Missing" not in history.headers
@@ -213,7 +213,8 @@ def test_lower_keep_bytes_and_a_restart_free_a_disk_that_the_journal_has_filled(
     plant.fill_disk()
 
     plant.start("journal.keep_bytes=1000000")
-    plant.expect_recovery()
+    # The freed space is enough for updates, but not always for a rewrite of the disk engine's files.
+    plant.expect_recovery(tolerated_problems=["rewrites"])
     assert shutil.disk_usage(plant.disk).free > 3_000_000
 
 
