@@ -36,6 +36,11 @@ for _phase in ("connect", "read", "write", "pool"):
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
+_INITIAL_SIGNAL_HANDLERS = {
+    number: signal.getsignal(number)
+    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
+}
+
 if sysconfig.get_config_var("Py_GIL_DISABLED"):
     os.environ["AIOKAFKA_NO_EXTENSIONS"] = "1"  # its C extensions would re-enable the GIL
     os.environ["MIMALLOC_PURGE_DELAY"] = "0"  # as docs/install.md recommends
@@ -49,6 +54,16 @@ def _keep_state_out_of_the_home_folder(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
         yield
+
+
+@pytest.fixture(autouse=True)
+def _reset_signal_handlers():
+    """Remove the handlers that uvloop or Spark has left behind.
+
+    They would swallow a test's signal, and turn off the fast paths of blocking connections.
+    """
+    for number, handler in _INITIAL_SIGNAL_HANDLERS.items():
+        signal.signal(number, handler)
 
 
 @pytest.fixture(autouse=True)

@@ -39,11 +39,9 @@ def configuration(tmp_path, monkeypatch):
 
 
 @pytest.fixture(autouse=True)
-def ignore_foreign_signal_handlers(monkeypatch):
-    """Keep the handlers of pytest-timeout and PySpark from turning off the fast paths of blocking connections."""
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # an earlier test's Spark session has replaced it
-    others = {number for number in signal_handlers.COMMON_SIGNALS if signal.Signals(number).name != "SIGALRM"}
-    monkeypatch.setattr(signal_handlers, "COMMON_SIGNALS", others)
+def ignore_timeout_signal_handler(monkeypatch):
+    """Keep the handler of pytest-timeout from turning off the fast paths of blocking connections."""
+    monkeypatch.setattr(signal_handlers, "COMMON_SIGNALS", signal_handlers.COMMON_SIGNALS - {signal.SIGALRM})
 
 
 @pytest.fixture(scope="module")

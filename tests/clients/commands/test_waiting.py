@@ -161,7 +161,6 @@ def test_connections_have_tcp_keepalive(broker):
 
 
 def test_interrupted_write_is_left_in_doubt(run_without_response, capsys):
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # uvloop leaves its handler behind in earlier tests.
     assert run_without_response(UPDATE, check=lambda: signal.raise_signal(signal.SIGINT)) == cli.EXIT_INTERRUPTED
     assert MAY_BE_APPLIED_NOTE in capsys.readouterr().err
 
