@@ -2,7 +2,8 @@
 
 A fresh `triplewire serve` needs seconds of CPU time, mostly for imports; a forked one needs a tenth of that. It is
 still a separate process with its own sockets, files, environment and signals. At its exit, it waits for its threads
-and runs its `atexit` handlers, but does not free its modules.
+and runs its `atexit` handlers, but does not free its modules. If the tests run on several workers, its queries do not
+get a low priority.
 
 `Popen` and `run` work like those in `subprocess`. They start a process normally if it cannot be forked: commands other
 than `python -P -m MODULE`, environments that configure the interpreter or the linker (`PYTHON...`, `LD_...`), and

@@ -66,6 +66,16 @@ def _import_package(package: str) -> None:
             importlib.import_module(name)
 
 
+def keep_priority_of_queries() -> None:
+    """Run queries at the broker's own priority.
+
+    At their usual low priority, they would get almost no processor time while other test workers keep all cores busy.
+    """
+    from triplewire.broker.readers import forking
+
+    forking._LOW_PRIORITY_NICENESS = 0
+
+
 def serve(connection: socket.socket) -> dict[str, list[str]]:
     """Fork on each request. Returns only in the child, with the description of the program to run."""
     while True:
@@ -126,6 +136,8 @@ if __name__ == "__main__":
     # The first handler runs last: after the program's threads have ended, and after its own handlers.
     atexit.register(exit_without_finalization, exit_statuses)
     preload()
+    if "PYTEST_XDIST_WORKER" in os.environ:  # benchmarks run without workers, and measure the real priority
+        keep_priority_of_queries()
     if "TEST_MISTAKES_FILE" in os.environ:
         runpy.run_path(str(Path(__file__).with_name("mistakes.py")))["record_mistakes"]()
     module, *arguments = serve(socket.socket(fileno=int(sys.argv[1])))["argv"]
