@@ -14,7 +14,6 @@ from support.pages import until_handled
 pytestmark = [pytest.mark.slow, pytest.mark.promise]
 EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
 FILLER_COUNT = 310_000
-SCAN_TIMEOUT_MS = 60_000  # a scan needs several seconds of processor time, and this is the time limit of a query
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -61,7 +60,7 @@ def test_overview_and_completion_do_not_wait_for_the_counts(shared_page):
         open_view(page, "data")
         expect(page.get_by_role("table", name="Properties")).to_contain_text("number")
         expect(page.locator(".data-view")).to_contain_text("Counting")
-    expect(page.locator(".data-view")).to_contain_text("300,000", timeout=SCAN_TIMEOUT_MS)
+    expect(page.locator(".data-view")).to_contain_text("300,000")
     expect(page.get_by_role("table", name="Properties").locator("td.number").first).to_contain_text("≥")
     expect(page.get_by_role("table", name="Classes").locator("td.number")).to_have_text(["1"])
 
@@ -79,8 +78,8 @@ def test_search_finds_each_kind_of_match_in_every_part(shared_page):
     status = shared_page.locator(".search-results output")
     with hold_queries(shared_page, "OFFSET 300000 LIMIT 900000"):
         shared_page.get_by_label("Search data").fill("needle")
-        expect(status).to_contain_text("300,000", timeout=SCAN_TIMEOUT_MS)
-    expect(status).to_have_text("4 results", timeout=SCAN_TIMEOUT_MS)
+        expect(status).to_contain_text("300,000")
+    expect(status).to_have_text("4 results")
     shared_page.get_by_label("Search data").fill("")
 
 

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from playwright.sync_api import expect, sync_playwright
 
 from .requirements import missing
-from .waiting import wait_until
+from .waiting import TIMEOUT_S, wait_until
 
 # In order of preference. The headless shell has the same engine, and starts and opens pages faster.
 CHROMIUM_PROGRAMS = ("chromium-headless-shell", "chromium", "chromium-browser")
@@ -22,8 +22,9 @@ CHROMIUM_FLAGS = [
     "--disable-sync",
 ]
 
-EXPECT_TIMEOUT_MS = 30_000  # the default of 5 s is too short for a busy machine
-expect.set_options(timeout=EXPECT_TIMEOUT_MS)
+# Beside three other browsers on two slow cores, loading a page or reading an upload can take over 30 s.
+TIMEOUT_MS = TIMEOUT_S * 1000
+expect.set_options(timeout=TIMEOUT_MS)
 
 
 def find_chromium(programs=CHROMIUM_PROGRAMS):
@@ -37,6 +38,7 @@ def chromium():
     path = find_chromium()
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=path, args=CHROMIUM_FLAGS)
+        browser.on("context", lambda context: context.set_default_timeout(TIMEOUT_MS))
         yield browser
         browser.close()
 
