@@ -21,6 +21,7 @@ from support.running import RunningBroker, RunningOxigraph
 
 from triplewire.broker.config import StoreConfig
 from triplewire.broker.runtime.disk_space import is_nearly_full
+from triplewire.clients.connections.signal_handlers import COMMON_SIGNALS
 
 # `--hypothesis-profile=full` is read after this.
 settings.load_profile("quick")
@@ -36,10 +37,8 @@ for _phase in ("connect", "read", "write", "pool"):
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
-_INITIAL_SIGNAL_HANDLERS = {
-    number: signal.getsignal(number)
-    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGUSR1, signal.SIGUSR2)
-}
+# SIGALRM belongs to pytest-timeout.
+_INITIAL_SIGNAL_HANDLERS = {number: signal.getsignal(number) for number in COMMON_SIGNALS - {signal.SIGALRM}}
 
 if sysconfig.get_config_var("Py_GIL_DISABLED"):
     os.environ["AIOKAFKA_NO_EXTENSIONS"] = "1"  # its C extensions would re-enable the GIL
