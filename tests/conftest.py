@@ -18,6 +18,7 @@ from support import mistakes, selection
 from support.examples import ignore_source_constants
 from support.requirements import missing, require_data, summarize_missing
 from support.running import RunningBroker, RunningOxigraph
+from support.waiting import TIMEOUT_S
 
 from triplewire.broker.config import StoreConfig
 from triplewire.broker.runtime.disk_space import is_nearly_full
@@ -29,9 +30,9 @@ settings.load_profile("quick")
 # Otherwise each client spends 30 ms on loading the system's certificates.
 httpx._transports.default.create_ssl_context = cache(httpx.create_ssl_context)
 
-# Requests without a timeout of their own wait 30 s, because a busy machine can overrun httpx's 5 s.
+# Requests without a timeout of their own wait as long as `wait_until`. A busy machine overruns httpx's 5 s.
 for _phase in ("connect", "read", "write", "pool"):
-    setattr(httpx._config.DEFAULT_TIMEOUT_CONFIG, _phase, 30.0)
+    setattr(httpx._config.DEFAULT_TIMEOUT_CONFIG, _phase, TIMEOUT_S)
 
 # A shell starts background jobs with SIGINT ignored. The programs that tests interrupt would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:

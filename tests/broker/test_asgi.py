@@ -32,7 +32,7 @@ def url(tmp_path_factory):
 
 @pytest.fixture
 def http(url):
-    with httpx.Client(base_url=url, timeout=30) as client:
+    with httpx.Client(base_url=url) as client:
         client.post("/update", data={"update": "DROP ALL"}).raise_for_status()
         yield client
 

@@ -10,6 +10,7 @@ import uuid
 import httpx
 from browser.actions import click_button
 from playwright.sync_api import expect
+from support.waiting import TIMEOUT_S
 
 GRAPH = "urn:triplewire:dashboards"
 
@@ -61,5 +62,7 @@ def build_storing_update(dashboard_id, dashboard):
 
 def select_values(broker, sparql):
     """Return the rows of a query as lists of plain values."""
-    response = httpx.post(f"{broker.http}/query", data={"query": sparql}, headers={"Accept": "text/csv"}, timeout=30)
+    response = httpx.post(
+        f"{broker.http}/query", data={"query": sparql}, headers={"Accept": "text/csv"}, timeout=TIMEOUT_S
+    )
     return list(csv.reader(io.StringIO(response.raise_for_status().text, newline="")))[1:]

@@ -128,7 +128,7 @@ def tour_other_views(page, broker):
         "Syntax": "text/plain",
         "Body": "21 degrees",
     }
-    httpx.post(f"{broker.streams}/events/publish", json=[event], timeout=30).raise_for_status()
+    httpx.post(f"{broker.streams}/events/publish", json=[event]).raise_for_status()
     expect(page.locator("#panel-streams .grid")).to_contain_text("21 degrees")
     yield "streams"
     select_tab(page, "Operations")

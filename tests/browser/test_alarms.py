@@ -190,7 +190,7 @@ def test_only_cleared_alarms_are_limited_and_the_queries_are_incremental(site, b
         module = f"{load_page_assets().base_url_path}/alarms/alarm_query.js"
         for expression in ("ALARMS_QUERY", "OPEN_COUNT_QUERY", "buildOpenAlarmsQuery('urn:key:Open1000')"):
             query = page.evaluate(f"async module => (await import(module)).{expression}", module)
-            explanation = httpx.post(f"{site.http}/explain", data={"query": query}, timeout=30).json()
+            explanation = httpx.post(f"{site.http}/explain", data={"query": query}).json()
             assert not explanation["followed"].startswith("full")
             assert explanation["warnings"] == []
 

@@ -33,5 +33,5 @@ def test_page_shows_live_results_and_stream_events_behind_a_proxy_with_a_path_pr
 def test_page_of_a_mounted_broker_shows_live_results(browser, tmp_path):
     with mounted_broker(tmp_path) as url, open_page(browser, url, "query") as page:
         subscribe(page, "SELECT ?o { <urn:a> <urn:p> ?o }")
-        httpx.post(f"{url}/update", data={"update": "INSERT DATA { <urn:a> <urn:p> 7 }"}, timeout=30)
+        httpx.post(f"{url}/update", data={"update": "INSERT DATA { <urn:a> <urn:p> 7 }"})
         expect(result_cells(page).first).to_have_text("7")

@@ -190,9 +190,7 @@ def test_update_is_applied_once_through_a_proxy_whose_cors_rules_forbid_the_key_
         def do_POST(self):
             body = self.rfile.read(int(self.headers["Content-Length"]))
             for _ in range(2):
-                response = httpx.post(
-                    empty_broker.http + self.path, content=body, headers=dict(self.headers), timeout=30
-                )
+                response = httpx.post(empty_broker.http + self.path, content=body, headers=dict(self.headers))
             self.do_OPTIONS(response.status_code)
             self.wfile.write(response.content)
 

@@ -45,7 +45,7 @@ def decode_link(url):
 
 
 def health(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()
+    return httpx.get(f"{broker.http}/health").json()
 
 
 @pytest.fixture

@@ -48,7 +48,7 @@ def import_file(page, name, text):
 
 
 def count_quads(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()["dataset"]["quads"]
+    return httpx.get(f"{broker.http}/health").json()["dataset"]["quads"]
 
 
 def current_route(page):
@@ -158,7 +158,6 @@ def test_trig_and_nquads_files_keep_their_named_graphs(page, broker):
         f"{broker.http}/query",
         params={"query": count_query},
         headers={"Accept": "text/csv"},
-        timeout=30,
     )
     assert sorted(response.text.split()[1:]) == [
         ",3",

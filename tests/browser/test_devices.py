@@ -74,7 +74,7 @@ def site(tmp_path):
 def report(broker, device, minutes_ago=0, input_name="zigbee", **values):
     time = datetime.now(UTC) - timedelta(minutes=minutes_ago)
     message = [{"id": device, "at": time.isoformat(), **values}]
-    httpx.post(f"{broker.http}/inputs/{input_name}", json=message, timeout=60).raise_for_status()
+    httpx.post(f"{broker.http}/inputs/{input_name}", json=message).raise_for_status()
 
 
 def report_kilowatts(broker, device, minutes_ago, power):

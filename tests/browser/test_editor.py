@@ -153,7 +153,7 @@ LONG_NUMBERS = "SELECT * { VALUES (?name ?n) { ('a' 9007199254740992) ('b' 90071
 )
 def test_filter_applies_to_computed_columns_and_local_times(call, broker, template, condition, names):
     def select(sparql):
-        response = httpx.get(f"{broker.http}/query", params={"query": sparql}, timeout=30)
+        response = httpx.get(f"{broker.http}/query", params={"query": sparql})
         return response.raise_for_status().json()["results"]["bindings"]
 
     sparql = template.replace("ROWS", ROWS)

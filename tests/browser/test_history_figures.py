@@ -70,7 +70,7 @@ def backfill(broker, town, name, ages_in_hours, compute_value):
     ]
     table = "\n".join(["key,time,value", *lines])
     url = f"{broker.http}/history/{name}"
-    httpx.post(url, content=table, headers={"Content-Type": "text/csv"}, timeout=60).raise_for_status()
+    httpx.post(url, content=table, headers={"Content-Type": "text/csv"}).raise_for_status()
 
 
 @pytest.fixture(scope="module")

@@ -75,7 +75,7 @@ def count_rows(response):
 def send_query(broker, sparql, default_graphs=(), named_graphs=()):
     form = {"query": sparql, "default-graph-uri": default_graphs, "named-graph-uri": named_graphs}
     headers = {"Accept": "application/sparql-results+json, text/turtle;q=0.5"}
-    return httpx.post(f"{broker.http}/query", data=form, headers=headers, timeout=30)
+    return httpx.post(f"{broker.http}/query", data=form, headers=headers)
 
 
 def run_with_client(client, profile, broker, step):

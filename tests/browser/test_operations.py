@@ -123,7 +123,7 @@ def test_input_that_is_behind_shows_its_queue_and_its_lag(page, broker):
     """The backlog is put into the response, because a real one would be gone before the page has polled."""
     counters = {"taken": 7, "refused": 0, "lost": 0, "last_refusal": "", "set_aside": 3, "silence_s": 0}
     backlog = {"waiting": 2500, "more_waiting": True, "lag_s": 94.2, "behind": True, "trouble": "94 s behind"}
-    health = httpx.get(f"{broker.http}/health", timeout=30).json()
+    health = httpx.get(f"{broker.http}/health").json()
     health["inputs"]["of"]["sensors"] = counters | backlog
     page.route("**/health", lambda route: route.fulfill(json=health))
     open_panel(page, "Overview")
@@ -191,7 +191,7 @@ def test_slow_client_is_listed_first_and_can_be_disconnected(page, broker):
 
 def test_repeated_error_is_one_row_with_its_count(page, broker):
     for _ in range(3):
-        httpx.post(f"{broker.http}/update", data={"update": "INSERT DATA { oops }"}, timeout=30)
+        httpx.post(f"{broker.http}/update", data={"update": "INSERT DATA { oops }"})
     open_panel(page, "Errors")
     expect(page.locator("#errors tr", has_text="POST /update").locator("td")).to_contain_text(
         [re.compile(r"^\d\d:\d\d:\d\d$"), "HTTP 400", "POST /update", "127.0.0.1", re.compile("^3$")]
@@ -211,7 +211,7 @@ def test_alerts_are_listed_with_their_severity(page):
 
 
 def test_advice_on_the_engine_is_listed_but_is_no_problem(page, broker):
-    health = httpx.get(f"{broker.http}/health", timeout=30).json()
+    health = httpx.get(f"{broker.http}/health").json()
     health["dataset"]["advice"] = "use store.engine"
     page.route("**/health", lambda route: route.fulfill(json=health))
     open_panel(page, "Overview")
@@ -221,7 +221,7 @@ def test_advice_on_the_engine_is_listed_but_is_no_problem(page, broker):
 
 
 def test_stuck_or_unreachable_broker_is_not_shown_as_healthy(page, broker):
-    health = httpx.get(f"{broker.http}/health", timeout=30).json() | {"status": "stuck", "busy_s": 130}
+    health = httpx.get(f"{broker.http}/health").json() | {"status": "stuck", "busy_s": 130}
     page.route("**/health", lambda route: route.fulfill(status=503, json=health))
     open_panel(page, "Overview")
     expect(page.locator(".alerts li").first).to_have_text(re.compile("Critical.* 2 min"))
@@ -315,7 +315,7 @@ def test_each_failing_input_is_a_problem_whose_text_fits_a_laptop(browser):
 def test_recovered_input_is_one_past_loss_and_commands_are_code(page, broker, axe):
     counters = {"taken": 7, "refused": 0, "lost": 0, "last_refusal": "", "set_aside": 0, "silence_s": 0}
     trouble = "a session was lost; this report ends with `triplewire connectors discard a --all`"
-    health = httpx.get(f"{broker.http}/health", timeout=30).json()
+    health = httpx.get(f"{broker.http}/health").json()
     health["inputs"]["of"]["a"] = counters | {"recovered": True, "trouble": trouble}
     health["problems"] = {"inputs": {"reason": f"a: {trouble}", "since": "2026-05-04T12:00:00Z"}}
     alert = {"alert": "TriplewireDataLost", "severity": "ticket", "state": "firing", "since": 0, "summary": "Lost"}

@@ -42,7 +42,7 @@ def test_page_updates_and_subscribes_only_if_its_origin_is_listed(browser, broke
         with browser.new_page() as page:
             page.goto(f"{broker.http}/health")
             assert page.evaluate(USE_BROKER, [target.http, target.ws]) == [is_listed] * 3
-        results = httpx.get(f"{target.http}/query", params={"query": "SELECT * { ?s ?p ?o }"}, timeout=30)
+        results = httpx.get(f"{target.http}/query", params={"query": "SELECT * { ?s ?p ?o }"})
         assert len(results.json()["results"]["bindings"]) == (2 if is_listed else 0)
     finally:
         target.stop()
@@ -66,7 +66,7 @@ def test_default_broker_admits_only_pages_of_this_machine(resolving_browser, pag
             assert page.evaluate(USE_BROKER, [http, ws]) == [is_allowed] * 3
             read = "(url) => fetch(`${url}/query?query=ASK{}`).then(({ ok }) => ok, () => false)"
             assert page.evaluate(read, http) == is_allowed
-        results = httpx.get(f"{target.http}/query", params={"query": "SELECT * { ?s ?p ?o }"}, timeout=30)
+        results = httpx.get(f"{target.http}/query", params={"query": "SELECT * { ?s ?p ?o }"})
         assert len(results.json()["results"]["bindings"]) == (2 if is_allowed else 0)
     finally:
         target.stop()
@@ -133,7 +133,7 @@ def test_page_uses_the_cookie_of_a_mounted_broker_only_if_it_is_listed(
         assert page.evaluate(USE_COOKIE, url) == [True] * 4
         page.goto(f"{broker.http}/health")
         assert page.evaluate(USE_COOKIE, url) == [is_allowed] * 4
-        results = httpx.get(f"{url}/query?query=SELECT*{{?s?p?o}}", headers={"Cookie": "user=ann"}, timeout=30)
+        results = httpx.get(f"{url}/query?query=SELECT*{{?s?p?o}}", headers={"Cookie": "user=ann"})
         assert len(results.json()["results"]["bindings"]) == (2 if is_allowed else 1)
 
 
@@ -156,7 +156,7 @@ def test_web_interface_uses_the_login_of_the_host_application(browser, tmp_path)
     ):
         subscribe(page, "SELECT ?o { <urn:a> <urn:p> ?o }")
         update = {"update": "INSERT DATA { <urn:a> <urn:p> 7 }"}
-        httpx.post(f"{url}/update", data=update, headers={"Cookie": "user=ann"}, timeout=30)
+        httpx.post(f"{url}/update", data=update, headers={"Cookie": "user=ann"})
         expect(result_cells(page).first).to_have_text("7")
 
 

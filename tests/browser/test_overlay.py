@@ -100,7 +100,7 @@ def count_links_by_band(page):
 
 def fetch_topology(tracker, stream):
     """Fetch a stream's overlay from the tracker."""
-    return httpx.get(f"{tracker.http}/topology/{stream}", timeout=30).raise_for_status().json()
+    return httpx.get(f"{tracker.http}/topology/{stream}").raise_for_status().json()
 
 
 def test_diagram_draws_every_node_link_and_region_that_the_tracker_reports(page, tracker):

@@ -243,4 +243,4 @@ def test_cancel_stops_a_slow_query_in_the_broker(page, broker):
     stop.click()
     expect(query_status(page)).to_have_text("Stopped")
     expect(stop).to_be_hidden()
-    wait_until(lambda: not httpx.get(f"{broker.http}/health", timeout=30).json()["reading"])
+    wait_until(lambda: not httpx.get(f"{broker.http}/health").json()["reading"])

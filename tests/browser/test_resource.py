@@ -63,14 +63,14 @@ def history_summary(page):
 
 
 def subscribed_queries(broker):
-    return [entry["query"] for entry in httpx.get(f"{broker.http}/subscriptions", timeout=30).json()["subscriptions"]]
+    return [entry["query"] for entry in httpx.get(f"{broker.http}/subscriptions").json()["subscriptions"]]
 
 
 def assert_incremental(broker):
     queries = subscribed_queries(broker)
     assert queries
     for sparql in queries:
-        explanation = httpx.get(f"{broker.http}/explain", params={"query": sparql}, timeout=30).json()
+        explanation = httpx.get(f"{broker.http}/explain", params={"query": sparql}).json()
         assert not explanation["followed"].startswith("full"), sparql
 
 

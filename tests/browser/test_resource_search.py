@@ -51,7 +51,7 @@ def find(call, broker):
 
     def run(builder, text):
         sparql = call("data/resource_search_queries", f"it.{builder}(arguments[0])", text)
-        response = httpx.post(f"{broker.http}/query", data={"query": sparql}, timeout=30).raise_for_status()
+        response = httpx.post(f"{broker.http}/query", data={"query": sparql}).raise_for_status()
         return {row["resource"]["value"] for row in response.json()["results"]["bindings"]}
 
     return run

@@ -26,7 +26,7 @@ def publish(broker, body):
     """Publish one event to the stream `events`."""
     event = {"Event-Id": str(uuid.uuid4()), "Source-Id": "sensor-1", "Syntax": "text/plain", "Body": body}
     event |= {"Timestamp": "2020-06-01T10:00:00Z", "Event-Type": "added"}
-    httpx.post(f"{broker.streams}/events/publish", json=event, timeout=30).raise_for_status()
+    httpx.post(f"{broker.streams}/events/publish", json=event).raise_for_status()
 
 
 def subscribe_to_events(page):
@@ -69,10 +69,10 @@ def test_chosen_stream_is_in_the_address(page):
 def test_example_publishes_an_event_and_leaving_the_view_ends_the_subscription(page, broker):
     subscribe_to_events(page)
     _, url, *_, event = shlex.split(page.locator("#panel-streams pre").inner_text(), comments=True)
-    httpx.post(url, json=json.loads(event), timeout=30).raise_for_status()
+    httpx.post(url, json=json.loads(event)).raise_for_status()
     expect(page.locator("#panel-streams .grid")).to_contain_text("Hello")
     select_tab(page, "Query")
-    wait_until(lambda: httpx.get(f"{broker.http}/health", timeout=30).json()["streams"]["consumers"] == 0)
+    wait_until(lambda: httpx.get(f"{broker.http}/health").json()["streams"]["consumers"] == 0)
 
 
 @pytest.fixture(scope="module")

@@ -149,7 +149,7 @@ def test_ctrl_enter_replaces_the_subscription_only_with_a_valid_query(page, brok
     expect(result_cells(page)).to_have_text(["3", "2"])
     page.get_by_role("switch", name="Live").uncheck()
     expect(query_status(page)).to_have_text("Stopped")
-    wait_until(lambda: httpx.get(f"{broker.http}/health", timeout=30).json()["subscriptions"] == 0)
+    wait_until(lambda: httpx.get(f"{broker.http}/health").json()["subscriptions"] == 0)
     post_update(broker, "INSERT DATA { <urn:after> <urn:p> 4 }")
     expect(result_cells(page)).to_have_text(["3", "2"])
 

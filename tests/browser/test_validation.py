@@ -365,7 +365,7 @@ def test_report_with_100_000_results_sends_and_renders_few_rows(browser, tmp_pat
         for start in range(0, 100_000, 10_000):
             sensors = " ".join(f":t{number} a :Sensor ." for number in range(start, start + 10_000))
             httpx.post(
-                f"{broker.http}/update", data={"update": f"{PROLOGUE} INSERT DATA {{ {sensors} }}"}, timeout=60
+                f"{broker.http}/update", data={"update": f"{PROLOGUE} INSERT DATA {{ {sensors} }}"}
             ).raise_for_status()
         frames = record_frames(page, "framereceived")
         select_tab(page, "Validation")

@@ -53,7 +53,7 @@ def open_with(shared_page, broker):
 
 
 def read_values(broker, pattern=":s :value ?value"):
-    response = httpx.get(f"{broker.http}/query", params={"query": f"{PROLOGUE} SELECT * {{ {pattern} }}"}, timeout=30)
+    response = httpx.get(f"{broker.http}/query", params={"query": f"{PROLOGUE} SELECT * {{ {pattern} }}"})
     return [row["value"] for row in response.json()["results"]["bindings"]]
 
 

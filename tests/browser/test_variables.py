@@ -54,5 +54,5 @@ def test_bound_query_has_the_rows_of_the_chosen_value(call, empty_broker, seed):
 
 @pytest.mark.parametrize("query", [QUERIES[0], QUERIES[5], QUERIES[7]])
 def test_bound_query_is_evaluated_incrementally(call, broker, query):
-    response = httpx.get(f"{broker.http}/explain", params={"query": bind(call, query, DISTRICTS[0])}, timeout=30)
+    response = httpx.get(f"{broker.http}/explain", params={"query": bind(call, query, DISTRICTS[0])})
     assert not response.json()["followed"].startswith("full")

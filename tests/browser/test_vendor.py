@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from support.npm import install_npm_packages
+from support.waiting import TIMEOUT_S
 
 pytestmark = pytest.mark.slow
 
@@ -16,7 +17,7 @@ VENDOR = Path(__file__).parents[2] / "gates" / "web" / "page" / "vendor"
 
 def test_vendored_bundles_and_licenses_are_identical_to_a_fresh_build(tmp_path):
     folder = install_npm_packages("vendor", VENDOR, *sorted(path.name for path in VENDOR.glob("*.mjs")))
-    subprocess.run(["node", "build.mjs", str(tmp_path)], cwd=folder, check=True, timeout=60)
+    subprocess.run(["node", "build.mjs", str(tmp_path)], cwd=folder, check=True, timeout=TIMEOUT_S)
     for name in (path.name for path in VENDOR.iterdir() if path.suffix in {".js", ".css", ".txt"}):
         assert (tmp_path / name).read_bytes() == (VENDOR / name).read_bytes(), (
             f"{name} differs from the output of npm ci && node build.mjs"

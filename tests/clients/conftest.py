@@ -17,6 +17,7 @@ import pytest
 from pyoxigraph import Literal, QueryBoolean, QueryResultsFormat, QueryTriples, RdfFormat, Store
 from support.quiet_server import QuietServer
 from support.recorded_readings import run_recording_brokers
+from support.waiting import TIMEOUT_S
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.server import serve
 
@@ -144,7 +145,7 @@ class FakeBroker:
 
     def until(self, condition) -> None:
         """Poll until a condition holds, for at most 30 seconds."""
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + TIMEOUT_S
         while not condition():
             assert time.monotonic() < deadline
             time.sleep(0.002)

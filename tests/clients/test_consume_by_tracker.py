@@ -181,5 +181,5 @@ def test_consume_command_given_a_tracker_url_prints_events_from_the_relay_it_red
 
 
 def fetch_nodes(url):
-    response = httpx.get(url, timeout=30)
+    response = httpx.get(url)
     return response.json().get("nodes", {}) if response.status_code == 200 else {}

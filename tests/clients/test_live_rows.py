@@ -178,7 +178,7 @@ def test_ordered_subscription_waits_for_a_remote_store(quick):
         app = stack.enter_context(connect(broker.http, settings=quick))
         changes = app.follow(NAMES.replace("SELECT", "SELECT DISTINCT"))
         first_change = pool.submit(next, changes)
-        wait_until(lambda: httpx.get(f"{broker.http}/health", timeout=30).json()["failed"])
+        wait_until(lambda: httpx.get(f"{broker.http}/health").json()["failed"])
         stack.callback(RunningOxigraph.start(port=port).stop)
         assert first_change.result(30).rows == []
         app.update("INSERT DATA { <urn:1> <urn:name> 'x'; <urn:rank> 2 . <urn:2> <urn:name> 'y'; <urn:rank> 1, 3 }")

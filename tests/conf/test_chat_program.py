@@ -8,7 +8,7 @@ import sys
 import pytest
 from support import preloaded
 from support.applications import CHAT
-from support.waiting import wait_until
+from support.waiting import TIMEOUT_S, wait_until
 
 from triplewire.clients import SparqlClient
 
@@ -22,7 +22,7 @@ def test_chat_benchmark_prints_totals_and_exits_with_zero(broker):
         check=False,
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=TIMEOUT_S,
     )
     assert (done.returncode, done.stderr) == (0, "")
     lines = dict(line.split() for line in done.stdout.splitlines()[1:])
@@ -53,7 +53,7 @@ def test_chat_benchmark_exits_with_1_when_events_are_missing(broker, tmp_path):
         check=False,
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=TIMEOUT_S,
     )
     assert done.returncode == 1
     assert "sent      2\n" in done.stdout
@@ -62,7 +62,7 @@ def test_chat_benchmark_exits_with_1_when_events_are_missing(broker, tmp_path):
 
 def test_chat_exits_with_3_when_broker_is_unreachable():
     command = [sys.executable, "-P", "-m", "triplewire.conf.chat", "--url", "http://127.0.0.1:1"]
-    done = preloaded.run(command, check=False, capture_output=True, text=True, timeout=60)
+    done = preloaded.run(command, check=False, capture_output=True, text=True, timeout=TIMEOUT_S)
     assert done.returncode == 3
     assert done.stderr.startswith("triplewire.conf.chat: can't reach http://127.0.0.1:1")
 

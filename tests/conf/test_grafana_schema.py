@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from support.npm import install_npm_packages
+from support.waiting import TIMEOUT_S
 
 SOURCE = Path(__file__).with_name("grafana")
 DASHBOARD = json.loads(files("triplewire.conf.operations").joinpath("grafana.json").read_text(encoding="utf-8"))
@@ -46,7 +47,7 @@ def compared():
             cwd=folder,
             capture_output=True,
             text=True,
-            timeout=60,
+            timeout=TIMEOUT_S,
             check=False,
         )
         return done.stdout + done.stderr

@@ -144,7 +144,7 @@ async def _count(url: str, query: str) -> int:
 
 def _count_subscriptions(broker) -> int:
     """Count the agents that are ready: the adapter, values and store have one subscription each."""
-    return httpx.get(f"{broker.http}/health", timeout=30).json()["subscriptions"]
+    return httpx.get(f"{broker.http}/health").json()["subscriptions"]
 
 
 async def _subscribed(mosquitto) -> bool:

@@ -55,9 +55,9 @@ def shown(tmp_path_factory):
         with Subscriber(leader.ws) as subscriber:
             subscriber.subscribe("SELECT * { ?s <a:b> ?o }")
             update = {"update": "INSERT DATA { <a:a> <a:b> 1 }"}
-            httpx.post(f"{leader.http}/update", data=update, timeout=30).raise_for_status()
+            httpx.post(f"{leader.http}/update", data=update).raise_for_status()
             wait_until_caught_up(leader, follower)
-            texts = [httpx.get(f"{broker.http}/metrics", timeout=30).text for broker in (leader, follower)]
+            texts = [httpx.get(f"{broker.http}/metrics").text for broker in (leader, follower)]
     finally:
         follower.stop()
         leader.stop()

@@ -29,9 +29,9 @@ def test_example_network_delivers_each_published_event_to_all_sixteen_relays():
             assert lines[1].startswith("relays     16; published at relay-01, which is http://127.0.0.1:")
             for number, line in enumerate(lines[2:], 1):
                 assert re.fullmatch(rf"item {number} +at half of the relays after .* ms, at all after .*\n", line)
-            nodes = httpx.get(f"{url.group(1)}topology/news", timeout=30).json()["nodes"]
+            nodes = httpx.get(f"{url.group(1)}topology/news").json()["nodes"]
             assert {len(node["neighbours"]) for node in nodes.values()} == {4}
-            assert "<html" in httpx.get(url.group(1), timeout=30).text
+            assert "<html" in httpx.get(url.group(1)).text
         finally:
             process.send_signal(signal.SIGINT)
             _, errors = process.communicate(timeout=30)

@@ -58,14 +58,14 @@ def run_example(*arguments):
 
 
 def get_rows(url, **parameters):
-    response = httpx.get(url, params=parameters, headers={"Accept": "text/csv"}, timeout=30)
+    response = httpx.get(url, params=parameters, headers={"Accept": "text/csv"})
     return list(csv.DictReader(io.StringIO(response.raise_for_status().text)))
 
 
 def check_present_sums(url, folder, query):
     # One query reads the sums and their time, because the feed keeps changing both.
     query = f"SELECT DISTINCT ?area ?bikes ?at {{ {{ {query} }} [] ex:time ?at }}"
-    wait_until(lambda: get_rows(f"{url}/query", query=query), timeout_s=60)
+    wait_until(lambda: get_rows(f"{url}/query", query=query))
     rows = get_rows(f"{url}/query", query=query)
     epoch_s = int(datetime.fromisoformat(rows[0]["at"]).timestamp())
     expected = Counter()
@@ -89,7 +89,7 @@ def check_alarm(url):
         WHERE { BIND(NOW() AS ?now) }"""
     httpx.post(f"{url}/update", data={"update": update}).raise_for_status()
     query = "SELECT * { ex:drained tw:openAlarm [ tw:value ?value ] }"
-    wait_until(lambda: get_rows(f"{url}/query", query=query), timeout_s=60)
+    wait_until(lambda: get_rows(f"{url}/query", query=query))
 
 
 def check_past_sums(url, folder, key_query):
@@ -150,9 +150,7 @@ def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_pa
     with (folder / "stations.csv").open("a", encoding="utf-8") as register:
         register.write("306,Zoo,40.311,-8.78,50,hills\n")
     with run_example(folder, "--verbose") as url:
-        wait_until(
-            lambda: get_rows(f"{url}/query", query='SELECT * { ?s ex:station_id "306" ; ex:reading ?r }'), timeout_s=60
-        )
+        wait_until(lambda: get_rows(f"{url}/query", query='SELECT * { ?s ex:station_id "306" ; ex:reading ?r }'))
         check_present_sums(url, folder, tiles["Bikes by area"]["sparql"])
         check_empty_stations(url, tiles["Empty stations"]["sparql"])
         check_alarm(url)

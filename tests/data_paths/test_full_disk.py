@@ -70,7 +70,7 @@ class Plant:
     def start(self, *settings):
         """Start the broker, and log in."""
         self.broker = self.site.start_broker(*self.settings, *settings, data=self.data)
-        self.http = self.site.enter_context(httpx.Client(base_url=self.broker.http, timeout=30))
+        self.http = self.site.enter_context(httpx.Client(base_url=self.broker.http))
         if self._secret is None:
             registration = {"register": {"client_identity": "admin", "grant_types": ["client_credentials"]}}
             response = self.http.post("/oauth/register", json=registration).raise_for_status()

@@ -24,7 +24,7 @@ FURTHER_RECIPE_PAGES = ["use/summaries.md", "use/outputs.md"]
 
 
 def select(url, query):
-    response = httpx.get(f"{url}/query", params={"query": query}, headers={"Accept": "text/csv"}, timeout=30)
+    response = httpx.get(f"{url}/query", params={"query": query}, headers={"Accept": "text/csv"})
     rows = list(csv.reader(io.StringIO(response.raise_for_status().text)))[1:]
     return [[cell.removeprefix(SENSOR) for cell in row] for row in rows]
 
@@ -73,7 +73,7 @@ def test_recipes_of_all_pages_meet_at_one_sensor(tmp_path, monkeypatch):
         # The feed's readings are months old, and the zoo is only in the register.
         silent = "SELECT ?sensor { [] <urn:triplewire:alarms:silent#pendingFor> ?sensor } ORDER BY ?sensor"
         assert select(url, silent) == [["airport"], ["island"], ["zoo"]]
-        assert httpx.get(f"{url}/health", timeout=30).json()["problems"] == {}
+        assert httpx.get(f"{url}/health").json()["problems"] == {}
     with closing(PageRun(tmp_path)) as restarted, chromium() as browser:
         restarted.run(next(block for block in read_blocks(QUICK_START) if block.text.startswith("triplewire serve")))
         _check_pages(browser, restarted.brokers[8000].http)

@@ -55,11 +55,11 @@ def start():
 
 
 def health(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()
+    return httpx.get(f"{broker.http}/health").json()
 
 
 def read_quads(broker):
-    response = httpx.get(f"{broker.http}/rdf-graph-store", headers={"Accept": "application/n-quads"}, timeout=30)
+    response = httpx.get(f"{broker.http}/rdf-graph-store", headers={"Accept": "application/n-quads"})
     return set(parse(response.raise_for_status().content, RdfFormat.N_QUADS))
 
 
@@ -172,7 +172,7 @@ def test_leader_and_follower_equal_the_naive_fixpoint_across_kills(start, tmp_pa
     arguments.append("--set=inference.rules=rdfs-plus")
     leader = start(*arguments)
     follower, results = start("--follow", leader.http), AccumulatedResults()
-    with Subscriber(follower.ws, max_queue=None) as subscriber, httpx.Client(timeout=30) as client:
+    with Subscriber(follower.ws, max_queue=None) as subscriber, httpx.Client() as client:
         results.hear(subscriber.subscribe(query))
         for _ in range(3):
             killer, kill_at = threading.Thread(target=leader.kill), rng.randrange(10, 30)

@@ -45,7 +45,7 @@ def test_an_ontology_keeps_its_datatypes_after_a_kill_and_on_a_follower(engine, 
     def check(broker):
         for format_ in (RdfFormat.N_TRIPLES, RdfFormat.TURTLE):
             headers = {"Accept": format_.media_type}
-            response = httpx.get(f"{broker.http}/rdf-graph-store?default", headers=headers, timeout=60)
+            response = httpx.get(f"{broker.http}/rdf-graph-store?default", headers=headers)
             assert count_datatypes(response.content, format_) == expected
         assert rows(broker, VALUES_ABOVE_FOUR) == ["18446744073709551615", "5", "5", LATITUDE]
 
@@ -61,7 +61,7 @@ def test_an_ontology_keeps_its_datatypes_after_a_kill_and_on_a_follower(engine, 
 
         leader = start("leader")
         url = f"{leader.http}/rdf-graph-store?default"
-        httpx.put(url, content=document, headers={"Content-Type": "text/turtle"}, timeout=60).raise_for_status()
+        httpx.put(url, content=document, headers={"Content-Type": "text/turtle"}).raise_for_status()
         check(leader)
         leader.kill()
         leader = start("leader")

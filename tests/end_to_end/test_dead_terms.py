@@ -62,7 +62,7 @@ def has_first_terms(store):
 
 def wait_for_rewrite(broker):
     """Wait until the dead terms take too little room for another rewrite."""
-    wait_until(lambda: read_health(broker)["dataset"]["dead_bytes"] < 5 * ROUND_BYTES, 60, message=lambda: broker.log)
+    wait_until(lambda: read_health(broker)["dataset"]["dead_bytes"] < 5 * ROUND_BYTES, message=lambda: broker.log)
 
 
 @pytest.mark.promise_cases(1)
@@ -127,7 +127,7 @@ def test_kill_during_the_exchange_of_the_files_loses_nothing(tmp_path, start, is
     disk.kill_before_sync(sync)
     with contextlib.suppress(httpx.TransportError):
         replace_observations(leader or broker, 5)
-    wait_until(lambda: not broker.alive, 60, message=lambda: broker.log)
+    wait_until(lambda: not broker.alive, message=lambda: broker.log)
     if loses_power:
         disk.lose_power("data")
     broker = start(tmp_path / "data", *settings)

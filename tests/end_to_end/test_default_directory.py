@@ -44,7 +44,7 @@ def run(*arguments, exit_code=0):
 
 
 def count_quads(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()["dataset"]["quads"]
+    return httpx.get(f"{broker.http}/health").json()["dataset"]["quads"]
 
 
 def test_data_survives_a_kill_and_a_restore():

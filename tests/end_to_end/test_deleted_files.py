@@ -36,7 +36,7 @@ def start(tmp_path):
 
 
 def describe_storage_problem(broker, headers=None):
-    problems = httpx.get(f"{broker.http}/health", headers=headers, timeout=60).json()["problems"]
+    problems = httpx.get(f"{broker.http}/health", headers=headers).json()["problems"]
     return problems.get("storage", {}).get("reason", "")
 
 
@@ -91,7 +91,7 @@ def test_files_that_are_deleted_just_before_the_stop_are_saved(start, tmp_path):
     def increment():
         text = f"{PREFIX} DELETE {{ :c :n ?o }} INSERT {{ :c :n ?n }} WHERE {{ :c :n ?o BIND(?o + 1 AS ?n) }}"
         headers = {"Idempotency-Key": "once"}
-        httpx.post(f"{broker.http}/update", data={"update": text}, headers=headers, timeout=60).raise_for_status()
+        httpx.post(f"{broker.http}/update", data={"update": text}, headers=headers).raise_for_status()
 
     options = [*VALUES, "--set=streams.events.keep=true"]
     broker = start(*options)
@@ -101,14 +101,14 @@ def test_files_that_are_deleted_just_before_the_stop_are_saved(start, tmp_path):
     set_value(broker, "a", 2)
     event = encode_event(Item("kept-event", "source", "text/plain", b"text"))
     headers = {"Content-Type": "application/ztreamy-event"}
-    httpx.post(f"{broker.streams}/events/publish", content=event, headers=headers, timeout=60).raise_for_status()
+    httpx.post(f"{broker.streams}/events/publish", content=event, headers=headers).raise_for_status()
     shutil.rmtree(tmp_path / "data", ignore_errors=True)
     assert broker.stop() == 0
     broker = start(*options)
     increment()
     assert rows(broker, "SELECT ?n { :c :n ?n }") == ["1"]
     assert read_values(broker) == [("a", "1"), ("a", "2")]
-    past_events = httpx.get(f"{broker.streams}/events/long-polling?past-events-limit=9&non-blocking=1", timeout=60)
+    past_events = httpx.get(f"{broker.streams}/events/long-polling?past-events-limit=9&non-blocking=1")
     assert "kept-event" in past_events.text
     assert read_health(broker)["status"] == "ok"
 

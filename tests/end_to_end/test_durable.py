@@ -26,11 +26,11 @@ def start_broker(mode, tmp_path, *more):
 
 
 def update(broker, text):
-    return httpx.post(f"{broker.http}/update", data={"update": text}, timeout=30)
+    return httpx.post(f"{broker.http}/update", data={"update": text})
 
 
 def query_rows(broker, query):
-    response = httpx.post(f"{broker.http}/query", data={"query": query}, headers={"Accept": "text/csv"}, timeout=30)
+    response = httpx.post(f"{broker.http}/query", data={"query": query}, headers={"Accept": "text/csv"})
     response.raise_for_status()
     return response.text.split("\r\n")[1:-1]
 
@@ -44,7 +44,7 @@ def test_concurrent_increments_are_all_applied(tmp_path, mode):
         update(broker, "INSERT DATA { <http://example.org/counter> <http://example.org/is> 0 }")
 
         def increment():
-            with httpx.Client(timeout=30) as client:
+            with httpx.Client() as client:
                 for _ in range(INCREMENTS):
                     client.post(f"{broker.http}/update", data={"update": INCREMENT}).raise_for_status()
 

@@ -52,8 +52,8 @@ def host(request, tmp_path_factory):
 
 @pytest.fixture(autouse=True)
 def _admit_user(host):
-    httpx.get(f"{host}/status/200", timeout=30)
-    httpx.post(f"{host}/tw/update", data={"update": "INSERT DATA { <urn:s> <urn:p> 1 }"}, timeout=30).raise_for_status()
+    httpx.get(f"{host}/status/200")
+    httpx.post(f"{host}/tw/update", data={"update": "INSERT DATA { <urn:s> <urn:p> 1 }"}).raise_for_status()
 
 
 @pytest.mark.parametrize("status", EXPECTED_STATUSES)

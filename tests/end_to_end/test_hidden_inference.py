@@ -31,12 +31,12 @@ def start(tmp_path):
 
 
 def get_graph(broker):
-    return httpx.get(f"{broker.http}/rdf-graph-store?graph=urn:g", headers=NTRIPLES, timeout=30).raise_for_status()
+    return httpx.get(f"{broker.http}/rdf-graph-store?graph=urn:g", headers=NTRIPLES).raise_for_status()
 
 
 def put_graph(broker, text, tag="*"):
     url = f"{broker.http}/rdf-graph-store?graph=urn:g"
-    return httpx.put(url, content=text, headers=NTRIPLES | {"If-Match": tag}, timeout=30)
+    return httpx.put(url, content=text, headers=NTRIPLES | {"If-Match": tag})
 
 
 def test_edited_document_replaces_its_consequences_and_its_tag_guards_the_put(start):
@@ -53,7 +53,7 @@ def test_edited_document_replaces_its_consequences_and_its_tag_guards_the_put(st
 
     for parameters in ({}, {"export": ""}):
         url = f"{broker.http}/rdf-graph-store"
-        dump = httpx.get(url, params=parameters, headers={"Accept": "application/trig"}, timeout=30)
+        dump = httpx.get(url, params=parameters, headers={"Accept": "application/trig"})
         assert "<urn:triplewire:inferred:urn:g>" in dump.text
 
 
@@ -72,9 +72,9 @@ def test_right_that_was_inferred_ends_with_its_reason_in_an_edited_document(star
     broker = start(inference={"rules": ["rdfs-plus"]})
     update(broker, "INSERT DATA { <urn:Admin> rdfs:subClassOf <urn:MayEnter> . <urn:ann> a <urn:Admin> }")
     url = f"{broker.http}/rdf-graph-store?default"
-    lines = httpx.get(url, headers=NTRIPLES, timeout=30).text.splitlines(keepends=True)
+    lines = httpx.get(url, headers=NTRIPLES).text.splitlines(keepends=True)
     edited = "".join(line for line in lines if not (line.startswith("<urn:ann>") and "<urn:Admin>" in line))
-    httpx.put(url, content=edited, headers=NTRIPLES, timeout=30).raise_for_status()
+    httpx.put(url, content=edited, headers=NTRIPLES).raise_for_status()
     assert rows(broker, "SELECT ?s { ?s a <urn:MayEnter> }") == []
 
 
@@ -103,5 +103,5 @@ def test_triggers_summaries_and_histories_find_each_triple_once_after_a_reload_t
 
 
 def read_last_values(broker):
-    points = httpx.get(f"{broker.http}/history/graphs", headers={"Accept": "text/csv"}, timeout=30).text
+    points = httpx.get(f"{broker.http}/history/graphs", headers={"Accept": "text/csv"}).text
     return {key: value for key, _, value in (line.split(",") for line in points.splitlines()[1:])}

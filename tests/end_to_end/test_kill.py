@@ -15,7 +15,7 @@ import urllib.parse
 import httpx
 import pytest
 from support.running import RunningBroker
-from support.waiting import wait_until
+from support.waiting import TIMEOUT_S, wait_until
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
@@ -43,7 +43,7 @@ class Writer(threading.Thread):
         self.acknowledged = []
 
     def run(self):
-        connection = http.client.HTTPConnection(self.address, timeout=30)
+        connection = http.client.HTTPConnection(self.address, timeout=TIMEOUT_S)
         number = self.first + self.writer
         try:
             while True:
@@ -64,7 +64,6 @@ def query_rows(broker, query):
         f"{broker.http}/query",
         data={"query": f"PREFIX : <http://example.org/> {query}"},
         headers={"Accept": "text/csv"},
-        timeout=60,
     )
     response.raise_for_status()
     return [line.split(",") for line in response.text.split("\r\n")[1:-1]]

@@ -111,7 +111,7 @@ def test_follower_and_its_subscriber_get_each_large_write(tmp_path):
             assert are_equivalent(read_quads(leader), expected), number
             assert dataset(follower) == dataset(leader), number
             results.hear(subscriber.hear(60)["notification"])
-            assert results.rows == bag(httpx.get(f"{leader.http}/query", params={"query": QUERY}, timeout=60).json())
+            assert results.rows == bag(httpx.get(f"{leader.http}/query", params={"query": QUERY}).json())
 
 
 @pytest.mark.parametrize("engine", ["memory", "disk"])

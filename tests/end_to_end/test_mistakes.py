@@ -30,7 +30,7 @@ MISPLACED = "SELECT ?s (COUNT(*) AS ?n) { ?s <urn:v> ?v BIND(SUM(?v) AS ?sum) } 
 
 def post(broker, operation, text, **headers):
     headers |= {"Content-Type": f"application/sparql-{operation}"}
-    return httpx.post(f"{broker.http}/{operation}", content=text, headers=headers, timeout=30)
+    return httpx.post(f"{broker.http}/{operation}", content=text, headers=headers)
 
 
 def read_warning(response):

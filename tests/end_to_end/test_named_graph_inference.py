@@ -59,7 +59,7 @@ def test_token_reads_a_graph_of_inferred_triples_exactly_if_it_reads_the_source(
 
 
 def test_grant_reads_a_graph_of_inferred_triples_exactly_if_it_reads_the_source(tmp_path):
-    with mounted_broker(tmp_path, source=HOST) as url, httpx.Client(base_url=url, timeout=30) as http:
+    with mounted_broker(tmp_path, source=HOST) as url, httpx.Client(base_url=url) as http:
         http.post("/update", data={"update": DATA}).raise_for_status()
         assert read_graphs(http.get("/query", params={"query": GRAPHS})) == READABLE
 

@@ -35,13 +35,13 @@ def macos(tmp_path):
     script.chmod(0o755)
     broker = RunningBroker.start("--set", "limits.query_bytes=30000000", executable=str(script))
     triples = " . ".join(map(str, ring()))
-    httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ {triples} }}"}, timeout=30)
+    httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ {triples} }}"})
     yield broker
     broker.stop()
 
 
 def query(broker, text):
-    return httpx.post(f"{broker.http}/query", data={"query": f"PREFIX : <{EX}> {text}"}, timeout=60)
+    return httpx.post(f"{broker.http}/query", data={"query": f"PREFIX : <{EX}> {text}"})
 
 
 @pytest.mark.slow

@@ -315,7 +315,7 @@ def test_publishing_at_a_relay_gets_503_when_its_tracker_is_unreachable():
         try:
             body = b'{"Event-Id": "e1", "Source-Id": "s", "Syntax": "text/plain", "Body": "x"}'
             headers = {"Content-Type": "application/json"}
-            response = httpx.post(f"{relay.streams}/news/publish", content=body, headers=headers, timeout=30)
+            response = httpx.post(f"{relay.streams}/news/publish", content=body, headers=headers)
             assert response.status_code == 503
             assert "tracker" in json.loads(response.content)["error_description"]
             assert httpx.get(f"{relay.pages}/health").json()["streams"]["taken"] == 0
@@ -383,7 +383,7 @@ def test_secured_relay_network_refuses_clients_and_relays_that_lack_the_required
             body = f'{{"Event-Id": "{text}", "Source-Id": "s", "Syntax": "text/plain", "Body": "{text}"}}'
             headers = headers | {"Content-Type": "application/json"}
             url = f"{at.streams}/news/publish"
-            return httpx.post(url, content=body, headers=headers, timeout=30)
+            return httpx.post(url, content=body, headers=headers)
 
         sensor, display, stranger = (secured.headers(name) for name in ("sensor", "display", "stranger"))
         for headers, status in (({}, 401), (stranger, 403), (display, 403)):

@@ -28,7 +28,7 @@ RELAY_OPTIONS = [
 def read_history(broker):
     """Return the event bodies in the broker's history, with a gap marker for missing events."""
     url = f"{broker.streams}/news/long-polling"
-    response = httpx.get(url, params={"last-seen": "none"}, timeout=30)
+    response = httpx.get(url, params={"last-seen": "none"})
     items = [item for item in EventReader().feed(response.content) if item.command is None]
     return [parse_gap_marker(item) or item.body.decode() for item in items]
 

@@ -39,7 +39,7 @@ POINTS = """PREFIX h: <urn:triplewire:history:>
 
 
 def select(broker, query):
-    response = httpx.get(f"{broker.http}/query", params={"query": query}, headers={"Accept": "text/csv"}, timeout=60)
+    response = httpx.get(f"{broker.http}/query", params={"query": query}, headers={"Accept": "text/csv"})
     return [line.split(",") for line in response.raise_for_status().text.split()[1:]]
 
 
@@ -364,7 +364,7 @@ def assert_on_time_state(site, pager, values_by_sensor):
         return sorted((alarm.split(":")[3], packed.read_sensor(key), *times) for alarm, key, *times in rows)
 
     with suppress(AssertionError):  # the next line shows the difference
-        wait_until(lambda: list_alarms() == expected, 30)
+        wait_until(lambda: list_alarms() == expected)
     assert list_alarms() == expected
     messages = {"pending": [], "open": ["page"]}
     kinds = {alarm: messages.get(end, ["page", "clear"]) for alarm, _, _, end in select(site, STATES_OF_ALARMS)}

@@ -74,7 +74,7 @@ def test_leader_and_follower_notify_rows_once_and_in_order_as_a_now_filter_becom
 
 def test_resumed_event_stream_gets_rows_whose_now_filter_became_true_while_disconnected(start_broker):
     broker = start_broker()
-    with httpx.Client(base_url=broker.http, timeout=30) as client:
+    with httpx.Client(base_url=broker.http) as client:
         with EventStream(client, DUE_QUERY) as stream:
             first = stream.next_event()
         due_time = seconds_from_now(0.3)
@@ -95,7 +95,7 @@ def test_stream_of_a_query_gets_one_event_each_time_its_now_filter_admits_a_row(
     params = {"past-events-limit": "100", "non-blocking": "1"}
 
     def events():
-        response = httpx.get(f"{broker.streams}/due/long-polling", params=params, timeout=30)
+        response = httpx.get(f"{broker.streams}/due/long-polling", params=params)
         return EventReader().feed(response.content) if response.content else []
 
     wait_until(events)

@@ -165,7 +165,7 @@ def test_acknowledged_mqtt_messages_survive_power_loss_and_are_applied_once(tmp_
     broker = RunningBroker.start("--data", str(remains), *arguments, memory=False)
 
     def read_numbers():
-        response = httpx.get(f"{broker.http}/query", params={"query": "SELECT ?n { [] <urn:n> ?n }"}, timeout=30)
+        response = httpx.get(f"{broker.http}/query", params={"query": "SELECT ?n { [] <urn:n> ?n }"})
         return sorted(int(row["n"]["value"]) for row in response.json()["results"]["bindings"])
 
     try:

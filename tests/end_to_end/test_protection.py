@@ -74,7 +74,7 @@ def test_logins_and_permissions_stay_until_the_owner_gives_them_up():
         check_start()
     assert cli.run(["unprotect", "logins"]) == 0
     with serve() as broker:
-        assert httpx.get(f"{broker.http}/query?query=ASK{{?s ?p ?o}}", timeout=30).json()["boolean"]
+        assert httpx.get(f"{broker.http}/query?query=ASK{{?s ?p ?o}}").json()["boolean"]
 
 
 def test_logins_survive_a_deleted_record_a_backup_and_a_restore():

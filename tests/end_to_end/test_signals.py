@@ -30,7 +30,7 @@ def sending_updates(*brokers):
     is_over = threading.Event()
 
     def send(broker):
-        with httpx.Client(base_url=broker.http, timeout=60) as http:
+        with httpx.Client(base_url=broker.http) as http:
             for number in itertools.islice(NUMBERS, 100_000):
                 update = f"{PREFIX} INSERT DATA {{ :s{number} :n {number} }}"
                 with contextlib.suppress(httpx.TransportError):

@@ -23,14 +23,14 @@ ENDLESS = """INSERT { <urn:s> <urn:count> ?n } WHERE {
 @pytest.fixture(scope="module")
 def limited():
     broker = RunningBroker.start(f"--set=limits.update_s={LIMIT_S}")
-    httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ {NUMBERS} }}"}, timeout=30).raise_for_status()
+    httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ {NUMBERS} }}"}).raise_for_status()
     yield broker
     broker.stop()
 
 
 def count_long_jobs(broker):
     """Return the number of requests on which the core has spent more than half of the limit."""
-    families = text_string_to_metric_families(httpx.get(f"{broker.http}/metrics", timeout=30).text)
+    families = text_string_to_metric_families(httpx.get(f"{broker.http}/metrics").text)
     (samples,) = (family.samples for family in families if family.name == "triplewire_core_work_seconds")
     buckets = {float(sample.labels["le"]): sample.value for sample in samples if "le" in sample.labels}
     return buckets[float("inf")] - buckets[max(bound for bound in buckets if bound <= LIMIT_S / 2)]
@@ -40,7 +40,7 @@ def count_long_jobs(broker):
 def attempted_once(limited):
     count = count_long_jobs(limited)
     yield
-    httpx.post(f"{limited.http}/update", data={"update": "INSERT DATA {}"}, timeout=60)  # waits for queued retries
+    httpx.post(f"{limited.http}/update", data={"update": "INSERT DATA {}"})  # waits for queued retries
     assert count_long_jobs(limited) == count + 1
 
 

@@ -30,7 +30,7 @@ TOO_STRONG = build_shape("$this :watt ?watt FILTER(?watt > 100)")
 
 
 def health(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()
+    return httpx.get(f"{broker.http}/health").json()
 
 
 def validate(broker, *options):
@@ -71,7 +71,7 @@ def test_query_that_times_out_degrades_health_and_does_not_pass(tmp_path):
         report = health(broker)
         assert (list(report["problems"]), len(report["validation"]["queries_failed"])) == (["validation"], 1)
         update(broker, "DELETE WHERE { ?s :n ?n }")
-        wait_until(lambda: health(broker)["status"] == "ok", 60)
+        wait_until(lambda: health(broker)["status"] == "ok")
         assert validate(broker) == 0
     finally:
         broker.stop()
@@ -85,7 +85,7 @@ def test_next_writer_continues_the_results_after_a_takeover(kafka, tmp_path):
         first = cluster.start()
         update(cluster.writer(), "INSERT DATA { :a a :Heater ; :watt 500 . :b a :Heater ; :watt 500 }")
         second = cluster.start()
-        wait_until(lambda: rows(second, FOCUS_NODES) == ["a", "b"], 60)
+        wait_until(lambda: rows(second, FOCUS_NODES) == ["a", "b"])
         result = rows(second, results)
         cluster.kill(first)
         cluster.writer()

@@ -34,6 +34,7 @@ from support.examples import examples, slow_after
 from support.respelling import Respelled, respell
 from support.running import RunningBroker
 from support.subscriber import Subscriber
+from support.waiting import TIMEOUT_S
 from w3c.isomorphism import isomorphic
 from w3c.manifests import cases, path_of
 
@@ -59,7 +60,7 @@ class ScenarioRunner:
 
     def __init__(self, broker):
         self._address = urlsplit(broker.http).netloc
-        self._kept_alive = HTTPConnection(self._address, timeout=60)
+        self._kept_alive = HTTPConnection(self._address, timeout=TIMEOUT_S)
         self._subscriber = Subscriber(broker.ws)
 
     def close(self):
@@ -97,7 +98,7 @@ class ScenarioRunner:
         return _rows(body, query)
 
     def _post(self, kind, text, *, keep_alive):
-        connection = self._kept_alive if keep_alive else HTTPConnection(self._address, timeout=60)
+        connection = self._kept_alive if keep_alive else HTTPConnection(self._address, timeout=TIMEOUT_S)
         headers = {
             "Content-Type": f"application/sparql-{kind}",
             "Accept": "application/sparql-results+json, application/n-triples, application/json;q=0.1",

@@ -42,7 +42,7 @@ def publish(url: str, *items: Item, **request) -> httpx.Response:
 def read_history(url: str, **parameters: str) -> list[Item]:
     """Return the events in the stream's history that match the given filters."""
     params = {"past-events-limit": "1000", "non-blocking": "1"} | parameters
-    response = httpx.get(f"{url}/long-polling", params=params, timeout=30)
+    response = httpx.get(f"{url}/long-polling", params=params)
     assert response.status_code == 200, response.text
     return EventReader().feed(response.content) if response.content else []
 
@@ -68,7 +68,7 @@ class ConsumerThread:
     def __init__(self, url: str, query: str = "", **headers: str) -> None:
         self.items: list[Item] = []
         self._stop = threading.Event()
-        self._client = httpx.Client(timeout=30)
+        self._client = httpx.Client()
         request = self._client.build_request(
             "GET", f"{url}?{query}" if query else url, headers={"Accept-Encoding": "identity"} | headers
         )

@@ -43,7 +43,7 @@ def start(request):
 
 
 def health(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()
+    return httpx.get(f"{broker.http}/health").json()
 
 
 @pytest.mark.slow
@@ -88,7 +88,7 @@ def test_follower_has_the_report_on_an_offline_load_and_passes_on_the_results_of
     turtle = {"Content-Type": "text/turtle"}
     for headers, status in (turtle, 422), (turtle | {"If-Match": '"other"'}, 412):
         url = f"{leader.http}/rdf-graph-store?default"
-        assert httpx.put(url, content=PREFIX + ":new a :Sensor .", headers=headers, timeout=30).status_code == status
+        assert httpx.put(url, content=PREFIX + ":new a :Sensor .", headers=headers).status_code == status
     update(follower, "INSERT DATA { :old :in [ a :Room ] }")
     assert cli.run(["validate", "--url", follower.http]) == health(follower)["validation"]["violations"] == 0
 
@@ -106,7 +106,7 @@ def test_client_sees_only_the_results_of_graphs_that_it_may_read_also_through_a_
     )
     both = "INSERT DATA { GRAPH <urn:own> { :mine a :%s } GRAPH <urn:unreadable> { :secret a :%s } }"
     for broker in leader, follower:
-        with httpx.Client(base_url=broker.http, headers=log_in(broker, register(broker, "sensor")), timeout=60) as http:
+        with httpx.Client(base_url=broker.http, headers=log_in(broker, register(broker, "sensor"))) as http:
             response = http.post("/update", data={"update": PREFIX + both % ("Sensor", "Sensor")})
             assert (response.status_code, "mine" in response.text, "secret" in response.text) == (422, True, False)
             http.post("/update", data={"update": PREFIX + both % ("Room", "Room")}).raise_for_status()
@@ -125,7 +125,7 @@ def test_results_of_sparql_constraints_reveal_no_unreadable_graph(start, tmp_pat
         *(f"--set=validation.shapes={shapes}", "--set=validation.graphs=*"),
     )
     data = 'GRAPH <urn:own> { :a a :Sensor ; :code "mine" } GRAPH <urn:unreadable> { :a a :Sensor ; :code "secret" }'
-    with httpx.Client(base_url=broker.http, headers=log_in(broker, register(broker, "sensor")), timeout=60) as http:
+    with httpx.Client(base_url=broker.http, headers=log_in(broker, register(broker, "sensor"))) as http:
         http.post("/update", data={"update": f"{PREFIX} INSERT DATA {{ {data} }}"}).raise_for_status()
 
         def read_values():
@@ -189,7 +189,7 @@ def test_results_over_the_limit_stop_neither_a_start_on_kafka_nor_a_takeover(kaf
         cluster.kill(cluster.start())
         cluster.kill(first)
         wait_until(lambda: "validation" in health(second)["problems"], 120)
-        assert 'triplewire_problem{part="validation"} 1.0' in httpx.get(f"{second.http}/metrics", timeout=30).text
+        assert 'triplewire_problem{part="validation"} 1.0' in httpx.get(f"{second.http}/metrics").text
         assert send_update(second, "INSERT DATA { :x :y 1 }").status_code == 200
         update(second, "DELETE WHERE { ?s a :Sensor }")
         wait_until(lambda: health(second)["status"] == "ok", 120)

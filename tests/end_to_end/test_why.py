@@ -10,6 +10,7 @@ import pytest
 from support.following import dataset, update, wait_until_caught_up
 from support.running import RunningBroker
 from support.secured import SecuredBroker
+from support.waiting import TIMEOUT_S
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise]
 
@@ -51,11 +52,11 @@ def brokers(tmp_path_factory):
 
 def run_why(broker, *arguments):
     command = [sys.executable, "-P", "-m", "triplewire.clients", "why", "--url", broker.http, *arguments]
-    return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    return subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
 
 
 def ask_why(broker, **parameters):
-    return httpx.get(f"{broker.http}/explain/why", params=parameters, timeout=30)
+    return httpx.get(f"{broker.http}/explain/why", params=parameters)
 
 
 def test_command_prints_the_same_proof_for_a_leader_and_for_a_follower_without_rules(brokers):
@@ -75,7 +76,7 @@ def test_command_prints_the_same_proof_for_a_leader_and_for_a_follower_without_r
 
 def test_proof_in_a_named_graph_names_the_graphs_of_its_triples(brokers):
     query = {"query": "SELECT ?b { GRAPH ?g { ?b ex:name 'b' } }"}
-    (row,) = httpx.get(f"{brokers[0].http}/query", params=query, timeout=30).json()["results"]["bindings"]
+    (row,) = httpx.get(f"{brokers[0].http}/query", params=query).json()["results"]["bindings"]
     lines = run_why(brokers[1], f"_:{row['b']['value']}", "ex:fedBy", "ex:s", "--graph", "ex:g").stdout.splitlines()
     assert lines[1:3] == ["     ex:a ex:fedBy ex:s  (step 2)", "     ex:l2 ex:ends ex:a in ex:g  (asserted)"]
 

@@ -79,7 +79,7 @@ def test_encrypted_private_key_is_rejected_without_prompting_for_a_password(auth
 @pytest.mark.slow
 @pytest.mark.promise
 def test_plain_and_tls_ports_serve_the_same_broker(broker, authority):
-    with httpx.Client(verify=authority.context(), timeout=30) as http:
+    with httpx.Client(verify=authority.context()) as http:
         for number, base in enumerate((broker.http, broker.https)):
             for prefix in ("", "/secure"):
                 text = f"INSERT DATA {{ <a> <p> '{number}{prefix}' }}"
@@ -138,7 +138,7 @@ def test_tls_before_version_1_2_is_rejected(broker, authority):
 def test_sighup_reloads_the_certificate_without_affecting_open_connections(broker, authority):
     old_serial = get_serial_number(broker.https, authority)
     with (
-        httpx.Client(verify=authority.context(), base_url=broker.https, timeout=30) as http,
+        httpx.Client(verify=authority.context(), base_url=broker.https) as http,
         Subscriber(broker.wss, ssl=authority.context()) as client,
     ):
         client.subscribe(QUERY)

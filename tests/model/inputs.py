@@ -13,6 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPConnection
 from itertools import count
 
+from support.waiting import TIMEOUT_S
+
 from .naive import OPERATOR, Change
 from .rdf import DEFAULT
 from .writes import HttpWrite
@@ -62,7 +64,7 @@ class MeterInput:
 
 
 def _post(leader, number):
-    with contextlib.closing(HTTPConnection("127.0.0.1", leader.port, timeout=60)) as connection:
+    with contextlib.closing(HTTPConnection("127.0.0.1", leader.port, timeout=TIMEOUT_S)) as connection:
         connection.request("POST", "/inputs/meter", json.dumps({"n": number}).encode())
         response = connection.getresponse()
         assert response.status == 200, response.read()

@@ -9,6 +9,7 @@ from http.client import HTTPConnection
 
 from support import preloaded
 from support.subscriber import AccumulatedResults, Subscriber
+from support.waiting import TIMEOUT_S
 
 from .naive import CLIENTS, OPERATOR
 from .queries import UNBOUND
@@ -58,7 +59,7 @@ class BrokerProcess:
 
     def start(self, path, settings, now_s, clock_error_s=0):
         self.port = self.call("start", str(path), settings, _RIGHTS, now_s, clock_error_s)
-        self._http = HTTPConnection("127.0.0.1", self.port, timeout=60)
+        self._http = HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT_S)
 
     def stop(self):
         """Shut the broker down cleanly, if one runs."""

@@ -124,10 +124,10 @@ def try_update(broker, update, headers):
 
 
 def read_health(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()
+    return httpx.get(f"{broker.http}/health").json()
 
 
 def count_results(broker):
-    response = httpx.get(f"{broker.http}/query", params={"query": PREFIX + RESULTS}, timeout=30)
+    response = httpx.get(f"{broker.http}/query", params={"query": PREFIX + RESULTS})
     rows = response.json()["results"]["bindings"] if response.is_success else []
     return Counter({row["m"]["value"].rpartition("/")[2]: int(row["n"]["value"]) for row in rows})

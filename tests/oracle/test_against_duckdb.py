@@ -91,7 +91,7 @@ def test_queries_and_incremental_subscriptions_have_the_rows_of_duckdb(broker, t
     wholesaler = Wholesaler(ORDER_COUNT, bias=0.9)
     results = {name: AccumulatedResults() for name in QUESTIONS}
     changed_names = set()
-    with httpx.Client(base_url=broker.http, timeout=60) as http, Subscriber(broker.ws, max_queue=None) as subscriber:
+    with httpx.Client(base_url=broker.http) as http, Subscriber(broker.ws, max_queue=None) as subscriber:
         document = PROLOGUE + "".join(format_triples(wholesaler.tables))
         http.post("/rdf-graph-store?default", content=document, headers={"Content-Type": "text/turtle"})
         for name, question in QUESTIONS.items():

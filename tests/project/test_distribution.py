@@ -192,9 +192,9 @@ def check_demo(triplewire, folder, environment):
     with subprocess.Popen(command, cwd=folder, env=environment, stdout=subprocess.PIPE, text=True) as demo:
         try:
             url = next(match[1] for line in demo.stdout if (match := re.match(r"Open (\S+)/#", line)))
-            points = httpx.get(f"{url}/history/readings", headers={"Accept": "text/csv"}, timeout=30)
+            points = httpx.get(f"{url}/history/readings", headers={"Accept": "text/csv"})
             other_site = {"Origin": "https://example.org"}
-            update = httpx.post(f"{url}/update", data={"update": "CLEAR ALL"}, headers=other_site, timeout=30)
+            update = httpx.post(f"{url}/update", data={"update": "CLEAR ALL"}, headers=other_site)
         finally:
             demo.terminate()
             demo.communicate()
@@ -225,7 +225,7 @@ def test_wheel_runs_broker_and_clients_in_an_empty_environment(wheel, tmp_path):
             banner = "".join(iter(broker.stdout.readline, "ready\n"))
             http, ws = (re.search(pattern, banner).group() for pattern in (r"http://[^/\s]+", r"ws://\S+"))
             steps = run([python, "-c", FIRST_STEPS, http, ws])
-            page = httpx.get(f"{http}/", timeout=30)
+            page = httpx.get(f"{http}/")
         finally:
             broker.terminate()
 
@@ -239,7 +239,7 @@ def test_wheel_runs_broker_and_clients_in_an_empty_environment(wheel, tmp_path):
         assert (
             run([python, "-c", FIRST_STEPS, f"{url}/", f"ws{url.removeprefix('http')}/subscribe"]).stdout == "42 42\n"
         )
-        assert "<title>" in httpx.get(f"{url}/", timeout=30).text
+        assert "<title>" in httpx.get(f"{url}/").text
     # This environment has no pytest.
     run([python, "-c", "from triplewire.clients.testing import embedded_broker\nwith embedded_broker(): pass"])
 

@@ -156,7 +156,6 @@ def count_triples(broker):
         f"{broker.http}/query",
         data={"query": "SELECT (COUNT(*) AS ?n) { ?s ?p ?o }"},
         headers={"Accept": "text/csv"},
-        timeout=60,
     )
     return int(response.text.split()[1])
 

@@ -19,7 +19,7 @@ FEW_THREADS = ["scheduler.readers=1", "scheduler.evaluators=1"]
 
 
 def read_problems(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()["problems"]
+    return httpx.get(f"{broker.http}/health").json()["problems"]
 
 
 def compute_totals(values):

@@ -141,7 +141,7 @@ class Publisher:
 def read_history_ids(url: str) -> list[str]:
     """Return the event IDs in the stream's history."""
     params = {"past-events-limit": HISTORY, "non-blocking": 1}
-    response = httpx.get(f"{url}/long-polling", params=params, timeout=30, trust_env=False)
+    response = httpx.get(f"{url}/long-polling", params=params, trust_env=False)
     return [item.event_id for item in EventReader().feed(response.content)]
 
 

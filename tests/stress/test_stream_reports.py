@@ -57,7 +57,7 @@ class Publisher:
     def __init__(self, broker: RunningBroker) -> None:
         self.url = f"{broker.streams}/events"
         self._health = f"{broker.http}/health"
-        self._client = httpx.AsyncClient(timeout=30, trust_env=False)
+        self._client = httpx.AsyncClient(trust_env=False)
 
     async def __aenter__(self) -> Self:
         return self

@@ -19,6 +19,7 @@ from triplewire.conf.command_line import build_broker_address_overrides, build_j
 from triplewire.jsap import Profile
 
 from .running import free_port
+from .waiting import TIMEOUT_S
 
 CONF = Path(__file__).parents[2] / "conf"
 CHAT, MONITORING = CONF / "chat" / "chat.jsap", CONF / "monitoring" / "monitoring.jsap"
@@ -71,7 +72,7 @@ class Mosquitto:
         self._process = subprocess.Popen(
             [str(MOSQUITTO), "-c", str(self._config)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
         )
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + TIMEOUT_S
         while True:
             try:
                 socket.create_connection(("127.0.0.1", self.port), timeout=1).close()
@@ -133,7 +134,7 @@ async def run_service(work):
             await task
 
 
-async def poll_until_equal(question, expected, timeout_s: float = 30.0) -> None:
+async def poll_until_equal(question, expected, timeout_s: float = TIMEOUT_S) -> None:
     """Call an async function repeatedly until it returns the expected value."""
     deadline = time.monotonic() + timeout_s
     answer = await question()

@@ -10,6 +10,7 @@ from triplewire.clients.historic.journal.change_rows import iter_change_rows
 
 from .following import journal, update
 from .running import RunningBroker
+from .waiting import TIMEOUT_S
 
 COLUMNS = ("sequence", "time", "client", "added", "graph", "subject", "predicate", "object")
 
@@ -67,7 +68,7 @@ def read_archive_rows(frame):
     )
 
 
-def wait_for_record(broker, sequence, within_s=30.0):
+def wait_for_record(broker, sequence, within_s=TIMEOUT_S):
     """Wait until the broker's journal has reached the record `sequence`."""
     deadline = time.monotonic() + within_s
     while journal(broker)["last_sequence"] < sequence:

@@ -13,6 +13,7 @@ import httpx
 
 from .applications import write_counter_profile
 from .cluster_clients import PERMISSIONS
+from .waiting import TIMEOUT_S
 
 ROOMS = "SELECT ?room ?n { ?room <urn:seen> ?n }"
 ALARMS = "SELECT ?room { ?room <urn:seen> ?n FILTER(STRENDS(STR(?room), '0')) }"  # every tenth reading
@@ -37,14 +38,14 @@ def format_reading(number):
 
 def read_counts(broker, headers):
     """Return how often each reading was applied, by its number."""
-    response = httpx.get(f"{broker.http}/query", params={"query": ROOMS}, headers=headers, timeout=60)
+    response = httpx.get(f"{broker.http}/query", params={"query": ROOMS}, headers=headers, timeout=TIMEOUT_S)
     rows = response.raise_for_status().json()["results"]["bindings"]
     return {parse_room(row["room"]["value"]): int(row["n"]["value"]) for row in rows}
 
 
 def read_recorded_readings(broker, headers):
     """Return the number of the reading of each point in the history."""
-    response = httpx.get(f"{broker.http}/history/rooms", headers={**headers, "Accept": "text/csv"}, timeout=60)
+    response = httpx.get(f"{broker.http}/history/rooms", headers={**headers, "Accept": "text/csv"}, timeout=TIMEOUT_S)
     return sorted(parse_room(line.partition(",")[0]) for line in response.raise_for_status().text.splitlines()[1:])
 
 
@@ -61,15 +62,17 @@ def parse_room(iri):
 
 def invite_viewer(broker, headers):
     """Invite a person, open the link, and return the header with the session's cookie."""
-    invitation = httpx.post(f"{broker.http}/oauth/invitations", data={"name": "ann"}, headers=headers, timeout=60)
+    invitation = httpx.post(
+        f"{broker.http}/oauth/invitations", data={"name": "ann"}, headers=headers, timeout=TIMEOUT_S
+    )
     form = {"invitation": invitation.raise_for_status().json()["code"]}
-    response = httpx.post(f"{broker.http}/oauth/session/start", data=form, timeout=60).raise_for_status()
+    response = httpx.post(f"{broker.http}/oauth/session/start", data=form, timeout=TIMEOUT_S).raise_for_status()
     return {"Cookie": response.headers["set-cookie"].partition(";")[0]}
 
 
 def renew_session(broker, cookie):
     """Return the Authorization header with a new token of a session."""
-    response = httpx.post(f"{broker.http}/oauth/session/renew", data={"unused": ""}, headers=cookie, timeout=60)
+    response = httpx.post(f"{broker.http}/oauth/session/renew", data={"unused": ""}, headers=cookie, timeout=TIMEOUT_S)
     return {"Authorization": f"Bearer {response.raise_for_status().json()['access_token']}"}
 
 

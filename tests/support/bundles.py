@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import httpx
 
+from .waiting import TIMEOUT_S
+
 COUNTER = "SELECT ?n { ?s <urn:count> ?n }"
 
 
@@ -18,14 +20,14 @@ def count_up(name):
 def post_bundle(url, name, texts, *, first_number=1, http=httpx, **options):
     """Send updates with the keys `name:NUMBER`, and return their outcomes."""
     updates = [{"update": text, "idempotency-key": f"{name}:{n}"} for n, text in enumerate(texts, first_number)]
-    response = http.post(url, params={"receipt": "true"}, json={"updates": updates}, timeout=60, **options)
+    response = http.post(url, params={"receipt": "true"}, json={"updates": updates}, timeout=TIMEOUT_S, **options)
     return response.raise_for_status().json()["outcomes"]
 
 
 def post_keyless_bundle(url, texts):
     """Send updates without keys, and return their outcomes."""
     updates = [{"update": text} for text in texts]
-    response = httpx.post(url, params={"receipt": "true"}, json={"updates": updates}, timeout=90)
+    response = httpx.post(url, params={"receipt": "true"}, json={"updates": updates}, timeout=TIMEOUT_S)
     return response.raise_for_status().json()["outcomes"]
 
 

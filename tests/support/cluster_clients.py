@@ -6,6 +6,8 @@ import httpx
 
 from triplewire.broker.wire.peers import PROTOCOL_HEADERS
 
+from .waiting import TIMEOUT_S
+
 PERMISSIONS = """
 [clients.operator]
 scopes = ["query", "update", "subscribe", "admin"]
@@ -24,7 +26,7 @@ write = ["urn:own", "urn:unreadable"]
 
 def try_register(broker, identity):
     body = {"register": {"client_identity": identity, "grant_types": ["client_credentials"]}}
-    return httpx.post(f"{broker.http}/oauth/register", json=body, timeout=60)
+    return httpx.post(f"{broker.http}/oauth/register", json=body, timeout=TIMEOUT_S)
 
 
 def register(broker, identity):
@@ -35,13 +37,13 @@ def register(broker, identity):
 def log_in(broker, credentials):
     """Return the Authorization header with a new token."""
     form = {"grant_type": "client_credentials"}
-    response = httpx.post(f"{broker.http}/oauth/token", data=form, auth=credentials, timeout=60)
+    response = httpx.post(f"{broker.http}/oauth/token", data=form, auth=credentials, timeout=TIMEOUT_S)
     return {"Authorization": f"Bearer {response.raise_for_status().json()['access_token']}"}
 
 
 def assert_rights_apply_to_updates(broker, operator, sensor, admin_path_status=403):
     """Check the updates of two clients of `PERMISSIONS`, given their Authorization headers."""
-    with httpx.Client(base_url=broker.http, headers=sensor, timeout=60) as http:
+    with httpx.Client(base_url=broker.http, headers=sensor, timeout=TIMEOUT_S) as http:
 
         def send(text, headers=None):
             return http.post("/update", data={"update": text}, headers=headers)

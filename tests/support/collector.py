@@ -14,6 +14,7 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import (
 )
 
 from .quiet_server import QuietServer
+from .waiting import TIMEOUT_S
 
 PROTOBUF = "application/x-protobuf"
 
@@ -62,7 +63,7 @@ class SpanCollector:
     def named(self, name: str) -> list[Any]:
         return [span for span in self.spans if span.name == name]
 
-    def wait(self, count: int, name: str = "update", within_s: float = 60.0) -> list[Any]:
+    def wait(self, count: int, name: str = "update", within_s: float = TIMEOUT_S) -> list[Any]:
         """Wait until `count` spans with this name have arrived, and return them."""
         deadline = time.monotonic() + within_s
         while len(self.named(name)) < count:

@@ -6,6 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 
+from .waiting import TIMEOUT_S
+
 CLIENT_COUNT = 16
 _COUNTER = "/rdf-graph-store?graph=urn:counter"
 
@@ -27,7 +29,7 @@ def assert_no_increment_is_lost(brokers, increments):
     """Let sixteen clients, spread over `brokers`, create one counter and increment it `increments` times each."""
 
     def run_client(number):
-        with httpx.Client(base_url=brokers[number % len(brokers)].http, timeout=60, verify=False) as http:
+        with httpx.Client(base_url=brokers[number % len(brokers)].http, timeout=TIMEOUT_S, verify=False) as http:
             has_created = _write_counter(http, 0, {"If-None-Match": "*"})
             written = []
             while len(written) < increments:
@@ -43,5 +45,5 @@ def assert_no_increment_is_lost(brokers, increments):
     total = CLIENT_COUNT * increments
     assert sum(has_created for has_created, _ in outcomes) == 1
     assert sorted(value for _, written in outcomes for value in written) == list(range(1, total + 1))
-    with httpx.Client(base_url=brokers[0].http, timeout=60) as http:
+    with httpx.Client(base_url=brokers[0].http, timeout=TIMEOUT_S) as http:
         assert _read_counter(http)[0] == total

@@ -12,6 +12,7 @@ from triplewire.broker.dataset.copy_evidence import CopyWatermark
 
 from .following import dataset, following
 from .running import RunningBroker
+from .waiting import TIMEOUT_S
 
 
 def list_disk_options(directory):
@@ -48,7 +49,7 @@ def assert_rebuilt(broker, reason, source, *, is_set_aside=False):
 
 
 def read_problems(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()["problems"]
+    return httpx.get(f"{broker.http}/health", timeout=TIMEOUT_S).json()["problems"]
 
 
 def read_aside_dataset(directory):

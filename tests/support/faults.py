@@ -12,6 +12,7 @@ from pathlib import Path
 import httpx
 
 from support.requirements import not_permitted
+from support.waiting import TIMEOUT_S
 
 from .requirements import require_proc
 
@@ -54,7 +55,7 @@ def limit_file_descriptors(pid, spare=0):
 class SingleConnectionClient:
     """Client that reuses one connection, which a broker without free file descriptors can still serve."""
 
-    def __init__(self, broker, timeout=30):
+    def __init__(self, broker, timeout=TIMEOUT_S):
         self._http = httpx.Client(base_url=broker.http, timeout=timeout)
         self.health()
 

@@ -9,6 +9,7 @@ from http.server import BaseHTTPRequestHandler
 from typing import NamedTuple
 
 from .quiet_server import QuietServer
+from .waiting import TIMEOUT_S
 
 PAGE = b"<html><body>Please try again later</body></html>"
 
@@ -50,7 +51,7 @@ class FaultyProxy:
 
             def forward(self, body):
                 try:
-                    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=30)) as upstream:
+                    with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT_S)) as upstream:
                         upstream.request("POST", self.path, body, dict(self.headers))
                         response = upstream.getresponse()
                         return response.status, response.getheader("Content-Type", ""), response.read()

@@ -6,6 +6,8 @@ import time
 
 import httpx
 
+from .waiting import TIMEOUT_S
+
 PREFIX = "PREFIX : <http://example.org/> "
 
 
@@ -15,7 +17,7 @@ def update(broker, text, **parameters):
         params=parameters,
         content=(PREFIX + text).encode(),
         headers={"Content-Type": "application/sparql-update"},
-        timeout=30,
+        timeout=TIMEOUT_S,
     )
     response.raise_for_status()
     return response
@@ -23,7 +25,7 @@ def update(broker, text, **parameters):
 
 def rows(broker, text):
     response = httpx.post(
-        f"{broker.http}/query", data={"query": PREFIX + text}, headers={"Accept": "text/csv"}, timeout=30
+        f"{broker.http}/query", data={"query": PREFIX + text}, headers={"Accept": "text/csv"}, timeout=TIMEOUT_S
     )
     response.raise_for_status()
     return sorted(response.text.split("\r\n")[1:-1])
@@ -37,21 +39,21 @@ def dataset(broker):
         f"{broker.http}/query",
         data={"query": f"SELECT * {{ {patterns} UNION {{ {inferred} }} }}"},
         headers={"Accept": "text/tab-separated-values"},
-        timeout=30,
+        timeout=TIMEOUT_S,
     )
     response.raise_for_status()
     return sorted(response.text.splitlines())
 
 
 def following(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()["following"]
+    return httpx.get(f"{broker.http}/health", timeout=TIMEOUT_S).json()["following"]
 
 
 def journal(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()["journal"]
+    return httpx.get(f"{broker.http}/health", timeout=TIMEOUT_S).json()["journal"]
 
 
-def wait_until_caught_up(leader, follower, within_s=30.0):
+def wait_until_caught_up(leader, follower, within_s=TIMEOUT_S):
     """Wait until the follower has reached the leader's latest journal record."""
     deadline = time.monotonic() + within_s
     while following(follower)["sequence"] < journal(leader)["last_sequence"]:

@@ -14,6 +14,7 @@ from . import preloaded
 from .book_blocks import parse_fenced_blocks
 from .processes import find_children
 from .spark import SMALL_JOBS
+from .waiting import TIMEOUT_S
 
 ROOT = Path(__file__).resolve().parents[2]
 COMMAND = [sys.executable, "-P", "-m", "triplewire.clients", "import"]
@@ -82,6 +83,8 @@ def find_spark_executors(pid):
 
 def dump_default_graph(url):
     """Return the sorted contents of a broker's default graph."""
-    response = httpx.get(f"{url}/rdf-graph-store?default", headers={"Accept": "application/n-triples"}, timeout=60)
+    response = httpx.get(
+        f"{url}/rdf-graph-store?default", headers={"Accept": "application/n-triples"}, timeout=TIMEOUT_S
+    )
     response.raise_for_status()
     return sorted(response.content.splitlines())

@@ -5,13 +5,14 @@ from __future__ import annotations
 import httpx
 
 from .following import rows
+from .waiting import TIMEOUT_S
 
 REPLAYED = "Idempotent-Replayed"
 
 
 def post(broker, key, body, path="/update", content_type="application/sparql-update", method="POST"):  # noqa: PLR0917
     headers = {"Content-Type": content_type, "Idempotency-Key": key}
-    return httpx.request(method, broker.http + path, content=body, headers=headers, timeout=60)
+    return httpx.request(method, broker.http + path, content=body, headers=headers, timeout=TIMEOUT_S)
 
 
 def _requests(name):

@@ -10,6 +10,8 @@ import httpx
 
 from triplewire.broker.rights import NO_RIGHTS, Access
 
+from .waiting import TIMEOUT_S
+
 PREFIX = "PREFIX : <urn:x:> "
 RUNNER = Access("ann", frozenset(), replace(NO_RIGHTS, runnable_updates=frozenset({"u", "absent"})))
 ANN = "<urn:triplewire:user:client:ann>"
@@ -37,5 +39,5 @@ def race_for_slot(urls, name, slot, count=50):
         assert response.status_code in {200, 409}, response.text
         return response.json().get("error_description")
 
-    with httpx.Client(timeout=60) as http, ThreadPoolExecutor(count) as pool:
+    with httpx.Client(timeout=TIMEOUT_S) as http, ThreadPoolExecutor(count) as pool:
         return Counter(pool.map(call, islice(cycle(urls), count)))

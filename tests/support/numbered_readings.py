@@ -10,6 +10,8 @@ from paho.mqtt import publish
 
 from triplewire.clients.commands.connectors import connectors
 
+from .waiting import TIMEOUT_S
+
 READINGS_QUERY = "SELECT ?n { ?reading <urn:n> ?n } ORDER BY ?n"
 _UPDATE = "INSERT { [] <urn:n> ?n ; <urn:at> ?at } WHERE {}"
 
@@ -40,7 +42,7 @@ def publish_readings(mosquitto, numbers, topic="readings/a"):
 def fetch_readings(broker):
     """Return the numbers of the readings in a running broker's dataset, sorted and with any repetitions."""
     headers = {"Accept": "text/csv"}
-    response = httpx.get(f"{broker.http}/query", params={"query": READINGS_QUERY}, headers=headers, timeout=60)
+    response = httpx.get(f"{broker.http}/query", params={"query": READINGS_QUERY}, headers=headers, timeout=TIMEOUT_S)
     return [int(line) for line in response.raise_for_status().text.split()[1:]]
 
 

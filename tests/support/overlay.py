@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from support.aws_delays import REGIONS, one_way_ms
-from support.waiting import until
+from support.waiting import TIMEOUT_S, until
 from triplewire.broker.config import Config
 from triplewire.broker.config.overlay import RelayConfig, TrackerConfig
 from triplewire.broker.server.tracker import serve_tracker
@@ -170,7 +170,7 @@ class LocalOverlay:
         """Return each node's number of neighbors in the stream."""
         return {name: len(neighbors_of(node)) for name, node in self.nodes.items()}
 
-    async def linked(self, degree: int = 4, within_s: float = 60.0) -> None:
+    async def linked(self, degree: int = 4, within_s: float = TIMEOUT_S) -> None:
         """Wait until all nodes have their full degree, with links that both ends agree on."""
 
         def settled():

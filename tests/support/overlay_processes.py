@@ -23,7 +23,7 @@ import httpx
 
 from support.aws_delays import REGIONS
 from support.overlay import STREAM, ImpairedLink, NetworkImpairment, RecordingSink, neighbors_of
-from support.waiting import until
+from support.waiting import TIMEOUT_S, until
 from triplewire.broker.config import Config, StreamConfig, StreamGateConfig
 from triplewire.broker.config.overlay import RelayConfig
 from triplewire.broker.server import relay as relaying
@@ -109,7 +109,7 @@ class OverlayHost:
         self._http: httpx.AsyncClient | None = None
 
     async def __aenter__(self) -> Self:
-        self._http = await self._stack.enter_async_context(httpx.AsyncClient(timeout=30))
+        self._http = await self._stack.enter_async_context(httpx.AsyncClient(timeout=TIMEOUT_S))
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -341,7 +341,7 @@ class HostProcesses:
         for index, name in enumerate(names):
             self.ask(index % len(self), "add", tracker, name, regions, **settings)
 
-    def linked(self, degree: int = 4, within_s: float = 60.0) -> dict[str, list[str]]:
+    def linked(self, degree: int = 4, within_s: float = TIMEOUT_S) -> dict[str, list[str]]:
         """Wait until all nodes have their full degree with symmetric links, and return their neighbors."""
         deadline = time.monotonic() + within_s
         while True:
@@ -354,7 +354,7 @@ class HostProcesses:
             assert time.monotonic() < deadline, neighbors
             time.sleep(0.1)
 
-    def have(self, counts: Mapping[str, int], within_s: float = 60.0) -> None:
+    def have(self, counts: Mapping[str, int], within_s: float = TIMEOUT_S) -> None:
         """Wait until each node has received the given number of events."""
         deadline = time.monotonic() + within_s
         while (received := self.merged("counts")) != counts:

@@ -22,7 +22,6 @@ CHROMIUM_FLAGS = [
     "--disable-sync",
 ]
 
-# Beside three other browsers on two slow cores, loading a page or reading an upload can take over 30 s.
 TIMEOUT_MS = TIMEOUT_S * 1000
 expect.set_options(timeout=TIMEOUT_MS)
 

@@ -8,6 +8,8 @@ from contextlib import contextmanager
 
 import httpx
 
+from .waiting import TIMEOUT_S
+
 _CONTEXT = multiprocessing.get_context("spawn")
 
 
@@ -31,7 +33,7 @@ def probe_update_latency(url, per_s=50):
 
 def _probe(url, every_s, pipe):
     latencies = []
-    with httpx.Client(timeout=60) as client:
+    with httpx.Client(timeout=TIMEOUT_S) as client:
         pipe.send("began")
         due = time.perf_counter()
         while not pipe.poll():

@@ -9,7 +9,7 @@ import httpx
 
 from .book_blocks import parse_fenced_blocks
 from .checkout import ROOT
-from .waiting import wait_until
+from .waiting import TIMEOUT_S, wait_until
 
 README = (ROOT / "README.md").read_text(encoding="utf-8")
 BLOCKS = parse_fenced_blocks(README)
@@ -36,9 +36,9 @@ def run_shell_example(broker, folder, scripts, **variables):
     subscribe = ["bash", "-c", f"exec {find_block('triplewire subscribe')}"]
     with subprocess.Popen(subscribe, stdout=subprocess.PIPE, text=True, env=environment, cwd=folder) as process:
         try:
-            wait_until(lambda: httpx.get(f"{broker.http}/health", timeout=30).json()["subscriptions"])
+            wait_until(lambda: httpx.get(f"{broker.http}/health", timeout=TIMEOUT_S).json()["subscriptions"])
             update = ["bash", "-ec", find_block("triplewire update")]
-            subprocess.run(update, check=True, env=environment, cwd=folder, timeout=30)
+            subprocess.run(update, check=True, env=environment, cwd=folder, timeout=TIMEOUT_S)
             assert "".join(process.stdout.readline() for _ in expected.splitlines()) == expected
         finally:
             process.terminate()

@@ -13,7 +13,7 @@ import httpx
 
 from support.overlay import STREAM, items, neighbors_of
 from support.running_tracker import RunningTracker
-from support.waiting import until
+from support.waiting import TIMEOUT_S, until
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
@@ -73,7 +73,7 @@ class PublishingFlow:
         self,
         *more: Mapping[str, list[str]],
         late: Collection[str] = (),
-        within_s: float = 60.0,
+        within_s: float = TIMEOUT_S,
         but: tuple[str, str] | None = None,
     ) -> None:
         """Wait until each node has all other nodes' events, and check that they came once each and in order.
@@ -162,7 +162,7 @@ class TrackerProbe:
     """Asynchronous HTTP client that reads a tracker's topology and metrics."""
 
     def __init__(self, url: str) -> None:
-        self._http = httpx.AsyncClient(base_url=url, timeout=30)
+        self._http = httpx.AsyncClient(base_url=url, timeout=TIMEOUT_S)
 
     async def __aenter__(self) -> Self:
         return self
@@ -197,7 +197,7 @@ class TrackerProbe:
 async def soon(condition, what: str = "") -> None:
     """Wait until the coroutine function `condition` returns a true value."""
     clock = asyncio.get_running_loop().time
-    deadline = clock() + 60
+    deadline = clock() + TIMEOUT_S
     while not await condition():
         assert clock() < deadline, what or "the condition is still false"
         await asyncio.sleep(0.05)

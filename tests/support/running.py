@@ -19,6 +19,7 @@ import psutil
 from .checkout import ROOT
 from .processes import find_children
 from .running_program import RunningProgram, start_program
+from .waiting import TIMEOUT_S
 
 
 def _list_own_ports() -> list[int]:
@@ -136,7 +137,7 @@ class RunningOxigraph:
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         )
-        deadline = time.monotonic() + 30
+        deadline = time.monotonic() + TIMEOUT_S
         while True:
             try:
                 socket.create_connection(("127.0.0.1", port), timeout=1).close()

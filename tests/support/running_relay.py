@@ -8,6 +8,7 @@ from dataclasses import dataclass
 import httpx
 
 from .running_program import RunningProgram, start_program
+from .waiting import TIMEOUT_S
 
 
 @dataclass
@@ -47,7 +48,7 @@ class RunningRelay(RunningProgram):
 
 def fetch_metrics(url: str) -> dict[str, float]:
     """Fetch a metrics page, and return the values of its unlabeled metrics by name."""
-    page = httpx.get(url, timeout=30)
+    page = httpx.get(url, timeout=TIMEOUT_S)
     assert page.status_code == 200, page.text
     lines = [line.split(" ") for line in page.text.splitlines() if not line.startswith("#")]
     return {name: float(value) for name, value in lines if "{" not in name}

@@ -13,6 +13,7 @@ from triplewire.gates.relay.protocol.statuses import TrackerInstructions, Tracke
 from .aws_delays import REGIONS, one_way_ms
 from .running_program import RunningProgram, start_program
 from .simulated_nodes import SimulatedNode
+from .waiting import TIMEOUT_S
 
 _WORLD = len(REGIONS)
 _CONSUMERS = (3, 0, 120, 40, 1500, 12, 260)
@@ -47,7 +48,7 @@ class FakeNodes:
 
         Use different `letters` for each stream, or the same nodes would switch between the streams.
         """
-        self.http = httpx.Client(base_url=at, timeout=30, headers=headers)
+        self.http = httpx.Client(base_url=at, timeout=TIMEOUT_S, headers=headers)
         self.stream = stream
         self.regions = {f"{REGIONS[n % _WORLD]}-{letters[n // _WORLD]}": n % _WORLD for n in range(count)}
         self.nodes = {name: self._node(name, number) for number, name in enumerate(self.regions)}

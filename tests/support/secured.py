@@ -11,6 +11,7 @@ from triplewire.broker.runtime.owner_file import OwnerFile
 from .certificates import LocalAuthority
 from .running import RunningBroker
 from .subscriber import Subscriber
+from .waiting import TIMEOUT_S
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -73,7 +74,7 @@ class SecuredBroker:
         self.running = RunningBroker.start(*self.authority.settings(), *arguments, env=env)
         self.tokens: list[str] = []
         self._secrets: dict[str, str] = {}
-        self.http = httpx.Client(base_url=self.running.https, verify=self.authority.context(), timeout=30)
+        self.http = httpx.Client(base_url=self.running.https, verify=self.authority.context(), timeout=TIMEOUT_S)
 
     def __enter__(self) -> Self:
         return self

@@ -11,6 +11,7 @@ from triplewire.gates.relay.protocol.statuses import NodeStreamStatus
 from .running_tracker import RunningTracker
 from .secured import SecuredBroker
 from .simulated_nodes import make_node_status, publisher_statuses
+from .waiting import TIMEOUT_S
 
 if TYPE_CHECKING:
     from contextlib import ExitStack
@@ -68,7 +69,7 @@ class SecuredOverlay:
         self.broker = stack.enter_context(SecuredBroker(directory, *settings, permissions=PERMISSIONS))
         assert self.broker.update(REGISTRY_UPDATE, self.broker.headers("keeper")).status_code == 200
         self.tracker = self.start_tracker()
-        self.http = stack.enter_context(httpx.Client(base_url=self.tracker.http, timeout=30))
+        self.http = stack.enter_context(httpx.Client(base_url=self.tracker.http, timeout=TIMEOUT_S))
 
     def start_tracker(self, *settings: str) -> RunningTracker:
         """Start a tracker that uses the broker's tokens, permissions and registry."""

@@ -16,11 +16,12 @@ from .bundles import post_bundle
 from .disk_copies import list_disk_options
 from .following import PREFIX, dataset
 from .running import RunningBroker
+from .waiting import TIMEOUT_S
 
 COUNT = "DELETE {{ :{0} :n ?o }} INSERT {{ :{0} :n ?m }} WHERE {{ :{0} :n ?o BIND(?o + 1 AS ?m) }}"
 
 
-def wait_for_same_dataset(brokers, timeout_s=60.0):
+def wait_for_same_dataset(brokers, timeout_s=TIMEOUT_S):
     """Wait until all brokers have the same dataset, and return that dataset."""
     deadline = time.monotonic() + timeout_s
     while True:
@@ -41,7 +42,7 @@ def wait_for_updates(clients, count, timeout_s=120.0):
 
 def send_update(broker, text, headers=None):
     """Send an update, and return the response, whatever its status."""
-    return httpx.post(f"{broker.http}/update", data={"update": PREFIX + text}, headers=headers, timeout=90)
+    return httpx.post(f"{broker.http}/update", data={"update": PREFIX + text}, headers=headers, timeout=TIMEOUT_S)
 
 
 class SharedDatasetCluster:
@@ -64,7 +65,7 @@ class SharedDatasetCluster:
         self.settings += [f"--set={setting}" for setting in settings]
 
     def health(self, broker):
-        return httpx.get(f"{broker.http}/health", headers=self.headers, timeout=30).json()
+        return httpx.get(f"{broker.http}/health", headers=self.headers, timeout=TIMEOUT_S).json()
 
     def start(self, count=1, port=0, data=None, env=None):
         """Start brokers, and return the last one. With the directory `data`, it uses the disk engine."""
@@ -113,7 +114,7 @@ class CountingClient(threading.Thread):
         self.refused = Counter()
 
     def run(self):
-        with httpx.Client(timeout=30, headers=self.sharing.headers) as http:
+        with httpx.Client(timeout=TIMEOUT_S, headers=self.sharing.headers) as http:
             while not (self.done.is_set() or self.sharing.is_over):
                 began = time.monotonic()
                 self.update(http)

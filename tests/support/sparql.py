@@ -7,13 +7,15 @@ from typing import Any, Self
 
 import httpx
 
+from .waiting import TIMEOUT_S
+
 QUERY, UPDATE = "application/sparql-query", "application/sparql-update"
 
 
 class Sparql:
     """SPARQL client with a persistent connection to one broker."""
 
-    def __init__(self, url: str, timeout_s: float = 30) -> None:
+    def __init__(self, url: str, timeout_s: float = TIMEOUT_S) -> None:
         self.http = httpx.Client(base_url=url, timeout=timeout_s, trust_env=False)
 
     def __enter__(self) -> Self:
@@ -53,7 +55,7 @@ class Sparql:
         """Fetch the broker's health report."""
         return self.http.get("/health").json()
 
-    def wait_for_health(self, within_s: float = 30, **wanted: Any) -> None:
+    def wait_for_health(self, within_s: float = TIMEOUT_S, **wanted: Any) -> None:
         """Wait until the broker's health report contains the expected values."""
         deadline = time.monotonic() + within_s
         while True:

@@ -20,6 +20,7 @@ from typing import Self
 
 from .strict_http import ResponseTruncated, StreamingGet
 from .strict_reader import StrictlyParsedItem, StrictParseError, StrictReader
+from .waiting import TIMEOUT_S
 
 
 @dataclass
@@ -50,12 +51,12 @@ class _ThirdPartyConsumer:
         self._thread.join(30)
         assert not self._thread.is_alive()
 
-    def until(self, count: int, timeout_s: float = 30) -> list[StrictlyParsedItem]:
+    def until(self, count: int, timeout_s: float = TIMEOUT_S) -> list[StrictlyParsedItem]:
         """Wait until `count` items have arrived, and return all items received so far."""
         self.reached(lambda: len(self.items) >= count, timeout_s)
         return list(self.items)
 
-    def reached(self, condition, timeout_s: float = 30) -> None:
+    def reached(self, condition, timeout_s: float = TIMEOUT_S) -> None:
         """Wait until `condition` is true. On timeout, raise AssertionError with the client's state."""
         deadline = time.monotonic() + timeout_s
         while not condition():

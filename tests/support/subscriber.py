@@ -14,6 +14,8 @@ from websockets.sync.client import connect
 
 from triplewire.clients.protocol.loop_thread import EventLoopThread
 
+from .waiting import TIMEOUT_S
+
 FENCE = "sepa://subscription/there-is-none"
 
 
@@ -87,7 +89,7 @@ class Subscriber:
         """Send a message as JSON. Strings and bytes are sent unchanged."""
         self.socket.send(message if isinstance(message, str | bytes) else json.dumps(message))
 
-    def hear(self, timeout_s: float = 30) -> dict[str, Any]:
+    def hear(self, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
         """Receive the next message."""
         return json.loads(self.socket.recv(timeout_s))
 

@@ -8,9 +8,10 @@ import io
 import httpx
 
 from .following import PREFIX
+from .waiting import TIMEOUT_S
 
 EX = "http://example.org/"
-HTTP = httpx.Client(timeout=60, limits=httpx.Limits(max_keepalive_connections=0))
+HTTP = httpx.Client(timeout=TIMEOUT_S, limits=httpx.Limits(max_keepalive_connections=0))
 
 
 def history_arguments(name, query, key="s", value="v", **settings):

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import time
 
+# Two seconds of work can take over 30 s on a slow machine whose cores four test workers share.
 TIMEOUT_S = 90.0
 
 

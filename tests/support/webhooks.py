@@ -11,6 +11,7 @@ from http.server import BaseHTTPRequestHandler
 from triplewire.broker.wire.subscribe import decode_broker_message
 
 from .quiet_server import QuietServer
+from .waiting import TIMEOUT_S
 
 
 @dataclass
@@ -93,7 +94,7 @@ class WebhookServer:
         self._thread.join()
         self._server.server_close()
 
-    def wait_for(self, condition, within_s: float = 30.0) -> None:
+    def wait_for(self, condition, within_s: float = TIMEOUT_S) -> None:
         deadline = time.monotonic() + within_s
         while not condition():
             assert time.monotonic() < deadline, f"{len(self.came)} came"

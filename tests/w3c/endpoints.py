@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote, urlsplit
 
 from pyoxigraph import NamedNode, Store
+from support.waiting import TIMEOUT_S
 
 from w3c.manifests import DatasetFiles, path_of
 from w3c.results import MEDIA_TYPES, NOT_SPARQL, ResultTable, convert_engine_results, decode_response
@@ -83,7 +84,7 @@ class HttpEndpoint:
         self.query_path, self.update_path, self.both_path, self.store_path = (
             mount_path + path for path in ("/query", "/update", "/sparql", "/rdf-graph-store")
         )
-        self._connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=30)
+        self._connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=TIMEOUT_S)
         self._loaded_data: DatasetFiles | None = None
 
     def close(self) -> None:

@@ -71,7 +71,7 @@ def wait_for_subscription(mosquitto):
 
 
 def read_health(broker, headers):
-    return httpx.get(f"{broker.http}/health", headers=headers, timeout=60).json()
+    return httpx.get(f"{broker.http}/health", headers=headers).json()
 
 
 @pytest.mark.slow

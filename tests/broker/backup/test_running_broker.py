@@ -36,7 +36,7 @@ OxigraphStoreHolder.apply_delta = wait_and_apply
 
 
 def insert(broker, name):
-    return httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ <urn:{name}> a 1 }}"}, timeout=60)
+    return httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ <urn:{name}> a 1 }}"})
 
 
 def list_subjects(directory):

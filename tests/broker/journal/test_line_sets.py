@@ -89,13 +89,13 @@ def test_subscriber_receives_each_row_of_a_large_delta_once(fresh_broker):
     update = f"INSERT DATA {{ {joined} <urn:s> <urn:r> {others} . {joined} }}"
     with Subscriber(fresh_broker.ws) as subscriber:
         received.hear(subscriber.subscribe(query))
-        httpx.post(f"{fresh_broker.http}/update", data={"update": update}, timeout=60).raise_for_status()
+        httpx.post(f"{fresh_broker.http}/update", data={"update": update}).raise_for_status()
         received.hear(subscriber.hear(30)["notification"])
         assert received.rows.total() == 100
-        assert received.rows == bag(httpx.get(f"{fresh_broker.http}/query", params={"query": query}, timeout=30).json())
+        assert received.rows == bag(httpx.get(f"{fresh_broker.http}/query", params={"query": query}).json())
         update = "DROP ALL ; INSERT DATA { <urn:s> <urn:r> 7 . <urn:a> <urn:p> <urn:b> . <urn:b> <urn:q> 1 }"
-        httpx.post(f"{fresh_broker.http}/update", data={"update": update}, timeout=60).raise_for_status()
+        httpx.post(f"{fresh_broker.http}/update", data={"update": update}).raise_for_status()
         received.hear(subscriber.hear(30)["notification"])
     assert received.rows.total() == 1
-    assert received.rows == bag(httpx.get(f"{fresh_broker.http}/query", params={"query": query}, timeout=30).json())
-    assert httpx.get(f"{fresh_broker.http}/health", timeout=30).json()["dataset"]["quads"] == 3
+    assert received.rows == bag(httpx.get(f"{fresh_broker.http}/query", params={"query": query}).json())
+    assert httpx.get(f"{fresh_broker.http}/health").json()["dataset"]["quads"] == 3

@@ -59,7 +59,7 @@ def compare_paths(http, headers=None):
 def test_dump_has_the_quads_of_the_query(tmp_path, settings):
     broker = RunningBroker.start(f"--data={tmp_path}/data", *(f"--set={each}" for each in settings), memory=False)
     try:
-        with httpx.Client(base_url=broker.http, timeout=60) as http:
+        with httpx.Client(base_url=broker.http) as http:
             for seed in range(examples(40) // 5):
                 put_random_dataset(http, seed)
                 assert set(GRAPHS[1:]) <= compare_paths(http)
@@ -83,7 +83,7 @@ def test_dump_that_exceeds_the_limit_on_results_is_cut_off(isolation):
     broker = RunningBroker.start(f"--set=scheduler.reader_isolation={isolation}", "--set=limits.result_bytes=300000")
     triples = "".join(f"<a:s> <a:p> '{number:01000}' .\n" for number in range(500))
     try:
-        with httpx.Client(base_url=broker.http, timeout=60) as http:
+        with httpx.Client(base_url=broker.http) as http:
             assert http.put(f"{STORE}?default", content=triples, headers={"Content-Type": "text/turtle"}).is_success
             with pytest.raises(httpx.TransportError):
                 http.get(STORE)

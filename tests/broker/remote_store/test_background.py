@@ -39,9 +39,7 @@ def broker(endpoint):
 
 
 def post_update(broker, subject="a"):
-    response = httpx.post(
-        f"{broker.http}/update", data={"update": f"INSERT DATA {{ <urn:{subject}> <urn:p> 1 }}"}, timeout=60
-    )
+    response = httpx.post(f"{broker.http}/update", data={"update": f"INSERT DATA {{ <urn:{subject}> <urn:p> 1 }}"})
     assert response.status_code == 200, response.text
 
 

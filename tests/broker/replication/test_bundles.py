@@ -93,7 +93,7 @@ def test_bundle_fits_the_leaders_limit_if_it_fits_the_followers(pair):
     pair.leader.stop()
     follower = pair.follow(url=pair.lead(f"--set=limits.body_bytes={len(body)}").http)
     headers = {"Content-Type": "application/json", "Prefer": "receipt"}
-    response = httpx.post(f"{follower.http}/update", content=body, headers=headers, timeout=60)
+    response = httpx.post(f"{follower.http}/update", content=body, headers=headers)
     assert set(summarize(response.json()["outcomes"])) == {1}
 
 

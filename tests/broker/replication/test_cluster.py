@@ -81,7 +81,7 @@ def get_delivered_rows(webhook):
 
 
 def query_status(broker, token):
-    return httpx.get(f"{broker.http}/query", params={"query": "ASK {}"}, headers=token, timeout=60).status_code
+    return httpx.get(f"{broker.http}/query", params={"query": "ASK {}"}, headers=token).status_code
 
 
 def test_replica_forwards_only_an_administrators_undo_and_names_the_author(sharing, tmp_path):
@@ -92,7 +92,7 @@ def test_replica_forwards_only_an_administrators_undo_and_names_the_author(shari
     replica = sharing.start()
     sensor = log_in(replica, register(replica, "sensor"))
     form = {"update": "INSERT DATA { GRAPH <urn:own> { <urn:s> <urn:p> 1 } }"}
-    httpx.post(f"{replica.http}/update", data=form, headers=sensor, timeout=60).raise_for_status()
+    httpx.post(f"{replica.http}/update", data=form, headers=sensor).raise_for_status()
     mistake = 1
     assert post_undo(replica, sensor, sequence=mistake, as_of=mistake).status_code == 403
     preview = post_undo(replica, operator, sequence=mistake).json()
@@ -115,23 +115,21 @@ def test_clients_keys_and_revocations_are_shared_and_encrypted(sharing, kafka, t
         statuses = pool.map(lambda broker: try_register(broker, "peer").status_code, sharing.brokers)
         assert sorted(statuses) == [201, 401]
     sensor_login = register(replica, "sensor")
-    httpx.post(f"{replica.http}/oauth/jwks/rotate", headers=operator, timeout=60).raise_for_status()
+    httpx.post(f"{replica.http}/oauth/jwks/rotate", headers=operator).raise_for_status()
     sensor, revoked = log_in(writer, sensor_login), log_in(replica, sensor_login)
     for broker in replica, writer:
         assert_rights_apply_to_updates(broker, operator, sensor)
         assert query_status(broker, revoked) == 200
-    assert (
-        httpx.post(f"{writer.http}/journal/state", headers=operator | PROTOCOL_HEADERS, timeout=60).status_code == 403
-    )
+    assert httpx.post(f"{writer.http}/journal/state", headers=operator | PROTOCOL_HEADERS).status_code == 403
     form = {"token": revoked["Authorization"].split()[1]}
-    httpx.post(f"{replica.http}/oauth/revoke", data=form, auth=sensor_login, timeout=60).raise_for_status()
+    httpx.post(f"{replica.http}/oauth/revoke", data=form, auth=sensor_login).raise_for_status()
     assert [query_status(broker, revoked) for broker in sharing.brokers] == [401, 401]
 
     wait_until(lambda: sharing.health(writer)["following"]["snapshots"] > 1)
     assert sharing.brokers.pop(0).stop() == 0
     newcomer = sharing.start()
     assert [query_status(newcomer, token) for token in (sensor, revoked)] == [200, 401]
-    httpx.delete(f"{replica.http}/oauth/clients/sensor?readmit=true", headers=operator, timeout=60).raise_for_status()
+    httpx.delete(f"{replica.http}/oauth/clients/sensor?readmit=true", headers=operator).raise_for_status()
     assert query_status(replica, log_in(newcomer, register(newcomer, "sensor"))) == 200
     assert query_status(newcomer, sensor) == 401
 
@@ -152,7 +150,7 @@ def test_link_works_once_and_its_session_at_every_broker_until_it_is_revoked(sha
     replica = sharing.start()
 
     def post(broker, path, form, **options):
-        return httpx.post(f"{broker.http}/oauth/{path}", data=form, timeout=60, **options)
+        return httpx.post(f"{broker.http}/oauth/{path}", data=form, **options)
 
     form = {"invitation": post(replica, "invitations", {"name": "ann"}, headers=operator).json()["code"]}
     with ThreadPoolExecutor(2) as pool:
@@ -165,7 +163,7 @@ def test_link_works_once_and_its_session_at_every_broker_until_it_is_revoked(sha
         viewer = {"Authorization": f"Bearer {token}"}
         assert query_status(writer, viewer) == 200
         assert send_update(replica, "INSERT DATA { :a :p 1 }", viewer).status_code == 403
-    httpx.delete(f"{replica.http}/oauth/invitations?name=ann", headers=operator, timeout=60).raise_for_status()
+    httpx.delete(f"{replica.http}/oauth/invitations?name=ann", headers=operator).raise_for_status()
     assert post(writer, "session/renew", {"unused": ""}, headers=cookie).status_code == 204
     assert query_status(writer, viewer) == 401
 

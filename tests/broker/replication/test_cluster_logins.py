@@ -57,7 +57,7 @@ def test_replica_accepts_a_secret_until_another_broker_replaces_or_revokes_it(sh
 
     def write(credentials):
         update = {"update": "INSERT DATA { GRAPH <urn:own> { <urn:s> <urn:p> 1 } }"}
-        return httpx.post(f"{replica.http}/update", data=update, auth=credentials, timeout=60).status_code
+        return httpx.post(f"{replica.http}/update", data=update, auth=credentials).status_code
 
     old_sensor = register(writer, "sensor")
     assert (write(None), write(old_sensor)) == (401, 200)
@@ -66,5 +66,5 @@ def test_replica_accepts_a_secret_until_another_broker_replaces_or_revokes_it(sh
     wait_until(lambda: write(old_sensor) == 401)
     assert write(sensor) == 200
     operator = log_in(writer, register(writer, "operator"))
-    httpx.delete(f"{writer.http}/oauth/clients/sensor", headers=operator, timeout=60).raise_for_status()
+    httpx.delete(f"{writer.http}/oauth/clients/sensor", headers=operator).raise_for_status()
     wait_until(lambda: write(sensor) == 401)

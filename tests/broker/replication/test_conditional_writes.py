@@ -10,11 +10,11 @@ pytestmark = pytest.mark.slow
 
 def assert_brokers_agree(writer, other):
     update(other, "INSERT DATA { [] :p 01, 1.50, 'a'@EN GRAPH :g { [] :p <<( :a :b [] )>> } }")
-    (tag,) = {httpx.head(f"{broker.http}/rdf-graph-store", timeout=30).headers["etag"] for broker in (writer, other)}
+    (tag,) = {httpx.head(f"{broker.http}/rdf-graph-store").headers["etag"] for broker in (writer, other)}
     headers = {"Content-Type": "application/trig", "If-Match": tag}
     for key, status in [("first", 204), ("first", 204), ("second", 412)]:
         response = httpx.put(
-            f"{other.http}/rdf-graph-store", content="[] a 1 .", headers=headers | {"Idempotency-Key": key}, timeout=30
+            f"{other.http}/rdf-graph-store", content="[] a 1 .", headers=headers | {"Idempotency-Key": key}
         )
         assert response.status_code == status
     assert update(other, "DELETE WHERE { :no :such ?o }", quads="count").json()["quads"] == {"added": 0, "removed": 0}

@@ -43,7 +43,7 @@ def copy(tmp_path):
 
 
 def read_health(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()
+    return httpx.get(f"{broker.http}/health").json()
 
 
 def start_follower_and_write(pair, copy):
@@ -271,9 +271,7 @@ def test_engine_does_not_change_where_clients_register(pair, copy):
     secured = "--set=security.enabled=true", f"--set=security.provider={pair.leader.http}", f"--set={OPEN_PERMISSIONS}"
     followers = pair.follow(*secured), pair.follow(*secured, *list_disk_options(copy))
     with_own_clients = pair.follow(*secured, f"--set=security.directory={copy.parent / 'logins'}")
-    issues_tokens = [
-        httpx.get(f"{follower.http}/oauth/jwks", timeout=30).is_success for follower in (*followers, with_own_clients)
-    ]
+    issues_tokens = [httpx.get(f"{follower.http}/oauth/jwks").is_success for follower in (*followers, with_own_clients)]
     assert issues_tokens == [False, False, True]
 
 
@@ -285,13 +283,13 @@ def test_stream_with_keep_survives_a_restart_of_a_follower(pair, copy):
     assert cli.run(["publish", f"{follower.streams}/events", str(event), "--source=a", "--syntax=text/turtle"]) == 0
     follower.stop()
     follower = pair.follow(*options)
-    assert "urn:kept" in httpx.get(f"{follower.streams}/events/long-polling?past-events-limit=5", timeout=30).text
+    assert "urn:kept" in httpx.get(f"{follower.streams}/events/long-polling?past-events-limit=5").text
 
 
 def test_follower_has_no_routes_that_write_to_its_own_copy(pair, copy):
     in_memory, on_disk = pair.follow(), pair.follow(*list_disk_options(copy))
     for subpath in forwarded_posts.SUBPATH, write_format.WRITE_SUBPATH:
-        responses = [httpx.post(f"{each.http}/journal{subpath}", timeout=30) for each in (in_memory, on_disk)]
+        responses = [httpx.post(f"{each.http}/journal{subpath}") for each in (in_memory, on_disk)]
         assert [response.status_code for response in responses] == [404, 404]
 
 

@@ -45,11 +45,11 @@ def test_forwarded_write_is_visible_on_the_follower_when_it_responds(pair):
     assert update(follower, "DELETE DATA { :nobody :is :there }").status_code == 200
     graph = f"{follower.http}/rdf-graph-store?graph=http://example.org/g"
     turtle = {"Content-Type": "text/turtle"}
-    assert httpx.put(graph, content="<urn:s> <urn:p> <urn:o> .", headers=turtle, timeout=30).status_code == 201
-    assert httpx.put(graph, content="<urn:s> <urn:p> <urn:n> .", headers=turtle, timeout=30).status_code == 204
-    assert "urn:n" in httpx.get(graph, timeout=30).text
-    assert httpx.delete(graph, timeout=30).status_code == 204
-    assert httpx.get(graph, timeout=30).status_code == 404
+    assert httpx.put(graph, content="<urn:s> <urn:p> <urn:o> .", headers=turtle).status_code == 201
+    assert httpx.put(graph, content="<urn:s> <urn:p> <urn:n> .", headers=turtle).status_code == 204
+    assert "urn:n" in httpx.get(graph).text
+    assert httpx.delete(graph).status_code == 204
+    assert httpx.get(graph).status_code == 404
     assert dataset(follower) == dataset(pair.leader)
 
 
@@ -60,16 +60,16 @@ def test_follower_returns_the_error_response_of_the_leader(pair):
         "headers": {"Content-Type": "application/sparql-update"},
     }
     at_follower, at_leader = (
-        httpx.post(f"{broker.http}/update", **invalid_request, timeout=30) for broker in (follower, pair.leader)
+        httpx.post(f"{broker.http}/update", **invalid_request) for broker in (follower, pair.leader)
     )
     assert (at_follower.status_code, at_follower.json()) == (at_leader.status_code, at_leader.json())
-    missing_graph = httpx.delete(f"{follower.http}/rdf-graph-store?graph=urn:nowhere", timeout=30)
+    missing_graph = httpx.delete(f"{follower.http}/rdf-graph-store?graph=urn:nowhere")
     assert missing_graph.status_code == 404
 
 
 def test_follower_can_be_set_to_reject_updates_and_names_the_leader(pair):
     follower = pair.follow("--set=follow.updates=refuse")
-    response = httpx.post(f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}, timeout=30)
+    response = httpx.post(f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"})
     assert response.status_code == 400
     assert pair.leader.http in response.json()["error_description"]
 
@@ -141,7 +141,7 @@ def test_follower_answers_queries_while_the_leader_is_down_and_catches_up_after_
     port = int(pair.leader.http.rsplit(":", 1)[1])
     pair.leader.kill()
     assert rows(follower, "SELECT ?o { :a :p ?o }") == ["1"]
-    refused = httpx.post(f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"}, timeout=30)
+    refused = httpx.post(f"{follower.http}/update", data={"update": "INSERT DATA { <a:a> <a:b> 1 }"})
     assert refused.status_code == 502
     assert "can't be reached" in refused.json()["error_description"]
     leader = pair.lead(port=port)
@@ -234,7 +234,7 @@ def test_journal_request_with_an_invalid_or_unknown_position_gets_400_or_410(pai
         ({"after": "0"}, 410),
         ({"after": "0", "epoch": "unknown"}, 410),
     ):
-        response = httpx.get(f"{pair.leader.http}/journal", params=parameters, headers=PROTOCOL_HEADERS, timeout=30)
+        response = httpx.get(f"{pair.leader.http}/journal", params=parameters, headers=PROTOCOL_HEADERS)
         assert response.status_code == status, parameters
         assert response.json()["error_description"]
 

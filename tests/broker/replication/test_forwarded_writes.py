@@ -137,7 +137,7 @@ def test_follower_forwards_a_large_document_with_blank_nodes(pair):
     triples = "".join(f'<urn:s{number}> <urn:p> [ <urn:q> "0{number}"^^<{XSD}int> ] .\n' for number in range(2000))
     for broker, graph in (follower, "urn:a"), (pair.leader, "urn:b"):
         url = f"{broker.http}/rdf-graph-store?graph={graph}"
-        assert httpx.put(url, content=triples, headers={"Content-Type": "text/turtle"}, timeout=60).status_code == 201
+        assert httpx.put(url, content=triples, headers={"Content-Type": "text/turtle"}).status_code == 201
     wait_until_caught_up(pair.leader, follower)
     assert dataset(follower) == dataset(pair.leader)
     forwarded, direct = (

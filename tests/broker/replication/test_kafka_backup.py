@@ -99,7 +99,7 @@ def test_restored_topics_continue_with_clients_connectors_and_histories(sharing,
         # A history that was copied before the last updates of the backup says what it may lack.
         sharing.configure(f"store.history_directory={tmp_path}/earlier/history")
         replica = sharing.start()
-        assert "Triplewire-Missing" in httpx.get(f"{replica.http}/history/rooms", headers=operator, timeout=60).headers
+        assert "Triplewire-Missing" in httpx.get(f"{replica.http}/history/rooms", headers=operator).headers
         assert read_counts(replica, renew_session(replica, cookie)) == expected
         assert "could not be replayed" in sharing.health(replica)["problems"]["history"]["reason"]
         sharing.stop()

@@ -168,7 +168,7 @@ def test_connectors_name_each_missing_acl_and_work_with_the_documented_ones(shar
 
     def wait_for_advice(section, advice):
         def read_trouble():
-            return httpx.get(f"{broker.http}/health", timeout=30).json()[section]["of"]["a"]["trouble"]
+            return httpx.get(f"{broker.http}/health").json()[section]["of"]["a"]["trouble"]
 
         wait_until(lambda: advice in read_trouble(), message=read_trouble)
 

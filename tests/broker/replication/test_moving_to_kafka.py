@@ -68,7 +68,7 @@ def test_cluster_continues_with_the_logins_connectors_and_histories_of_a_single_
         cookie = invite_viewer(single, operator)
         assert run("register", "--url", single.http, "--identity", "sensor") == 0
         revoked = log_in(single, register(single, "peer"))
-        httpx.delete(f"{single.http}/oauth/clients/peer", headers=operator, timeout=60).raise_for_status()
+        httpx.delete(f"{single.http}/oauth/clients/peer", headers=operator).raise_for_status()
         wait_until(lambda: "SUBACK" in mosquitto.log.read_text())
         link.drops_requests = True  # so that Mosquitto delivers every reading again
         send_readings(range(15), range(100, 115))
@@ -99,7 +99,7 @@ def test_cluster_continues_with_the_logins_connectors_and_histories_of_a_single_
             wait_until(lambda broker=broker: read_counts(broker, operator).keys() == expected.keys())
             assert read_counts(broker, log_in(broker, credentials)) == expected
             wait_until(lambda broker=broker: read_recorded_readings(broker, operator) == list(expected))
-            response = httpx.get(f"{broker.http}/history/rooms", headers=renew_session(broker, cookie), timeout=60)
+            response = httpx.get(f"{broker.http}/history/rooms", headers=renew_session(broker, cookie))
             assert "Triplewire-Missing" not in response.raise_for_status().headers
             assert send_update(broker, "CLEAR ALL", revoked).status_code == 401
             assert sharing.health(broker)["status"] == "ok"
@@ -136,7 +136,7 @@ def test_history_that_is_behind_the_dataset_catches_up_in_the_cluster(sharing, t
 
 def test_restore_with_the_disk_engine_fills_the_topics(sharing, tmp_path):
     def read_rows(broker):
-        return httpx.get(f"{broker.http}/query", params={"query": query}, timeout=60).raise_for_status().json()
+        return httpx.get(f"{broker.http}/query", params={"query": query}).raise_for_status().json()
 
     query = "SELECT * { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } } ORDER BY ?p"
     single = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)

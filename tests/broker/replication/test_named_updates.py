@@ -49,7 +49,7 @@ def test_writer_evaluates_the_refusals_and_its_successor_recognizes_a_retry(shar
 
     def book(key):
         url = f"{replica.http}/updates/book"
-        return httpx.post(url, json={"slot": 3}, headers={"Idempotency-Key": key}, timeout=60).status_code
+        return httpx.post(url, json={"slot": 3}, headers={"Idempotency-Key": key}).status_code
 
     assert book("first") == 200
     sharing.kill(writer)

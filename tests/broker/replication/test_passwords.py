@@ -50,7 +50,7 @@ def brokers(tmp_path, request):
 
 def ask(broker, credentials, address="192.0.2.1"):
     headers = {"X-Forwarded-For": address}
-    return httpx.get(f"{broker.http}/query?query=ASK{{}}", auth=credentials, headers=headers, timeout=60).status_code
+    return httpx.get(f"{broker.http}/query?query=ASK{{}}", auth=credentials, headers=headers).status_code
 
 
 def basic_header(credentials):

@@ -32,7 +32,7 @@ def old_environment(tmp_path_factory):
 
 
 def list_problems(broker):
-    return str(httpx.get(f"{broker.http}/health", timeout=30).json()["problems"])
+    return str(httpx.get(f"{broker.http}/health").json()["problems"])
 
 
 def test_reader_passes_the_marks_of_its_own_protocol_and_stops_at_a_later_one():

@@ -23,7 +23,7 @@ SUBSCRIBE = {"subscribe": {"sparql": "SELECT * { ?s ?p ?o }", "steps": True}}
 def post_update(broker, key="client:1"):
     parameters = {"receipt": "true", "idempotency-key": key}
     form = {"update": "INSERT DATA { [] <urn:p> 1, 2 }"}
-    return httpx.post(f"{broker.http}/update", params=parameters, data=form, timeout=60).raise_for_status().json()
+    return httpx.post(f"{broker.http}/update", params=parameters, data=form).raise_for_status().json()
 
 
 def check_replay(broker):

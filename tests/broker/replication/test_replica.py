@@ -49,9 +49,9 @@ def test_every_broker_of_a_cluster_accepts_updates_and_all_reach_the_same_datase
     for number, broker in enumerate(sharing.brokers):
         graph = f"{broker.http}/rdf-graph-store?graph=urn:g{number}"
         turtle = {"Content-Type": "text/turtle"}
-        assert httpx.put(graph, content="<urn:s> <urn:p> 1 .", headers=turtle, timeout=30).status_code == 201
-        assert "urn:s" in httpx.get(graph, timeout=30).text
-        invalid_response = httpx.post(f"{broker.http}/update", data={"update": "INSERT DATA { oops"}, timeout=30)
+        assert httpx.put(graph, content="<urn:s> <urn:p> 1 .", headers=turtle).status_code == 201
+        assert "urn:s" in httpx.get(graph).text
+        invalid_response = httpx.post(f"{broker.http}/update", data={"update": "INSERT DATA { oops"})
         assert invalid_response.status_code == 400
     assert len(wait_for_same_dataset(sharing.brokers)) > 6
 
@@ -114,7 +114,7 @@ def test_new_broker_restores_the_data_and_idempotency_keys_from_a_snapshot(kafka
             "content": f"{PREFIX} INSERT {{ :a :made ?now }} WHERE {{ BIND(NOW() AS ?now) }}",
             "headers": headers,
         }
-        assert httpx.post(f"{broker.http}/update", timeout=60, **first).status_code == 200
+        assert httpx.post(f"{broker.http}/update", **first).status_code == 200
         in_snapshot = send_keyed_requests(broker, "early")
         for number in range(20):
             update(broker, f"INSERT DATA {{ GRAPH :g{number % 3} {{ :n{number} :p '{'x' * 2000}', [] }} }}")
@@ -131,7 +131,7 @@ def test_new_broker_restores_the_data_and_idempotency_keys_from_a_snapshot(kafka
         sharing.kill(broker)
         assert_replayed(newcomer, "early", in_snapshot)
         assert_replayed(newcomer, "late", forwarded)
-        assert httpx.post(f"{newcomer.http}/update", timeout=60, **first).status_code == 200
+        assert httpx.post(f"{newcomer.http}/update", **first).status_code == 200
         assert len(rows(newcomer, "SELECT ?t { :a :made ?t }")) == 1
     finally:
         sharing.stop()
@@ -190,7 +190,7 @@ def first_retained_offset(kafka, topic):
 def update_with_retry(broker, text):
     """Send an idempotent update until it succeeds, as a short `follow.timeout_s` may refuse any attempt."""
     deadline = time.monotonic() + 120
-    while not httpx.post(f"{broker.http}/update", data={"update": PREFIX + text}, timeout=60).is_success:
+    while not httpx.post(f"{broker.http}/update", data={"update": PREFIX + text}).is_success:
         assert time.monotonic() < deadline, broker.log
 
 

@@ -25,7 +25,7 @@ def make_and_undo_mistake(broker, capsys):
     update(broker, "INSERT DATA { :room :name 'Cellar' ; :t 1 ; :shape [ :area 20 ] }")
     before = dataset(broker)
     form = {"update": "DELETE WHERE { <http://example.org/room> ?p ?o }"}
-    httpx.post(f"{broker.http}/update", data=form, timeout=60).raise_for_status()
+    httpx.post(f"{broker.http}/update", data=form).raise_for_status()
     update(broker, "INSERT DATA { :room :t 2 }")
     assert cli.run(["journal", "search", "--url", broker.http, "--since", "1h", "--format=json"]) == 0
     mistake = json.loads(capsys.readouterr().out.splitlines()[1])["sequence"]

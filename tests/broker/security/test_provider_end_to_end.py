@@ -17,7 +17,7 @@ def set_options(*pairs):
 
 def request_status(broker, token, path="/query", **form):
     headers = {"Authorization": f"Bearer {token}"} if token else {}
-    return httpx.post(f"{broker.http}{path}", data=form or ASK_QUERY, headers=headers, timeout=60).status_code
+    return httpx.post(f"{broker.http}{path}", data=form or ASK_QUERY, headers=headers).status_code
 
 
 @pytest.fixture
@@ -49,7 +49,7 @@ def test_broker_accepts_tokens_issued_by_another_broker_configured_as_its_identi
         )
     )
     try:
-        with httpx.Client(timeout=60, base_url=issuer, verify=authority.context()) as http:
+        with httpx.Client(base_url=issuer, verify=authority.context()) as http:
             register = {"register": {"client_identity": "c", "grant_types": ["client_credentials"]}}
             credentials = http.post("/oauth/register", json=register).json()["credentials"]
             token = http.post(

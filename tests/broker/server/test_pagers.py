@@ -111,7 +111,7 @@ def check_pages_across_kills(broker, pager, kill_and_replace, kill_count):
     alarm_count = 2 * ALARMS_PER_UPLOAD * kill_count
 
     def post(readings):
-        httpx.post(f"{broker.http}/inputs/posts", json=readings, timeout=60).raise_for_status()
+        httpx.post(f"{broker.http}/inputs/posts", json=readings).raise_for_status()
 
     def list_alarms():
         return rows(broker, "SELECT ?alarm { ?alarm tw:about ?sensor }")

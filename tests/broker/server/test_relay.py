@@ -118,7 +118,7 @@ async def test_events_reach_the_consumers_of_all_relays_once_and_in_order(start_
 @pytest.mark.slow
 async def test_relay_serves_its_health_report_prometheus_metrics_and_list_of_streams(start_relay):
     r1, r2 = await start_relay("r1"), await start_relay("r2")
-    async with consume_bodies(get_stream_url(r2)) as bodies, httpx.AsyncClient(timeout=60) as client:
+    async with consume_bodies(get_stream_url(r2)) as bodies, httpx.AsyncClient() as client:
         await wait_until_connected(get_stream_url(r1), bodies)
         health = (await client.get(f"{get_pages_url(r2)}/health")).json()
         assert health["status"] == "ok"
@@ -197,7 +197,7 @@ async def test_events_of_a_persistent_stream_survive_a_relay_restart(tracker_url
         async with relaying.serve_relay(config) as relay:
             async with AsyncStreamPublisher(get_stream_url(relay)) as publisher:
                 await publisher.publish(make_event(text))
-            async with httpx.AsyncClient(timeout=60) as client:
+            async with httpx.AsyncClient() as client:
                 params = {"past-events-limit": "9", "non-blocking": "1"}
                 history = await client.get(f"{get_stream_url(relay)}/long-polling", params=params)
     assert b"before" in history.content
@@ -277,13 +277,13 @@ async def test_reconnecting_consumer_gets_each_missed_event_or_a_notice_that_it_
 
 async def count_memberships(relay):
     """Return the number of overlays of which the relay is a member."""
-    async with httpx.AsyncClient(timeout=60) as client:
+    async with httpx.AsyncClient() as client:
         return (await client.get(f"{get_pages_url(relay)}/health")).json()["relay"]["members"]
 
 
 async def get_newest_event_id(relay):
     """Return the ID of the newest event in the relay's history."""
-    async with httpx.AsyncClient(timeout=60) as client:
+    async with httpx.AsyncClient() as client:
         params = {"past-events-limit": "1", "non-blocking": "1"}
         history = (await client.get(f"{get_stream_url(relay)}/long-polling", params=params)).text
     return history.split("Event-Id: ")[1].split("\r\n")[0]

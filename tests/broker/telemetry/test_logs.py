@@ -63,7 +63,7 @@ def test_broker_and_stream_workers_log_only_json(workers):
     broker = RunningBroker.start(*settings)
     try:
         update = {"update": "INSERT DATA { <a:a> <a:b> 1 }"}
-        httpx.post(f"{broker.http}/update", data=update, timeout=60).raise_for_status()
+        httpx.post(f"{broker.http}/update", data=update).raise_for_status()
         wait_until(lambda: "update ok" in broker.log)
         lines = [json.loads(entry) for entry in broker.log.splitlines()]
     finally:

@@ -26,7 +26,7 @@ def start_traced_broker(collector, *arguments, **options):
 
 def update(broker, text="INSERT DATA { <a:a> <a:b> 1 }", **headers):
     headers = {name.replace("_", "-"): value for name, value in headers.items()}
-    return httpx.post(f"{broker.http}/update", data={"update": text}, headers=headers, timeout=60)
+    return httpx.post(f"{broker.http}/update", data={"update": text}, headers=headers)
 
 
 @pytest.fixture(scope="module")
@@ -110,11 +110,11 @@ def test_rejected_update_span_has_the_error_code_but_not_the_sparql_text(broker,
 
 def test_updates_and_graph_writes_are_traced_but_queries_are_not(broker, collector):
     sparql = f"{broker.http}/sparql"
-    httpx.post(sparql, data={"query": "ASK {}"}, timeout=60).raise_for_status()
-    httpx.post(sparql, data={"update": "INSERT DATA { <a:a> <a:b> 7 }"}, timeout=60).raise_for_status()
+    httpx.post(sparql, data={"query": "ASK {}"}).raise_for_status()
+    httpx.post(sparql, data={"update": "INSERT DATA { <a:a> <a:b> 7 }"}).raise_for_status()
     collector.wait(1)
     store = f"{broker.http}/rdf-graph-store?graph=http://g"
-    httpx.put(store, content="<a:a> <a:b> 1 .", headers={"Content-Type": "text/turtle"}, timeout=60).raise_for_status()
+    httpx.put(store, content="<a:a> <a:b> 1 .", headers={"Content-Type": "text/turtle"}).raise_for_status()
     assert len(collector.wait(2)) == 2
 
 

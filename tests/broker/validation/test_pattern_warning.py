@@ -7,6 +7,7 @@ import sys
 
 import pytest
 from support.validation import write_shapes
+from support.waiting import TIMEOUT_S
 
 from triplewire.broker.config import LimitsConfig, ValidationConfig
 from triplewire.broker.validation.reader import load_shapes
@@ -36,5 +37,5 @@ def test_pattern_on_a_rewritten_datatype_is_named(tmp_path, caplog, constraints,
 def test_config_command_prints_the_warning(tmp_path):
     file = write_shapes(tmp_path, ':Gauge sh:targetNode :a ; sh:datatype xsd:double ; sh:pattern "[.]" .')
     command = [sys.executable, "-P", "-m", "triplewire.clients", "config", "--set", f"validation.shapes={file}"]
-    process = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60)
+    process = subprocess.run(command, capture_output=True, text=True, check=True, timeout=TIMEOUT_S)
     assert process.stderr.count(":Gauge") == 1

@@ -27,7 +27,7 @@ def test_xml_parser_reads_the_stored_text(arguments):
         with SparqlClient(broker.http) as client:
             client.update("INSERT DATA { <s> <p> ?text }", values={"text": TEXT})
         for path, parameters, media_type in REQUESTS:
-            response = httpx.get(broker.http + path, params=parameters, headers={"Accept": media_type}, timeout=30)
+            response = httpx.get(broker.http + path, params=parameters, headers={"Accept": media_type})
             assert TEXT in ET.fromstring(response.content).itertext()
     finally:
         broker.stop()

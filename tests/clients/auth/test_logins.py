@@ -57,7 +57,7 @@ class Relay:
             def log_message(self, *_):
                 pass
 
-        client = self._client = httpx.Client(timeout=30, verify=False)
+        client = self._client = httpx.Client(verify=False)
         self._server = QuietServer(("127.0.0.1", 0), Handler)
         self.url = f"http://127.0.0.1:{self._server.server_port}"
         threading.Thread(target=self._server.serve_forever, args=(0.01,), daemon=True).start()

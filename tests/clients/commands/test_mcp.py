@@ -7,6 +7,7 @@ import subprocess
 import sys
 
 import pytest
+from support.waiting import TIMEOUT_S
 
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.clients.cli import run
@@ -49,7 +50,9 @@ def test_missing_mcp_package_exits_with_1_and_prints_the_install_command():
         "assert not any(name.startswith('mcp_types') for name in sys.modules)\n"
         "sys.exit(run(['mcp']))"
     )
-    ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)
+    ended = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, timeout=TIMEOUT_S, check=False
+    )
     assert ended.returncode == 1
     assert ended.stderr == (f"triplewire: {describe_missing_extra('this command', 'agents')}\n")
 

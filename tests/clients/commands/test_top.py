@@ -37,7 +37,7 @@ def test_top_once_prints_health_and_update_rate_without_escape_codes(broker):
     while rate is None:  # on a busy machine an interval can pass without an update
         with preloaded.Popen([*script, "--interval", "0.5"], stdout=subprocess.PIPE, text=True) as process:
             while process.poll() is None:
-                httpx.post(f"{broker.http}/update", data=update, timeout=30).raise_for_status()
+                httpx.post(f"{broker.http}/update", data=update).raise_for_status()
                 time.sleep(0.05)
             said, _ = process.communicate(timeout=30)
         assert process.returncode == 0

@@ -16,7 +16,7 @@ from support.examples import slow_after
 from support.faulty_proxy import PAGE, Fault, FaultyProxy
 from support.following import journal
 from support.running import RunningBroker, free_port
-from support.waiting import wait_until
+from support.waiting import TIMEOUT_S, wait_until
 
 from triplewire.broker.errors import BrokerRefused, ClientError
 from triplewire.clients import AsyncConnection, ClientSettings, Connection, Iri, connect
@@ -201,7 +201,7 @@ def test_inherited_connection_raises_in_forked_child_and_parent_keeps_its_queued
         [sys.executable, "-c", FORKING_PROGRAM, *arguments],
         capture_output=True,
         text=True,
-        timeout=60,
+        timeout=TIMEOUT_S,
         check=True,
     )
     assert run.stdout.split() == ["raised"] * 6 + ["True"], run.stderr

@@ -36,9 +36,7 @@ def url():
 
 def status(url, version="2026-07-28", **headers):
     named = {name.replace("_", "-"): value for name, value in headers.items()}
-    return httpx.post(
-        url, json=PING_REQUEST, headers=HEADERS | {"MCP-Protocol-Version": version} | named, timeout=30
-    ).status_code
+    return httpx.post(url, json=PING_REQUEST, headers=HEADERS | {"MCP-Protocol-Version": version} | named).status_code
 
 
 @pytest.mark.promise
@@ -74,7 +72,7 @@ def test_signal_ends_stdio_server_with_status_0(number):
 
 @pytest.mark.promise
 def test_oversized_request_gets_413(url):
-    answer = httpx.post(url, content=b" " * 10_001, headers=HEADERS, timeout=30)
+    answer = httpx.post(url, content=b" " * 10_001, headers=HEADERS)
     assert answer.status_code == 413
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import nbformat
 import pytest
 from nbclient import NotebookClient
+from support.waiting import TIMEOUT_S
 
 pytestmark = pytest.mark.slow
 
@@ -17,7 +18,7 @@ def execute_notebook(monkeypatch, tmp_path):
     """Run the notebook, and return its cells by ID. An exception in a cell is raised here."""
     monkeypatch.setenv("IPYTHONDIR", str(tmp_path))
     notebook = nbformat.read(NOTEBOOK, as_version=4)
-    NotebookClient(notebook, timeout=60, resources={"metadata": {"path": str(tmp_path)}}).execute()
+    NotebookClient(notebook, timeout=TIMEOUT_S, resources={"metadata": {"path": str(tmp_path)}}).execute()
     return {cell.id: cell for cell in notebook.cells}
 
 
@@ -60,7 +61,7 @@ def test_notebook_uses_running_broker_and_updates_chart_from_another_cell(monkey
         "while picture.drawn < 4: add_reading('kitchen', 30, 20); time.sleep(0.2)\npicture.stop(); picture.drawn"
     )
     notebook.cells = [*code_cells, nbformat.v4.new_code_cell(redraw_code)]
-    client = NotebookClient(notebook, timeout=60, resources={"metadata": {"path": str(tmp_path)}})
+    client = NotebookClient(notebook, timeout=TIMEOUT_S, resources={"metadata": {"path": str(tmp_path)}})
     first = []
     client.on_cell_executed = lambda cell, **_: cell.id == "live" and first.append(cell.outputs[0]["data"]["image/png"])
 

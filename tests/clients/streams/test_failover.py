@@ -31,7 +31,7 @@ class FakeOverlay:
     def __init__(self, relays):
         self.relays = list(relays)
         self.published = 0
-        self._http = httpx.Client(timeout=30)
+        self._http = httpx.Client()
 
     def __enter__(self):
         return self

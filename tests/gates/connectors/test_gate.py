@@ -45,7 +45,7 @@ def url(mosquitto):
 
 
 def health(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()
+    return httpx.get(f"{broker.http}/health").json()
 
 
 def wait_for_subscriptions(mosquitto, count):
@@ -64,7 +64,7 @@ def test_retry_applies_each_reading_once_across_kills(start, mosquitto, url, tmp
     wait_until(lambda: health(broker)["inputs"]["set_aside"] > count)
     assert [message.get("body") for message in list_set_aside(broker, "a")] == [None, *map(str, range(count))]
     assert [message["number"] for message in list_set_aside(broker, "a", "7", "2-3")] == [7, 2, 3]
-    assert f"triplewire_input_messages_set_aside {count + 1}" in httpx.get(f"{broker.http}/metrics", timeout=30).text
+    assert f"triplewire_input_messages_set_aside {count + 1}" in httpx.get(f"{broker.http}/metrics").text
     for remaining_count in (count, count // 2, 0):
         broker.kill()
         broker = start(data, inputs={"a": build_input_settings(url)})
@@ -79,7 +79,7 @@ def test_retry_applies_each_reading_once_across_kills(start, mosquitto, url, tmp
     assert list(health(broker)["problems"]) == ["inputs"]
     for mistake in (["discard", "a"], ["discard", "a", "3-1"], ["retry", "b"], ["forget", "a"], ["forget", "inputs.a"]):
         assert run_connectors_command(broker, *mistake).exit_code in {1, 2}
-    assert httpx.delete(f"{broker.http}/connectors/inputs/a/set-aside?first=x", timeout=30).status_code == 400
+    assert httpx.delete(f"{broker.http}/connectors/inputs/a/set-aside?first=x").status_code == 400
     assert health(broker)["inputs"]["set_aside"] == 1
     assert run_connectors_command(broker, "discard", "a", "--all").exit_code == 0
     assert health(broker)["status"] == "ok"
@@ -123,4 +123,4 @@ def test_follower_runs_only_the_connectors_that_its_leader_lacks(start, mosquitt
 
 def test_routes_need_a_token(start, tmp_path):
     broker = start(f"--data={tmp_path}/data", "--secure")
-    assert httpx.get(f"{broker.http}/connectors/inputs/a/set-aside", timeout=30).status_code == 401
+    assert httpx.get(f"{broker.http}/connectors/inputs/a/set-aside").status_code == 401

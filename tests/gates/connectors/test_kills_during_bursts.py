@@ -35,7 +35,7 @@ def publish_burst(mosquitto):
 
 
 def count_taken(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()["inputs"]["taken"]
+    return httpx.get(f"{broker.http}/health").json()["inputs"]["taken"]
 
 
 def wait_for_progress(broker):

@@ -43,7 +43,7 @@ def start(tmp_path):
 
 
 def health(broker):
-    return httpx.get(f"{broker.http}/health", timeout=30).json()
+    return httpx.get(f"{broker.http}/health").json()
 
 
 def rows(broker, query):
@@ -59,7 +59,7 @@ def test_webhook_receives_every_change_across_broker_kills(start, server):
     update_count = 0
     for _ in range(4):
         broker = start(*settings)
-        with httpx.Client(base_url=broker.http, timeout=30) as http:
+        with httpx.Client(base_url=broker.http) as http:
             for _ in range(rng.randint(8, 20)):
                 update_count += 1
                 text = (
@@ -119,7 +119,7 @@ def test_unreachable_receiver_is_reported_in_health_while_the_broker_works(start
     broker = start(f"--set=outputs.n.url={server.url}", f"--set=outputs.n.query={COUNT}")
     server.wait_for(lambda: health(broker)["status"] != "ok")
     assert "n: 127.0.0.1 can't be reached" in health(broker)["problems"]["outputs"]["reason"]
-    assert 'triplewire_problem{part="outputs"} 1.0' in httpx.get(f"{broker.http}/metrics", timeout=30).text
+    assert 'triplewire_problem{part="outputs"} 1.0' in httpx.get(f"{broker.http}/metrics").text
     server.start()
     server.wait_for(lambda: server.came)
     assert broker.stop() == 0

@@ -58,7 +58,7 @@ def has_tokens(request):
 def http(has_tokens, tmp_path_factory):
     with (
         mounted_broker(tmp_path_factory.mktemp("host"), source=HOST % has_tokens) as url,
-        httpx.Client(base_url=url, timeout=30) as client,
+        httpx.Client(base_url=url) as client,
     ):
         client.post("/update", data={"update": DATA}, headers=login("ann")).raise_for_status()
         yield client

@@ -41,7 +41,7 @@ async def test_request_waits_for_the_disconnect_only_once():
 @pytest.mark.slow
 @pytest.mark.parametrize("server_name", ["uvicorn", "gunicorn", "granian"])
 def test_long_responses_and_event_streams_arrive_whole(server_name, tmp_path):
-    with mounted_broker(tmp_path, server_name=server_name) as url, httpx.Client(base_url=url, timeout=60) as http:
+    with mounted_broker(tmp_path, server_name=server_name) as url, httpx.Client(base_url=url) as http:
         http.put("/rdf-graph-store?default", content=TRIPLES, headers={"Content-Type": "text/turtle"})
         for _ in range(12):
             for method, options in [("GET", {"params": {"query": SORTED}}), ("POST", {"data": {"query": SORTED}})]:

@@ -65,7 +65,7 @@ class RestartableBroker:
         self.start()
 
     def http(self, **options):
-        return httpx.Client(verify=self.trust, base_url=self.base, timeout=30, **options)
+        return httpx.Client(verify=self.trust, base_url=self.base, **options)
 
     def register(self, identity):
         with self.http() as http:
@@ -104,9 +104,7 @@ def secrets(secured):
 @pytest.mark.parametrize("method", ["client_secret_basic", "client_secret_post"])
 def test_authlib_can_discover_fetch_use_and_revoke_a_token(secured, secrets, method):
     with secured.session("sensor", secrets["sensor"], method) as session:
-        metadata = httpx.get(
-            f"{secured.base}/.well-known/oauth-authorization-server", verify=secured.trust, timeout=30
-        ).json()
+        metadata = httpx.get(f"{secured.base}/.well-known/oauth-authorization-server", verify=secured.trust).json()
         assert method in metadata["token_endpoint_auth_methods_supported"]
         token = session.fetch_token(f"{secured.base}/oauth/token", scope="query")
         assert (token["token_type"], token["scope"], token["expires_in"]) == ("bearer", "query", 3600)

@@ -133,7 +133,7 @@ async def test_killed_tracker_is_replaced_without_losing_events_or_links():
 async def register_streams(broker, running):
     """Assign each stream its own tracker in the registry, and wait until both trackers have read that."""
     update = REGISTRY_UPDATE.format(*(one.http for one in running))
-    async with httpx.AsyncClient(timeout=30) as http:
+    async with httpx.AsyncClient() as http:
         response = await http.post(f"{broker.http}/update", data={"update": update})
         assert response.is_success, response.text
         for one in running:

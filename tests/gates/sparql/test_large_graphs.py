@@ -44,7 +44,7 @@ def data(loaded, tmp_path):
 def serve(*arguments):
     broker = RunningBroker.start(*arguments, memory=False)
     try:
-        with httpx.Client(base_url=broker.http, timeout=60, headers={"Accept-Encoding": "identity"}) as http:
+        with httpx.Client(base_url=broker.http, headers={"Accept-Encoding": "identity"}) as http:
             yield http
     finally:
         broker.stop()

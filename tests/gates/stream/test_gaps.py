@@ -202,7 +202,7 @@ async def test_consumers_of_a_restarted_relay_get_each_event_or_learn_of_the_gap
         await until(lambda: all(event in consumer.received for consumer in consumers))
 
     async with contextlib.AsyncExitStack() as stack:
-        http = await stack.enter_async_context(httpx.AsyncClient(timeout=60, trust_env=False))
+        http = await stack.enter_async_context(httpx.AsyncClient(trust_env=False))
         tracker = await asyncio.to_thread(RunningTracker.start, "--set", "tracker.collect_s=0")
         stack.callback(tracker.stop)
         near, *others = await asyncio.gather(start_relay("--stream-port", str(port)), start_relay(), start_relay())

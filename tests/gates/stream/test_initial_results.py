@@ -65,7 +65,7 @@ async def serve(workers=0, **settings):
     server = StreamWorkerPool(*arguments, "WARNING") if workers else StreamServer(*arguments)
     port, *_ = await server.start()
     try:
-        async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", timeout=60, trust_env=False) as client:
+        async with httpx.AsyncClient(base_url=f"http://127.0.0.1:{port}", trust_env=False) as client:
             broker = Broker(harness.scheduler, hub, client)
             await until(lambda: broker.history.last_event_number)
             yield broker

@@ -61,7 +61,7 @@ def secured(request, tmp_path_factory):
 
 
 def poll(secured, stream, headers, parameters="past-events-limit=5&non-blocking=1"):
-    return httpx.get(f"{secured.running.streams}/{stream}/long-polling?{parameters}", headers=headers, timeout=30)
+    return httpx.get(f"{secured.running.streams}/{stream}/long-polling?{parameters}", headers=headers)
 
 
 def list_streams(response):

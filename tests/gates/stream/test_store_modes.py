@@ -84,7 +84,7 @@ def test_copy_that_its_query_can_match_is_a_problem(tmp_path):
     )
     broker = RunningBroker.start("--config", str(tmp_path / "broker.toml"))
     try:
-        wait_until(lambda: "streams.a.query" in httpx.get(f"{broker.http}/health", timeout=60).text)
+        wait_until(lambda: "streams.a.query" in httpx.get(f"{broker.http}/health").text)
     finally:
         broker.stop()
 
@@ -96,7 +96,7 @@ def test_copy_of_a_mirror_is_exact_or_a_problem(tmp_path):
 
     def read_copy():
         parameters = {"query": "SELECT ?v { GRAPH <urn:ex:g> { ?s ?p ?v } }", "format": "csv"}
-        return httpx.get(f"{mirror.http}/query", params=parameters, timeout=60).text.split()[1:]
+        return httpx.get(f"{mirror.http}/query", params=parameters).text.split()[1:]
 
     def stop(broker):
         broker.running.stop()

@@ -15,7 +15,7 @@ SUBSCRIBE = '{"subscribe": {"sparql": "SELECT * { ?s <urn:connections> ?o }"}}'
 
 def list_connections(broker):
     """Return the open connections by their kind."""
-    response = httpx.get(f"{broker.http}/connections", timeout=30)
+    response = httpx.get(f"{broker.http}/connections")
     return {connection["kind"]: connection for connection in response.json()["connections"]}
 
 
@@ -24,7 +24,7 @@ def test_websocket_and_sse_connections_are_listed_and_can_be_disconnected(fresh_
     query = {"query": "SELECT * { ?s <urn:connections> ?o }"}
     with (
         connect(fresh_broker.ws) as socket,
-        httpx.stream("GET", f"{fresh_broker.http}/subscribe", params=query, headers=events, timeout=30) as stream,
+        httpx.stream("GET", f"{fresh_broker.http}/subscribe", params=query, headers=events) as stream,
     ):
         socket.send(SUBSCRIBE)
         socket.recv()
@@ -37,7 +37,7 @@ def test_websocket_and_sse_connections_are_listed_and_can_be_disconnected(fresh_
         }
         assert {connection["address"] for connection in connections.values()} == {"127.0.0.1"}
         for connection in connections.values():
-            response = httpx.delete(f"{fresh_broker.http}/connections/{connection['id']}", timeout=30)
+            response = httpx.delete(f"{fresh_broker.http}/connections/{connection['id']}")
             assert response.status_code == 204
         with pytest.raises(ConnectionClosedError) as closed:
             socket.recv(timeout=30)
@@ -45,5 +45,5 @@ def test_websocket_and_sse_connections_are_listed_and_can_be_disconnected(fresh_
         with pytest.raises(httpx.TransportError):
             list(lines)
     wait_until(lambda: not list_connections(fresh_broker))
-    second_response = httpx.delete(f"{fresh_broker.http}/connections/{connections['events']['id']}", timeout=30)
+    second_response = httpx.delete(f"{fresh_broker.http}/connections/{connections['events']['id']}")
     assert (second_response.status_code, "no such connection" in second_response.text) == (404, True)

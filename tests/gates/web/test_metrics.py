@@ -25,7 +25,7 @@ from triplewire.gates.web.metrics import _BROKER_METRIC_DEFINITIONS
 
 def scrape(broker):
     """Return a broker's samples by name, without histogram buckets."""
-    response = httpx.get(f"{broker.http}/metrics", timeout=30)
+    response = httpx.get(f"{broker.http}/metrics")
     assert response.status_code == 200
     assert response.headers["content-type"].startswith("text/plain; version=")
     return {
@@ -38,7 +38,7 @@ def scrape(broker):
 
 def scrape_by_labels(broker, name):
     """Return the samples of one metric by their label values."""
-    response = httpx.get(f"{broker.http}/metrics", timeout=30)
+    response = httpx.get(f"{broker.http}/metrics")
     return {
         tuple(sample.labels.values()): sample.value
         for family in text_string_to_metric_families(response.text)
@@ -63,7 +63,7 @@ def assert_naming_conventions(page):
 
 
 def update(broker, text):
-    httpx.post(f"{broker.http}/update", data={"update": text}, timeout=30).raise_for_status()
+    httpx.post(f"{broker.http}/update", data={"update": text}).raise_for_status()
 
 
 @pytest.fixture
@@ -77,7 +77,7 @@ def persistent_broker(request, tmp_path):
 def test_updates_queries_and_journal_records_are_counted(persistent_broker):
     for number in range(5):
         update(persistent_broker, f"DELETE WHERE {{ <a:a> <a:b> ?o }} ; INSERT DATA {{ <a:a> <a:b> {number} }}")
-    httpx.get(f"{persistent_broker.http}/query", params={"query": "ASK {}"}, timeout=30).raise_for_status()
+    httpx.get(f"{persistent_broker.http}/query", params={"query": "ASK {}"}).raise_for_status()
     samples = scrape(persistent_broker)
     assert samples["triplewire_healthy"] == 1
     assert samples["triplewire_updates_total"] == 5
@@ -133,7 +133,7 @@ def test_every_declared_metric_is_exported_by_a_leader_or_follower(persistent_br
     follower = RunningBroker.start("--follow", persistent_broker.http, memory=False)
     try:
         exported = scrape(persistent_broker).keys() | scrape(follower).keys()
-        pages = [httpx.get(f"{broker.http}/metrics", timeout=30).text for broker in (persistent_broker, follower)]
+        pages = [httpx.get(f"{broker.http}/metrics").text for broker in (persistent_broker, follower)]
     finally:
         follower.stop()
     for page in pages:
@@ -151,7 +151,7 @@ def test_metrics_use_base_units_and_have_descriptions():
 
 @pytest.mark.slow
 def test_promtool_accepts_the_metrics(persistent_broker):
-    page = httpx.get(f"{persistent_broker.http}/metrics", timeout=30).text
+    page = httpx.get(f"{persistent_broker.http}/metrics").text
     assert promtool("check", "metrics", given=page) == (0, "")
     assert promtool("check", "metrics", given="# TYPE x counter\nx 1\n")[0] != 0
 
@@ -182,8 +182,8 @@ def test_subscriptions_are_counted_by_strategy_and_query_form(persistent_broker)
 
 @pytest.mark.slow
 def test_errors_are_counted_by_protocol_and_status_code(persistent_broker):
-    httpx.post(f"{persistent_broker.http}/update", data={"update": "NO"}, timeout=30)
-    httpx.get(f"{persistent_broker.streams}/nothing/stream", timeout=30)
+    httpx.post(f"{persistent_broker.http}/update", data={"update": "NO"})
+    httpx.get(f"{persistent_broker.streams}/nothing/stream")
     with Subscriber(persistent_broker.ws) as subscriber:
         assert subscriber.exchange({"subscribe": {}})["status_code"] == 400
     counts = {
@@ -195,12 +195,10 @@ def test_errors_are_counted_by_protocol_and_status_code(persistent_broker):
 @pytest.mark.slow
 def test_metrics_report_query_latency_and_the_number_and_size_of_stream_events(persistent_broker):
     for _ in range(3):
-        httpx.get(f"{persistent_broker.http}/query", params={"query": "ASK {}"}, timeout=30).raise_for_status()
+        httpx.get(f"{persistent_broker.http}/query", params={"query": "ASK {}"}).raise_for_status()
     body = b"Event-Id: 1\r\nSource-Id: s\r\nSyntax: text/plain\r\nBody-Length: 5\r\n\r\nhello"
     headers = {"Content-Type": "application/ztreamy-event"}
-    httpx.post(
-        f"{persistent_broker.streams}/events/publish", content=body, headers=headers, timeout=30
-    ).raise_for_status()
+    httpx.post(f"{persistent_broker.streams}/events/publish", content=body, headers=headers).raise_for_status()
     samples = scrape(persistent_broker)
     assert samples["triplewire_query_seconds_count"] == 3
     assert samples["triplewire_query_seconds_sum"] > 0
@@ -222,14 +220,13 @@ def test_issued_tokens_and_rejected_requests_are_counted(tmp_path):
 
 @pytest.mark.slow
 def test_leader_metrics_report_that_a_stalled_replica_is_behind(persistent_broker):
-    snapshot = httpx.get(f"{persistent_broker.http}/journal/snapshot", headers=PROTOCOL_HEADERS, timeout=30).content
+    snapshot = httpx.get(f"{persistent_broker.http}/journal/snapshot", headers=PROTOCOL_HEADERS).content
     epoch = load_snapshot(io.BytesIO(snapshot), pyoxigraph.Store()).epoch
     journal_stream = httpx.stream(
         "GET",
         f"{persistent_broker.http}/journal",
         params={"epoch": epoch, "after": "0"},
         headers=PROTOCOL_HEADERS,
-        timeout=30,
     )
     with journal_stream as response:
         assert response.status_code == 200
@@ -259,7 +256,7 @@ def test_leader_metrics_report_that_a_stalled_replica_is_behind(persistent_broke
     indirect=True,
 )
 def test_every_total_in_health_is_a_metric(persistent_broker):
-    health = httpx.get(f"{persistent_broker.http}/health", timeout=30).json()
+    health = httpx.get(f"{persistent_broker.http}/health").json()
     totals = {
         f"{section}.{name}"
         for section, members in health.items()

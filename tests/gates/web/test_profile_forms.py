@@ -143,6 +143,6 @@ def test_value_that_multiplies_is_refused_by_the_limits_of_the_process(broker):
     entry = {"sparql": f"ASK {{ {'?s ?p ?v . ' * 5000} }}", "forcedBindings": {"v": {"value": "x" * 1_000_000}}}
     files = {"a.jsap": json.dumps({"queries": {"Q": entry}})}
     request = {"files": files, "operation": {"kind": "query", "name": "Q", "values": {}}}
-    response = httpx.post(f"{broker.http}/jsap", json=request, timeout=60)
+    response = httpx.post(f"{broker.http}/jsap", json=request)
     assert response.status_code == 400
     assert "too large" in response.json()["error_description"]

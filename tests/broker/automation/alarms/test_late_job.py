@@ -42,10 +42,10 @@ class Site:
 
     def post(self, sensor, values_by_minute):
         readings = [build_reading(sensor, minute, value) for minute, value in values_by_minute.items()]
-        httpx.post(f"{self._url}/inputs/a", json=readings, timeout=60).raise_for_status()
+        httpx.post(f"{self._url}/inputs/a", json=readings).raise_for_status()
 
     def select(self, query):
-        response = httpx.get(f"{self._url}/query", params={"query": query}, headers={"Accept": "text/csv"}, timeout=60)
+        response = httpx.get(f"{self._url}/query", params={"query": query}, headers={"Accept": "text/csv"})
         return response.raise_for_status().text.split()[1:]
 
     def list_late_alarms(self):
@@ -59,7 +59,7 @@ class Site:
         return sorted(self.select(f"SELECT {columns} {{ GRAPH <urn:alarms> {{ {pattern} }} }}"))
 
     def list_warned_rules(self):
-        rules = httpx.get(f"{self._url}/health", timeout=60).json()["alarms"]["of"]
+        rules = httpx.get(f"{self._url}/health").json()["alarms"]["of"]
         return [name for name, fields in rules.items() if "late readings" in fields.get("warning", "")]
 
 

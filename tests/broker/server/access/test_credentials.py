@@ -60,7 +60,7 @@ def test_server_reports_its_certificate_until_a_reload_succeeds(tmp_path, kind):
             server = RunningRelay.start("--tracker", tracker.http, *authority.settings())
             url = server.pages
         stack.callback(server.stop)
-        http = stack.enter_context(httpx.Client(base_url=url, verify=authority.context(), timeout=30))
+        http = stack.enter_context(httpx.Client(base_url=url, verify=authority.context()))
 
         def wait_for(problems, days):
             wait_until(lambda: set(http.get("/health").json()["problems"]) == problems)

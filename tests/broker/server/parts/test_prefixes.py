@@ -21,7 +21,7 @@ REPLACE = "DELETE { new:a new:value ?v } INSERT { new:a new:value 2 } WHERE { ne
 
 
 def send(broker, path, **form):
-    return httpx.post(f"{broker.http}{path}", data=form, timeout=60)
+    return httpx.post(f"{broker.http}{path}", data=form)
 
 
 @pytest.mark.quick_cases(1)
@@ -71,7 +71,7 @@ def test_sections_can_use_a_prefix_from_the_same_reload(reloadable, tmp_path):
     send(broker, "/inputs/a").raise_for_status()
     wait_until(lambda: "2" in rows(broker, "SELECT ?v { :a :copy ?v }"))
     assert (read_values(broker), broker.health()["status"]) == ([("a", "1"), ("a", "2")], "ok")
-    assert httpx.get(f"{broker.http}/history", timeout=60).json()["histories"][0]["query"] == query
+    assert httpx.get(f"{broker.http}/history").json()["histories"][0]["query"] == query
 
 
 def test_refused_reload_adds_no_prefix(reloadable):

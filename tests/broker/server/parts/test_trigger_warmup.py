@@ -27,7 +27,7 @@ def test_updates_continue_and_each_peak_is_judged_while_rules_are_edited_and_add
     alarms = {f"r{number}": rule(number, 40) for number in range(10)}
     peak_count = 0
     subscription_counts = set()
-    with httpx.Client(base_url=broker.http, timeout=60) as http, ThreadPoolExecutor(1) as pool:
+    with httpx.Client(base_url=broker.http) as http, ThreadPoolExecutor(1) as pool:
         reload = pool.submit(broker.reload, alarms=alarms)
         while not reload.done():
             for value in (50, 20):

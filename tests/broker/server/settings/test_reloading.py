@@ -20,7 +20,7 @@ from support.reloading import write_settings
 from support.secured import PERMISSIONS, SecuredBroker
 from support.subscriber import Subscriber, fold
 from support.value_histories import EX, HTTP, get_history, observe, read_values, set_value, update
-from support.waiting import wait_until
+from support.waiting import TIMEOUT_S, wait_until
 
 from triplewire.broker.server.access.credentials import ReloadableCredentials
 from triplewire.broker.server.app import serve_broker
@@ -61,7 +61,7 @@ def add_probes(broker):
 
 def post_from_this_machine(broker, headers=None):
     """Request a reload as the command does, and return the status and the body."""
-    with closing(HTTPConnection(broker.http.removeprefix("http://"), timeout=60)) as connection:
+    with closing(HTTPConnection(broker.http.removeprefix("http://"), timeout=TIMEOUT_S)) as connection:
         connection.connect()
         port = {"Triplewire-Client-Port": str(connection.sock.getsockname()[1])}
         connection.request("POST", "/reload", headers=port | (headers or {}))

@@ -256,7 +256,6 @@ def test_load_completes_after_broker_is_killed_and_restarted(tmp_path):
             dump = httpx.get(
                 f"{broker.http}/rdf-graph-store?default",
                 headers={"Accept": "application/n-triples"},
-                timeout=60,
             )
     finally:
         broker.kill()

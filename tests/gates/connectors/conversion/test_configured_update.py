@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 from pyoxigraph import Literal, NamedNode
-from support.waiting import until
+from support.waiting import TIMEOUT_S, until
 
 from triplewire.broker.config import Config, build_section
 from triplewire.broker.errors import InvalidSetting, MalformedRequest
@@ -129,6 +129,6 @@ def test_mistake_is_reported_with_its_line_before_a_port_is_opened(tmp_path, las
             f"[http]\nport = {port}\n"
         )
         command = [Path(sys.executable).with_name("triplewire"), "serve", "--config", "broker.toml"]
-        result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60, check=False)
+        result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
     assert result.returncode
     assert location in result.stderr

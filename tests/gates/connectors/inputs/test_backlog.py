@@ -112,7 +112,7 @@ def test_broker_shows_a_burst_in_health_and_metrics_until_it_has_caught_up(mosqu
         return reports[-1]["inputs"]["taken"] == BURST and not reports[-1]["inputs"]["lag_s"]
 
     try:
-        with httpx.Client(base_url=broker.http, timeout=30) as http:
+        with httpx.Client(base_url=broker.http) as http:
             wait_until(has_caught_up, 120)
     finally:
         broker.stop()

@@ -211,7 +211,7 @@ async def test_killed_broker_neither_loses_nor_duplicates_kafka_messages(kafka, 
             broker = await asyncio.to_thread(begun)
 
         async def fetch_progress():
-            async with httpx.AsyncClient(base_url=broker.http, timeout=30) as http:
+            async with httpx.AsyncClient(base_url=broker.http) as http:
                 health = (await http.get("/health")).json()
                 found = await http.post("/query", data={"query": "SELECT ?n { <urn:a> <urn:seen> ?n }"})
             rows = found.json()["results"]["bindings"]

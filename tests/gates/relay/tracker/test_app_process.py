@@ -35,7 +35,7 @@ def running():
 def tracker(running):
     """Provide the shared tracker, and remove the test's nodes afterwards."""
     yield running
-    with httpx.Client(base_url=running.http, timeout=30) as http:
+    with httpx.Client(base_url=running.http) as http:
         for node in "ab":
             url = f"/nodes/{node}?instance="
             assert 204 in {http.delete(url + instance).status_code for instance in ("i", "another")}
@@ -43,7 +43,7 @@ def tracker(running):
 
 @asynccontextmanager
 async def client(at):
-    async with httpx.AsyncClient(base_url=at, timeout=30) as http:
+    async with httpx.AsyncClient(base_url=at) as http:
         yield http
 
 
@@ -163,9 +163,9 @@ def test_tracker_with_a_certificate_serves_only_https(tmp_path):
             lines.append(process.stdout.readline())
             assert lines[-1], "it ended"
         url = re.search(r"https://\S+", "".join(lines)).group()
-        assert httpx.get(f"{url}health", verify=authority.context(), timeout=30).status_code == 200
+        assert httpx.get(f"{url}health", verify=authority.context()).status_code == 200
         with pytest.raises(httpx.HTTPError):
-            httpx.get(f"http{url.removeprefix('https')}health", timeout=30)
+            httpx.get(f"http{url.removeprefix('https')}health")
     finally:
         process.terminate()
         assert process.wait(30) == 0

@@ -164,7 +164,7 @@ def test_token_signed_with_another_key_is_refused(site, tmp_path):
 
 def test_token_for_another_audience_is_refused(site):
     running = site.start_tracker("security.provider_audience=others")
-    with httpx.Client(base_url=running.http, timeout=30) as http:
+    with httpx.Client(base_url=running.http) as http:
         answer = http.get("/streams", headers=site.broker.headers("relay"))
         assert_refused(answer, 401, "invalid_grant")
         assert "audience" in answer.json()["error_description"]
@@ -185,7 +185,7 @@ def test_tracker_with_only_an_issuer_refuses_expired_tokens_and_writes_no_files(
         )
         running = RunningTracker.start(*(part for setting in given for part in ("--set", setting)))
         stack.callback(running.stop)
-        http = stack.enter_context(httpx.Client(base_url=running.http, headers=broker.headers("other"), timeout=30))
+        http = stack.enter_context(httpx.Client(base_url=running.http, headers=broker.headers("other")))
         time.sleep(3.1)  # the lifetime and the leeway, in whole seconds
         answer = http.get("/streams")
         assert_refused(answer, 401, "invalid_grant")

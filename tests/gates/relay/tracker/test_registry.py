@@ -53,7 +53,7 @@ def make_registry(url, **settings):
 
 async def run_update(broker, text):
     """Send an update to a broker without security."""
-    async with httpx.AsyncClient(timeout=30) as http:
+    async with httpx.AsyncClient() as http:
         (await http.post(f"{broker.http}/update", data={"update": PREFIXES + text})).raise_for_status()
 
 

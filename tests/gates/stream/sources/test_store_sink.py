@@ -375,7 +375,7 @@ def publish_until_killed(broker, first):
     """Publish numbered events until the broker is killed at a random time, and return the next number."""
     killer = threading.Timer(random.Random(first).uniform(0.2, 0.6), broker.kill)
     number = first
-    with httpx.Client(trust_env=False, timeout=30) as client:
+    with httpx.Client(trust_env=False) as client:
         try:
             while True:
                 items = b"".join(encode_event(item(str(n), body(n))) for n in range(number, number + 5))
@@ -413,7 +413,7 @@ def test_sigkill_neither_loses_nor_duplicates_stored_events(tmp_path):
         number = publish_until_killed(broker, number)
     broker = RunningBroker.start(*arguments, memory=False)
     try:
-        with httpx.Client(base_url=broker.http, trust_env=False, timeout=30) as client:
+        with httpx.Client(base_url=broker.http, trust_env=False) as client:
             wait_until(lambda: not client.get("/health").json()["streams"]["store_behind"])
             health = client.get("/health").json()["streams"]
             query = f"SELECT ?s ?v {{ GRAPH <{GRAPH}> {{ ?s <urn:p> ?node . ?node <urn:v> ?v }} }}"
