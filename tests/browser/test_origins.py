@@ -9,7 +9,7 @@ import pytest
 from browser.actions import result_cells, subscribe
 from playwright.sync_api import expect
 from support.mounted import mounted_broker
-from support.pages import CHROMIUM_FLAGS, find_chromium, open_page
+from support.pages import launch_chromium, open_page
 from support.running import RunningBroker, free_port
 from support.running_relay import RunningRelay
 from support.running_tracker import RunningTracker
@@ -179,11 +179,10 @@ EMBED = """async ([urls, referrerPolicy]) => {
 def resolving_browser(browser):
     """A browser in which every test name is this machine, and whose own protection of local addresses is off."""
     flags = [
-        *CHROMIUM_FLAGS,
         "--host-resolver-rules=MAP *.example 127.0.0.1, MAP *.internal 127.0.0.1",
         "--disable-features=LocalNetworkAccessChecks",
     ]
-    with browser.browser_type.launch(executable_path=find_chromium(), args=flags) as launched:
+    with launch_chromium(browser.browser_type, *flags) as launched:
         yield launched
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from browser.actions import click_button, result_cells, run_query
-from playwright.sync_api import Error, expect, sync_playwright
-from support.pages import CHROMIUM_FLAGS, find_chromium
+from playwright.sync_api import Error, expect
+from support.pages import chromium
 from support.secured import SecuredBroker
 from support.waiting import wait_until
 
@@ -55,16 +55,17 @@ def go_back_after_the_end_of_a_login(browser, secured, ending):
 
 @pytest.mark.timeout(600)
 def test_back_after_the_end_of_a_login_shows_the_login_form(tmp_path):
-    with SecuredBroker(tmp_path) as secured, sync_playwright() as playwright:
-        secured.update(f"INSERT DATA {{ <urn:a> <urn:salary> '{SECRET}' }}").raise_for_status()
-        browser = playwright.chromium.launch(
-            executable_path=find_chromium(("chromium", "chromium-browser")),  # the headless shell has no such cache
-            args=[*CHROMIUM_FLAGS, "--ignore-certificate-errors"],
+    with (
+        SecuredBroker(tmp_path) as secured,
+        chromium(
+            "--ignore-certificate-errors",
+            programs=("chromium", "chromium-browser"),  # the headless shell has no such cache
             ignore_default_args=["--disable-back-forward-cache"],
-        )
+        ) as browser,
+    ):
+        secured.update(f"INSERT DATA {{ <urn:a> <urn:salary> '{SECRET}' }}").raise_for_status()
         # A logout's message to the other windows may make the browser drop the cached page.
         assert not go_back_after_the_end_of_a_login(browser, secured, "logout in another window")
         # The browser is free not to cache a page, and sometimes does not on a busy machine.
         revived_texts = (go_back_after_the_end_of_a_login(browser, secured, "end of the session") for _ in range(5))
         assert next((text for text in revived_texts if text is not None), None) == ""
-        browser.close()

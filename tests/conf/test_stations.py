@@ -140,7 +140,7 @@ def test_example_shows_present_and_past_sums_and_keeps_edits_at_a_restart(tmp_pa
         assert len(get_rows(f"{url}/history/readings", last=1)) == len(read_stations(folder / "stations.csv"))
         size = {"width": 1280, "height": 1000}
         with chromium() as browser, open_page(browser, url, "dashboards?stored=stations", viewport=size) as page:
-            expect(page.locator(".tile[data-state=live]")).to_have_count(len(tiles), timeout=60_000)
+            expect(page.locator(".tile[data-state=live]")).to_have_count(len(tiles))
             expect(table_rows(page, "Bikes by area")).to_have_count(len(AREAS))
             expect(tile(page, "Bikes at each station").locator("path.area")).to_have_count(len(AREAS))
             expect(tile(page, "Bikes by area over time").locator(".chart-plot")).to_be_visible()

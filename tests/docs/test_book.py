@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.book_pages import headless_chromium
+from support.pages import chromium
 
 ROOT = Path(__file__).parents[2]
 
@@ -63,9 +63,9 @@ def test_pages_load_no_external_resources(book):
 
 def test_docs_opened_from_disk_offer_search_and_dark_mode_without_network_requests(book):
     requested, backgrounds = [], {}
-    with headless_chromium() as chromium:
+    with chromium() as browser:
         for scheme in ("light", "dark"):
-            page = chromium.new_page(color_scheme=scheme)
+            page = browser.new_page(color_scheme=scheme)
             page.on("request", lambda request: requested.append(request.url))
             page.on("pageerror", lambda error: requested.append(str(error)))
             page.goto((book / "index.html").as_uri())
@@ -73,7 +73,7 @@ def test_docs_opened_from_disk_offer_search_and_dark_mode_without_network_reques
             page.locator("input.md-search__input").click()
             page.keyboard.type("restore to a time")
             results = page.locator(".md-search-result__link", has_text="restore to a time")
-            results.first.wait_for(state="attached", timeout=30_000)
+            results.first.wait_for(state="attached")
             page.close()
     assert backgrounds["light"] != backgrounds["dark"]
     assert not [url for url in requested if not url.startswith(("file:", "data:", "blob:", "about:"))]

@@ -13,7 +13,8 @@ import pytest
 from foreign.installs import environment, node_packages
 from foreign.sparql_stores import FUSEKI, from_maven
 from support.book_blocks import parse_fenced_blocks
-from support.book_pages import PageRun, headless_chromium
+from support.book_pages import PageRun
+from support.pages import chromium
 from support.requirements import program
 from support.running import free_port, is_listening
 from support.waiting import wait_until
@@ -64,8 +65,8 @@ def open_tab(page):
         foreign_urls.append(route.request.url)
         route.abort()
 
-    with headless_chromium() as chromium:
-        page.shown = chromium.new_page()
+    with chromium() as browser:
+        page.shown = browser.new_page()
         page.shown.route(lambda url: urlsplit(url).hostname != "localhost", refuse)
         yield page.shown
     assert not foreign_urls

@@ -26,13 +26,12 @@ from __future__ import annotations
 import json
 import os
 import re
-import shutil
 import signal
 import subprocess
 import sys
 import sysconfig
 import tomllib
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -46,13 +45,14 @@ from triplewire.broker.config import load
 from .applications import MOSQUITTO, Mosquitto
 from .book_blocks import FencedBlock, assert_json_matches, check_shell_block, find_triplewire_commands
 from .guide import read_pager
+from .pages import chromium
 from .requirements import missing
 from .running import RunningBroker, free_port, is_listening
 from .spark import SMALL_JOBS
-from .waiting import wait_until
+from .waiting import TIMEOUT_S, wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable
 
 ROOT = Path(__file__).parents[2]
 LANGUAGES = {"sh", "python", "sparql", "json", "toml", "turtle", "html", "tsx", "js", "java", "text"}
@@ -71,7 +71,6 @@ _PORTS_OF_OTHERS = (1883, 5000, 5001)  # MQTT and two webhook receivers
 _UPDATE = re.compile(r"\b(INSERT|DELETE|LOAD|CLEAR|DROP|CREATE|MOVE|COPY|ADD)\b")
 _CONSUMES_STREAM = re.compile(r"triplewire consume|StreamConsumer|/stream\b")
 _OUR_URL = "'TRIPLEWIRE_URL=\"http://127'"  # the current broker, which may change between blocks
-_WAIT_S = 30.0
 _SPARK = "".join(f"{key} {value}\n" for key, value in SMALL_JOBS.items())
 
 
@@ -111,7 +110,7 @@ class PageRun:
         for program in self._programs:
             if program.poll() is None:
                 os.killpg(program.pid, signal.SIGTERM)
-            program.wait(_WAIT_S)
+            program.wait(TIMEOUT_S)
         for port in reversed([*self.brokers]):
             self._end(port)
 
@@ -141,7 +140,7 @@ class PageRun:
     def _python(self, block: FencedBlock) -> None:
         program = self.directory / (block.title or f"block-{len(self._outputs)}.py")
         # The examples wait ten seconds for a notification, which a busy machine can exceed.
-        source = self._substitute_addresses(block.text).replace(".get(timeout=10)", f".get(timeout={_WAIT_S})")
+        source = self._substitute_addresses(block.text).replace(".get(timeout=10)", f".get(timeout={TIMEOUT_S})")
         program.write_text(source, encoding="utf-8")
         if "file" not in block.classes:
             self._run_program([sys.executable, "-P", "-u", str(program)], block)
@@ -157,7 +156,7 @@ class PageRun:
         if "elsewhere" in block.classes:
             getattr(pyoxigraph.Store(), kind)(block.text)
             return
-        answer = httpx.post(f"{self._main().http}/{kind}", data={kind: block.text}, timeout=_WAIT_S)
+        answer = httpx.post(f"{self._main().http}/{kind}", data={kind: block.text}, timeout=TIMEOUT_S)
         assert answer.status_code == 200, (block.text, answer.text)
 
     def _json(self, block: FencedBlock) -> None:
@@ -185,7 +184,7 @@ class PageRun:
         path.write_text(self._substitute_addresses(block.text), encoding="utf-8")
         if "file" in block.classes:
             return
-        self.shown = self._open.enter_context(headless_chromium()).new_page()
+        self.shown = self._open.enter_context(chromium()).new_page()
         self.shown.on("pageerror", lambda error: self.problems.append(str(error)))
         self.shown.goto(f"{self.site_url}/{path.name}" if self.site_url else path.as_uri())
 
@@ -313,7 +312,7 @@ class PageRun:
         urls = [*(broker.http for broker in self.brokers.values()), *self.relays]
 
         def are_connected() -> bool:
-            reports = [httpx.get(f"{url}/health", timeout=_WAIT_S).json() for url in urls]
+            reports = [httpx.get(f"{url}/health", timeout=TIMEOUT_S).json() for url in urls]
             return sum(map(count_connected, reports)) >= sum(program.poll() is None for program in programs)
 
         wait_until(are_connected, message=lambda: f"a program has not connected:\n{self.read_output()}")
@@ -345,18 +344,6 @@ class PageRun:
         return self.socket
 
     def _received(self, expected: Any) -> None:
-        came = json.loads(self._on_socket().recv(timeout=_WAIT_S))
+        came = json.loads(self._on_socket().recv(timeout=TIMEOUT_S))
         self.spuid = came.get("notification", {}).get("spuid", self.spuid)
         assert_json_matches(came, expected)
-
-
-@contextmanager
-def headless_chromium() -> Iterator[Any]:
-    """Launch Chromium; see `requirements.missing` for what happens without it."""
-    from playwright.sync_api import sync_playwright
-
-    path = shutil.which("chromium") or shutil.which("chromium-browser") or missing("the program chromium")
-    with sync_playwright() as playwright:
-        chromium = playwright.chromium.launch(executable_path=path, args=["--no-sandbox", "--disable-gpu"])
-        yield chromium
-        chromium.close()

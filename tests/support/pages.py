@@ -31,15 +31,19 @@ def find_chromium(programs=CHROMIUM_PROGRAMS):
     return next(filter(None, map(shutil.which, programs)), None) or missing("the program chromium")
 
 
+def launch_chromium(browser_type, *extra_flags, programs=CHROMIUM_PROGRAMS, **options):
+    """Launch a headless Chromium from a Playwright that is already running."""
+    path = find_chromium(programs)
+    browser = browser_type.launch(executable_path=path, args=[*CHROMIUM_FLAGS, *extra_flags], **options)
+    browser.on("context", lambda context: context.set_default_timeout(TIMEOUT_MS))
+    return browser
+
+
 @contextmanager
-def chromium():
-    """Launch a headless Chromium."""
-    path = find_chromium()
-    with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(executable_path=path, args=CHROMIUM_FLAGS)
-        browser.on("context", lambda context: context.set_default_timeout(TIMEOUT_MS))
+def chromium(*extra_flags, **options):
+    """Start Playwright, and launch a headless Chromium. The arguments are those of `launch_chromium`."""
+    with sync_playwright() as playwright, launch_chromium(playwright.chromium, *extra_flags, **options) as browser:
         yield browser
-        browser.close()
 
 
 @contextmanager
