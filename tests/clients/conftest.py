@@ -144,7 +144,7 @@ class FakeBroker:
         return Bindings(names, tuple(tuple(row) for row in results))
 
     def until(self, condition) -> None:
-        """Poll until a condition holds, for at most 30 seconds."""
+        """Poll until a condition holds."""
         deadline = time.monotonic() + TIMEOUT_S
         while not condition():
             assert time.monotonic() < deadline

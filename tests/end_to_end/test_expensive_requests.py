@@ -76,6 +76,8 @@ def test_subscription_that_exceeds_a_query_limit_gets_an_error_naming_the_limit(
         error = client.exchange({"subscribe": {"sparql": query, "alias": "long"}})
     assert error["alias"] == "long"
     assert "limits." in error["error_description"]
+    if query == ENDLESS_COUNT:  # the other query may reach a limit of its size first
+        assert " 1 s (limits.query_s)" in error["error_description"]
 
 
 @pytest.mark.parametrize("before", ["", "INSERT DATA { <urn:x> <urn:y> 0 } ;"], ids=["alone", "second"])
@@ -103,7 +105,7 @@ def test_update_that_exceeds_its_time_limit_gets_504_and_changes_nothing(tmp_pat
     with filled_broker(tmp_path, engine, "limits.update_s=1") as broker, Sparql(broker.http) as sparql:
         response = sparql.post_update(f"{before} {ENDLESS_UPDATE}")
         assert response.status_code == 504
-        assert "limits.update_s" in response.json()["error_description"]
+        assert " 1 s (limits.update_s)" in response.json()["error_description"]
         assert not sparql.ask("ASK { <urn:x> <urn:y> ?n }")
 
 
@@ -114,6 +116,7 @@ def test_time_limit_stops_an_update_that_cross_joins_data_it_has_just_inserted()
     with Sparql(running.http) as sparql:
         response = sparql.post_update(f"{data} ; {ENDLESS_UPDATE}")
     assert (response.status_code, running.stop()) == (504, 0)
+    assert " 1 s (limits.update_s)" in response.json()["error_description"]
 
 
 def test_slow_subscribe_does_not_delay_the_next_on_the_same_socket(broker, sparql):

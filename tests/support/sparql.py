@@ -55,8 +55,11 @@ class Sparql:
         """Fetch the broker's health report."""
         return self.http.get("/health").json()
 
-    def wait_for_health(self, within_s: float = TIMEOUT_S, **wanted: Any) -> None:
-        """Wait until the broker's health report contains the expected values."""
+    def wait_for_health(self, within_s: float = 30, **wanted: Any) -> None:
+        """Wait until the broker's health report contains the expected values.
+
+        The wait is short, so that a default limit of the broker, such as 60 s for a query, cannot end it in time.
+        """
         deadline = time.monotonic() + within_s
         while True:
             health = self.health()

@@ -336,4 +336,6 @@ def test_runaway_query_with_a_clause_ends_at_the_time_limit(tmp_path):
     with run_broker("--data", str(tmp_path), "--set=limits.query_s=0.5") as broker:
         set_value(broker, "a", 1)
         update(broker, f"INSERT {{ :a :number ?n }} WHERE {{ VALUES ?n {{ {numbers} }} }}")
-        assert send(broker, f"SELECT (COUNT(*) AS ?count) {{ {CLAUSE} {product} }}").status_code == 504
+        response = send(broker, f"SELECT (COUNT(*) AS ?count) {{ {CLAUSE} {product} }}")
+    assert response.status_code == 504
+    assert " 0.5 s (limits.query_s)" in response.json()["error_description"]
