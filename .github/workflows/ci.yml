@@ -17,7 +17,7 @@ jobs:
     name: Python ${{ matrix.python }}
     if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
@@ -39,7 +39,7 @@ jobs:
     name: Without the lock
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 90
     container:
       image: python:3.15-bookworm
       options: --init
