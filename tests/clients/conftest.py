@@ -7,7 +7,6 @@ import json
 import signal
 import socket
 import threading
-import time
 from collections import deque
 from http.server import BaseHTTPRequestHandler
 from itertools import count
@@ -17,7 +16,7 @@ import pytest
 from pyoxigraph import Literal, QueryBoolean, QueryResultsFormat, QueryTriples, RdfFormat, Store
 from support.quiet_server import QuietServer
 from support.recorded_readings import run_recording_brokers
-from support.waiting import TIMEOUT_S
+from support.waiting import wait_until
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.server import serve
 
@@ -145,10 +144,7 @@ class FakeBroker:
 
     def until(self, condition) -> None:
         """Poll until a condition holds."""
-        deadline = time.monotonic() + TIMEOUT_S
-        while not condition():
-            assert time.monotonic() < deadline
-            time.sleep(0.002)
+        wait_until(condition)
 
     def tell_all(self, text: str) -> None:
         """Send a raw text message on every WebSocket."""

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import time
 
 from triplewire.broker.journal.inspection import iter_journal_records
 from triplewire.clients.historic.journal.change_rows import iter_change_rows
 
-from .following import journal, update
+from .following import update
 from .running import RunningBroker
-from .waiting import TIMEOUT_S
 
 COLUMNS = ("sequence", "time", "client", "added", "graph", "subject", "predicate", "object")
 
@@ -66,11 +64,3 @@ def read_archive_rows(frame):
         )
         for row in frame.selectExpr("*", "unix_millis(time) ms").collect()
     )
-
-
-def wait_for_record(broker, sequence, within_s=TIMEOUT_S):
-    """Wait until the broker's journal has reached the record `sequence`."""
-    deadline = time.monotonic() + within_s
-    while journal(broker)["last_sequence"] < sequence:
-        assert time.monotonic() < deadline
-        time.sleep(0.02)

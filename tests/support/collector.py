@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gzip
 import threading
-import time
 from http.server import BaseHTTPRequestHandler
 from typing import Any, Self
 
@@ -14,7 +13,7 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import (
 )
 
 from .quiet_server import QuietServer
-from .waiting import TIMEOUT_S
+from .waiting import TIMEOUT_S, wait_until
 
 PROTOBUF = "application/x-protobuf"
 
@@ -65,10 +64,9 @@ class SpanCollector:
 
     def wait(self, count: int, name: str = "update", within_s: float = TIMEOUT_S) -> list[Any]:
         """Wait until `count` spans with this name have arrived, and return them."""
-        deadline = time.monotonic() + within_s
-        while len(self.named(name)) < count:
-            assert time.monotonic() < deadline, f"there are {[span.name for span in self.spans]}"
-            time.sleep(0.02)
+        wait_until(
+            lambda: len(self.named(name)) >= count, within_s, lambda: f"there are {[span.name for span in self.spans]}"
+        )
         return self.named(name)
 
     def __enter__(self) -> Self:

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import time
-
 import httpx
 
-from .waiting import TIMEOUT_S
+from .waiting import TIMEOUT_S, wait_until
 
 PREFIX = "PREFIX : <http://example.org/> "
 
@@ -55,7 +53,8 @@ def journal(broker):
 
 def wait_until_caught_up(leader, follower, within_s=TIMEOUT_S):
     """Wait until the follower has reached the leader's latest journal record."""
-    deadline = time.monotonic() + within_s
-    while following(follower)["sequence"] < journal(leader)["last_sequence"]:
-        assert time.monotonic() < deadline, (following(follower), journal(leader))
-        time.sleep(0.02)
+    wait_until(
+        lambda: following(follower)["sequence"] >= journal(leader)["last_sequence"],
+        within_s,
+        lambda: f"the follower has {following(follower)}, and the leader {journal(leader)}",
+    )

@@ -26,14 +26,9 @@ TIMEOUT_MS = TIMEOUT_S * 1000
 expect.set_options(timeout=TIMEOUT_MS)
 
 
-def find_chromium(programs=CHROMIUM_PROGRAMS):
-    """Return the path of Chromium."""
-    return next(filter(None, map(shutil.which, programs)), None) or missing("the program chromium")
-
-
 def launch_chromium(browser_type, *extra_flags, programs=CHROMIUM_PROGRAMS, **options):
     """Launch a headless Chromium from a Playwright that is already running."""
-    path = find_chromium(programs)
+    path = next(filter(None, map(shutil.which, programs)), None) or missing("the program chromium")
     browser = browser_type.launch(executable_path=path, args=[*CHROMIUM_FLAGS, *extra_flags], **options)
     browser.on("context", lambda context: context.set_default_timeout(TIMEOUT_MS))
     return browser

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections import Counter
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler
@@ -11,7 +10,7 @@ from http.server import BaseHTTPRequestHandler
 from triplewire.broker.wire.subscribe import decode_broker_message
 
 from .quiet_server import QuietServer
-from .waiting import TIMEOUT_S
+from .waiting import TIMEOUT_S, wait_until
 
 
 @dataclass
@@ -95,10 +94,7 @@ class WebhookServer:
         self._server.server_close()
 
     def wait_for(self, condition, within_s: float = TIMEOUT_S) -> None:
-        deadline = time.monotonic() + within_s
-        while not condition():
-            assert time.monotonic() < deadline, f"{len(self.came)} came"
-            time.sleep(0.01)
+        wait_until(condition, within_s, lambda: f"{len(self.came)} came")
 
 
 def accumulate_notifications(notifications) -> Counter:
