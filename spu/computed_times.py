@@ -9,28 +9,18 @@ Usually the sum is exact. Otherwise `list_deadlines` gives several candidates, a
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
-from datetime import datetime, timedelta
-from functools import lru_cache
 from typing import NamedTuple
 
-from pyoxigraph import Literal, NamedNode
-
 from triplewire.broker.model import Term
-from triplewire.broker.values.durations import parse_xsd_duration_ns
-from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.sparql.expressions.times import list_instants, parse_exact_timestamp, parse_fixed_duration
 from triplewire.broker.values.xsd_durations import read_duration
 
-from .deadlines import NS_PER_SECOND, list_instants, parse_exact_timestamp
+from .deadlines import NS_PER_SECOND
 
 _NS_PER_DAY = 86_400 * NS_PER_SECOND
 _DAYS_PER_MONTH = 365.2425 / 12
 _MAX_MONTHS_ERROR_DAYS = 5  # by which any number of months, cut off at a month's end, differs from the mean
-_MAX_FIXED_DURATION_CHARS = 40
-_XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")
-_FIXED_DURATION_TYPES = frozenset({NamedNode(f"{XSD}duration"), NamedNode(f"{XSD}dayTimeDuration")})
-_FRACTION_AND_ZONE_PATTERN = re.compile(r"(?:\.(\d+))?(.+)")
 
 
 class Summand(NamedTuple):
@@ -38,40 +28,6 @@ class Summand(NamedTuple):
 
     sign: int
     column: int
-
-
-def parse_fixed_duration(term: Term | None) -> int | None:
-    """Convert a duration without months to nanoseconds. Return None for any other term, or if that is not exact."""
-    if not isinstance(term, Literal) or term.datatype not in _FIXED_DURATION_TYPES:
-        return None
-    text = term.value
-    return _parse_fixed_duration_text(text) if len(text) <= _MAX_FIXED_DURATION_CHARS else None
-
-
-@lru_cache(maxsize=4096)
-def _parse_fixed_duration_text(text: str) -> int | None:
-    length_ns = parse_xsd_duration_ns(text)
-    # Within this bound, Oxigraph's arithmetic cannot overflow.
-    return length_ns if length_ns is not None and abs(length_ns) < 10**24 else None
-
-
-def add_duration(time: Term, duration: Term, sign: int) -> Literal | None:
-    """Add or subtract a duration as Oxigraph does. Return None unless the operands and the result are ordinary."""
-    if parse_exact_timestamp(time) is None or (length_ns := parse_fixed_duration(duration)) is None:
-        return None
-    assert isinstance(time, Literal)
-    text = time.value
-    match = _FRACTION_AND_ZONE_PATTERN.fullmatch(text, 19)
-    assert match is not None, "an exact timestamp has a zone"
-    fraction, zone = match.groups(default="")
-    seconds, nanoseconds = divmod(int(fraction.ljust(9, "0")) + sign * length_ns, NS_PER_SECOND)
-    try:
-        local_time = datetime.fromisoformat(text[:19]) + timedelta(seconds=seconds)
-    except OverflowError:
-        return None
-    fraction = f".{nanoseconds:09}".rstrip("0") if nanoseconds else ""
-    zone = "Z" if zone[1:] == "00:00" else zone
-    return Literal(f"{local_time.isoformat()}{fraction}{zone}", datatype=_XSD_DATE_TIME)
 
 
 def list_deadlines(summands: Sequence[Summand], row: Sequence[Term | None]) -> Sequence[int]:

@@ -6,30 +6,13 @@ timestamp, which a sensor replaces constantly, and only one bucket has to be sea
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterator
-from datetime import date
-from functools import lru_cache
 from heapq import heapify, heappop, heappush
 
-from pyoxigraph import Literal, NamedNode
-
 from triplewire.broker.model import Term
-from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.sparql.expressions.times import list_instants
 
 NS_PER_SECOND = 10**9
-_TIMESTAMP_PATTERN = re.compile(
-    r"(?P<date>(?!0000)\d{4}-\d\d-\d\d)(?:T(?P<hours>\d\d):(?P<minutes>\d\d):(?P<seconds>\d\d)(?:\.(?P<part>\d{1,9})\d*)?)?"
-    r"(?P<zone>Z|(?P<sign>[+-])(?P<ahead_h>\d\d):(?P<ahead_m>\d\d))?",
-    re.ASCII,
-)
-# A timestamp with a zone and at most nanosecond precision, which Python can compare exactly as Oxigraph does.
-_EXACT_TIMESTAMP_PATTERN = re.compile(
-    r"\d{4}-\d\d-\d\dT(?:[01]\d|2[0-3]):[0-5]\d:[0-5]\d(?:\.\d{1,9})?(?:Z|[+-](?:0\d|1[0-3]):[0-5]\d)",
-    re.ASCII,
-)
-_TIMESTAMP_DATATYPES = frozenset(NamedNode(XSD + name) for name in ("dateTime", "dateTimeStamp"))
-_EPOCH_ORDINAL = date(1970, 1, 1).toordinal()
 _MAX_STALE_HEAP_ENTRIES = 1000
 _MAX_SEARCHED_BUCKET_SIZE = 16
 
@@ -44,54 +27,6 @@ def now_comparison_deadlines(term: Term, offsets_ns: Collection[int]) -> Iterato
         for offset_ns in offsets_ns:
             yield instant_ns + offset_ns
             yield instant_ns + offset_ns + 1
-
-
-def list_instants(term: Term) -> tuple[int, ...]:
-    """Return the instant of a timestamp or a date, which is in UTC if it has no zone. Other terms have none."""
-    if not isinstance(term, Literal):
-        return ()
-    if term.datatype in _TIMESTAMP_DATATYPES and (timestamp_ns := parse_exact_timestamp(term)) is not None:
-        return (timestamp_ns,)  # usually from the cache, because the query has just compared it
-    match = _TIMESTAMP_PATTERN.fullmatch(term.value)
-    if match is None or (timestamp_ns := _timestamp_match_to_ns(match)) is None:
-        return ()
-    return (timestamp_ns,)
-
-
-def lacks_zone(literal: Literal) -> bool:
-    """Check whether a literal spells a timestamp or a date without a zone."""
-    match = _TIMESTAMP_PATTERN.fullmatch(literal.value)
-    return match is not None and not match["zone"]
-
-
-def parse_exact_timestamp(term: Term | None) -> int | None:
-    """Convert an xsd:dateTime literal with a time zone to nanoseconds since 1970.
-
-    Return None for any other term, and for a timestamp that only Oxigraph can compare exactly.
-    """
-    if not isinstance(term, Literal) or term.datatype not in _TIMESTAMP_DATATYPES:
-        return None
-    return _parse_exact_timestamp_text(term.value)
-
-
-@lru_cache(maxsize=4096)
-def _parse_exact_timestamp_text(text: str) -> int | None:
-    if _EXACT_TIMESTAMP_PATTERN.fullmatch(text) is None:
-        return None
-    match = _TIMESTAMP_PATTERN.fullmatch(text)
-    return None if match is None else _timestamp_match_to_ns(match)
-
-
-def _timestamp_match_to_ns(match: re.Match[str]) -> int | None:
-    try:
-        days = date.fromisoformat(match["date"]).toordinal() - _EPOCH_ORDINAL
-    except ValueError:  # there is no such day
-        return None
-    minutes = (days * 24 + int(match["hours"] or 0)) * 60 + int(match["minutes"] or 0)
-    if match["sign"]:
-        zone_minutes = int(match["ahead_h"]) * 60 + int(match["ahead_m"])
-        minutes += zone_minutes if match["sign"] == "-" else -zone_minutes
-    return (minutes * 60 + int(match["seconds"] or 0)) * NS_PER_SECOND + int(f"{match['part'] or 0:0<9}")
 
 
 class TimestampDeadlineQueue:

@@ -8,9 +8,8 @@ from typing import NamedTuple, TypeAlias
 from pyoxigraph import Quad
 
 from triplewire.broker.model import DatasetView, QuadDelta, Term
+from triplewire.broker.sparql.expressions.times import list_instants
 from triplewire.spu.analysis.timing import TimestampSource
-
-from .deadlines import list_instants
 
 _Sources: TypeAlias = tuple[TimestampSource, ...]
 

@@ -14,8 +14,7 @@ from weakref import WeakValueDictionary
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
-
-from .comparison_keys import Kind, to_comparison_key
+from triplewire.broker.sparql.expressions.comparison_keys import Kind, to_comparison_key
 
 SELF_EQUAL_KINDS = frozenset({Kind.NO_LITERAL, Kind.TEXT})  # a term of these kinds equals no other term
 _MAX_PRINTED_ROWS = 3

@@ -8,12 +8,13 @@ from triplewire.broker.config import RetentionConfig
 from triplewire.broker.errors import InvalidSetting
 from triplewire.broker.model import GraphName, QuadMatcher
 from triplewire.broker.model.derived_graphs import DASHBOARDS_GRAPH, is_derived_graph
+from triplewire.broker.sparql.expressions.times import lacks_zone
 from triplewire.broker.sparql.prologue import WELL_KNOWN_PREFIXES, Prologue
 from triplewire.broker.values.durations import parse_duration_ns
 from triplewire.broker.values.graph_names import has_undeclared_prefix, parse_graph_iri
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.zones import MAX_XSD_OFFSET
-from triplewire.spu.deadlines import NS_PER_SECOND, lacks_zone, now_comparison_deadlines
+from triplewire.spu.deadlines import NS_PER_SECOND, now_comparison_deadlines
 
 from .dependents import SubjectInGraph
 

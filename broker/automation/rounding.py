@@ -16,7 +16,7 @@ from itertools import islice, product
 from pyoxigraph import Literal
 
 from triplewire.broker.model import Row, Term
-from triplewire.spu.numbers import DOUBLE, FLOAT, format_floating_point, parse_number
+from triplewire.broker.sparql.expressions.numbers import DOUBLE, FLOAT, format_floating_point, parse_number
 
 _SIGNIFICANT_DIGITS = {DOUBLE: 12, FLOAT: 6}  # part of the stored format of marks
 _MAX_NEIGHBORS = 300

@@ -147,9 +147,10 @@ class TriggerUpdate:
         self.summed_variables = find_summed_variables(where)
         self.has_free_choice = any(map(_makes_free_choice, tree.walk(where)))
         self.accumulators = find_accumulators(parsed, where, operation, self.analysis)
-        self._deferred_binds = BindEvaluator(parsed, deferred, operation.base_declaration, self._base_iri)
+        base_declaration = operation.base_declaration or f"BASE <{self._base_iri}>"
+        self._deferred_binds = BindEvaluator(parsed, deferred, base_declaration)
         accumulating = find_changing_binds(where, self.accumulators)
-        self._accumulating_binds = BindEvaluator(parsed, accumulating, operation.base_declaration, self._base_iri)
+        self._accumulating_binds = BindEvaluator(parsed, accumulating, base_declaration)
 
     def _format_select(self, columns: str, values_block: str = "") -> str:
         return f"{self._operation.base_declaration} SELECT {columns} WHERE {{ {values_block}{self._pattern} }}".lstrip()

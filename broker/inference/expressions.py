@@ -1,6 +1,6 @@
 """The expressions of a rule's FILTER and BIND, which have the same values as in a query.
 
-This module computes nothing itself. It uses the functions of prepared updates where they are certain of the value, and
+This module computes nothing itself. It uses the compiled expression where that is certain of the value, and
 leaves all other rows to Oxigraph, in one query for a whole batch.
 """
 
@@ -15,12 +15,12 @@ from pyoxigraph import Literal, NamedNode, Quad
 
 from triplewire.broker.model import Term
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.expressions.certain import UncertainError
+from triplewire.broker.sparql.expressions.compiler import Slots, compile_condition, compile_value
+from triplewire.broker.sparql.expressions.rows import RowEvaluator
 from triplewire.broker.sparql.parser import parse_group_pattern, unused_variable_names
 from triplewire.broker.update.canonical import canonicalize_quads
-from triplewire.broker.update.expressions import Slots, compile_condition, compile_value
-from triplewire.broker.update.overlay import NeedsGeneralPlannerError
 from triplewire.broker.update.templates import parse_template_term
-from triplewire.spu.row_queries import RowQuery
 
 from .facts import UNBOUND, format_term, parse_term
 
@@ -57,9 +57,9 @@ class RuleExpression:
         self._names = list(names)
         self._constants: list[Term] = []
         self._compute_in_python = self._compile(text, is_condition=is_condition)
-        number, value = (f"?{name}" for name, _ in zip(unused_variable_names("v", names), range(2), strict=False))
-        column = f"IF({text}, true, false)" if is_condition else text
-        self._query = RowQuery(f"{base_declaration} SELECT {number} ({column} AS {value}) {{}}", [number[1:], *names])
+        output = next(unused_variable_names("value", names))
+        value = f"IF({text}, true, false)" if is_condition else text
+        self._evaluator = RowEvaluator(f"BIND({value} AS ?{output})", names, [output], base_declaration)
         self._cached_values: dict[Arguments, str] = {}
         self._last_failure = ""
 
@@ -71,7 +71,7 @@ class RuleExpression:
                 test = compile_condition(element.expression, self._find_slot)
                 return lambda slots: TRUE if test(slots) else FALSE
             compute = compile_value(element.expression, self._find_slot)
-        except NeedsGeneralPlannerError:
+        except UncertainError:
             return None
         return lambda slots: UNBOUND if (term := compute(slots)) is None else format_term(term)
 
@@ -92,7 +92,7 @@ class RuleExpression:
         remaining = []
         for row in rows:
             if (value := self._cached_values.get(row)) is None and self._compute_in_python is not None:
-                with contextlib.suppress(NeedsGeneralPlannerError, ValueError):
+                with contextlib.suppress(UncertainError):
                     value = self._compute_in_python([*_parse_arguments(row), *self._constants])
             if value is None:
                 remaining.append(row)
@@ -121,10 +121,7 @@ class RuleExpression:
         if len(self._cached_values) > _MAX_CACHED_ROWS:
             self._cached_values = {}
         values = {}
-        numbered_rows = [(Literal(number), *_parse_arguments(row)) for number, row in enumerate(rows)]
-        for number, term in self._query.evaluate(numbered_rows):
-            assert isinstance(number, Literal)
-            row = rows[int(number.value)]
+        for row, (term,) in zip(rows, self._evaluator.evaluate(list(map(_parse_arguments, rows))), strict=True):
             values[row] = value = UNBOUND if term is None else _format_canonically(term)
             if len(value) + sum(map(len, row)) <= _MAX_CACHED_CHARS:
                 self._cached_values[row] = value

@@ -20,10 +20,10 @@ from pyoxigraph import BlankNode, QueryBoolean, QueryResultsFormat, RdfFormat
 
 from triplewire.broker.model import QueryForm
 from triplewire.broker.rights import GraphSet
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.wire.serializers import write_results
 
 from . import wire

@@ -12,8 +12,8 @@ from typing import Any
 from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
+from triplewire.broker.sparql.expressions.evaluation import add_workaround_functions, get_failure_check
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
-from triplewire.broker.sparql.workarounds.evaluation import add_workaround_functions, get_failure_check
 
 RECORD_SOLUTION_FUNCTION_IRI = NamedNode("urn:x-triplewire:note")
 NEW_BLANK_NODE_FUNCTION_IRI = NamedNode("urn:x-triplewire:blank")

@@ -6,9 +6,9 @@ from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 
 from triplewire.broker.errors import KeysChanged, RequestError, StoreError, explain_memory_error
+from triplewire.broker.sparql.expressions.evaluation import KEYS_CHANGED_MESSAGE
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.validation import explain_oxigraph_syntax_error
-from triplewire.broker.sparql.workarounds.evaluation import KEYS_CHANGED_MESSAGE
 from triplewire.broker.wire.xml_output import INEXPRESSIBLE_MESSAGE_START, InexpressibleInXml
 
 from .query import ValidatedQuery

@@ -9,11 +9,11 @@ from typing import Any, Protocol, TypeAlias
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.model import QuadDump, QueryForm, VariableValues
+from triplewire.broker.sparql.expressions.evaluation import EXPECTED_KEYS_OPTION, MARKED_TEXT_OPTION, TOP_ROWS_OPTION
 from triplewire.broker.sparql.graph_scans import MarkedText
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.sparql.top_rows.evaluation import TopRowsPlan
 from triplewire.broker.sparql.translation import TranslatedQuery
-from triplewire.broker.sparql.workarounds.evaluation import EXPECTED_KEYS_OPTION, MARKED_TEXT_OPTION, TOP_ROWS_OPTION
 from triplewire.broker.wire.media import CSV_RESULTS_FORMAT, ResponseFormat
 
 from .probes import Probe

@@ -6,6 +6,7 @@
 There is one lexer (`lexer`), one reader of declarations (`prologue`) and one parser (`parser`), which decides what is
 valid and explains what is not (`diagnosis`). Oxigraph never sees a client's own spelling of a query or a WHERE clause:
 `translation` writes the tree out in one normal spelling, and applies the `workarounds` for Oxigraph's faults.
+`expressions` has the table of functions, and evaluates expressions over rows that are in memory.
 
 Applications send the same text again and again with other constants, so results are cached by the text's *shape*
 (`shapes`). A text whose shape is not fully recognized is parsed on its own.

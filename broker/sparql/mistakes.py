@@ -12,12 +12,12 @@ from typing import NamedTuple
 from triplewire.broker.values.zones import ZONE_DESCRIPTION
 
 from . import placeholders
+from .expressions.zones import find_zone_constant, read_zone_constant
 from .misplaced_aggregates import find_misplaced_aggregates
 from .outer_variables import find_outer_variable_warnings
 from .pattern_mistakes import PatternCall, describe_invalid_calls, list_pattern_calls
 from .tree import Constant, GroupGraphPattern, Select, walk
 from .unbound_columns import find_unbound_column_warnings
-from .workarounds.extensions import find_zone_constant, read_zone_constant
 
 # Percent-encoding can triple this, and a proxy may allow only 4 KiB for all headers of a response.
 _MAX_WARNING_BYTES = 1000

@@ -2,9 +2,9 @@
 
 Every query and every WHERE clause passes through here once on its way to Oxigraph. The result is the normal spelling
 (see `parser`), with the `workarounds` applied, and with the joins in a cheap order (`joins`). Each rewrite
-preserves the meaning that the standard gives the text, except for the extensions that `workarounds` lists.
+preserves the meaning that the standard gives the text, except for the extensions in `expressions`.
 
-The result may call Python functions, so evaluate it with `workarounds.evaluation`, and never send it to an endpoint.
+The result may call Python functions, so evaluate it with `expressions.evaluation`, and never send it to an endpoint.
 """
 
 from __future__ import annotations
@@ -17,60 +17,29 @@ from typing import NamedTuple
 from triplewire.broker.errors import SparqlSyntaxError
 
 from . import placeholders
+from .expressions.rewriting import NOW_PLACEHOLDER, ExpressionRewriter, fill_in_now, replace_now
+from .expressions.table import FUNCTIONS
 from .graph_scans import MarkedText, has_markers, remove_markers
 from .joins.figures import Figures, FigureSource, NeededFigures, PatternKey, Storage
 from .joins.plan import GroupPlan
 from .joins.query import LargeRanking, QueryJoins
 from .joins.scan_chains import ScanChain, choose_hash_joins, find_scan_chains
 from .joins.writer import PlanWriter
-from .now import format_now_literal
 from .parser import ParsedSparql, SparqlTextRewriter, parse_query, unused_variable_names
 from .prologue import Prologue
 from .shapes import SparqlTextShape, split_into_shape_and_constants
-from .tree import (
-    BinaryOperationChain,
-    Exists,
-    Expression,
-    FunctionCall,
-    GroupGraphPattern,
-    Select,
-    Service,
-    Term,
-    TreeNode,
-    walk,
-)
+from .tree import BinaryOperationChain, Exists, Expression, GroupGraphPattern, Select, Service, Term, TreeNode, walk
 from .workarounds.blank_nodes import BlankNodeRewriter
-from .workarounds.casts import rewrite_cast
-from .workarounds.columns import (
-    SelectAliasInliner,
-    expand_select_star,
-    hide_added_variables,
-    rewrite_renamed_group_keys,
-)
-from .workarounds.copies import OperandCopier
+from .workarounds.columns import expand_select_star, hide_added_variables, rewrite_renamed_group_keys
 from .workarounds.datasets import BasicGraphPatternRewriter
-from .workarounds.durations import rewrite_duration_aggregate
-from .workarounds.extensions import EXTENSION_IRIS, rewrite_extension_call
-from .workarounds.functions import (
-    rewrite_count,
-    rewrite_count_of_solutions,
-    rewrite_empty_in_list,
-    rewrite_group_concat,
-)
+from .workarounds.functions import rewrite_count_of_solutions
 from .workarounds.graphs import rename_shadowing_variables, rewrite_group_in_graph
-from .workarounds.jena import FUNCTIONS_BY_JENA_IRI, JenaExtensionRewriter
-from .workarounds.long_lists import rewrite_long_in_list
 from .workarounds.minus import MinusRewriter
-from .workarounds.now_comparisons import INSTANT_FUNCTION, InstantRewriter
-from .workarounds.operands import OperandMarker, affects_operands, hide_marker_graphs
-from .workarounds.products import rewrite_product
-from .workarounds.regex import ConstantPattern, list_pattern_placeholders, rewrite_regex, translate_pattern_constants
+from .workarounds.operands import affects_operands, hide_marker_graphs
+from .workarounds.regex import ConstantPattern, list_pattern_placeholders, translate_pattern_constants
 from .workarounds.services import rewrite_service
-from .workarounds.time_arithmetic import DateTimeSumRewriter
 
-NOW_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}now>"
 VALUES_PLACEHOLDER = f"<{placeholders.IRI_NAMESPACE}values>"
-_REWRITTEN_FUNCTIONS = frozenset({*FUNCTIONS_BY_JENA_IRI, *EXTENSION_IRIS, INSTANT_FUNCTION})
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,10 +75,7 @@ class TranslatedQuery:
         return MarkedText.parse(self._fill_in(now, values)) if has_markers(self.text_with_placeholders) else None
 
     def _fill_in(self, now: int, values: str) -> str:
-        text = self.text_with_placeholders
-        if NOW_PLACEHOLDER in text:
-            text = text.replace(NOW_PLACEHOLDER, format_now_literal(now) if now else "NOW()")
-        return text.replace(VALUES_PLACEHOLDER, values)
+        return fill_in_now(self.text_with_placeholders, now).replace(VALUES_PLACEHOLDER, values)
 
 
 class _Options(NamedTuple):
@@ -209,7 +175,7 @@ def translate_pattern_for_oxigraph(
 
 
 def _affects_translation(constant: str) -> bool:
-    return constant in _REWRITTEN_FUNCTIONS or affects_operands(constant)
+    return constant in FUNCTIONS or affects_operands(constant)
 
 
 def _read_figures(
@@ -286,10 +252,10 @@ def _rewrite(
     rewriter = SparqlTextRewriter(parsed)
     expand_select_star(parsed, rewriter)
     hide_added_variables(parsed, rewriter)
-    _replace_now(parsed.syntax_tree, rewriter)
+    replace_now(parsed.syntax_tree, rewriter)
     nodes = list(walk(parsed.syntax_tree, services=False))  # another endpoint evaluates those, and needs no workarounds
     blank_nodes = BlankNodeRewriter(parsed, rewriter)
-    expressions = _ExpressionRewriter(parsed, nodes, rewriter, blank_nodes)
+    expressions = ExpressionRewriter(parsed, nodes, rewriter, blank_nodes)
     service_names = unused_variable_names("typed", parsed.variable_names())
     minuses = MinusRewriter(parsed, rewriter)
     contexts = joins.contexts
@@ -328,59 +294,6 @@ def _rewrite(
     elif parsed.syntax_tree.where_body_start_offset:
         rewriter.insert_after(parsed.syntax_tree.where_body_start_offset - 1, VALUES_PLACEHOLDER)
     return TranslatedQuery(rewriter.text(), joins.accepts_values_block(), large_rankings, chains)
-
-
-def _replace_now(query: Select, rewriter: SparqlTextRewriter) -> None:
-    for node in walk(query):
-        if isinstance(node, FunctionCall) and node.name == "NOW":
-            rewriter.replace_expression(node, NOW_PLACEHOLDER)
-
-
-class _ExpressionRewriter:
-    """The workarounds for the expressions among `nodes`, in the order in which they must be applied."""
-
-    def __init__(
-        self,
-        parsed: ParsedSparql[Select],
-        nodes: Sequence[TreeNode],
-        rewriter: SparqlTextRewriter,
-        blank_nodes: BlankNodeRewriter,
-    ) -> None:
-        self._rewriter = rewriter
-        self._blank_nodes = blank_nodes
-        self._copier = OperandCopier(rewriter)
-        self._operands = OperandMarker(nodes, rewriter)
-        self._instants = InstantRewriter(nodes, rewriter, self._copier)
-        self._rewritten: set[Expression] = set()
-        self._columns = SelectAliasInliner(parsed, rewriter, self._copier)
-        self._extensions = JenaExtensionRewriter(nodes, self._copier)
-        self._sums = DateTimeSumRewriter(nodes, self._copier, self._extensions.string_sums)
-
-    def rewrite(self, node: Expression) -> None:
-        """Rewrite an expression whose operands are rewritten already."""
-        if node in self._rewritten:
-            return
-        self._rewritten.add(node)
-        for prerequisite in self._instants.list_prerequisites(node):
-            self.rewrite(prerequisite)
-        rewriter, copier = self._rewriter, self._copier
-        copier.visit(node)
-        self._columns.replace_alias_with_expression(node)
-        if not rewrite_long_in_list(node, rewriter):
-            self._operands.mark_operation(node)
-        self._sums.rewrite_if_time_sum(node, self._instants.list_conversions(node))
-        self._extensions.rewrite(node)
-        rewrite_extension_call(node, copier)
-        rewrite_product(node, copier)
-        rewrite_duration_aggregate(node, copier)
-        rewrite_cast(node, copier, self._operands.get_conversion(node))
-        rewrite_regex(node, copier)
-        self._blank_nodes.rewrite_call(node)
-        rewrite_count(node, copier)
-        rewrite_group_concat(node, copier)
-        rewrite_empty_in_list(node, rewriter)
-        self._operands.mark_operand(node)
-        self._instants.rewrite(node)
 
 
 def _list_rankings_and_scan_chains(

@@ -19,6 +19,7 @@ from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from . import placeholders
 from .diagnosis import syntax_error
+from .expressions.evaluation import run_translated_query
 from .lexer import Token, tokens
 from .misplaced_aggregates import find_misplaced_aggregates
 from .parser import SparqlTextRewriter, parse_query_or_where_clauses, parse_update
@@ -38,7 +39,6 @@ from .tree import (
     variables_in_scope,
     walk,
 )
-from .workarounds.evaluation import run_translated_query
 from .workarounds.patterns import list_basic_graph_patterns
 
 # Among the things that Oxigraph "expected" are a few whole sentences, such as "Duplicated variable name in SELECT".

@@ -43,7 +43,7 @@ from triplewire.broker.readers.wire import CANCEL_CHECK_INTERVAL_S
 from triplewire.broker.runtime.memory import Purpose
 from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.sparql.budget import QueryTimeBudget, SlowQueryCooldowns, query_fingerprint
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.update.general_planner import BetterPlanAvailable, UpdateFigures
 from triplewire.broker.update.plan import evaluate_select_query
 

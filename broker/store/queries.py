@@ -23,8 +23,8 @@ from triplewire.broker.readers.engine_errors import translate_query_errors
 from triplewire.broker.readers.pool import ReaderProcessPool
 from triplewire.broker.readers.probes import run_probes
 from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser, SerializedResultSink, ValidatedQuery
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.oxigraph.results import Solutions
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.wire.serializers import write_results
 
 from .evaluator import PointInTimeDatasetView, TimeLimitedQueryEvaluator

@@ -15,9 +15,9 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.readers.engine_errors import translate_query_errors
 from triplewire.broker.readers.query import ValidatedQuery
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 # Oxigraph's optimizer cannot be stopped. Within these limits, it takes a few hundredths of a second at most.
 _QUICK_CHECK_LIMITS = LimitsConfig(query_chars=32_768, joins=32, operators=100)

@@ -35,13 +35,13 @@ from triplewire.broker.readers.dry_run import (
 from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.runtime.memory import check_memory_during
 from triplewire.broker.sparql import placeholders
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.joins.figures import FigureRequest, Figures
 from triplewire.broker.sparql.long_values import LargeValuesBlock
 from triplewire.broker.sparql.oxigraph.results import Solutions
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.pattern_mistakes import raise_if_replace_is_invalid
 from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 from .authorization import UNREADABLE_GRAPH_PLACEHOLDER, restrict_named_graphs
 from .blank_nodes import keep_unchanged_blank_nodes

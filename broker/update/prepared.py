@@ -15,11 +15,10 @@ A WHERE clause can have:
   allowed, but property paths, blank nodes and `USING` are not. A request with `using-graph-uri` or
   `using-named-graph-uri` must list the graphs that the patterns read, with at most one default graph.
 - One VALUES block at its start.
-- BIND with `IRI`, `CONCAT`, `STR`, `ENCODE_FOR_URI`, `UUID`, `STRUUID`, `NOW`, and the sum or difference of two
-  numbers. Inside GRAPH, it must end a block that starts the clause.
-- FILTER with `BOUND`, `!`, `&&`, `||`, and comparisons of two numbers, plain strings, IRIs, or times that have a zone.
+- BIND and FILTER with the expressions of `sparql.expressions.compiler`. Inside GRAPH, a BIND must end a block that
+  starts the clause.
 
-Those numbers are integers, or decimals with up to three places. A request can have up to 50,000 readings.
+A request can have up to 50,000 readings.
 
 This planner refuses nothing. If an update is unsupported or invalid, may exceed a limit or the client's rights, or uses
 up its budget of steps, the planner declines, and the general planner computes the delta or the error.
@@ -29,6 +28,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, TypeAlias
 
@@ -38,15 +38,17 @@ from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import MalformedRequest, RequestError
 from triplewire.broker.model import QuadDelta, Update
 from triplewire.broker.sparql import placeholders, tree
+from triplewire.broker.sparql.expressions.compiler import Slots
 from triplewire.broker.sparql.guard import JENA_EXTENSION_IRI_SUBSTRINGS, ComplexityMeter
 from triplewire.broker.sparql.network_access import restrict_remote_access
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.parser import parse_update
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.shapes import SparqlTextShape, constants_match_lexer_tokens
+from triplewire.broker.values.namespaces import XSD
 
+from .canonical import canonicalize_literal
 from .effects import Effect
-from .expressions import Slots, read_clock
 from .general_planner import WhereClauseEvaluator
 from .overlay import DEFAULT_GRAPH, NeedsGeneralPlannerError, StoreOverlay
 from .split import COSTLIEST_LITERAL, SplitOperation, SplitUpdateText, split_update
@@ -69,6 +71,7 @@ _MAX_CACHED_SHAPES = 512  # applications have a few dozen updates
 _MAX_NEW_SHAPES_PER_UPDATE = 16  # an update with more is unlikely to be repeated
 _SUBSTRINGS_FOR_GENERAL_PLANNER = (*JENA_EXTENSION_IRI_SUBSTRINGS, placeholders.IRI_NAMESPACE)
 _WHERE_DEFAULT_GRAPH = TemplateVariable("USING ()")  # no variable of a client has this name
+_XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")
 _SUBJECT_TYPES = (NamedNode, BlankNode)
 _SHAPE_KIND_BY_TERM_TYPE: dict[type, str] = {NamedNode: "<", Literal: '"'}
 
@@ -259,7 +262,8 @@ class PreparedOperation:
         elif overlay.default_graph is not DEFAULT_GRAPH:
             raise NeedsGeneralPlannerError  # WITH beside the parameters is an error (SPARQL 1.1 Protocol, 2.2.3)
         if self.now_slot is not None:
-            slots[self.now_slot] = read_clock()
+            now = Literal(f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%f}Z", datatype=_XSD_DATE_TIME)
+            slots[self.now_slot] = canonicalize_literal(now)
         return slots
 
     def _start_solutions(self, slots: Slots, rows: Sequence[Sequence[Any]], overlay: StoreOverlay) -> list[Slots]:

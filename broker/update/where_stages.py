@@ -19,10 +19,10 @@ from typing import Any, TypeAlias
 from pyoxigraph import DefaultGraph, Literal, NamedNode
 
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.expressions.compiler import Slots, compile_condition, compile_value
 from triplewire.broker.values.namespaces import RDF
 
 from .canonical import canonicalize_literal
-from .expressions import Slots, compile_condition, compile_value
 from .overlay import DEFAULT_GRAPH, NeedsGeneralPlannerError, StoreOverlay, TooManyMatchesError
 from .templates import ConstantPlaceholder, QuadTemplate, TemplateTerm, TemplateVariable, parse_template_term
 
@@ -77,7 +77,7 @@ class SlotTable:
 
 
 class WhereClauseCompiler:
-    """A compiler of one WHERE clause. Its methods raise `NeedsGeneralPlannerError` if the clause is unsupported.
+    """A compiler of one WHERE clause. It raises `NeedsGeneralPlannerError` or `UncertainError` for an unsupported one.
 
     Attributes:
         values_slots: The slots of the variables of the clause's VALUES block, which the caller fills for each row.
@@ -312,7 +312,7 @@ def _create_bind_stage(slot: int, value: Callable[[Slots], Any], cost: int) -> S
     return bind
 
 
-def _create_filter_stage(condition: Callable[[Slots], bool], cost: int) -> Stage:
+def _create_filter_stage(condition: Callable[[Slots], bool | None], cost: int) -> Stage:
     def filter_solutions(solutions: list[Slots], overlay: StoreOverlay) -> list[Slots]:
         overlay.spend(cost * len(solutions))
         return list(filter(condition, solutions))

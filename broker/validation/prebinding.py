@@ -15,6 +15,7 @@ from __future__ import annotations
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import RequestError
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
 from triplewire.broker.sparql.lexer import tokens
 from triplewire.broker.sparql.mistakes import Findings, MistakeKind
@@ -24,7 +25,6 @@ from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, pa
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.validation import check_syntax
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 from .shapes_graph import MalformedValue
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from fractions import Fraction
 from typing import NamedTuple
@@ -61,3 +62,19 @@ def format_duration(duration: XsdDuration) -> Literal | None:
         return Literal("P0M" if duration.datatype == YEAR_MONTH_DURATION else "PT0S", datatype=duration.datatype)
     sign = "-" if duration.months < 0 or duration.seconds < 0 else ""
     return Literal(f"{sign}P{date_part}{'T' if time_part else ''}{time_part}", datatype=duration.datatype)
+
+
+def scale_duration(duration: XsdDuration, factor: Fraction) -> XsdDuration:
+    """Multiply a duration. Months are rounded to whole ones, and a half is rounded up."""
+    return XsdDuration(
+        math.floor(duration.months * factor + Fraction(1, 2)), duration.seconds * factor, duration.datatype
+    )
+
+
+def divide_durations(dividend: XsdDuration, divisor: XsdDuration) -> Fraction:
+    """Return the ratio of two durations. Raise ArithmeticError for a zero divisor, or if months meet seconds."""
+    if not dividend.months and not divisor.months:
+        return dividend.seconds / divisor.seconds
+    if not dividend.seconds and not divisor.seconds:
+        return Fraction(dividend.months, divisor.months)
+    raise ArithmeticError("a month has no fixed length")

@@ -83,9 +83,9 @@ def make_ask_query_filter(ask: str) -> EventPredicate:
     Raises:
         ValueError: The text is not an ASK query.
     """
+    from triplewire.broker.sparql.expressions.evaluation import run_translated_query
     from triplewire.broker.sparql.prologue import Prologue
     from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-    from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
     try:
         translated = translate_query_for_oxigraph(ask, Prologue.get_cached()).build_text()

@@ -20,6 +20,8 @@ from dataclasses import dataclass
 from datetime import UTC, timedelta, timezone, tzinfo
 from typing import NamedTuple, TypeAlias
 
+from triplewire.broker.sparql.expressions.table import get_function
+from triplewire.broker.sparql.expressions.zones import find_zone_constant, read_zone_constant
 from triplewire.broker.sparql.parser import ParsedSparql
 from triplewire.broker.sparql.tree import (
     COMPARISONS,
@@ -35,7 +37,6 @@ from triplewire.broker.sparql.tree import (
     Variable,
     walk,
 )
-from triplewire.broker.sparql.workarounds.extensions import WEEKDAY, find_zone_constant, read_zone_constant
 from triplewire.broker.values.durations import parse_xsd_duration_ns
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.zones import MAX_XSD_OFFSET
@@ -44,16 +45,6 @@ from triplewire.broker.values.zones import MAX_XSD_OFFSET
 _VALUE_PRESERVING_FUNCTIONS = frozenset({"MAX", "MIN", "SAMPLE", f"<{XSD}dateTime>"})
 # Functions of NOW() whose result never changes.
 _TIME_ZONE_FUNCTIONS = frozenset({"TZ", "TIMEZONE"})
-# Functions of a time, and the period during which each keeps its value.
-_CALENDAR_UNIT_BY_FUNCTION = {
-    "MINUTES": "minute",
-    "HOURS": "hour",
-    "DAY": "day",
-    WEEKDAY: "day",
-    f"<{XSD}date>": "day",
-    "MONTH": "month",
-    "YEAR": "year",
-}
 # The period during which a prefix of a timestamp's string keeps its value, by the prefix's length.
 _CALENDAR_UNIT_BY_PREFIX_LENGTH = {"4": "year", "7": "month", "10": "day", "13": "hour", "16": "minute"}
 _DURATION_DATATYPE_SUFFIXES = frozenset({f"^^<{XSD}duration>", f"^^<{XSD}dayTimeDuration>"})
@@ -270,8 +261,8 @@ def _match_date_field_function(expression: Expression) -> tuple[str | None, Expr
     The unit is None for a function of the time zone. Both are None for any other expression.
     """
     match expression:
-        case FunctionCall(name, [time]) if name in _CALENDAR_UNIT_BY_FUNCTION or name in _TIME_ZONE_FUNCTIONS:
-            return _CALENDAR_UNIT_BY_FUNCTION.get(name), time
+        case FunctionCall(name, [time]) if get_function(name).calendar_unit or name in _TIME_ZONE_FUNCTIONS:
+            return get_function(name).calendar_unit, time
         case FunctionCall("STRBEFORE", [FunctionCall("STR", [time]), Term(separator)]) if (
             separator.text.strip("\"'") == "T"
         ):

@@ -17,14 +17,14 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from triplewire.broker.model import Query
-from triplewire.broker.sparql.lexer import replace_text_spans, tokens
-from triplewire.broker.sparql.tree import Expression, FunctionCall, Select, walk
-from triplewire.broker.sparql.workarounds.choices import (
+from triplewire.broker.sparql.expressions.choices import (
     FORMAT_SOLUTION_FUNCTION,
     PICK_SAMPLE_FUNCTION,
     SORTED_JOIN_FUNCTION,
     UNBOUND_ARGUMENT,
 )
+from triplewire.broker.sparql.lexer import replace_text_spans, tokens
+from triplewire.broker.sparql.tree import Expression, FunctionCall, Select, walk
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.analysis.reasons import FullEvaluationReason

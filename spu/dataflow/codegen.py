@@ -24,13 +24,13 @@ from types import CodeType
 from typing import Any, NamedTuple, TypeAlias
 
 from triplewire.broker.model import Term
+from triplewire.broker.sparql.expressions.certain import BOOLEANS
 from triplewire.broker.sparql.tree import MIRRORED_OPERATORS
 from triplewire.spu.instances import ParameterValue
 from triplewire.spu.units.unit import StateUnavailable
 
 from .detours import Detour, find_detour
 from .expression_code import ExpressionWriter, create_store_function
-from .functions import BOOLEANS
 from .join_order import MEMBERS_OF_CLASS, JoinOrder
 from .parameters import ParameterTable, Threshold
 from .path_index import PathIndex

@@ -30,9 +30,9 @@ from pyoxigraph import NamedNode
 from triplewire.broker.errors import BrokerError
 from triplewire.broker.model import Row
 from triplewire.broker.model.alarm_terms import is_key_property
+from triplewire.broker.sparql.expressions.certain import BOOLEANS
 
 from .codegen import Compiler, JoinFunction, JoinItem
-from .functions import BOOLEANS
 from .parameters import ParameterRow
 from .rules import (
     INSTANCE,

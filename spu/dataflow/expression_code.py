@@ -5,16 +5,19 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 
+from triplewire.broker.sparql.expressions import certain
+from triplewire.broker.sparql.expressions.certain import ARITHMETIC_OPERATORS
+from triplewire.broker.sparql.expressions.table import get_function
 from triplewire.broker.sparql.tree import COMPARISONS
 from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_FUNCTION, convert_to_instant
-from triplewire.spu.row_queries import is_cheap_function
 
 from . import functions
-from .functions import ACCESSORS, ARITHMETIC_OPERATORS, TYPE_TESTS, StoreFunction, get_store_function
+from .functions import TYPE_TESTS, StoreFunction, get_store_function
 from .rules import IN_LIST, Call, Expression, Slot, walk_expression
 
 _CONDITIONS = frozenset({"BOUND", "!", "&&", "||", "IN", "NOT IN", IN_LIST, "SAMETERM", *COMPARISONS, *TYPE_TESTS})
-_PYTHON_FUNCTIONS = _CONDITIONS | {"IF", "COALESCE", *ARITHMETIC_OPERATORS, *ACCESSORS}
+_OPERATIONS = frozenset(name for name in certain.OPERATIONS if get_function(name).is_cheap)
+_PYTHON_FUNCTIONS = _CONDITIONS | _OPERATIONS | {"IF", "COALESCE"}
 _INFIX_OPERATORS = frozenset({"&&", "||", *COMPARISONS, *ARITHMETIC_OPERATORS})
 
 
@@ -54,7 +57,7 @@ def create_store_function(call: Call, arguments: list[Expression], base_declarat
         return f"({part.name}({', '.join(operands)}))"
 
     text = format_operand(call)
-    is_cheap = all(is_cheap_function(part.name) for part in walk_expression(call) if isinstance(part, Call))
+    is_cheap = all(get_function(part.name).is_cheap for part in walk_expression(call) if isinstance(part, Call))
     uses_now = Call("NOW", ()) in arguments
     return get_store_function(text, len(arguments), None if is_cheap or uses_now else base_declaration)
 
@@ -103,11 +106,10 @@ class ExpressionWriter:
                 return f"({' or '.join([*map(self.write_value, operands), 'None'])})"
             case Call(name, [operand]) if name == INSTANT_FUNCTION:
                 return f"{self.name_object(convert_to_instant)}({self.write_value(operand)})"
-            case Call(name, operands) if name in ACCESSORS:
-                return self._write_call(functions.get_accessor(name), *operands)
-            case Call(name, operands) if name in ARITHMETIC_OPERATORS:
-                return self._write_call(functions.get_arithmetic(name), *operands)
-        return f"{self.name_object(functions.BOOLEANS)}[{self.write_truth(expression)}]"
+            case Call(name, operands) if name in _OPERATIONS:
+                get = functions.get_operator if name in ARITHMETIC_OPERATORS else functions.get_unary_function
+                return self._write_call(get(name), *operands)
+        return f"{self.name_object(certain.BOOLEANS)}[{self.write_truth(expression)}]"
 
     def write_truth(self, expression: Expression) -> str:
         """Return code that computes an expression's effective boolean value: True, False or None."""
@@ -119,10 +121,10 @@ class ExpressionWriter:
                 return f"({self.write_value(operands[0])} is not None)"
             case "!" | "NOT IN":
                 negated = operands[0] if name == "!" else Call("IN", operands)
-                return f"{self.name_object(functions.NEGATIONS)}[{self.write_truth(negated)}]"
+                return f"{self.name_object(certain.NEGATIONS)}[{self.write_truth(negated)}]"
             case "&&" | "||":
                 truths = ", ".join(map(self.write_truth, operands))
-                return f"{self.name_object(functions.combine)}({name == '||'}, {truths})"
+                return f"{self.name_object(certain.combine)}({name == '||'}, {truths})"
             case "IN":
                 return self._write_call(functions.is_in, *operands)
             case "SAMETERM":
@@ -132,7 +134,7 @@ class ExpressionWriter:
         if name in TYPE_TESTS:
             term, kind = self.write_value(operands[0]), self.name_object(TYPE_TESTS[name])
             return f"{self.name_object(functions.has_type)}({term}, {kind})"
-        return self._write_call(functions.get_comparison(name), *operands)
+        return self._write_call(functions.get_operator(name), *operands)
 
     def _write_call(self, function: object, *arguments: Expression) -> str:
         return f"{self.name_object(function)}({', '.join(['run', *map(self.write_value, arguments)])})"

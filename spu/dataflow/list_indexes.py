@@ -12,7 +12,7 @@ from collections.abc import Collection, Hashable, Iterable
 from typing import Any
 
 from triplewire.broker.model import Row, Term
-from triplewire.spu.comparison_keys import Kind
+from triplewire.broker.sparql.expressions.comparison_keys import Kind
 from triplewire.spu.watch_list import SELF_EQUAL_KINDS, WatchList, to_equality_key
 
 

@@ -25,8 +25,8 @@ from typing import Any, NamedTuple
 from pyoxigraph import Literal
 
 from triplewire.broker.model import Term
+from triplewire.broker.sparql.expressions.numbers import ROUNDING_TOLERANCE, parse_number
 from triplewire.spu.instances import ParameterValue, QueryTemplateInstance
-from triplewire.spu.numbers import ROUNDING_TOLERANCE, parse_number
 from triplewire.spu.watch_list import WatchList
 
 from .list_indexes import ListIndex, TermListIndex, ValueListIndex

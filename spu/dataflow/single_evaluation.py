@@ -15,12 +15,12 @@ from triplewire.broker.errors import CannotRunOnCore
 from triplewire.broker.model import Bindings, QuadMatcher, Query, Row, VariableValues
 from triplewire.broker.runtime.write_budget import WriteBudget
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.expressions.string_sums import find_concatenated_operands
+from triplewire.broker.sparql.expressions.table import get_function
 from triplewire.broker.sparql.sort_keys import encode_conditions
-from triplewire.broker.sparql.workarounds.jena import find_concatenated_operands
 from triplewire.spu.analysis.analysis import QueryAnalysis, QueryAnalyzer
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.instances import ParameterValue, QueryTemplateInstance
-from triplewire.spu.row_queries import is_cheap_function
 
 from .deltas import RowLimit
 from .network import DataflowLimits, Network
@@ -106,7 +106,7 @@ class CompiledSelect:
 
 def _is_supported(node: tree.TreeNode, query: tree.Select) -> bool:
     if isinstance(node, tree.FunctionCall):
-        return is_cheap_function(node.name) and node.name not in _NONDETERMINISTIC_AGGREGATES
+        return get_function(node.name).is_cheap and node.name not in _NONDETERMINISTIC_AGGREGATES
     if isinstance(node, tree.Expression):
         return not find_concatenated_operands(node)  # like CONCAT, it is not cheap
     # In Oxigraph the order of a sub-SELECT survives, and applications rely on it.

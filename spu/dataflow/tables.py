@@ -32,7 +32,7 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad
 from triplewire.broker.errors import NotEnoughMemory
 from triplewire.broker.model import GraphName, QuadMatcher
 from triplewire.broker.runtime.memory import Purpose, check_memory_during
-from triplewire.spu.deadlines import parse_exact_timestamp
+from triplewire.broker.sparql.expressions.times import parse_exact_timestamp
 
 from .rules import GraphMode, QuadSource
 from .run import NEW, OLD, Budget, WeightedRows

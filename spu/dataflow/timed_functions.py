@@ -7,16 +7,15 @@ from functools import lru_cache
 from typing import TypeAlias
 
 from triplewire.broker.model import Term
+from triplewire.broker.sparql.expressions.certain import BOOLEANS
+from triplewire.broker.sparql.expressions.times import parse_exact_timestamp, parse_fixed_duration
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.tree import COMPARISONS
 from triplewire.broker.sparql.workarounds.now_comparisons import convert_to_instant
 from triplewire.spu.analysis.clock import NowComparison
 from triplewire.spu.analysis.occurrence import parse_canonical_term
-from triplewire.spu.computed_times import parse_fixed_duration
-from triplewire.spu.deadlines import parse_exact_timestamp
 
 from .expression_code import create_store_function
-from .functions import BOOLEANS
 from .rules import NOW, Call, Expression, list_expression_slots
 from .run import Run
 

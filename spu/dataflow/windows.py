@@ -29,9 +29,10 @@ from itertools import islice
 from typing import Any, TypeAlias
 
 from triplewire.broker.model import Row, Term
+from triplewire.broker.sparql.expressions.times import parse_exact_timestamp
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.values.namespaces import XSD
-from triplewire.spu.deadlines import now_comparison_deadlines, parse_exact_timestamp
+from triplewire.spu.deadlines import now_comparison_deadlines
 from triplewire.spu.instances import ParameterValue
 
 from .paths import PathTable

@@ -9,16 +9,16 @@ from random import Random
 import pytest
 from pyoxigraph import Literal, NamedNode, Store
 
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
+from triplewire.broker.sparql.expressions.times import parse_exact_timestamp
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.spu.deadlines import (
     NS_PER_SECOND,
     TimestampDeadlineQueue,
     now_comparison_deadlines,
-    parse_exact_timestamp,
 )
 
 XSD = "http://www.w3.org/2001/XMLSchema#"

@@ -11,15 +11,15 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 from support.examples import examples
 from support.stores import embedded
 
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
+from triplewire.broker.sparql.expressions.numbers import parse_number
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.tree import MIRRORED_OPERATORS
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.values.namespaces import XSD
-from triplewire.spu.dataflow.functions import get_comparison
+from triplewire.spu.dataflow.functions import get_operator
 from triplewire.spu.dataflow.run import Budget, Run
-from triplewire.spu.numbers import parse_number
 
 digits = st.one_of(
     st.integers(-20, 20).map(str),
@@ -58,7 +58,7 @@ def compare_in_store(term, operator, text):
 
 def compare_number(term, operator, number):
     """Compare two terms as a filter in the dataflow does."""
-    return bool(get_comparison(operator)(Run(embedded(), Budget(math.inf), (0, 0), {}, {}, {}), term, number))
+    return bool(get_operator(operator)(Run(embedded(), Budget(math.inf), (0, 0), {}, {}, {}), term, number))
 
 
 def parse_query_number(text):

@@ -37,10 +37,10 @@ from triplewire.broker.model import (
     Update,
 )
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.expressions.numbers import parse_number
 from triplewire.broker.sparql.sort_keys import encode_key_component
 from triplewire.broker.sparql.tree import FunctionCall
 from triplewire.spu.analysis.analysis import analyze_query
-from triplewire.spu.numbers import parse_number
 from triplewire.spu.units.naive import NaiveSpu
 
 from .choice_oracles import create_choice_oracle

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pyoxigraph import Literal, Store
 
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.sparql.workarounds.regex import compute_regex, compute_replace
 
 _QUANTIFIERS = [*[""] * 9, "?", "*", "+", "??", "*?", "+?", "{2}", "{1,3}", "{0,2}?", "{2,}"]

@@ -97,11 +97,12 @@ class OxigraphStore:
         """Write the store as N-Quads, or one graph as N-Triples. Return the text if there is no `output`."""
         return write_unwrapped(lambda sink: self._store.dump(sink, format, from_graph=from_graph), output, format)
 
-    def query(self, text: str, **options: Any) -> QueryResults:
-        """Evaluate a query."""
+    def query(self, text: str, *, outer_terms: Iterable[object] = (), **options: Any) -> QueryResults:
+        """Evaluate a query. `outer_terms` are the terms that its custom functions bring in from elsewhere."""
+        outer_kinds = set(map(find_literal_kinds, outer_terms)) if outer_terms else ()
         while True:
             stored_kinds = self._kinds
-            rewritten, rewritten_options, kinds = _prepare_evaluation(text, options, stored_kinds)
+            rewritten, rewritten_options, kinds = _prepare_evaluation(text, options, stored_kinds, outer_kinds)
             results = self._store.query(rewritten, **rewritten_options)
             if self._kinds == stored_kinds:  # otherwise the results may have a literal that the text does not expect
                 return unwrap_results(results) if _WRAPPED in kinds else results
@@ -221,11 +222,11 @@ def move_default_graph(quads: Iterable[Quad], to_graph: NamedNode) -> Iterator[Q
 
 
 def _prepare_evaluation(
-    text: str, options: dict[str, Any], kinds: LiteralKinds
+    text: str, options: dict[str, Any], kinds: LiteralKinds, outer_kinds: Iterable[LiteralKinds | None] = ()
 ) -> tuple[str, dict[str, Any], LiteralKinds]:
     """Return the text and the options for Oxigraph, and the kinds of literals that the evaluation can meet."""
     substitutions = options.get("substitutions") or {}
-    for term_kinds in filter(None, map(find_literal_kinds, substitutions.values())):
+    for term_kinds in filter(None, [*outer_kinds, *map(find_literal_kinds, substitutions.values())]):
         kinds |= term_kinds
     text, kinds = prepare_text(text, kinds)
     if not kinds:

@@ -11,6 +11,8 @@ from typing import Any, NamedTuple
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
+from triplewire.broker.sparql.expressions.rewriting import NOW_PLACEHOLDER
 from triplewire.broker.sparql.graph_scans import MarkedText
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.oxigraph.expressions import Recipe
@@ -19,8 +21,7 @@ from triplewire.broker.sparql.oxigraph.markers import add_markers
 from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.sort_keys import encode_conditions, encode_term
-from triplewire.broker.sparql.translation import NOW_PLACEHOLDER, VALUES_PLACEHOLDER
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
+from triplewire.broker.sparql.translation import VALUES_PLACEHOLDER
 from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.broker.values.xsd import get_base_datatype
 

@@ -19,12 +19,9 @@
 | `services`        | Forgets derived datatypes in the results of a SERVICE.                                       |
 | `time_arithmetic` | Adds a duration to a time, but not a time to a duration.                                     |
 
-`translation` applies most of them to each query and WHERE clause, with the help of `patterns`, and `evaluation` runs
-the result. One more workaround is outside this package, because the parser applies it: `sparql.trig`, for the
-annotations that Oxigraph's TriG reader gets wrong. `choices` corrects no fault: it makes SAMPLE and GROUP_CONCAT
-repeatable for subscriptions. Nor do the modules that add to SPARQL: `jena` has two extensions of Apache Jena,
-`durations` has XPath's arithmetic on durations, `mathematics` has its `math:` functions, and `extensions` has named
-zones, weekdays and Unicode's normal forms.
+`translation` applies most of them to each query and WHERE clause, with the help of `patterns`. One more workaround is
+outside this package, because the parser applies it: `sparql.trig`, for the annotations that Oxigraph's TriG reader gets
+wrong. What the broker adds to SPARQL's expressions is in `sparql.expressions`.
 
 A workaround applies however the query is spelled, and whatever its size. One that needs an operand twice gives a
 template to `copies`, which never declines. One that cannot handle a query raises an error, as `columns` does.

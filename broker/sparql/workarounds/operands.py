@@ -32,12 +32,11 @@ from triplewire.broker.values.xsd import (
 
 from .casts import format_range_test, is_integer_cast, unescape_iri
 from .copies import forbids_copies
-from .extensions import WEEKDAY
 from .now_comparisons import INSTANT_FUNCTION
 
 _VALUE_FUNCTIONS = frozenset(
     """ABS ADJUST CEIL DAY FLOOR HOURS ISNUMERIC MINUTES MONTH ROUND SECONDS SUBSTR TIMEZONE TZ YEAR""".split()  # noqa: SIM905
-) | {WEEKDAY, INSTANT_FUNCTION}
+) | {INSTANT_FUNCTION}
 _TERM_RETURNING_FUNCTIONS = frozenset({"MIN", "MAX", "SAMPLE", "OBJECT", "STRDT", "TRIPLE"})
 _VARIABLE_RECIPES = {Recipe.VALUE: Recipe.VARIABLE_VALUE, Recipe.BASE: Recipe.VARIABLE_BASE}
 _LONG_DIGITS_PATTERN = re.compile(f"[0-9]{{{MIN_LONG_NUMBER_CHARS}}}")

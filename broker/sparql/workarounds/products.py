@@ -8,7 +8,7 @@ truncated result instead. So a Python function computes what Oxigraph cannot:
 
 The function is only called for the rows that need it. Where the operands cannot be copied (see `copies`), it stands
 alone. It therefore handles all numeric types, and gives Oxigraph's own result wherever Oxigraph has one. That is why a
-quotient is truncated, while a product is rounded. It also multiplies and divides durations (see `durations`).
+quotient is truncated, while a product is rounded. It also multiplies and divides durations (XPath 3.1, 8.4).
 """
 
 from __future__ import annotations
@@ -26,10 +26,15 @@ from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, Func
 from triplewire.broker.values.long_numbers import DECIMAL_BOUNDS, DECIMAL_PLACES, INTEGER_BOUNDS, SMALLEST_DECIMAL
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import get_base_datatype, is_well_formed
-from triplewire.broker.values.xsd_durations import XsdDuration, format_duration, read_duration
+from triplewire.broker.values.xsd_durations import (
+    XsdDuration,
+    divide_durations,
+    format_duration,
+    read_duration,
+    scale_duration,
+)
 
 from .copies import OperandCopier
-from .durations import divide_durations, scale_duration
 
 PRODUCT_FUNCTION = NamedNode("urn:x-triplewire:product")
 

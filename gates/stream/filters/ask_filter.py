@@ -23,24 +23,19 @@ from pyoxigraph import Literal, NamedNode, RdfFormat, parse
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import MalformedRequest, SparqlSyntaxError
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
+from triplewire.broker.sparql.expressions.table import Cost, Volatility, get_function
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.parser import parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
 from triplewire.broker.sparql.validation import check_syntax
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 from .index_keys import Requirement, build_term_key, list_body_keys, merge_alternatives
 from .parsed_event import ParsedEvent
 
 MAX_EVALUATION_STEPS = 1_000_000
-_ALLOWED_FUNCTION_NAMES_TEXT = """
-    ABS BOUND CEIL COALESCE CONTAINS DATATYPE DAY FLOOR HOURS IF IN ISBLANK ISIRI ISLITERAL ISNUMERIC ISURI LANG
-    LANGMATCHES LCASE MINUTES MONTH NOW REGEX ROUND SAMETERM SECONDS STR STRAFTER STRBEFORE STRENDS STRLEN STRSTARTS
-    SUBSTR TZ UCASE YEAR
-"""
-_ALLOWED_FUNCTIONS = frozenset({*_ALLOWED_FUNCTION_NAMES_TEXT.split(), "NOT IN"})
 _FORBIDDEN_KEYWORD_BY_NODE_TYPE = {
     tree.Bind: "BIND",
     tree.NamedGraphPattern: "GRAPH",
@@ -173,12 +168,12 @@ def _count_triple_patterns(query: tree.Select, features: set[tree.SyntaxExtensio
     for node in tree.walk(query):
         if type(node) in _FORBIDDEN_KEYWORD_BY_NODE_TYPE:
             raise _build_forbidden_feature_error(_FORBIDDEN_KEYWORD_BY_NODE_TYPE[type(node)])
-        if (
-            isinstance(node, tree.FunctionCall)
-            and node.name not in _ALLOWED_FUNCTIONS
-            and not node.name.startswith("<")
-        ):
-            raise _build_forbidden_feature_error(node.name)
+        if isinstance(node, tree.FunctionCall):
+            function = get_function(node.name)
+            if function.cost is Cost.GROWING:
+                raise _build_forbidden_feature_error(node.name)
+            if function.volatility is Volatility.CALL:
+                raise MalformedRequest(f"ask: {node.name} is not allowed here: its value differs at each call")
         if isinstance(node, tree.TriplesBlock):
             count += sum(_count_property_path_hops(path) for _, path, _ in node.triple_patterns)
     if features:

@@ -13,8 +13,8 @@ from dataclasses import replace
 from pyoxigraph import Literal
 
 from triplewire.broker.model import Row
+from triplewire.broker.sparql.expressions.numbers import parse_count
 from triplewire.spu.mistakes import InconsistentState
-from triplewire.spu.numbers import parse_count
 
 from .operator import Operator, OperatorInputs, RowWeights, name_cause
 

@@ -17,8 +17,8 @@ from typing import Any
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
+from triplewire.broker.sparql.expressions.choices import BoundColumns, assign_sample_columns
 from triplewire.broker.sparql.sort_keys import encode_term
-from triplewire.broker.sparql.workarounds.choices import BoundColumns, assign_sample_columns
 from triplewire.spu.mistakes import InconsistentState
 from triplewire.spu.units.unit import StateUnavailable
 

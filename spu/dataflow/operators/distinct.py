@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 
 from triplewire.broker.model import Query, Row
+from triplewire.broker.sparql.expressions.numbers import parse_count
 from triplewire.spu.mistakes import InconsistentState
-from triplewire.spu.numbers import parse_count
 from triplewire.spu.units.construct_template import ConstructTemplate, split_construct_query
 
 from .operator import Operator, OperatorInputs, RowWeights, add_weight

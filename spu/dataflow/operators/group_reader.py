@@ -16,9 +16,9 @@ from pyoxigraph import Variable
 
 from triplewire.broker.errors import RequestTooLarge
 from triplewire.broker.model import DatasetView, Query, Row, Term
+from triplewire.broker.sparql.expressions.numbers import parse_count
 from triplewire.broker.sparql.parser import unused_variable_names
 from triplewire.spu.analysis.analysis import QueryAnalyzer
-from triplewire.spu.numbers import parse_count
 
 from .groups import AggregatePlan, StoredAggregateGroup
 from .operator import OperatorInputs, StoreEvaluationRequired

@@ -9,8 +9,8 @@ from itertools import chain
 from pyoxigraph import Literal
 
 from triplewire.broker.model import Row, Term
+from triplewire.broker.sparql.expressions.numbers import parse_count
 from triplewire.spu.mistakes import InconsistentState
-from triplewire.spu.numbers import parse_count
 
 from .choices import Concatenations, Samples, concatenate, list_distinct_texts
 from .operator import Spend, StoreEvaluationRequired

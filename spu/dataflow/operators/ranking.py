@@ -13,7 +13,7 @@ from dataclasses import replace
 from operator import itemgetter
 
 from triplewire.broker.model import Row
-from triplewire.spu.numbers import parse_count
+from triplewire.broker.sparql.expressions.numbers import parse_count
 
 from .operator import Operator, OperatorInputs, RowWeights, name_cause
 from .ranked_window import RankedWindow, WindowSpec

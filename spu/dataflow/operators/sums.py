@@ -20,10 +20,8 @@ from functools import lru_cache
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
-from triplewire.broker.sparql.workarounds.durations import DurationSum
-from triplewire.broker.values.long_numbers import is_long_number, round_long_number
-from triplewire.broker.values.xsd_durations import read_duration
-from triplewire.spu.numbers import (
+from triplewire.broker.sparql.expressions.durations import DurationSum
+from triplewire.broker.sparql.expressions.numbers import (
     DECIMAL,
     DECIMAL_SCALE,
     DOUBLE,
@@ -34,6 +32,8 @@ from triplewire.spu.numbers import (
     parse_number,
     scale_decimal,
 )
+from triplewire.broker.values.long_numbers import is_long_number, round_long_number
+from triplewire.broker.values.xsd_durations import read_duration
 
 from .operator import StoreEvaluationRequired
 

@@ -17,10 +17,10 @@ from contextlib import suppress
 from pyoxigraph import Literal
 
 from triplewire.broker.model import Term
+from triplewire.broker.sparql.expressions.numbers import parse_count
+from triplewire.broker.sparql.expressions.rows import aggregate_values
 from triplewire.broker.sparql.tree import FunctionCall
 from triplewire.spu.mistakes import InconsistentState
-from triplewire.spu.numbers import parse_count
-from triplewire.spu.row_queries import aggregate_values
 
 from .operator import Spend, StoreEvaluationRequired, spend_for_each
 from .ranked_window import RankedWindow, WindowSpec

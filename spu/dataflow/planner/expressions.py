@@ -7,7 +7,8 @@ from collections.abc import Sequence
 
 from triplewire.broker.model import Query
 from triplewire.broker.sparql import tree
-from triplewire.broker.sparql.workarounds.jena import XSD_STRING, find_concatenated_operands
+from triplewire.broker.sparql.expressions.string_sums import XSD_STRING, find_concatenated_operands
+from triplewire.broker.sparql.expressions.times import parse_fixed_duration
 from triplewire.broker.sparql.workarounds.now_comparisons import (
     INSTANT_FUNCTION,
     find_differences,
@@ -24,7 +25,6 @@ from triplewire.spu.analysis.clock import (
     to_linear_time_expression,
 )
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
-from triplewire.spu.computed_times import parse_fixed_duration
 from triplewire.spu.dataflow.rules import (
     IN_LIST,
     NOW,

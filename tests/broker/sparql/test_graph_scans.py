@@ -10,10 +10,10 @@ from pyoxigraph import Literal, NamedNode, Quad, Store
 from support.join_plans import create_supply, invent, measure, translate_without_plan
 
 from triplewire.broker.sparql import graph_scans
+from triplewire.broker.sparql.expressions.evaluation import MARKED_TEXT_OPTION, run_translated_query
 from triplewire.broker.sparql.joins.figures import Storage
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import MARKED_TEXT_OPTION, run_translated_query
 
 PREFIX = "PREFIX : <urn:> "
 PATTERNS = [

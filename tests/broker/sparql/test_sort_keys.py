@@ -10,6 +10,7 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Triple
 from support.examples import examples
 from support.mixed_terms import draw_terms
 
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.sort_keys import (
@@ -20,7 +21,6 @@ from triplewire.broker.sparql.sort_keys import (
     find_sort_columns,
 )
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.values.namespaces import XSD
 
 IRI = NamedNode("urn:a")

@@ -14,12 +14,12 @@ from support.readers import File, odd_iri, wanted
 from support.stores import embedded
 
 from triplewire.broker.model import Query, Update
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.joins.figures import Figures, Storage
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.sort_keys import encode_term
 from triplewire.broker.sparql.top_rows import evaluation, planning
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.wire.media import CSV_RESULTS_FORMAT
 
 PREFIX = "PREFIX : <urn:> "

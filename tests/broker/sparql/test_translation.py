@@ -10,13 +10,13 @@ from support.examples import examples
 from support.sparql_strategies import PROLOGUE, data_blocks, queries
 
 from triplewire.broker.errors import SparqlSyntaxError
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.oxigraph.expressions import prepare_text
 from triplewire.broker.sparql.oxigraph.literals import LiteralKinds
 from triplewire.broker.sparql.parser import SparqlTextRewriter, parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 MOMENT = 1_800_000_000_123_456_789
 LITERAL = '"2027-01-15T08:00:00.123456789Z"^^<http://www.w3.org/2001/XMLSchema#dateTime>'

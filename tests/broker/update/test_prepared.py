@@ -76,7 +76,7 @@ OPERATIONS = [
 ]
 VARIABLES = ["?s", "?o", "?x"]
 EXPRESSIONS = ["O", "V", "STR(V)", "STR(O)", "IRI(V)", "IRI(N)", "CONCAT(N, STR(V))", "URI(CONCAT('urn:', N))"]
-EXPRESSIONS += ["V + C", "C - C", "V+1", "V -1", "C - C - C", "O + O"]
+EXPRESSIONS += ["V + C", "C - C", "V+1", "V -1", "C - C - C", "O + O", "V * C", "V -2 * C", "C / C + V", "HOURS(T)"]
 CONDITIONS = ["BOUND(V)", "!BOUND(V) || V < O", "V = O", "V != V && BOUND(V)", "T >= T", "O > O", "T = T"]
 CONDITIONS += ["N < N", "N = N", "S != S", "S < S", "V = S", "C + C > C"]
 INSERTED_TEXTS = [*"{}();.,#'\"<>\\@^:-1 \n\0", "# a 'comment' ; }\n", "PREFIX e: <urn:e> ", "USING e:g ", "UNDEF "]

@@ -45,9 +45,9 @@ from support.sparql_strategies import (
 from w3c.manifests import cases, path_of
 
 from triplewire.broker.model import Bindings, QuadDelta, Query, QueryForm
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.spu.analysis import analyze_query
 from triplewire.spu.units.construct_template import StableBlankNodeConstruct
 

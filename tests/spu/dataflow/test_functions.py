@@ -12,8 +12,9 @@ from support.examples import examples
 from support.plans import find_label
 
 from triplewire.broker.model import Query
+from triplewire.broker.sparql.expressions.certain import ARITHMETIC_OPERATORS
 from triplewire.broker.sparql.tree import COMPARISONS
-from triplewire.spu.dataflow.functions import ACCESSORS, ARITHMETIC_OPERATORS, TYPE_TESTS
+from triplewire.spu.dataflow.functions import TYPE_TESTS
 
 
 def typed(datatype, texts):
@@ -51,7 +52,10 @@ BINARY_EXPRESSIONS = [
     *("COALESCE(?a, ?b)", "COALESCE(?a / ?b, ?a)", "IF(?a, ?b, ?a)", "!(?a < ?b) || ?a"),
 ]
 UNARY_EXPRESSIONS = [
-    *(f"{name}(?a)" for name in (*TYPE_TESTS, *sorted(ACCESSORS), "BOUND", "isNumeric")),
+    *(
+        f"{name}(?a)"
+        for name in (*TYPE_TESTS, "DATATYPE", "STR", "YEAR", "MONTH", "DAY", "HOURS", "MINUTES", "BOUND", "isNumeric")
+    ),
     *("!?a", "!(!?a)", "-?a", "+?a", "IF(?a, 1, 2)", "?a IN ()", "?a NOT IN ()", "?a = ?a", "?a <= ?a", "?a != ?a"),
     *("sameTerm(?a, ?a)", "?a && true", "?a || false", "?a = :a", "?a > 0.1", "?a = 'a'", "?a * 1", "COALESCE()"),
 ]

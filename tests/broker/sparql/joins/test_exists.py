@@ -13,9 +13,9 @@ from support.stores import EX, embedded
 
 from triplewire.broker.model import Query, Update
 from triplewire.broker.sparql import tree
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.joins.exists import has_transitive_path
 from triplewire.broker.sparql.parser import parse_query
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 PREFIX = f"PREFIX : <{EX}> "
 

@@ -10,9 +10,9 @@ import pytest
 from pyoxigraph import NamedNode, QuerySolutions, Store, Variable
 from support.join_plans import invent, translate, translate_without_plan
 
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 PREFIX = "PREFIX : <urn:> "
 PLAN_COUNT = 30

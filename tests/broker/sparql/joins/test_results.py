@@ -15,7 +15,7 @@ from support.join_plans import invent, translate, translate_without_plan
 from support.stores import EX
 
 from triplewire.broker.model import Query
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.spu.units.construct_template import StableBlankNodeConstruct
 
 pytestmark = [pytest.mark.slow, pytest.mark.promise]

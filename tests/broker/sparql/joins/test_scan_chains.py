@@ -12,8 +12,8 @@ from support.stores import embedded
 
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model import Query, Update
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.joins.figures import Figures, Storage
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.wire.media import CSV_RESULTS_FORMAT
 
 PREFIX = "PREFIX : <urn:> "

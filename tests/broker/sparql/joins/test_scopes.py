@@ -10,7 +10,7 @@ from support.join_plans import invent, translate, withhold_figures
 from support.stores import PROLOGUE, ask, embedded
 
 from triplewire.broker.model import Query, Update
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 
 # Each task needs a skill that somebody has, but only the owner of :t1 has that skill.
 TASKS = """

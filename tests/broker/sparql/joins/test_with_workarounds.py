@@ -8,7 +8,7 @@ import pytest
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Store
 from support.join_plans import create_supply, invent, translate, translate_without_plan
 
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.store.figure_supply import FigureReader
 from triplewire.broker.update.operations import UpdateOperationParser
 from triplewire.broker.update.plan import UpdateDeltaBuilder, WhereClauseSolvers

@@ -23,12 +23,12 @@ from pyoxigraph import (
     serialize,
 )
 
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.oxigraph import texts
 from triplewire.broker.sparql.oxigraph.literals import WRAPPER_PREFIX
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import RANGE_BY_DATATYPE
 

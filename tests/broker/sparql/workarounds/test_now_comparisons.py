@@ -7,9 +7,9 @@ from pyoxigraph import Literal, NamedNode
 from support.automation import AutomatedBroker, triggers
 from support.clocked import SECOND, START, ManualClockCore
 
+from triplewire.broker.sparql.expressions.rows import RowEvaluator
 from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_FUNCTION, convert_to_instant
 from triplewire.broker.values.namespaces import XSD
-from triplewire.spu.row_queries import RowQuery
 
 MIDNIGHT = START + 16 * 3600 * SECOND  # 2027-01-16T00:00:00Z
 SPELLINGS_OF_MIDNIGHT = [
@@ -153,6 +153,6 @@ def test_python_converts_as_the_translation_does():
     texts += ["2027-01-16T10:00:00", "2027-01-16T10:00:00.5", "2027-01-16T10:00:00+02:00"]
     names = ["date", "dateTime", "gYear", "time", "duration", "string"]
     terms = [Literal(text, datatype=NamedNode(XSD + name)) for text in texts for name in names]
-    query = RowQuery(f"SELECT ?term ({INSTANT_FUNCTION}(?term) AS ?instant) {{}}", ["term"])
-    for term, instant in query.evaluate((term,) for term in [*terms, NamedNode("urn:x")]):
-        assert convert_to_instant(term) == instant
+    terms.append(NamedNode("urn:x"))
+    evaluator = RowEvaluator(f"BIND({INSTANT_FUNCTION}(?term) AS ?instant)", ["term"], ["instant"])
+    assert evaluator.evaluate([(term,) for term in terms]) == [(convert_to_instant(term),) for term in terms]

@@ -66,14 +66,8 @@ FAULTS = [
 ]
 TESTED_SEPARATELY = {"long_lists", "services"}
 HELPER_MODULES = {
-    "durations",
-    "extensions",
     "time_types",
-    "choices",
-    "jena",
-    "mathematics",
     "copies",
-    "evaluation",
     "patterns",
     "registers",
 }

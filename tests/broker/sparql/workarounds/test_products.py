@@ -13,9 +13,9 @@ from support.automation import READER_PROCESSES, AutomatedBroker
 from support.stores import EX, PROLOGUE, ask, embedded, serialize_query_results
 
 from triplewire.broker.model import Update
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.sparql.workarounds.products import PRODUCT_FUNCTION
 from triplewire.broker.wire.media import CSV_RESULTS_FORMAT
 

@@ -12,9 +12,9 @@ from support.clocked import SECOND, START, ManualClockCore, time_literal
 from support.stores import PROLOGUE, ask, embedded
 
 from triplewire.broker.model import Update
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 
 NAMES = ["t", "ts", "since", "seen", "ttl", "timeout", "a", "expires"]
 OLD = '"2020-01-01T00:00:00Z"^^xsd:dateTime'

@@ -7,10 +7,10 @@ import pytest
 from pyoxigraph import Store
 
 from triplewire.broker.history.points import DAY_US, MAX_TIME_US, MIN_TIME_US, format_time
+from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.tables import fill_in_tables
 from triplewire.broker.sparql.translation import translate_query_for_oxigraph
-from triplewire.broker.sparql.workarounds.evaluation import run_translated_query
 from triplewire.broker.values.namespaces import HISTORY, XSD
 from triplewire.gates.history.sparql.clauses import split_query
 

@@ -1,7 +1,7 @@
-"""Products, quotients, sums and averages of durations (XPath Functions and Operators 3.1, 8.4 and 14.4).
+"""Sums and averages of durations (XPath Functions and Operators 3.1, 14.4).
 
 XPath defines them only for xsd:dayTimeDuration and xsd:yearMonthDuration. An xsd:duration is accepted too, as in
-Oxigraph's own `+`: its months and its seconds are computed separately. `products` calls the functions for `*` and `/`.
+Oxigraph's own `+`: its months and its seconds are computed separately.
 
 Oxigraph's SUM and AVG have no value for durations, so a Python aggregate runs beside them. It fails at the first
 number, and Oxigraph then stops calling it:
@@ -11,7 +11,6 @@ number, and Oxigraph then stops calling it:
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable
 from fractions import Fraction
 from functools import partial
@@ -22,10 +21,9 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.oxigraph.functions import sum_terms
 from triplewire.broker.sparql.tree import Expression, FunctionCall
-from triplewire.broker.values.xsd_durations import DURATION, XsdDuration, format_duration, read_duration
-
-from .copies import OperandCopier
-from .time_types import may_be_duration
+from triplewire.broker.sparql.workarounds.copies import OperandCopier
+from triplewire.broker.sparql.workarounds.time_types import may_be_duration
+from triplewire.broker.values.xsd_durations import DURATION, XsdDuration, format_duration, read_duration, scale_duration
 
 # By the function's name, and by whether it has DISTINCT, which Oxigraph cannot parse in an aggregate of ours.
 _AGGREGATES = {
@@ -34,22 +32,6 @@ _AGGREGATES = {
     ("AVG", False): NamedNode("urn:x-triplewire:average"),
     ("AVG", True): NamedNode("urn:x-triplewire:average-distinct"),
 }
-
-
-def scale_duration(duration: XsdDuration, factor: Fraction) -> XsdDuration:
-    """Multiply a duration. Months are rounded to whole ones, and a half is rounded up."""
-    return XsdDuration(
-        math.floor(duration.months * factor + Fraction(1, 2)), duration.seconds * factor, duration.datatype
-    )
-
-
-def divide_durations(dividend: XsdDuration, divisor: XsdDuration) -> Fraction:
-    """Return the ratio of two durations. Raise ArithmeticError for a zero divisor, or if months meet seconds."""
-    if not dividend.months and not divisor.months:
-        return dividend.seconds / divisor.seconds
-    if not dividend.seconds and not divisor.seconds:
-        return Fraction(dividend.months, divisor.months)
-    raise ArithmeticError("a month has no fixed length")
 
 
 class DurationSum:

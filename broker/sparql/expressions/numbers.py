@@ -13,7 +13,8 @@ from pyoxigraph import Literal, NamedNode
 from triplewire.broker.model import Term
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import get_base_datatype
-from triplewire.spu.analysis.occurrence import parse_canonical_term
+
+from .rows import RowEvaluator
 
 _INTEGER_PATTERN = re.compile(r"[+-]?[0-9]+")
 _DECIMAL_PATTERN = re.compile(r"[+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)")
@@ -26,6 +27,7 @@ _INT64_LIMIT = 1 << 63
 ROUNDING_TOLERANCE = 1e-6
 DECIMAL, DOUBLE, FLOAT = (NamedNode(f"{XSD}{name}") for name in ("decimal", "double", "float"))
 DECIMAL_SCALE = 10**_MAX_FRACTION_DIGITS
+_IDENTITY = RowEvaluator("BIND(+?term AS ?value)", ["term"], ["value"])
 
 
 class NumericValue(NamedTuple):
@@ -104,4 +106,9 @@ def format_floating_point(value: float, digits: str, datatype: NamedNode) -> Ter
     # spelling of a power of two need not be the nearest, because more numbers round to it from above than from below.
     may_tie = len(f"{Decimal(value):f}".strip("-0.")) <= len(literal.value.strip("-0.")) + 2
     may_differ = shortest != value and (may_tie or abs(math.frexp(value)[0]) == 0.5)
-    return parse_canonical_term(str(literal), None) if may_differ else literal
+    return _spell_in_oxigraph(literal) if may_differ else literal
+
+
+@lru_cache(maxsize=4096)
+def _spell_in_oxigraph(literal: Literal) -> Term:
+    return _IDENTITY.evaluate([(literal,)])[0][0] or literal

@@ -9,7 +9,7 @@ from pyoxigraph import Literal, Store
 from support.examples import examples
 from support.mixed_terms import draw_terms
 
-from triplewire.spu.comparison_keys import Kind, to_comparison_key
+from triplewire.broker.sparql.expressions.comparison_keys import Kind, to_comparison_key
 
 
 @pytest.mark.hypothesis

@@ -9,17 +9,11 @@ import math
 import struct
 from collections.abc import Callable
 from functools import partial
-from typing import Any
 
-from pyoxigraph import Literal, NamedNode
+from pyoxigraph import Literal
 
-from triplewire.broker.sparql.tree import Expression, FunctionCall
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES, FLOAT_DATATYPES, is_well_formed
-
-from .copies import OperandCopier
-
-MATH_NAMESPACE = "urn:x-triplewire:math:"  # of the functions in a translation
 
 _NUMBER_DATATYPES = EXACT_NUMBER_DATATYPES | FLOAT_DATATYPES
 
@@ -55,18 +49,6 @@ _DEFINITIONS: dict[str, tuple[int, Callable[..., float]]] = {
     "atan": (1, math.atan),
     "atan2": (2, math.atan2),
 }
-_NAMES_BY_IRI = {f"<http://www.w3.org/2005/xpath-functions/math#{name}>": name for name in _DEFINITIONS}
-_INTERNAL_IRIS = {name: NamedNode(MATH_NAMESPACE + name) for name in _DEFINITIONS}
-MATH_IRIS = frozenset(_NAMES_BY_IRI)
-
-
-def rewrite_math_call(expression: Expression, copier: OperandCopier) -> None:
-    """Let a call of a `math:` function use Python. Oxigraph refuses one with the wrong number of arguments."""
-    if isinstance(expression, FunctionCall) and (name := _NAMES_BY_IRI.get(expression.name)):
-        argument_count, _ = _DEFINITIONS[name]
-        if len(expression.arguments) == argument_count:
-            fields = " , ".join(f"{{{index}}}" for index in range(argument_count))
-            copier.rewrite(expression, f"{_INTERNAL_IRIS[name]} ( {fields} )", expression.arguments)
 
 
 def _read_double(term: object) -> float | None:
@@ -94,6 +76,4 @@ def _call(function: Callable[..., float], *terms: object) -> Literal | None:
         return Literal(math.inf)
 
 
-MATH_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
-    _INTERNAL_IRIS[name]: partial(_call, function) for name, (_, function) in _DEFINITIONS.items()
-}
+MATH_FUNCTIONS = [(name, arity, partial(_call, function)) for name, (arity, function) in _DEFINITIONS.items()]

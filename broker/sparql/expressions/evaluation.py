@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
@@ -12,43 +13,39 @@ from triplewire.broker.sparql.internal_graphs import skip_needless_filters
 from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions, check_results
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.sort_keys import SORT_KEY_FUNCTION, compute_key_component
+from triplewire.broker.sparql.workarounds import regex
+from triplewire.broker.sparql.workarounds.casts import CAST_FUNCTIONS
+from triplewire.broker.sparql.workarounds.functions import (
+    COUNT_DISTINCT_AGGREGATE,
+    SOLUTION_KEY_FUNCTION,
+    DistinctCounter,
+    compute_solution_key,
+)
+from triplewire.broker.sparql.workarounds.geometries import GEOMETRY_FUNCTION, GeometryFallback
+from triplewire.broker.sparql.workarounds.products import PRODUCT_FUNCTION, compute_product
+from triplewire.broker.sparql.workarounds.registers import STORE_FUNCTION, create_register_functions
+from triplewire.broker.sparql.workarounds.time_arithmetic import TIME_SUM_FUNCTION, compute_time_sum
 
-from .casts import CAST_FUNCTIONS
 from .choices import CHOICE_FUNCTIONS
 from .durations import DURATION_AGGREGATES
-from .extensions import EXTENSION_FUNCTIONS
-from .functions import COUNT_DISTINCT_AGGREGATE, SOLUTION_KEY_FUNCTION, DistinctCounter, compute_solution_key
-from .geometries import GEOMETRY_FUNCTION, GeometryFallback
-from .jena import JENA_FUNCTIONS
-from .mathematics import MATH_FUNCTIONS, MATH_NAMESPACE
-from .products import PRODUCT_FUNCTION, compute_product
-from .regex import (
-    REGEX_FUNCTION,
-    REPLACE_FUNCTION,
-    REPLACEMENT_FUNCTION,
-    TRANSLATION_FUNCTION,
-    compute_regex,
-    compute_replace,
-    convert_replacement,
-    translate_rare_pattern,
-)
-from .registers import STORE_FUNCTION, create_register_functions
-from .time_arithmetic import TIME_SUM_FUNCTION, compute_time_sum
+from .table import FUNCTIONS
+from .zones import ZONE_OFFSET_FUNCTION, compute_zone_offset
 
-WORKAROUND_FUNCTIONS: dict[NamedNode, Callable[..., Any]] = {
+_IMPLEMENTATIONS: dict[NamedNode, Callable[..., Any]] = {
+    **{NamedNode(row.internal_iri[1:-1]): row.implementation for row in FUNCTIONS.values() if row.implementation},
     **CAST_FUNCTIONS,
     **CHOICE_FUNCTIONS,
-    **EXTENSION_FUNCTIONS,
-    **JENA_FUNCTIONS,
     PRODUCT_FUNCTION: compute_product,
-    REGEX_FUNCTION: compute_regex,
-    REPLACE_FUNCTION: compute_replace,
-    REPLACEMENT_FUNCTION: convert_replacement,
+    regex.REGEX_FUNCTION: regex.compute_regex,
+    regex.REPLACE_FUNCTION: regex.compute_replace,
+    regex.REPLACEMENT_FUNCTION: regex.convert_replacement,
+    regex.TRANSLATION_FUNCTION: regex.translate_rare_pattern,
     SOLUTION_KEY_FUNCTION: compute_solution_key,
     SORT_KEY_FUNCTION: compute_key_component,
     TIME_SUM_FUNCTION: compute_time_sum,
-    TRANSLATION_FUNCTION: translate_rare_pattern,
+    ZONE_OFFSET_FUNCTION: compute_zone_offset,
 }
+_IMPLEMENTATIONS_BY_TEXT = {str(iri): (iri, function) for iri, function in _IMPLEMENTATIONS.items()}
 _AGGREGATES = {**DURATION_AGGREGATES, COUNT_DISTINCT_AGGREGATE: DistinctCounter}
 # An option that maps translated keys queries to the results that they may have (see `QueryTables.keys`).
 EXPECTED_KEYS_OPTION = "expected_keys"
@@ -58,7 +55,7 @@ MARKED_TEXT_OPTION = "marked_text"
 TOP_ROWS_OPTION = "top_rows"
 # This error is recognized by its message, because a reader process passes on only the message of an exception.
 KEYS_CHANGED_MESSAGE = "the query needs keys that its tables lack"
-_COMMON_IRI_PREFIX = "<urn:x-triplewire:"
+_INTERNAL_IRI_PATTERN = re.compile("<urn:x-triplewire:[^<>]*+>")
 
 
 def add_workaround_functions(text: str, options: Mapping[str, Any] | None = None) -> dict[str, Any]:
@@ -67,12 +64,11 @@ def add_workaround_functions(text: str, options: Mapping[str, Any] | None = None
     After the evaluation, the caller must call the result of `get_failure_check`.
     """
     options = dict(options or {})
-    if _COMMON_IRI_PREFIX in text:
-        registers = create_register_functions() if STORE_FUNCTION.value in text else {}
-        options["custom_functions"] = WORKAROUND_FUNCTIONS | registers | options.get("custom_functions", {})
+    if iris := set(_INTERNAL_IRI_PATTERN.findall(text)):  # each function that Oxigraph is given costs time
+        functions = dict(_IMPLEMENTATIONS_BY_TEXT[iri] for iri in iris if iri in _IMPLEMENTATIONS_BY_TEXT)
+        registers = create_register_functions() if str(STORE_FUNCTION) in iris else {}
+        options["custom_functions"] = functions | registers | options.get("custom_functions", {})
         options["custom_aggregate_functions"] = _AGGREGATES
-        if MATH_NAMESPACE in text:  # each function that Oxigraph is given costs time
-            options["custom_functions"] |= MATH_FUNCTIONS
         if GEOMETRY_FUNCTION.value in text:
             options["custom_functions"][GEOMETRY_FUNCTION] = GeometryFallback()
     return options

@@ -1,45 +1,26 @@
-"""Two extensions from Apache Jena: `+` for strings, and the functions `afn:localname` and `afn:namespace`.
+"""The operator `+` for strings, as in Apache Jena.
 
 A sum is a concatenation only if the text shows that an operand is a string. In the standard, such a sum never has a
 value, so no other result changes, and sums of numbers cost no more. As in Jena, each operand must be a string without
 a language tag, which STRDT checks:
 
     "a" + ?x      CONCAT(STRDT("a", xsd:string), STRDT(?x, xsd:string))
-
-A third extension, the name of a column in HAVING, is in `columns`.
 """
 
 from __future__ import annotations
 
-import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import TypeGuard
 
-from pyoxigraph import Literal, NamedNode
+from pyoxigraph import NamedNode
 
 from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, Term, TermKind, TreeNode
+from triplewire.broker.sparql.workarounds.copies import OperandCopier
 from triplewire.broker.values.namespaces import XSD
-from triplewire.broker.values.xml_names import NAME_CHARACTERS, NAME_START_CHARACTERS
 
-from .copies import OperandCopier
+from .table import get_function
 
 XSD_STRING = NamedNode(f"{XSD}string")
-_LOCAL_NAME_FUNCTION = NamedNode("urn:x-triplewire:local-name")
-_NAMESPACE_FUNCTION = NamedNode("urn:x-triplewire:namespace")
-FUNCTIONS_BY_JENA_IRI = {
-    f"<http://{host}/ARQ/function#{name}>": function
-    for host in ("jena.apache.org", "jena.hpl.hp.com")
-    for name, function in (("localname", _LOCAL_NAME_FUNCTION), ("namespace", _NAMESPACE_FUNCTION))
-}
-_STRING_FUNCTIONS = frozenset(
-    {
-        *("STR", "CONCAT", "GROUP_CONCAT", "SUBSTR", "UCASE", "LCASE", "STRBEFORE", "STRAFTER", "REPLACE", "LANG"),
-        *("ENCODE_FOR_URI", "STRUUID", "TZ", "MD5", "SHA1", "SHA256", "SHA384", "SHA512", str(XSD_STRING)),
-        *FUNCTIONS_BY_JENA_IRI,
-    }
-)
-_NAME_CHARACTERS_PATTERN = f"[{NAME_CHARACTERS}]*"
-_NAME_START_PATTERN = f"[{NAME_START_CHARACTERS}]"
 
 
 def find_concatenated_operands(expression: Expression) -> list[Expression]:
@@ -47,8 +28,8 @@ def find_concatenated_operands(expression: Expression) -> list[Expression]:
     return _list_summands(expression) if _is_addition(expression) and _is_string(expression) else []
 
 
-class JenaExtensionRewriter:
-    """A rewriter of the extensions among `nodes`, which must be in the order of `tree.walk`.
+class StringSumRewriter:
+    """A rewriter of the sums of strings among `nodes`, which must be in the order of `tree.walk`.
 
     Attributes:
         string_sums: The sums of strings and the sums that are their operands, which no other rewriter may change.
@@ -68,13 +49,10 @@ class JenaExtensionRewriter:
             self.string_sums.update([node, *filter(_is_addition, node.operands)])
 
     def rewrite(self, expression: Expression) -> None:
-        """If an expression adds strings or calls one of Jena's functions, rewrite it for Oxigraph."""
+        """If an expression adds strings, rewrite it for Oxigraph."""
         if operands := self._operands_by_outermost_sum.get(expression):
             arguments = " , ".join(f"STRDT( {{{index}}} , {XSD_STRING} )" for index in range(len(operands)))
             self._copier.rewrite(expression, f"CONCAT( {arguments} )", operands)
-        match expression:
-            case FunctionCall(name, [argument]) if name in FUNCTIONS_BY_JENA_IRI:
-                self._copier.rewrite(expression, f"{FUNCTIONS_BY_JENA_IRI[name]} ( {{0}} )", [argument])
 
 
 def _is_addition(expression: TreeNode) -> TypeGuard[BinaryOperationChain]:
@@ -117,34 +95,7 @@ def _is_string(expression: Expression) -> bool:
             suffix = part.constant.language_or_datatype_suffix
             is_string = part.constant.kind is TermKind.STRING and suffix in {"", f"^^{XSD_STRING}"}
         else:
-            is_string = isinstance(part, FunctionCall) and part.name in _STRING_FUNCTIONS
+            is_string = isinstance(part, FunctionCall) and get_function(part.name).gives_string
         if is_string:
             strings.add(part)
     return expression in strings
-
-
-def _find_local_name(iri: str) -> int:
-    """Return the offset of the longest XML name at the end of an IRI, or the IRI's length if there is no such name."""
-    name_characters = re.match(_NAME_CHARACTERS_PATTERN, iri[::-1])
-    assert name_characters is not None, "the pattern matches the empty string"
-    start = len(iri) - name_characters.end()
-    if iri[start - 1] == "%":  # Jena does not split an escape
-        start += 2
-    elif iri[:start] == "mailto:":  # nor does it leave this scheme alone
-        start += 1
-    first_letter = re.search(_NAME_START_PATTERN, iri[start:])
-    return len(iri) if first_letter is None else start + first_letter.start()
-
-
-def _compute_local_name(term: object) -> Literal | None:
-    return Literal(term.value[_find_local_name(term.value) :]) if isinstance(term, NamedNode) else None
-
-
-def _compute_namespace(term: object) -> Literal | None:
-    return Literal(term.value[: _find_local_name(term.value)]) if isinstance(term, NamedNode) else None
-
-
-JENA_FUNCTIONS: dict[NamedNode, Callable[[object], Literal | None]] = {
-    _LOCAL_NAME_FUNCTION: _compute_local_name,
-    _NAMESPACE_FUNCTION: _compute_namespace,
-}

@@ -10,9 +10,9 @@ from pyoxigraph import Literal, Store
 from support.clocked import PROLOGUE, ManualClockCore
 
 from triplewire.broker.model import Query
+from triplewire.broker.sparql.expressions.times import add_duration
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.analysis.occurrence import parse_canonical_term
-from triplewire.spu.computed_times import add_duration
 
 TYPES = {"dt": "dayTimeDuration", "ym": "yearMonthDuration", "d": "duration", "t": "dateTime"}
 
