@@ -13,8 +13,8 @@ WORKERS ?= 3
 # Tests start hundreds of Python processes, which would all compile everything
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: run demo test test-quick test-middle test-all test-lower-bounds interop soak check lint format types \
-  typing-links bench figures reference docs lock clean
+.PHONY: run demo test test-rest test-quick test-promises test-all test-lower-bounds interop soak check lint format \
+  types typing-links bench figures reference docs lock clean
 
 run: $(VENV)/run.ok           ## start a broker, with its data in triplewire-data
 	$(BIN)/triplewire serve
@@ -35,15 +35,19 @@ MAIN_TESTS = tests/clients/historic/test_example.py tests/project/test_readme.py
 test: $(VENV)/dev.ok          ## the quick tests of the main parts
 	$(PYTEST) $(NOT_SLOW) $(MAIN_TESTS)
 
+test-rest: $(VENV)/dev.ok typing-links  ## the quick tests that `make test` leaves out
+	$(PYTEST) $(NOT_SLOW) $(addprefix --ignore=,$(MAIN_TESTS))
+
 test-quick: $(VENV)/dev.ok typing-links  ## all quick tests
 	$(PYTEST) $(NOT_SLOW)
 
-# The slow tests wait more, for kills and for Kafka, so they get another worker.
-test-middle test-all: WORKERS = 4
+# These keep several processes busy, so more workers than cores would make them starve each other.
+test-promises: WORKERS = 2
+test-promises: $(VENV)/dev.ok typing-links  ## the slow tests that CI runs, from tests/promises.txt
+	grep '^tests/' tests/promises.txt | xargs $(PYTEST_FULL) -m "slow and not soak"
 
-test-middle: $(VENV)/dev.ok typing-links  ## the slow tests that CI runs, which are marked `promise`
-	$(PYTEST_FULL) -m "slow and promise and not soak"
-
+# Most slow tests wait more, for kills and for Kafka, so they get another worker.
+test-all: WORKERS = 4
 test-all: $(VENV)/dev.ok typing-links  ## the quick and all slow tests; PART=3/10 runs the third of ten parts
 	$(PYTEST_FULL) -m "not interop and not soak" $(if $(PART),--part=$(PART))
 

@@ -107,14 +107,20 @@ def oxigraph():
     running.stop()
 
 
-@pytest.fixture(scope="module")
-def kafka(tmp_path_factory):
-    """Kafka server that the tests of a module share."""
-    from support.kafka import RunningKafka
+@pytest.fixture(scope="session")
+def shared_kafka(tmp_path_factory):
+    """Kafka server that all tests of a worker share, and that starts when the first one needs it."""
+    from support.kafka import SharedKafka
 
-    running = RunningKafka.start(tmp_path_factory.mktemp("kafka"))
-    yield running
-    running.kill()
+    shared = SharedKafka(tmp_path_factory.mktemp("kafka"))
+    yield shared
+    shared.close()
+
+
+@pytest.fixture(scope="module")
+def kafka(shared_kafka):
+    """The shared Kafka server. It has the topics of other modules too, so give yours names of their own."""
+    return shared_kafka.get()
 
 
 @pytest.fixture(scope="module")
@@ -179,7 +185,6 @@ def pytest_collection_modifyitems(items):
     """Decide which tests are slow. Run their files first, so that the workers finish at about the same time."""
     selection.exempt_quick_tests(items)
     selection.limit_quick_cases(items)
-    selection.promise_cases(items)
     slow_files = {item.path for item in items if item.get_closest_marker("slow")}
     items.sort(key=lambda item: (item.path not in slow_files, item.path))
 

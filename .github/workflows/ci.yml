@@ -17,7 +17,7 @@ jobs:
     name: Python ${{ matrix.python }}
     if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 45
     strategy:
       fail-fast: false
       matrix:
@@ -39,7 +39,7 @@ jobs:
     name: Without the lock
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    timeout-minutes: 45
     container:
       image: python:3.15-bookworm
       options: --init
@@ -51,7 +51,7 @@ jobs:
           path: triplewire
           fetch-depth: 0
       - uses: ./triplewire/.github/actions/prepare
-      - run: triplewire/.ci/run test-quick test-middle
+      - run: triplewire/.ci/run test-quick test-promises
 
   test-all:
     name: All tests, part ${{ matrix.part }}

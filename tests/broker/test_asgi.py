@@ -141,7 +141,6 @@ async def test_subscriptions_and_requests_fail_when_the_broker_has_stopped():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_second_broker_on_a_data_directory_starts_only_after_the_first_has_stopped(tmp_path):
     settings = tmp_path / "broker.toml"
     settings.write_text(f'store.data = "{tmp_path}/data"')
@@ -158,7 +157,6 @@ async def test_second_broker_on_a_data_directory_starts_only_after_the_first_has
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(("is_open", "status"), [(False, 403), (True, 200)])
 async def test_network_address_needs_open_to_network(is_open, status):
     app = create_app(security__open_to_network=is_open)
@@ -187,7 +185,6 @@ async def test_stream_port_opens_only_on_request(is_open):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_profile_uses_the_mounted_broker_instead_of_its_own_host(tmp_path):
     profile = tmp_path / "app.jsap"
     profile.write_text(json.dumps({"host": "localhost", "queries": {"VALUES": {"sparql": VALUES}}}))

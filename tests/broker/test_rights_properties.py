@@ -279,7 +279,6 @@ def _load_anonymous_rights(written):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @RELAXED
 @given(
     st.one_of(rights.map(lambda may: (may, may)), rights.map(lambda may: (may, _load_anonymous_rights(may)))),
@@ -392,7 +391,6 @@ class TwoUserWorld(World):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(RELAXED, max_examples=EXAMPLES // 2)
 @given(
     st.lists(st.one_of(joining, joining, asked).map(_name_own_graphs), min_size=2, max_size=2),
@@ -432,7 +430,6 @@ def test_users_with_their_own_graphs_share_the_plan_of_a_query():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @RELAXED
 @given(
     asked,
@@ -479,7 +476,6 @@ def _update_hidden_graph(world, text, hidden, index):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @RELAXED
 @given(
     rights,
@@ -507,7 +503,6 @@ def test_updates_never_change_graphs_without_the_right(may, data, changes):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @RELAXED
 @given(
     rights,
@@ -529,7 +524,6 @@ def test_values_of_named_update_never_choose_graph_without_the_right(may, data, 
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @RELAXED
 @given(some_graphs, st.lists(data_blocks(blanks=False), max_size=8), st.lists(asked, min_size=1, max_size=5))
 def test_query_results_equal_those_of_store_with_only_readable_graphs(readable, data, texts):
@@ -562,7 +556,6 @@ def _results_or_error(store, query):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @RELAXED
 @given(some_graphs, st.lists(data_blocks(blanks=False), max_size=8), updates)
 def test_update_has_same_delta_as_on_store_with_only_readable_graphs(readable, data, text):

@@ -104,7 +104,6 @@ def test_query_that_selects_now_itself_is_reevaluated_at_the_configured_interval
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(8))
 def test_results_equal_fresh_evaluation_after_clock_is_set_back(seed):
     rng, clocked = Random(seed), ManualClockCore()

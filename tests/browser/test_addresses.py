@@ -174,7 +174,6 @@ def test_deleted_label_and_search_result_leave_the_screen(browser, broker):
         expect(result_cells(page)).to_have_text(["pump"])
 
 
-@pytest.mark.promise
 def test_withdrawn_graph_leaves_the_screen_and_the_user_stays_in_the_view(browser, tmp_path):
     permissions = """[clients.all]\nscopes = ["update"]\nread = ["*"]\nwrite = ["*"]
         [clients.ann]\nscopes = ["query", "subscribe"]\nread = ["urn:open", "urn:closed"]"""

@@ -64,7 +64,6 @@ def rows_with_button(page):
     return alarm_rows(page).filter(has=page.get_by_role("button", name="Acknowledge"))
 
 
-@pytest.mark.promise
 def test_alarms_are_raised_acknowledged_and_cleared_live(site, browser):
     with open_page(browser, site.http, "alarms") as page:
         expect(page.get_by_role("heading", name="No alarms")).to_be_visible()
@@ -266,7 +265,6 @@ def test_resources_with_the_same_label_get_their_ids(site, browser):
         expect(names).to_have_text(["Hall (south)", "Hall (north)"])
 
 
-@pytest.mark.promise
 def test_single_button_asks_again_if_the_sensor_goes_missing_during_its_dialog(site, browser):
     post_update(site, "INSERT DATA { :r1 <urn:t> 30 . :r2 <urn:t> 30 }")
     with open_page(browser, site.http, "alarms") as page:

@@ -63,7 +63,6 @@ def approve(page):
     expect(page.locator("#toast")).to_contain_text("done")
 
 
-@pytest.mark.promise
 def test_only_an_explicit_approval_covers_other_rows(page, show, broker):
     show()
     click_button(click_row(page), "Run update")

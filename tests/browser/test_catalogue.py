@@ -13,7 +13,7 @@ from support.reloading import ReloadableBroker
 from support.stores import EX
 from support.validation import write_shapes
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 MARKUP = '<b>Felled</b> trees & "stumps"'
 SHAPES = ":Shape sh:targetClass :Dataset ; sh:property [ sh:path :publisher ; sh:minCount 1 ] ."
 PROLOGUE = "PREFIX rdfs: <http://www.w3.org/2000/01/rdf-schema#> PREFIX old: <http://example.org/old/>"

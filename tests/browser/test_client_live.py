@@ -39,7 +39,6 @@ def run(broker):
     return lambda source: run_in_node(f"{SETUP}{source}; broker.close();", url=broker.http)
 
 
-@pytest.mark.promise
 def test_rows_equal_the_ordered_answer_as_soon_as_an_update_resolves(run):
     run("""
       const queries = [
@@ -57,7 +56,6 @@ def test_rows_equal_the_ordered_answer_as_soon_as_an_update_resolves(run):
     """)
 
 
-@pytest.mark.promise
 def test_result_list_equals_a_naive_sort_after_random_notifications():
     source = """
       const { ResultList } = await import(module);

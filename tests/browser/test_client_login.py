@@ -56,7 +56,6 @@ def test_login_that_is_repeated_at_once_succeeds_and_a_replaced_one_has_a_code(r
     """)
 
 
-@pytest.mark.promise
 def test_guest_gets_the_same_advice_for_each_kind_of_request_and_no_name_of_a_header(run):
     run("""
       await broker.logOut();

@@ -30,7 +30,6 @@ def run(broker):
     return lambda source: run_in_node(SETUP + source, url=broker.http)
 
 
-@pytest.mark.promise
 def test_unawaited_updates_are_applied_in_order_and_once_with_their_counts(run):
     run("""
       const faults = [
@@ -48,7 +47,6 @@ def test_unawaited_updates_are_applied_in_order_and_once_with_their_counts(run):
     """)
 
 
-@pytest.mark.promise
 def test_queued_updates_share_requests_and_keep_their_outcomes_although_a_response_is_lost(run):
     run("""
       let requests = 0;

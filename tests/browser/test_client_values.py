@@ -59,7 +59,6 @@ def test_rdf_terms_of_a_result_row_delete_exactly_its_triple_when_put_in_delete_
     """)
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize(
     "term", [*OBJECTS, "21", '"urn:o"@en', '"abc"^^xsd:integer', "[]", "<<( <urn:a> <urn:b> 1 )>>"]
 )
@@ -78,7 +77,6 @@ def test_plain_value_of_a_row_goes_into_an_update_as_the_same_term_or_is_refused
     run_in_node(SETUP + source, url=broker.http, term=term)
 
 
-@pytest.mark.promise
 def test_refusal_of_a_plain_value_says_what_to_write(run):
     run("""
       await broker.update("INSERT DATA { <urn:hall> <urn:t> 21.5 . <urn:emma> <urn:lentTo> <urn:ann> }");
@@ -111,7 +109,6 @@ def test_refusal_of_a_plain_value_says_what_to_write(run):
     """)
 
 
-@pytest.mark.promise
 def test_plain_values_stay_usable_where_no_row_has_made_them_ambiguous(run):
     run("""
       for (const [text, number] of [["milk", 2], ["http://example.org/a", 0.5], ["note: urgent", 2n ** 60n]]) {
@@ -129,7 +126,6 @@ def test_plain_values_stay_usable_where_no_row_has_made_them_ambiguous(run):
     """)
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize(
     "term", [*OBJECTS, "21", "0.1", "1234.56789", '"37"^^xsd:int', '"9007199254740993"^^xsd:long', '"0.5"^^xsd:float']
 )
@@ -165,7 +161,6 @@ def test_plain_value_of_a_row_finds_its_own_term_or_is_refused(broker, term):
     run_in_node(SETUP + source, url=broker.http, term=term)
 
 
-@pytest.mark.promise
 def test_values_that_were_not_read_are_accepted_whatever_rows_have_had(run):
     run("""
       await broker.update(`${XSD} INSERT DATA { <urn:s> <urn:p> ${objects.join(", ")}, "1"^^xsd:int }`);

@@ -93,7 +93,6 @@ def test_invalid_query_in_one_tile_leaves_the_others_live(page, broker):
     expect(tile(page, "b")).to_contain_text("17")
 
 
-@pytest.mark.promise
 def test_number_tile_has_the_chosen_decimals_and_warns_above_its_limit(page, empty_broker):
     post_update(empty_broker, "INSERT DATA { <urn:c> <urn:value> 20 }")
     choose_action(page, "Actions for c", "Edit")

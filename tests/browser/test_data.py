@@ -244,7 +244,6 @@ def test_deleting_all_data_keeps_the_dashboards(page, broker):
     assert count_quads(broker) == 1
 
 
-@pytest.mark.promise
 def test_overview_loads_in_a_tab_that_was_opened_in_the_background(browser, building):
     with open_page(browser, building.http, "update") as page:
         page.evaluate("Object.defineProperty(document, 'hidden', { value: true }) && null")

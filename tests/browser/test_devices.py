@@ -105,7 +105,6 @@ def list_reading_queries(broker):
     return [sparql for sparql in subscribed_queries(broker) if "?device" in sparql]
 
 
-@pytest.mark.promise
 def test_list_follows_readings_places_and_alarms_with_trouble_first(site, browser):
     report(site, "a1", 12, temperature=21.5, humidity=50, battery=90)
     report(site, "valve", state="<b>heat</b>", open=False)

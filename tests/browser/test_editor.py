@@ -131,7 +131,6 @@ ROWS = """VALUES (?name ?n ?time) { ("a" 1 "2026-05-01T11:30:00.5Z"^^xsd:dateTim
 LONG_NUMBERS = "SELECT * { VALUES (?name ?n) { ('a' 9007199254740992) ('b' 9007199254740993) } }"
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("template", "condition", "names"),
     [

@@ -163,7 +163,6 @@ def test_missing_include_is_reported_and_can_be_added(page):
     expect(page.get_by_role("form", name="Update SET")).to_be_visible()
 
 
-@pytest.mark.promise
 def test_form_follows_a_changed_default_in_an_included_file(page):
     def open_with_default(value):
         base = json.dumps(PROFILE).replace("21.5", value)

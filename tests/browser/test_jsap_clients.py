@@ -147,7 +147,6 @@ def compare(page, broker, path, included_paths=()):
     return {name: outcome for (_, name, _), outcome in zip(steps, expected, strict=True)}
 
 
-@pytest.mark.promise
 def test_prefixes_typed_defaults_limits_and_graphs_work_as_in_the_client(shared_page, broker, tmp_path):
     path = tmp_path / "things.yaml"
     path.write_text(PROFILE, encoding="utf-8")
@@ -158,10 +157,7 @@ def test_prefixes_typed_defaults_limits_and_graphs_work_as_in_the_client(shared_
 
 @pytest.mark.needs_data("jsap")
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize(
-    "name",
-    [pytest.param(name, marks=[pytest.mark.promise] if name == "qudt.org.jsap" else []) for name in REAL_PROFILES],
-)
+@pytest.mark.parametrize("name", REAL_PROFILES)
 def test_real_profile_works_as_in_the_client(shared_page, broker, name):
     path = JSAP_DATA / name
     compare(shared_page, broker, path, [path.with_name(included) for included in INCLUDES.get(name, [])])

@@ -11,7 +11,7 @@ from browser.actions import PANEL, query_status, select_tab, set_editor_text
 from playwright.sync_api import expect
 from support.pages import until_handled
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 EXPECTED_CONSOLE_ERRORS = ("Failed to load resource",)
 FILLER_COUNT = 310_000
 

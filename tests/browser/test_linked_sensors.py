@@ -63,7 +63,6 @@ def test_room_shows_the_live_value_of_its_sensor(page, empty_broker, model):
     assert_incremental(empty_broker)
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize(
     "result", ["sosa:hasSimpleResult {} ; qudt:unit {}", "sosa:hasResult [ qudt:value {} ; qudt:unit {} ]"]
 )

@@ -63,7 +63,6 @@ def dashboard(shared_page, empty_broker):
     return shared_page
 
 
-@pytest.mark.promise
 def test_update_whose_response_was_lost_is_applied_once_also_after_a_reload(shared_page, empty_broker):
     page = shared_page
     status = page.locator("#update-status")
@@ -219,7 +218,7 @@ def save_without_response(page):
         expect(page.locator("dialog output.error")).to_contain_text("did not confirm")
 
 
-@pytest.mark.parametrize("change", [pytest.param("removal", marks=pytest.mark.promise), "renaming"])
+@pytest.mark.parametrize("change", ["removal", "renaming"])
 def test_repeated_save_adds_no_tile_after_the_change_of_another_editor(dashboard, broker, change):
     click_button(dashboard, "Add tile")
     dashboard.get_by_role("dialog").get_by_label("Title").fill("b")
@@ -264,7 +263,6 @@ def start_widening(page):
     expect(tile(page, "a")).to_have_css("--width", "6")
 
 
-@pytest.mark.promise
 def test_drag_saves_only_the_dimension_that_it_has_changed(dashboard, broker):
     start_widening(dashboard)
     store_tiles(broker, tiles=[TILE | {"title": "b"}, TILE | {"height": 5}])

@@ -110,7 +110,6 @@ def describe_clusters(clusters):
     return [(position(cluster["seed"]), {place["id"] for place in cluster["places"]}) for cluster in clusters]
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(12))
 def test_each_place_joins_the_nearest_marker_whatever_the_order(call, seed):
     generator = random.Random(seed)
@@ -132,7 +131,6 @@ def test_each_place_joins_the_nearest_marker_whatever_the_order(call, seed):
     assert describe_clusters(cluster_places(call, places)) == describe_clusters(clusters)
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(8))
 def test_marker_stands_in_the_town_and_not_on_the_places_around_it(call, seed):
     generator = random.Random(seed)
@@ -154,7 +152,6 @@ def test_urgent_place_leaves_distant_markers_where_they_are(call):
         assert describe_clusters(cluster_places(call, places))[-20:] == before[-20:]
 
 
-@pytest.mark.promise
 def test_painted_pixel_has_the_color_of_the_nearest_dot_of_the_highest_rank(call):
     generator = random.Random(1)
     dots = [[generator.randint(-2, 31), generator.randint(-2, 21), index % 3, index] for index in range(40)]

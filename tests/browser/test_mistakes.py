@@ -7,7 +7,7 @@ from browser.actions import post_update, query_problem, row_count, run_query, se
 from playwright.sync_api import expect
 from support.pages import open_page
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 WHERE = "{ ?t <urn:owner> ?p { ?t <urn:needs> ?k FILTER(!BOUND(?p)) } }"
 SPELLING = "?t <urn:owner> ?p ."

@@ -34,7 +34,6 @@ TEXTS = [
 ]
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("text", TEXTS)
 def test_js_and_python_substitute_a_value_for_a_variable_into_the_same_sparql(call, text):
     term = "<urn:term>"
@@ -57,7 +56,6 @@ def test_substituting_a_variable_that_the_query_assigns_with_as_or_values_is_rej
     assert message == "cannot bind ?v: the text assigns it"
 
 
-@pytest.mark.promise
 def test_js_and_python_accept_and_reject_the_same_xsd_literal_values(call):
     kinds = [datatype.removeprefix(XSD) for datatype in (*sorted(CHECKED_DATATYPES), f"{XSD}string")]
     texts = ["21,5", "21.5", " 7 ", "-.5", "1e3", "INF", "true", "warm", "2026-05-01", "2026-05-01T06:00:00"]
@@ -107,7 +105,6 @@ def test_removing_a_duplicate_result_row_drops_one_copy_and_removing_an_absent_r
     }
 
 
-@pytest.mark.promise
 def test_arranged_rows_equal_any_order_with_duplicates(call):
     generator = random.Random(1)
     states = [[generator.randrange(8) for _ in range(generator.randrange(10))] for _ in range(200)]
@@ -154,7 +151,6 @@ def test_time_without_a_zone_is_read_as_utc(call):
     ]
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("order", [[], [["value", True]], [["sensor", False], ["value", False]]])
 @pytest.mark.parametrize("sensor_count", [1, 6, 400])
 def test_rows_changed_in_place_equal_the_results_after_random_notifications(call, order, sensor_count):
@@ -213,7 +209,6 @@ CHECK_DASHBOARD_FILES = r"""Promise.all(arguments[0].map(encoded => {
 })).then(JSON.stringify)"""
 
 
-@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_js_and_python_find_the_same_problems_in_a_dashboard_file(call):
     contents = [content for content, _, _ in CASES] + list(generate_files(examples(4000)))

@@ -48,7 +48,6 @@ def test_page_updates_and_subscribes_only_if_its_origin_is_listed(browser, broke
         target.stop()
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("page_host", ["elsewhere.example", "rebound.example", "localhost"])
 def test_default_broker_admits_only_pages_of_this_machine(resolving_browser, page_host):
     """The test supplies the page itself."""
@@ -197,7 +196,6 @@ def servers():
         yield target, relay, tracker
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("host", ["127.0.0.1", "broker.internal"])  # only the first gets Sec-Fetch-Site
 def test_other_site_reaches_no_data_on_any_port_but_can_link_to_the_page(resolving_browser, servers, host):
     target, relay, tracker = servers

@@ -43,7 +43,6 @@ def test_results_download_as_csv_and_json(page):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_csv_download_keeps_formulas_as_text_and_negative_numbers_as_numbers(page):
     run_query(page, "SELECT ?a { VALUES ?a { '=1+1' '@SUM(A1)' '-2+3' -2.5 } }")
     expect(row_count(page)).to_have_text("4 rows")
@@ -51,7 +50,6 @@ def test_csv_download_keeps_formulas_as_text_and_negative_numbers_as_numbers(pag
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("separator", [",", ";", "\t"])
 def test_csv_download_has_no_formula_with_any_separator(page, separator):
     texts = ["ok;=1+1", "ok\t@SUM(A1)", "ok\n+1+1", 'ok;"=1+1"', "ok; -1+1", "5+SUM(A1)"]

@@ -177,7 +177,6 @@ def test_search_says_that_it_was_cut_short_if_one_resource_fills_the_rows(page, 
     expect(status(page)).to_have_class("error")
 
 
-@pytest.mark.promise
 def test_only_http_and_https_iris_of_other_sites_can_be_opened(page, broker):
     link = page.locator(".resource-iri a")
 

@@ -16,7 +16,7 @@ from support.pages import open_page
 from support.running import RunningBroker
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SETTINGS = """
 [inputs.posts]
 receive = true

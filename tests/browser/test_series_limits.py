@@ -14,7 +14,7 @@ from playwright.sync_api import expect
 from support.running import RunningBroker
 from support.value_histories import HTTP
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 SETTINGS = """
 [inputs.gauges]
 receive = true

@@ -121,7 +121,6 @@ def test_rows_follow_an_unselected_expression_unless_the_user_sorts_them(page, b
         heading.click()
 
 
-@pytest.mark.promise
 def test_pause_freezes_the_table_without_losing_rows(page, broker):
     subscribe(page, "SELECT ?o { <urn:paused> <urn:p> ?o }")
     page.get_by_role("button", name="Recent changes").click()

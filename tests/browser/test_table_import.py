@@ -132,7 +132,6 @@ def test_corrected_import_gives_the_same_quads_as_spark_with_the_saved_mapping(
     assert parse_triples(stored.content) == parse_triples(parts)
 
 
-@pytest.mark.promise
 def test_nothing_is_imported_until_the_questions_are_answered(page, broker):
     form = open_file(page, "meter.csv", "Zeit;kWh\n13.01.2026 08:00;998\n14.01.2026 08:00;1.012\n")
     expect(form.get_by_label("Question")).to_have_count(2)
@@ -157,7 +156,6 @@ def select_rows(broker, query):
     return sorted(tuple(cell["value"].rpartition("/")[2] for cell in row.values()) for row in rows)
 
 
-@pytest.mark.promise
 def test_roles_of_a_table_that_is_not_plain_are_changed_and_confirmed(page, broker):
     text = "Appliance;Zeit;Temp\nfridge;2025-04-13T08:00:03Z;4,5\nfreezer;2025-04-13T08:00:17Z;-18,5\n"
     form = open_file(page, "kitchen.csv", text)

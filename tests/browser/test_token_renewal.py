@@ -64,7 +64,7 @@ def publish(secured, body):
 @pytest.mark.parametrize(
     ("route", "path"),
     [
-        pytest.param("streams", "/streams", marks=pytest.mark.promise),
+        ("streams", "/streams"),
         ("operations", "/metrics"),
         ("data", "/query"),
         ("data?history=values", "/history"),
@@ -139,7 +139,6 @@ def shorten_retries(route):
     route.fulfill(response=response, body=response.text().replace("MAX_RETRY_MS = 8000", "MAX_RETRY_MS = 1"))
 
 
-@pytest.mark.promise
 def test_events_vanish_when_the_right_to_follow_is_withdrawn(page, secured):
     log_in(page, secured, "follower")
     select_tab(page, "Streams")

@@ -20,7 +20,7 @@ from support.running import RunningBroker
 from support.value_histories import HTTP
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 # The quick start's site, and an input with units.
 SETTINGS = """
 [inputs.posts]

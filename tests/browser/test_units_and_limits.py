@@ -93,7 +93,6 @@ def save_both_widths(page, name):
     page.set_viewport_size(desktop)
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("options", "value", "context", "expected"),
     [
@@ -119,14 +118,12 @@ def test_unit_and_limits_of_a_value(call, options, value, context, expected):
     assert [result["unit"], [limit["value"] for limit in result["limits"]], len(result["problems"])] == expected
 
 
-@pytest.mark.promise
 def test_each_unit_of_an_import_is_shown_as_one_of_its_symbols(call):
     iris = list(SYMBOL_BY_UNIT_IRI)
     symbols = call("rdf/units", "arguments.map(it.unitSymbol)", *iris)
     assert [UNIT_IRI_BY_SYMBOL.get(symbol, QUDT_UNIT + symbol) for symbol in symbols] == iris
 
 
-@pytest.mark.promise
 def test_group_is_not_split_by_limits_and_has_no_value_in_mixed_units(shared_page, broker):
     page = shared_page
     areas = "PREFIX x: <http://example.org/> SELECT * { ?sensor x:area ?area ; x:limit ?warnAbove } # by area"
@@ -153,7 +150,6 @@ def test_group_is_not_split_by_limits_and_has_no_value_in_mixed_units(shared_pag
     save_both_widths(page, "groups")
 
 
-@pytest.mark.promise
 def test_limit_in_a_text_applies_or_is_reported_also_in_the_preview(shared_page, broker):
     page = shared_page
     rows = PRESENT.replace("?unit {", "?unit ?warnAbove { ?sensor ex:limit ?warnAbove .")
@@ -176,7 +172,6 @@ def test_limit_in_a_text_applies_or_is_reported_also_in_the_preview(shared_page,
     expect(dialog.locator("output", has_text="“high”")).to_be_visible()
 
 
-@pytest.mark.promise
 def test_file_of_daily_sums_has_the_local_days_of_the_bars(browser, broker):
     for day in (25, 26, 27):
         report(broker, "meter", datetime(2020, 10, day, tzinfo=UTC) - timedelta(hours=12), energy=day)
@@ -208,7 +203,6 @@ def test_key_query_keeps_its_graphs_when_its_limits_are_left_out(call, broker):
     assert response.text.split() == ["s", "urn:a"]
 
 
-@pytest.mark.promise
 def test_key_query_of_points_may_have_only_limits_but_no_misspelled_key(shared_page, broker):
     page = shared_page
     show(
@@ -230,7 +224,6 @@ def test_key_query_of_points_may_have_only_limits_but_no_misspelled_key(shared_p
     expect(tile(page, "Typo")).to_contain_text("?propety")
 
 
-@pytest.mark.promise
 def test_limit_of_single_rows_applies_to_their_average_but_not_to_their_sum(shared_page, broker):
     rows = {"sparql": "SELECT * { VALUES (?value ?warnAbove) { (35 30) (40 30) } }", "view": "number"}
     tiles = [rows | {"title": name, "options": {"summary": name, "warnAbove": "100"}} for name in ("average", "sum")]

@@ -172,7 +172,6 @@ def test_inferred_fact_appears_once_with_a_mark_and_cannot_be_edited(open_with, 
     expect(page.locator(".resource-view .view-header .class-badge")).to_have_text(["Room", "Space"])
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("graph", ["", "GRAPH :g"])
 def test_mark_of_an_inferred_value_opens_its_proof(open_with, axe, graph):
     schema = ":exact rdfs:subPropertyOf :value . :in owl:inverseOf :has ."
@@ -293,7 +292,7 @@ READING = f"{{0}} {SIMPLE_RESULT} 21.5 ; {HAS_RESULT} {{1}} . {{1}} {NUMERIC_VAL
 
 @pytest.mark.parametrize(
     ("observation", "result", "graph"),
-    [pytest.param(":s", ":r", "", marks=pytest.mark.promise), (":s", "_:r", "GRAPH :g"), (":o", ":s", "")],
+    [(":s", ":r", ""), (":s", "_:r", "GRAPH :g"), (":o", ":s", "")],
 )
 def test_corrected_reading_has_one_value(open_with, broker, observation, result, graph):
     triples = READING.format(observation, result) + READING.format(":other", ":otherResult")

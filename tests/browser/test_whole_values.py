@@ -15,7 +15,7 @@ from support.pages import open_page
 from support.running import RunningBroker
 from support.value_histories import HTTP
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 SETTINGS = """
 [history.use]
 query = "SELECT * { ?meter <urn:kwh> ?kwh ; <urn:at> ?at }"

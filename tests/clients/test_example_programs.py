@@ -32,7 +32,6 @@ def run_example(name, url):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_too_warm_example_reports_rooms_crossing_the_threshold(fresh_broker):
     with connect(fresh_broker.http) as app:
         app.update(SET, room=Iri("urn:hall"), t=27)

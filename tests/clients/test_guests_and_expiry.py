@@ -70,7 +70,6 @@ def test_guests_refused_call_in_javascript_is_sent_once_and_the_calls_around_it_
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_update_with_a_refused_token_in_javascript_loses_no_call_of_the_next_user(secured):
     source = """
       const broker = new Triplewire(url, { token: () => "invalid", retryMs: 100 });

@@ -12,7 +12,7 @@ from triplewire.clients.connections.outbox import UpdateOutbox
 from triplewire.clients.streams import StreamPublisher, new_item
 from triplewire.clients.streams.last_seen import LastSeenPositionFile
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 
 def run_until_power_fails(root, script, url):

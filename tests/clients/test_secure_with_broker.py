@@ -251,7 +251,6 @@ def test_changes_missed_while_token_was_expired_arrive_merged_after_its_renewal(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_untrusted_certificate_is_rejected_unless_verification_is_off(broker, tls):
     with (
         SparqlClient(broker.https, authorization=lambda: "token") as client,
@@ -293,7 +292,6 @@ def test_subscribe_raises_if_identity_may_not_register(credentials, settings, br
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_register_login_and_logout_commands_grant_and_revoke_access_without_leaking_token(
     broker, tls, capsys, configuration
 ):
@@ -339,7 +337,6 @@ def test_commands_read_token_from_file_or_environment(  # noqa: PLR0917
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_broker_debug_log_contains_no_tokens(broker, credentials, settings):
     token = credentials("Ann").token().text
     with SparqlClient(broker.https, settings=settings, authorization=lambda: token) as client:

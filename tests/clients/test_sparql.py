@@ -191,7 +191,6 @@ def start_hanging_up_twice(server):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_async_client_can_update_upload_select_ask_construct_and_download(async_client, fake):
     await async_client.update(INSERT)
     await async_client.add_to_graph(b"<a:s> <a:p> 'o' .", "http://g/1")

@@ -37,7 +37,6 @@ def test_own(triplewire, n):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("n", range(2))
 def test_pytest_fixture_connects_a_profile_to_an_empty_embedded_broker_instead_of_its_host(triplewire, tmp_path, n):
     path = tmp_path / "own.jsap"
@@ -117,7 +116,6 @@ def site():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_settings_file_gives_the_application_but_does_not_reach_the_site(tmp_path, site):
     path = tmp_path / "broker.toml"
     path.write_text(SITE_SETTINGS.format(port=site.server_port, url=site.url, folder=tmp_path))

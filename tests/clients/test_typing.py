@@ -109,7 +109,6 @@ def run_pyright(folder):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("run_checker", [run_mypy, run_pyright])
 def test_checker_accepts_documented_programs_and_rejects_misspellings(tmp_path, run_checker):

@@ -170,7 +170,6 @@ async def test_async_client_configured_by_a_profile_is_notified_of_its_own_updat
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_subscription_continues_after_persistent_broker_restarts(tmp_path):
     data = ("--data", str(tmp_path))
     first = RunningBroker.start(*data, memory=False)
@@ -203,7 +202,6 @@ def test_subscription_continues_after_persistent_broker_restarts(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_rows_are_reported_as_removed_after_broker_restarts_empty():
     first = RunningBroker.start()
     port = ("--set", f"websocket.port={urlsplit(first.ws).port}")
@@ -234,7 +232,6 @@ def test_load_command_preserves_blank_nodes_across_graphs_and_batches(broker, cl
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_broker_serves_directory_written_by_load_command(tmp_path):
     (tmp_path / "a.ttl").write_text("<a:s> <a:p> 1 .")
     assert cli.run(["load", "--data", str(tmp_path / "data"), str(tmp_path / "a.ttl")]) == 0

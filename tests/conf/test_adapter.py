@@ -15,7 +15,6 @@ from triplewire.conf.monitoring.topics_manager import TopicMappingManager, Topic
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_mqtt_messages_update_an_observation_only_while_their_topic_is_mapped_to_it(
     profile_for, broker, mosquitto, quick
 ):

@@ -45,7 +45,6 @@ def certificate(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_mqtt_messages_arrive_over_tls(mosquitto_with, certificate, quick):
     authority, key = certificate
     mosquitto = mosquitto_with(f"certfile {authority}", f"keyfile {key}")

@@ -65,7 +65,6 @@ def shown(tmp_path_factory):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_broker_exports_every_metric_in_alerts_and_dashboard(shown):
     """A misspelled metric would silence an alert or leave a panel empty."""
     asked = metrics_of([*(rule["expr"] for rule in RULES), *SHOWN])

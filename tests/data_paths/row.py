@@ -55,7 +55,6 @@ class Row(ABC):
         part: The component under which `/health` reports the path's problems.
         outage_cause: A text that the problem must have while the peer is unreachable.
         first_sync: A pattern for the file that the broker syncs for each number, before it confirms that.
-        promised: The columns that CI runs for each change.
         broker: The program whose `/health` is watched.
         expected: The numbers that must arrive, each once.
     """
@@ -64,7 +63,6 @@ class Row(ABC):
     part = ""
     outage_cause = HOST
     first_sync = "*.twj"
-    promised = ()
 
     def __init__(self, site):
         self.site = site

@@ -3,33 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import threading
 
 from support.applications import MOSQUITTO, Mosquitto
-from support.kafka import RunningKafka
 from support.requirements import missing
 from support.running import RunningBroker
 from support.simulated_disk import SimulatedDisk
 
 from .link import KafkaLink, Link
-
-
-class SharedKafka:
-    """The Kafka server of all cells, which starts when the first one needs it."""
-
-    def __init__(self, folder):
-        self._folder = folder
-        self._lock = threading.Lock()
-        self._running = None
-
-    def get(self):
-        with self._lock:
-            self._running = self._running or RunningKafka.start(self._folder)
-            return self._running
-
-    def close(self):
-        if self._running is not None:
-            self._running.kill()
 
 
 class Site(contextlib.ExitStack):

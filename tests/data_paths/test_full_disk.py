@@ -136,7 +136,6 @@ def is_published(data):
         return OwnerFile.find_running_broker(data)
 
 
-@pytest.mark.promise
 def test_nearly_full_disk_is_a_problem_that_names_what_takes_the_space(site):
     plant = Plant(site)
     assert plant.read_health()["status"] == "ok"
@@ -155,7 +154,6 @@ def test_warning_can_be_turned_off(site):
     assert Plant(site, "store.min_free_bytes=0").read_health()["status"] == "ok"
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("end", ["stop", "kill"])
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 @pytest.mark.parametrize("was_full", [False, True])
@@ -189,7 +187,6 @@ def test_broker_starts_on_a_full_disk_and_recovers_without_another_restart(site,
     plant.expect_recovery()
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_lower_keep_bytes_and_a_restart_free_a_disk_that_the_journal_has_filled(site, engine):
     """This is the remedy in the manual. Until the operator applies it, the settings keep every record."""
@@ -218,7 +215,6 @@ def test_lower_keep_bytes_and_a_restart_free_a_disk_that_the_journal_has_filled(
     assert shutil.disk_usage(plant.disk).free > 3_000_000
 
 
-@pytest.mark.promise
 def test_pruning_spares_the_records_of_a_history_that_waits_for_space(site):
     plant = Plant(site, *SMALL_SEGMENTS)
     history = plant.data / "history" / "a.sqlite"
@@ -242,7 +238,6 @@ def test_pruning_spares_the_records_of_a_history_that_waits_for_space(site):
     plant.expect_recovery()
 
 
-@pytest.mark.promise
 def test_output_gets_each_change_that_arrives_while_its_queue_has_no_space(site):
     plant = Plant(site, f"outputs.a.directory={site.folder / 'disk'}", data="data")
     plant.expect_recovery()

@@ -21,7 +21,7 @@ from triplewire.broker.config.stream_checks import ALLOWED_SETTINGS_BY_STREAM_KI
 
 from . import rows
 from .row import COLUMNS, CannotOccur, Row
-from .site import SharedKafka, Site
+from .site import Site
 
 pytestmark = pytest.mark.slow
 
@@ -52,9 +52,7 @@ def find_rows():
 
 ROWS = list(find_rows())
 CELLS = [
-    pytest.param(
-        row, column, id=f"{row.__name__}-{column}", marks=pytest.mark.promise if column in row.promised else ()
-    )
+    pytest.param(row, column, id=f"{row.__name__}-{column}")
     for row in ROWS
     for column in COLUMNS
     if callable(getattr(row, column, None))
@@ -73,21 +71,19 @@ def run_cell(row, column, site):
 
 
 @pytest.fixture(scope="module")
-def outcomes(request, tmp_path_factory):
+def outcomes(request, tmp_path_factory, shared_kafka):
     """Run the cells that were selected, in the order of their tests, and return the future of each."""
-    kafka = SharedKafka(tmp_path_factory.mktemp("kafka"))
     pool = ThreadPoolExecutor(CONCURRENT_CELLS)
     futures = {}
     for item in request.session.items:
         if getattr(item, "function", None) is test_cell:
             row, column = item.callspec.params["row"], item.callspec.params["column"]
-            site = Site(tmp_path_factory.mktemp(f"{row.__name__}-{column}"), kafka)
+            site = Site(tmp_path_factory.mktemp(f"{row.__name__}-{column}"), shared_kafka)
             futures[row, column] = pool.submit(run_cell, row, column, site)
     # pytest changes `os.environ` after each test, which would break a cell that is copying it for a new process.
     wait(futures.values(), timeout=900)
     yield futures
     pool.shutdown(cancel_futures=True)
-    kafka.close()
 
 
 @pytest.mark.timeout(1000)
@@ -96,12 +92,10 @@ def test_cell(outcomes, row, column):
     outcomes[row, column].result()
 
 
-@pytest.mark.promise
 def test_every_kind_has_a_row():
     assert {kind for row in ROWS for kind in row.covers} == set(list_kinds())
 
 
-@pytest.mark.promise
 def test_every_cell_has_a_test_or_a_reason():
     cells = {(row.__name__, column): getattr(row, column, None) for row in ROWS for column in COLUMNS}
     assert not [name for name, cell in cells.items() if not (callable(cell) or isinstance(cell, CannotOccur))]

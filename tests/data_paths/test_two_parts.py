@@ -40,7 +40,6 @@ def describe_silent_inputs(names):
     return {name: {"receive": True, "update": format_reading(0), "max_silence_s": 0.1} for name in names}
 
 
-@pytest.mark.promise
 def test_health_and_status_name_both_failing_sections_of_each_kind(site):
     unreachable_url = f"http://{HOST}:{free_port()}"
     output = {"url": unreachable_url, "query": "SELECT ?n { ?s <urn:n> ?n }"}

@@ -30,7 +30,6 @@ def select(url, query):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.timeout(900)
 def test_live_sparql_path_builds_one_application(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -55,7 +54,6 @@ def test_guide_readme_and_demo_record_the_same_readings():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.timeout(900)
 def test_recipes_of_all_pages_meet_at_one_sensor(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)

@@ -66,7 +66,6 @@ def find_dead_links(root):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_no_markdown_file_has_a_dead_link():
     dead_links = list(find_dead_links(ROOT.resolve()))
     assert not dead_links, "\n".join(dead_links)

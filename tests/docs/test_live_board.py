@@ -72,7 +72,6 @@ def broker(feed, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_board_has_the_departures_that_the_feed_predicts(feed, broker):
     rng = Random(1)
     calls = "".join(

@@ -27,9 +27,7 @@ pytestmark = pytest.mark.slow
 
 
 def _parameter(path):
-    # The other pages of the guide run together in `test_guide.py`.
-    marks = [pytest.mark.promise] if path.name in {"rooms.md", "live-board.md", "networks.md"} else []
-    return pytest.param(path, id=path.relative_to(DOCS).as_posix(), marks=marks)
+    return pytest.param(path, id=path.relative_to(DOCS).as_posix())
 
 
 @pytest.mark.parametrize("path", [_parameter(path) for path in WRITTEN_PAGES if path not in WITH_OWN_TEST])

@@ -164,7 +164,6 @@ def test_broker_without_these_features_does_not_import_them():
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize(("seed", "engine"), [(1, "memory"), (2, "disk")])
 def test_leader_and_follower_equal_the_naive_fixpoint_across_kills(start, tmp_path, seed, engine):
     rng, asserted, query = Random(seed), Store(), "SELECT * { ?x a ?c ; ?p ?y }"

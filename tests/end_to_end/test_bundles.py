@@ -13,7 +13,7 @@ from support.waiting import until
 
 from triplewire.clients import ClientSettings, connect
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 APPEND = "INSERT { [] <urn:item> ?item; <urn:place> ?n } WHERE { SELECT (COUNT(*) AS ?n) { ?s <urn:place> ?any } }"
 ITEMS = "SELECT ?n ?item { ?s <urn:item> ?item; <urn:place> ?n }"

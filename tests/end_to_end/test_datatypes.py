@@ -19,7 +19,7 @@ from support.stub_endpoint import StubEndpoint
 from triplewire.broker.values.namespaces import XSD
 from triplewire.clients import cli
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 LATITUDE = "51.50735089999999999999"
 READINGS = f"""

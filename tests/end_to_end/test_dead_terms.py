@@ -65,7 +65,6 @@ def wait_for_rewrite(broker):
     wait_until(lambda: read_health(broker)["dataset"]["dead_bytes"] < 5 * ROUND_BYTES, message=lambda: broker.log)
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("isolation", ["process", "thread"])
 def test_leader_and_follower_level_off_while_they_serve(tmp_path, start, isolation):
     """Inference, a trigger and a history read the store too, and must not keep its old files open."""
@@ -102,7 +101,6 @@ def test_leader_and_follower_level_off_while_they_serve(tmp_path, start, isolati
     assert has_observations(follower, 15)
 
 
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize(
     ("is_follower", "sync", "loses_power"),
     [

@@ -12,7 +12,7 @@ import httpx
 import pytest
 from support.running import RunningBroker
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 INSERT = "INSERT DATA { <urn:s> <urn:p> 1 }"
 DIRECTORY = Path("triplewire-data")

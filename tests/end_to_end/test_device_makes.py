@@ -27,7 +27,7 @@ from support.waiting import wait_until
 from triplewire.clients.cli import cli
 from triplewire.clients.commands.library_log import configure_library_log
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 ZONE = ZoneInfo("Europe/Berlin")
 STEP = timedelta(minutes=30)

@@ -63,7 +63,6 @@ def test_wrong_update_is_undone_by_loading_the_restored_state(reasoning, data, t
     assert find_types_without_thermometers(reasoning) == []
 
 
-@pytest.mark.promise_cases(3)
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("order", ["as dumped", "reversed", "shuffled", "schema last"])
 def test_dump_that_exceeds_the_limits_of_one_request_is_loaded_in_any_line_order(reasoning, tmp_path, order):
@@ -146,7 +145,6 @@ def test_load_warns_of_a_part_of_a_dump(reasoning, tmp_path, capsys):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("names", [["dump.nq", "sensor.nt"], ["sensor.nt", "dump.nq"]])
 def test_triple_that_one_of_several_files_asserts_is_asserted_in_a_new_directory(reasoning, tmp_path, names):
     (tmp_path / "dump.nq").write_bytes(download(reasoning))

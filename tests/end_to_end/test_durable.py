@@ -37,7 +37,6 @@ def query_rows(broker, query):
 
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.slow
-@pytest.mark.promise
 def test_concurrent_increments_are_all_applied(tmp_path, mode):
     broker = start_broker(mode, tmp_path)
     try:
@@ -60,7 +59,6 @@ def test_concurrent_increments_are_all_applied(tmp_path, mode):
 
 @pytest.mark.parametrize("mode", ["journal", "disk"])
 @pytest.mark.slow
-@pytest.mark.promise
 def test_damaged_journal_prevents_start_until_repaired(tmp_path, mode):
     broker = start_broker(mode, tmp_path, "--set=journal.segment_bytes=2000")
     for number in range(60):

@@ -9,7 +9,7 @@ from support.reloading import ReloadableBroker
 from support.secured import SecuredBroker
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 INFERENCE = {"rules": ["rdfs-plus"], "graphs": ["urn:g"]}
 DATA = "INSERT DATA { <urn:theme> rdfs:subPropertyOf <urn:subject> GRAPH <urn:g> { <urn:d> <urn:theme> <urn:old> } }"

@@ -17,7 +17,7 @@ import pytest
 from support.running import RunningBroker
 from support.waiting import TIMEOUT_S, wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 KILLS = int(os.environ.get("TRIPLEWIRE_KILLS", "4"))
 WRITERS = 3

@@ -18,7 +18,7 @@ from support.subscriber import AccumulatedResults, Subscriber, bag
 
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 G, H = NamedNode(f"{EX}g"), NamedNode(f"{EX}h")
 QUERY = f"SELECT * {{ GRAPH ?g {{ ?s <{EX}part> ?node . ?node <{EX}code> ?code }} }}"

@@ -18,7 +18,7 @@ from support.subscriber import Subscriber
 from triplewire.clients import connect
 from triplewire.clients.cli import run
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 WHERE = "{ ?t <urn:owner> ?p { ?t <urn:needs> ?k FILTER NOT EXISTS { ?p <urn:knows> ?k } } UNION { ?t <urn:b> ?k } }"
 QUERY = f"SELECT ?t {WHERE}"

@@ -46,7 +46,6 @@ def read_graphs(response):
     return [row["g"]["value"] for row in response.raise_for_status().json()["results"]["bindings"]]
 
 
-@pytest.mark.promise
 def test_token_reads_a_graph_of_inferred_triples_exactly_if_it_reads_the_source(tmp_path):
     settings = ("inference.rules=rdfs-plus", "inference.graphs=urn:g:*", "inference.reveals=default")
     with SecuredBroker(tmp_path, *settings, permissions=PERMISSIONS) as broker:

@@ -78,7 +78,6 @@ def read_objects(app, subject):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_calls_keep_their_order_and_refused_ones_do_not_hold_up_the_rest(broker, token):
     refusals = []
     with (

@@ -67,7 +67,7 @@ def put(broker, edition, end=""):
     return httpx.put(url, content=body, headers={"Content-Type": "text/turtle"}, timeout=120).status_code
 
 
-@pytest.mark.parametrize("engine", [pytest.param("memory", marks=pytest.mark.promise), "disk"])
+@pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_states_are_whole_and_in_order_through_failures_and_a_kill(tmp_path, engine):
     shapes = f"--set=validation.shapes={write_shapes(tmp_path, SENSOR_SHAPE)}"
     arguments = [f"--data={tmp_path}/data", f"--set=store.engine={engine}", shapes, "--set=validation.refuse=true"]

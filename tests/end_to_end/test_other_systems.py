@@ -87,7 +87,6 @@ def test_boot_is_identified_without_proc(monkeypatch, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_windows_imports_every_client_class_and_command():
     result = subprocess.run(WINDOWS, capture_output=True, text=True, check=False)
     assert result.returncode == 0, result.stderr

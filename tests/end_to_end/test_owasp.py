@@ -31,7 +31,6 @@ def status_and_error(response):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_api1_client_cannot_use_subscription_or_token_of_another_client(broker):
     """Broken object level authorization."""
     mine, other = broker.token("all"), broker.token("admin")
@@ -86,7 +85,6 @@ def test_api2_token_in_url_cookie_or_form_is_ignored(broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_api2_secret_guesses_are_rate_limited(tmp_path):
     with SecuredBroker(tmp_path, "security.attempts_per_minute=5") as secured:
         secured.token("reader")
@@ -113,7 +111,6 @@ def test_api3_responses_omit_secrets_and_unreadable_quads(broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_api4_request_rate_and_size_are_limited(tmp_path):
     """Unrestricted resource consumption."""
     settings = ("limits.client_requests_per_s=0.01", "limits.client_burst=5", "limits.query_chars=1000")
@@ -151,7 +148,6 @@ def test_api5_admin_routes_require_the_admin_scope(broker, method, path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_api6_registration_attempts_are_rate_limited(tmp_path):
     """Unrestricted access to sensitive business flows."""
     with SecuredBroker(tmp_path, "security.attempts_per_minute=5") as secured:

@@ -76,7 +76,6 @@ def select(broker, headers, query):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_each_user_reads_only_their_own_notes(broker):
     for name in ("ann", "bob"):
         with connect(
@@ -145,7 +144,6 @@ def test_invited_people_have_their_own_graphs_within_their_roles(broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("permissions", "settings", "is_limited"),
     [
@@ -173,7 +171,6 @@ def test_role_without_a_group_has_no_other_users_graph(tmp_path, permissions, se
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_follower_keeps_a_role_out_of_the_own_graphs_in_its_first_copy(tmp_path):
     leader = RunningBroker.start("--data", str(tmp_path / "leader"), memory=False)
     try:
@@ -189,7 +186,6 @@ def test_follower_keeps_a_role_out_of_the_own_graphs_in_its_first_copy(tmp_path)
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_permissions_that_would_make_an_alarm_rule_reveal_data_wait_for_its_graph(tmp_path):
     rule = '[alarms.a]\nquery = "SELECT * { GRAPH ?g { ?s <urn:p> ?v } }"\nkey = "s"\nwhen = "?v > 1"\n'
     settings = tmp_path / "broker.toml"

@@ -25,7 +25,7 @@ from support.sharing import SharedDatasetCluster
 from support.waiting import wait_until
 from support.webhooks import WebhookServer
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 READINGS = packed.generate_readings(random.Random(1), 150)
 ALARMS = packed.compute_alarms(READINGS)

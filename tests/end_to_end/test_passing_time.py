@@ -52,7 +52,6 @@ def start_broker(tmp_path):
             assert broker.stop() == 0
 
 
-@pytest.mark.promise
 def test_leader_and_follower_notify_rows_once_and_in_order_as_a_now_filter_becomes_true(start_broker):
     leader = start_broker()
     follower = start_broker("--follow", leader.http, data=None)

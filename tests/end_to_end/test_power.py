@@ -36,7 +36,7 @@ from triplewire.broker.journal.record import decode_record
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.segment import SegmentReader, list_segment_start_sequences, segment_path
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 WRITERS = 3
 

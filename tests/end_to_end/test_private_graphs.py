@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from support.secured import SecuredBroker
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 SETTINGS = """
 [validation]

@@ -20,7 +20,7 @@ from triplewire.broker.security.roles import Role
 from triplewire.broker.server.protection import check_protection
 from triplewire.clients import cli
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 RECORD = Path("triplewire-data/protection.json")
 SHAPES = """

@@ -9,7 +9,7 @@ from support.waiting import wait_until
 from triplewire.clients import BrokerRefused, connect
 from triplewire.clients.cli import run
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 VALUES = "SELECT ?o { { ?s ?p ?o } UNION { GRAPH ?g { ?s ?p ?o } } } ORDER BY ?o"
 INSERT = "INSERT DATA { <urn:s> <urn:p> 'public' GRAPH <urn:g> { <urn:s> <urn:p> 'staff' } }"

@@ -44,7 +44,6 @@ def broker(config):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(("name", "slot"), [("book", 1), ("book_range", 2)])
 def test_one_of_simultaneous_calls_wins_and_the_others_get_the_reason(broker, name, slot):
     assert race_for_slot([broker.http], name, slot) == {None: 1, "Taken": 49}

@@ -260,7 +260,6 @@ def open_events(broker, query, headers):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_event_stream_ends_when_token_expires_and_resumes_with_a_new_token(tmp_path):
     with SecuredBroker(tmp_path, "security.token_s=2", "limits.resume_s=600") as broker:
         query = "SELECT ?o { ?s <p> ?o }"
@@ -296,7 +295,6 @@ def test_revoking_a_client_ends_its_subscriptions_and_tokens(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_sighup_reloads_valid_permissions_and_ends_affected_subscriptions(tmp_path):
     with SecuredBroker(tmp_path) as broker, broker.subscriber() as client:
         query = {"params": {"query": NAMED_GRAPHS_QUERY}, "headers": broker.headers("some")}

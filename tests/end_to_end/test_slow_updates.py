@@ -11,7 +11,7 @@ from support.running import RunningBroker
 from triplewire.broker.errors import BrokerRefused
 from triplewire.clients import ClientSettings, SparqlClient, connect
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 LIMIT_S = 2
 NUMBERS = " ".join(f"<urn:n{number}> <urn:v> {number} ." for number in range(1000))

@@ -253,14 +253,12 @@ def test_texts_with_times_give_the_same_when_respelled(client, scenario, seed):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @GENERATED
 @given(grammar_scenarios, st.integers(0, 2**32))
 def test_texts_of_the_whole_grammar_give_the_same_when_respelled(client, scenario, seed):
     check_respellings(client, scenario, Random(seed), RESPELLINGS)
 
 
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", slow_after(2, range(examples(50))))
 @pytest.mark.hypothesis
 def test_now_subscriptions_rewritten_in_equivalent_syntax_change_at_the_same_moments(seed):

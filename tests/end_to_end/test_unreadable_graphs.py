@@ -126,7 +126,6 @@ def draw_data_update(draw, graph):
     return f"{PREFIX}{verb} DATA {{ GRAPH <{graph}> {{ {' . '.join(draw.sample(TRIPLES, 3))} }} }}"
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("seed", [1, 2])
 def test_client_cannot_distinguish_brokers_that_differ_in_an_unreadable_graph(tmp_path, seed):
     draw = random.Random(seed)
@@ -251,7 +250,6 @@ def draw_private_update(draw, name):
     return f"{PREFIX}{verb} DATA {{ GRAPH <{OWN_GRAPHS[name]}> {{ {' . '.join(draw.sample(PRIVATE_TRIPLES, 2))} }} }}"
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("seed", [1, 2])
 def test_user_cannot_distinguish_brokers_that_differ_in_the_own_graph_of_another(tmp_path, seed):
     draw = random.Random(seed)

@@ -15,7 +15,7 @@ from support.secured import PERMISSIONS, SecuredBroker
 from support.subscriber import values
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 SHOWN, HIDDEN = "urn:triplewire:summary:shown", "urn:triplewire:summary:hidden"
 RIGHTS = f'scopes = ["query", "subscribe"]\nread = ["{SHOWN}"]\n'

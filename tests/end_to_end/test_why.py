@@ -12,7 +12,7 @@ from support.running import RunningBroker
 from support.secured import SecuredBroker
 from support.waiting import TIMEOUT_S
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 RULES = """PREFIX : <http://example.org/>
 CONSTRUCT { ?node :fedBy ?node } WHERE { ?node a :Source }

@@ -125,7 +125,6 @@ def test_abandoned_result_streams_do_not_leak_memory(sparql, broker):
 
 # eclipse-rdf4j/rdf4j#431
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     "change",
     [

@@ -90,7 +90,6 @@ def concurrent_client(broker):
 
 # The guard's own tests cover every pattern with every kind of request. Here each pattern is sent in one way.
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(("name", "sender"), list(zip(PATTERNS, cycle(SENDERS), strict=False)))
 def test_too_deep_or_too_long_graph_pattern_is_rejected_with_the_name_of_the_limit(sparql, name, sender):
     response = SENDERS[sender](sparql, PATTERNS[name])
@@ -154,7 +153,6 @@ def test_deeply_nested_document_or_entity_bomb_is_rejected(sparql, media_type):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("text", [nest("[ <p> ", "1", "]"), nest("(", "1", ")")])
 def test_deeply_nested_turtle_is_accepted(sparql, text):
     """The Turtle parser does not recurse for blank nodes and collections."""

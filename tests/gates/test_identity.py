@@ -20,7 +20,6 @@ def test_config_section_without_a_client_identity_creates_no_oauth_token_source(
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("section", [FollowConfig, RelayConfig, StreamConfig, TrackerConfig])
 def test_login_trusts_the_configured_ca_and_stores_credentials_privately(section, tmp_path):
     credentials_file = tmp_path / "credentials.json"

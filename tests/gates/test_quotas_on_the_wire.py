@@ -6,7 +6,7 @@ import pytest
 from support.secured import SecuredBroker
 from support.waiting import wait_until
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")

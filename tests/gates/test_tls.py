@@ -77,7 +77,6 @@ def test_encrypted_private_key_is_rejected_without_prompting_for_a_password(auth
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_plain_and_tls_ports_serve_the_same_broker(broker, authority):
     with httpx.Client(verify=authority.context()) as http:
         for number, base in enumerate((broker.http, broker.https)):
@@ -134,7 +133,6 @@ def test_tls_before_version_1_2_is_rejected(broker, authority):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_sighup_reloads_the_certificate_without_affecting_open_connections(broker, authority):
     old_serial = get_serial_number(broker.https, authority)
     with (
@@ -165,7 +163,6 @@ def test_failed_reload_keeps_the_previous_certificate(broker, authority):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("port", ["https", "wss"])
 def test_silent_client_is_disconnected_after_the_handshake_timeout(authority, port):
     running = RunningBroker.start(*authority.settings(), "--set", "tls.handshake_s=0.3")

@@ -109,7 +109,6 @@ def test_table_of_expected_problems_covers_exactly_the_sample_profile_files():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("name", FILES)
 def test_profile_check_reports_exactly_the_known_mistakes_of_each_real_world_profile(name):
     assert {key_phrase(str(problem)) for problem in check(JSAP_DATA / name)} == EXPECTED[name]

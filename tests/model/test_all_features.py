@@ -39,14 +39,12 @@ def port():
         yield reservation.getsockname()[1]
 
 
-@pytest.mark.promise_cases(20)
 @pytest.mark.parametrize("seed", range(examples(250)))
 @pytest.mark.hypothesis
 def test_brokers_equal_the_naive_model_after_each_step(seed, brokers, port, tmp_path):
     run_scenario(seed, brokers, port, tmp_path, STEP_COUNTS[seed % len(STEP_COUNTS)])
 
 
-@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("seed", range(examples(100)))
 @pytest.mark.hypothesis
 def test_follower_on_disk_equals_the_naive_model_after_each_restart(seed, brokers, port, tmp_path):

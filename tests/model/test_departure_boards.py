@@ -181,7 +181,6 @@ class Network:
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", range(8))
 def test_boards_equal_the_model(seed, tmp_path):
     rng = Random(seed)

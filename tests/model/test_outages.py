@@ -74,7 +74,6 @@ def check_updates(broker, model, questions, off):
             wait_until(lambda expected=expected: read_alarms(broker, model) == expected == read_history(broker))
 
 
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", range(8))
 def test_all_features_agree_with_a_search_across_restarts(tmp_path, seed):
     rng = Random(seed)
@@ -89,7 +88,6 @@ def test_all_features_agree_with_a_search_across_restarts(tmp_path, seed):
             check_updates(broker, model, questions, off)
 
 
-@pytest.mark.promise
 def test_each_outage_of_one_update_reaches_the_subscriber_and_raises_its_alarms(tmp_path):
     grid, rng = Grid(1), Random(0)
     (tmp_path / "links.rq").write_text(LINK_RULES)

@@ -149,7 +149,6 @@ def check_peaks(site, steps, change_settings):
     assert not count_by_sensor(writer, "?sensor <urn:triplewire:openAlarm> ?alarm")
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("slowness", [SLOW_TO_START, SLOW_TO_EVALUATE], ids=["start", "evaluation"])
 def test_peaks_during_starts_and_reloads(slowness, tmp_path):
     path = tmp_path / "broker.toml"
@@ -165,7 +164,6 @@ def test_peaks_during_starts_and_reloads(slowness, tmp_path):
         site.stop()
 
 
-@pytest.mark.promise
 def test_peaks_during_a_takeover(kafka, tmp_path):
     path = tmp_path / "broker.toml"
     write_settings(path, build_settings(0, SLOW_TO_EVALUATE))

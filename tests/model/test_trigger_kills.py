@@ -63,7 +63,6 @@ class BrokersOnKafka(SharedDatasetCluster):
         self.start()
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("seed", range(examples(3)))
 @pytest.mark.hypothesis
 @pytest.mark.timeout(300)
@@ -75,7 +74,6 @@ def test_each_solution_has_one_result_after_kills_of_a_single_broker(seed, tmp_p
         deployment.stop()
 
 
-@pytest.mark.promise
 @pytest.mark.timeout(600)
 def test_each_solution_has_one_result_after_takeovers_on_kafka(kafka):
     deployment = BrokersOnKafka(kafka, *SETTINGS)

@@ -16,7 +16,7 @@ from support.subscriber import AccumulatedResults, Subscriber
 from support.tpch import PROLOGUE, QUESTIONS
 from support.tpch.data import KEY_COLUMNS, Wholesaler, format_triples
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 ORDER_COUNT, ROUND_COUNT, ORDERS_PER_ROUND = 600, 3, 25
 SQL_TYPES = {int: "INTEGER", str: "TEXT", date: "DATE", Decimal: "DECIMAL(15, 2)"}

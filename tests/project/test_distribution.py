@@ -134,7 +134,6 @@ def test_wheel_has_every_source_file_once(wheel):
 
 
 @packaging
-@pytest.mark.promise
 @pytest.mark.timeout(300)
 def test_build_in_a_clone_neither_takes_nor_leaves_files_of_other_versions(tmp_path):
     clone = copy_project(tmp_path)

@@ -22,7 +22,6 @@ def test_shell_example_prints_the_documented_output(fresh_broker, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_python_example_prints_the_initial_results_and_then_changes_until_ctrl_c(fresh_broker):
     code = find_block("from triplewire.clients").replace("http://localhost:8000", fresh_broker.http)
     expected = output_after("from triplewire.clients")

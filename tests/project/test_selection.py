@@ -1,4 +1,4 @@
-"""The choice of the tests that `make test-quick`, `make test-middle` and the parts of `make test-all` run."""
+"""The choice of the tests that `make test-quick`, `make test-promises` and the parts of `make test-all` run."""
 
 import os
 import subprocess
@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from support.selection import MIDDLE_EXPRESSION, QUICK_EXPRESSION, is_in_part
+from support.selection import QUICK_EXPRESSION, is_in_part
 
 TESTS_FOLDER = Path(__file__).parents[1]
 SLOW_MODULE = "import pytest\npytestmark = pytest.mark.slow\n"
@@ -15,14 +15,11 @@ MODULES = {
 import pytest
 
 @pytest.mark.quick_cases(3)
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 @pytest.mark.parametrize("size", [pytest.param(0, marks=pytest.mark.slow), 1, 2, 3])
 def test(size, engine): pass
 """,
-    "test_long.py": f"{SLOW_MODULE}@pytest.mark.promise\n@pytest.mark.soak\ndef test_soak(): pass",
     "test_mixed.py": f"{SLOW_MODULE}def test_slow(): pass\n@pytest.mark.quick\ndef test_quick(): pass",
-    "test_promise.py": f"{SLOW_MODULE}def test_slow(): pass\n@pytest.mark.promise\ndef test_promise(): pass",
 }
 UNUSED_MODULE = {"test_slow.py": f"{SLOW_MODULE}raise AssertionError('imported')"}
 
@@ -38,23 +35,26 @@ def collect(folder, modules, *options):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
-def test_each_tier_has_varied_cases_and_imports_no_module_without_its_tests(tmp_path):
+def test_quick_run_has_varied_cases_and_imports_no_module_without_its_tests(tmp_path):
     assert collect(tmp_path, MODULES | UNUSED_MODULE, "-m", QUICK_EXPRESSION) == [
         "test_cases.py::test[1-memory]",
         "test_cases.py::test[2-disk]",
         "test_cases.py::test[3-memory]",
         "test_mixed.py::test_quick",
     ]
-    assert collect(tmp_path, MODULES | UNUSED_MODULE, "-m", MIDDLE_EXPRESSION) == [
-        "test_cases.py::test[0-memory]",
-        "test_cases.py::test[1-disk]",
-        "test_promise.py::test_promise",
-    ]
 
 
 @pytest.mark.slow
-@pytest.mark.promise
+def test_each_promise_selects_a_slow_test():
+    """Otherwise a test would silently leave CI, as when a single one of its `quick_cases` is listed."""
+    lines = (TESTS_FOLDER / "promises.txt").read_text(encoding="utf-8").splitlines()
+    names = [line for line in lines if line and not line.startswith("#")]
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-m", "slow and not soak", *names]
+    output = subprocess.check_output(command, cwd=TESTS_FOLDER.parent, text=True)
+    assert [name for name in names if name not in output] == []
+
+
+@pytest.mark.slow
 def test_parts_have_each_test_exactly_once(tmp_path):
     modules = {f"test_{number}.py": "def test(): pass" for number in range(8)}
     first, second = (collect(tmp_path, modules, "--part", part) for part in ("1/2", "2/2"))
@@ -67,6 +67,5 @@ def test_impossible_part_is_refused(part):
         is_in_part(Path("tests/test_any.py"), part)
 
 
-@pytest.mark.parametrize("expression", [QUICK_EXPRESSION, MIDDLE_EXPRESSION])
-def test_makefile_uses_the_expressions_that_skip_modules(expression):
-    assert f'-m "{expression}"' in (TESTS_FOLDER.parent / "Makefile").read_text(encoding="utf-8")
+def test_makefile_uses_the_expression_that_skips_modules():
+    assert f'-m "{QUICK_EXPRESSION}"' in (TESTS_FOLDER.parent / "Makefile").read_text(encoding="utf-8")

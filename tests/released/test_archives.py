@@ -14,7 +14,7 @@ from .releases import require_recordings, with_stored
 from .relocation import move_archive
 from .user import serve
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(600)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 ROOM = "http://example.org/room1"
 PROPERTY = "http://example.org/now"

@@ -9,7 +9,7 @@ from .programs import locate_output, run_program
 from .releases import NEWEST_RELEASE, RELEASES, require_recordings
 from .user import enter_home
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 PROGRAMS = [
     pytest.param(program, id=f"{release}-{program.name}") for release in RELEASES for program in release.list_programs()

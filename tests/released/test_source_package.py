@@ -12,7 +12,6 @@ from support.checkout import ROOT
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_run_names_the_missing_recordings_and_history(tmp_path):
     shutil.copytree(ROOT / "tests/released", tmp_path / "tests/released", ignore=shutil.ignore_patterns("versions"))
     for path in (*ROOT.glob("tests/*"), ROOT / "pyproject.toml", ROOT / "CHANGELOG.md"):

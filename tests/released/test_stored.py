@@ -50,7 +50,6 @@ from .writers import (
 )
 
 # `with_stored` makes the cases slow, except for those of the oldest and the newest release.
-pytestmark = pytest.mark.promise
 
 NEW_LINES = ['<urn:later> <urn:is> "there" <urn:later> .', "# graph <urn:later>"]
 FREE_PORTS = [f"--set={section}.port=0" for section in ("http", "websocket", "stream")]

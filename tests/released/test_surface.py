@@ -14,7 +14,7 @@ from .releases import NEWEST_RELEASE, require_recordings
 from .server_surface import describe_broker, describe_complete_broker, describe_secure_broker, describe_tracker
 from .user import enter_home
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")

@@ -28,7 +28,7 @@ from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.spu.analysis.analysis import analyze_query
 from triplewire.spu.units.construct_template import StableBlankNodeConstruct
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 LIMITS, SPARQL = LimitsConfig(), SparqlConfig()
 WRITES = st.builds(

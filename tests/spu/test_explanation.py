@@ -85,7 +85,6 @@ def explain_profiles(folder):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.needs_data("jsap")
 def test_explanations_of_sepa_application_queries_match_the_recorded_file():
     assert EXPECTED_EXPLANATIONS.read_text(encoding="utf-8").splitlines() == list(explain_profiles(JSAP_DATA))

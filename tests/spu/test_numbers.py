@@ -68,7 +68,6 @@ def parse_query_number(text):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(1500), deadline=None)
 @given(literals, st.sampled_from(list(MIRRORED_OPERATORS)), written)
 @example(Literal("0", datatype=NamedNode(XSD + "integer")), "<", "0.12345678901234567890")

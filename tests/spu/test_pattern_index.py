@@ -108,7 +108,6 @@ def test_removing_an_unknown_key_does_nothing():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(500))
 @given(queries, st.lists(patterns_of_quads, min_size=1, max_size=4), st.data())
 def test_partial_pattern_finds_exactly_the_masks_that_its_quads_could_match(patterns, known, data):

@@ -25,7 +25,6 @@ def pick_later_time(rng: Random, clocked: ManualClockCore) -> int:
     return clocked.now + rng.randrange(100 * SECOND)
 
 
-@pytest.mark.promise_cases(10)
 @pytest.mark.parametrize("seed", range(examples(125)))
 @pytest.mark.hypothesis
 def test_notifications_add_up_to_a_new_evaluation_at_every_point_in_time(seed):

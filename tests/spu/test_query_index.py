@@ -28,7 +28,6 @@ deltas = st.builds(QuadDelta, st.frozensets(quads, max_size=3), st.frozensets(qu
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(200), deadline=None)
 @given(st.lists(queries, min_size=1, max_size=8), deltas, st.data())
 def test_index_finds_every_affected_query_and_no_removed_one(texts, delta, data):
@@ -50,7 +49,6 @@ def test_index_finds_every_affected_query_and_no_removed_one(texts, delta, data)
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(200), deadline=None)
 @given(st.lists(queries, min_size=1, max_size=8), deltas, st.data())
 def test_candidates_find_at_least_the_queries_of_the_exact_delta(texts, delta, data):

@@ -289,7 +289,6 @@ def replay_stream(query, expected_by_time, unit, stream, format_observation):
         assert view.bag == clocked.fresh(view.query)
 
 
-@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize("name", SRBENCH)
 def test_srbench_query_has_the_expected_results_over_time(name):
 
@@ -299,7 +298,6 @@ def test_srbench_query_has_the_expected_results_over_time(name):
     replay_stream(*SRBENCH[name], MINUTE, WEATHER, format_observation)
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("name", CITYBENCH)
 def test_citybench_query_has_the_expected_results_over_time(name):
 

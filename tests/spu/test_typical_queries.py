@@ -25,7 +25,6 @@ from support.typical_queries import TypicalScenario
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.promise,
     pytest.mark.timeout(0 if "TRIPLEWIRE_EXAMPLES" in os.environ else 300),
 ]
 

@@ -54,7 +54,6 @@ pytestmark = [
 ]
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("share", range(SHARD_COUNT))
 @pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_on_w3c_queries_and_data(share):

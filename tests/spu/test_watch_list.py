@@ -90,7 +90,6 @@ def check_changing_instances(text, seed):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(11)
 @pytest.mark.parametrize("text", QUERIES)
 def test_instances_that_come_and_go_agree_with_the_store(text):
     for seed in range(examples(80) // 10):
@@ -98,7 +97,6 @@ def test_instances_that_come_and_go_agree_with_the_store(text):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("condition", ["?v IN (#)", "?v NOT IN (#)", "?v = #"])
 def test_each_term_is_compared_with_each_entry_as_in_the_store(condition):
     core = CountingCore()

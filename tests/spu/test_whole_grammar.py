@@ -57,7 +57,6 @@ def run_query(tally, rng, text):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("rule", ["QUERY", "CHOICE", "SCOPES"])
 def test_notifications_agree_with_full_reevaluation_on_generated_queries(rule):

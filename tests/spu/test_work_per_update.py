@@ -172,7 +172,6 @@ def test_update_evaluates_no_query_about_other_graphs(text, update):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("order", ["(0 - ?v) ?s", "?v ?s", "DESC(?nowhere) ?s", "?nowhere DESC(?t) ?s"])
 def test_distinct_ranking_by_a_computed_or_unbound_key_is_incremental(order):
     random = Random(1)

@@ -118,14 +118,12 @@ def _load_from_store(monkeypatch):
 
 
 @pytest.mark.quick_cases(3)
-@pytest.mark.promise_cases(21)
 @pytest.mark.parametrize(("form", "spelling"), CASES)
 def test_update_does_not_grow_with_the_list_and_its_other_groups(form, spelling):
     assert_same_work(count_work(form, spelling, 10, 0), count_work(form, spelling, 100, 0))
 
 
 @pytest.mark.quick_cases(1)
-@pytest.mark.promise_cases(9)
 @pytest.mark.parametrize(("form", "spelling"), [case for case in CASES if case[0] not in {"sub-select", "outer list"}])
 def test_update_does_not_grow_with_the_other_instances(form, spelling):
     assert_same_work(count_work(form, spelling, 10, 3), count_work(form, spelling, 10, 30))

@@ -164,7 +164,7 @@ def test_write_is_applied_or_refused_with_any_free_space(request, tmp_path, kind
     assert site.leader or not all(outcomes[0])
 
 
-@pytest.mark.parametrize("kind", [pytest.param("follower", marks=pytest.mark.promise), "replica"])
+@pytest.mark.parametrize("kind", ["follower", "replica"])
 def test_copy_that_is_killed_within_a_large_record_starts_on_a_full_disk(request, tmp_path, kind):
     with open_site(request, tmp_path, kind, is_estimated=True) as site:
         site.write(100)
@@ -180,7 +180,6 @@ def test_copy_that_is_killed_within_a_large_record_starts_on_a_full_disk(request
         assert "rebuilding" not in site.broker.log
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize(("kind", "is_estimated", "end"), [("disk", False, "kill"), ("follower", True, "stop")])
 def test_large_write_that_does_not_fit_stops_no_query(request, tmp_path, kind, is_estimated, end):
     with open_site(request, tmp_path, kind, is_estimated) as site:

@@ -148,7 +148,6 @@ def test_write_in_one_transaction_is_applied_or_refused(copy_dataset, tmp_path, 
     assert sweep_caps(copy_dataset, tmp_path, engine, write, 60_000) == {False, True}
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("engine", "free_megabytes", "is_applied"), [("memory", 60, False), ("disk", 60, False), ("disk", 130, True)]
 )
@@ -158,7 +157,6 @@ def test_renaming_is_refused_only_if_it_does_not_fit(copy_dataset, tmp_path, eng
     assert write_under_cap(directory, engine, WRITES["rename"], 60_000, free_megabytes * MEGABYTE) == is_applied
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("engine", ENGINES)
 @pytest.mark.parametrize(
     "update",
@@ -179,7 +177,6 @@ def test_few_long_literals_are_refused_too(copy_dataset, tmp_path, engine, updat
         broker.kill()
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("free_megabytes", [150, 300], ids=["text", "copies"])
 def test_notification_that_does_not_fit_ends_only_its_subscription(copy_dataset, tmp_path, free_megabytes):
     """A long variable makes 150 MB of text from a few small rows."""
@@ -205,7 +202,6 @@ def test_notification_that_does_not_fit_ends_only_its_subscription(copy_dataset,
         subscriber.subscribe(SUBSCRIPTIONS["small values"])  # the ended subscriptions no longer count
 
 
-@pytest.mark.promise
 def test_update_is_confirmed_although_its_quads_do_not_fit_into_the_response(copy_dataset, tmp_path):
     broker = start_broker(copy_dataset("disk", 100_000, tmp_path / "data"), "disk")
     try:
@@ -227,7 +223,7 @@ def count_records(directory):
 @pytest.mark.parametrize(
     ("engine", "name"),
     [
-        pytest.param("disk", "rename", marks=pytest.mark.promise),
+        ("disk", "rename"),
         ("disk", "move"),
         ("memory", "rename"),
         ("memory", "move"),
@@ -266,7 +262,6 @@ dataset.close()
 """
 
 
-@pytest.mark.promise
 def test_replay_takes_less_memory_than_the_record_would_as_one_transaction(tmp_path):
     dataset = open_dataset(StoreConfig(data=str(tmp_path), engine="disk"), JournalConfig())
     old, new = (read_quad_set(format_items(*items).encode()) for items in ((1, "old"), (100_000, "new")))

@@ -43,7 +43,6 @@ def fill_until_refused(broker, size):
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize(
     ("engine", "free_megabytes", "size"),
     [
@@ -77,7 +76,6 @@ def test_growth_is_refused_while_queries_and_deletions_go_on(tmp_path, engine, f
         broker.kill()
 
 
-@pytest.mark.promise
 def test_writes_resume_when_the_limit_is_raised(tmp_path):
     broker = start_broker(tmp_path / "data", "memory")
     try:
@@ -93,7 +91,6 @@ def test_writes_resume_when_the_limit_is_raised(tmp_path):
         broker.kill()
 
 
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize(
     ("engine", "cap_megabytes", "count"),
     [("disk", 150, 1), ("memory", 250, 1), ("disk", 400, 1), ("memory", 340, 900_000)],

@@ -8,6 +8,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -179,6 +180,31 @@ class RunningKafka:
     def resume(self) -> None:
         """Resume Kafka after `pause`."""
         self.process.send_signal(signal.SIGCONT)
+
+
+class SharedKafka:
+    """A Kafka server for many tests, which starts when the first one needs it."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._lock = threading.Lock()
+        self._running: RunningKafka | None = None
+
+    def get(self) -> RunningKafka:
+        """Return the server. It runs, even if a test that failed has left it stopped or paused."""
+        with self._lock:
+            if self._running is None:
+                self._running = RunningKafka.start(self._folder)
+            elif self._running.process.poll() is None:
+                self._running.resume()
+            else:
+                self._running.go_on()
+            return self._running
+
+    def close(self) -> None:
+        """Kill the server, if it has started."""
+        if self._running is not None:
+            self._running.kill()
 
 
 def _java_command() -> list[str]:

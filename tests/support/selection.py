@@ -1,4 +1,4 @@
-"""The rules that decide which tests `make test-quick`, `make test-middle` and each part of `make test-all` run."""
+"""The rules that decide which tests `make test-quick` and each part of `make test-all` run."""
 
 from __future__ import annotations
 
@@ -11,9 +11,7 @@ import pytest
 
 # As in the Makefile.
 QUICK_EXPRESSION = "not slow and not interop and not soak"
-MIDDLE_EXPRESSION = "slow and promise and not soak"
 MARKS = (
-    "promise_cases(count): this many of its `slow` parameter combinations have the mark `promise`",
     "quick: it is not `slow`, although its module is, or although it uses Spark",
     "quick_cases(count): `make test-quick` has this many of its parameter combinations, and the others are `slow`",
 )
@@ -22,10 +20,10 @@ _EXCLUDING_MODULE_MARK = re.compile(r"^pytestmark = \[?pytest\.mark\.(slow|inter
 
 def lacks_selected_tests(path: Path, expression: str) -> bool:
     """Return whether the text of a test module shows that a run with `-m expression` need not import it."""
+    if expression != QUICK_EXPRESSION:
+        return False
     source = path.read_text(encoding="utf-8")
-    if expression == QUICK_EXPRESSION:
-        return bool(_EXCLUDING_MODULE_MARK.search(source)) and "mark.quick" not in source
-    return expression == MIDDLE_EXPRESSION and "mark.promise" not in source
+    return bool(_EXCLUDING_MODULE_MARK.search(source)) and "mark.quick" not in source
 
 
 def is_in_part(file: Path, part: str) -> bool:
@@ -49,27 +47,14 @@ def exempt_quick_tests(items: list[pytest.Item]) -> None:
 
 def limit_quick_cases(items: list[pytest.Item]) -> None:
     """Apply the mark `quick_cases`: add `slow` to the cases of a test that exceed its count."""
-    candidates = [item for item in items if not item.get_closest_marker("slow")]
-    for case in _list_surplus_cases(candidates, "quick_cases"):
-        case.add_marker("slow")
-
-
-def promise_cases(items: list[pytest.Item]) -> None:
-    """Apply the mark `promise_cases`: add `promise` to that many of a test's slow cases."""
-    candidates = [
-        item for item in items if item.get_closest_marker("slow") and item.get_closest_marker("promise_cases")
-    ]
-    for case in set(candidates).difference(_list_surplus_cases(candidates, "promise_cases")):
-        case.add_marker("promise")
-
-
-def _list_surplus_cases(items: list[pytest.Item], mark_name: str) -> list[pytest.Function]:
-    """Return the cases of each test that exceed the count in its mark."""
     cases_by_test = defaultdict(list)
     for item in items:
-        if mark := item.get_closest_marker(mark_name):
+        mark = item.get_closest_marker("quick_cases")
+        if mark and not item.get_closest_marker("slow"):
             cases_by_test[item.function, mark.args[0]].append(item)
-    return [case for (_, count), cases in cases_by_test.items() for case in _omit_varied_cases(cases, count)]
+    for (_, count), cases in cases_by_test.items():
+        for case in _omit_varied_cases(cases, count):
+            case.add_marker("slow")
 
 
 def _omit_varied_cases(cases: list[pytest.Function], count: int) -> list[pytest.Function]:

@@ -12,7 +12,7 @@ from w3c.endpoints import HttpEndpoint
 from w3c.manifests import MF, manifests
 from w3c.results import ResultsDiffer, assert_same_results, read_expected
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.needs_data("w3c")]
+pytestmark = [pytest.mark.slow, pytest.mark.needs_data("w3c")]
 
 REGIME_PROPERTY = "http://www.w3.org/ns/sparql-service-description#entailmentRegime"
 RDFS_REGIME = NamedNode("http://www.w3.org/ns/entailment/RDFS")

@@ -54,7 +54,6 @@ def federating_gate() -> Iterator[HttpEndpoint]:
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @parametrize(CASES, raises=RequestRefused)
 def test_service_query_gives_the_expected_results(federating_gate, remote, case):
     answer, urls = run_case(federating_gate, remote, case)

@@ -10,7 +10,7 @@ from w3c.endpoints import BareEngine
 from w3c.manifests import ALL_SPARQL_SUITES, cases
 from w3c.results import ResultTable, assert_same_results
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 if TYPE_CHECKING:
     from w3c.manifests import W3cCase

@@ -24,7 +24,6 @@ GUARDS = ["?x :alarmIn ?room", "?x a :Alarm ; :alarmIn ?room", "?room :hasAlarm 
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize(
     ("amounts", "per_update"), [([1] * 250, 250), ([2, 0, -1, 5] * 100, 400), ([1] * 9, 3), ([1] * 3, 1), ([2, 5], 2)]
 )
@@ -120,7 +119,6 @@ AXIOMS += [":n rdfs:subPropertyOf :s", ":n rdfs:domain :C", ":D rdfs:subClassOf 
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(4)
 @pytest.mark.parametrize("seed", range(examples(4)))
 @pytest.mark.hypothesis
 def test_each_batch_equals_its_runs_one_by_one(seed, monkeypatch):

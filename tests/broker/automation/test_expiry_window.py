@@ -76,7 +76,6 @@ class HeldScans:
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", range(examples(4)))
 @pytest.mark.hypothesis
 def test_dataset_and_counts_equal_a_naive_sweep(seed, setup):

@@ -27,7 +27,6 @@ def state(broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     "update",
     [

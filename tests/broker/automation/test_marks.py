@@ -243,7 +243,6 @@ def test_rounding_error_of_a_sum_causes_no_run_at_a_start_but_a_change_does(star
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_rounding_error_of_a_sum_causes_no_run_when_its_query_becomes_slow():
     with AutomatedBroker(triggers=triggers(overload=OVERLOAD % "SUM(?kw)"), scheduler=READER_PROCESSES) as broker:
         broker.finish_background_tasks()
@@ -420,7 +419,6 @@ def test_triggers_that_count_all_quads_come_to_rest():
         assert not broker.core.status().report["triggers"]["waiting"]
 
 
-@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize("seed", slow_after(1, range(examples(30))))
 @pytest.mark.hypothesis
 def test_each_breakdown_leaves_one_ticket_wherever_the_journal_ends(seed, start):

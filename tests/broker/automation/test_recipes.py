@@ -54,7 +54,6 @@ def set_temperature(broker, value, age_s=0):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_alarm_clears_and_is_raised_again(start):
     retention = {"retention": {"alarms": {"time_property": "b:clearedAt", "max_age": "P30D"}}}
     for value, expected in [(31, "1 0"), (29, "1 0"), (35, "1 0"), (28, "1 1"), (29, "1 1"), (31, "2 1"), (20, "2 2")]:

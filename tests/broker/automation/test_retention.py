@@ -17,7 +17,6 @@ from triplewire.broker.rights import Rights
 OLD, NEW = time_literal(-100), time_literal(0)
 
 
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", slow_after(2, range(examples(10))))
 @pytest.mark.hypothesis
 def test_dataset_equals_a_naive_sweep_after_each_update(seed):

@@ -73,7 +73,6 @@ def test_stop_of_a_loop_is_recorded():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_route_needs_the_scope_admin_and_runs_need_the_right_to_read_all_graphs(tmp_path):
     update = "INSERT { GRAPH <urn:open> { ?s a <urn:Seen> } } WHERE { GRAPH <urn:hidden> { ?s ?p ?o } }"
     permissions = PERMISSIONS + '[clients.operator]\nscopes = ["admin"]\nread = ["urn:open"]\n'

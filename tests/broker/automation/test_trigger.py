@@ -25,7 +25,6 @@ def set_value(broker, sensor, value):
     broker.update(f"DELETE WHERE {{ :{sensor} :value ?v }} ; INSERT DATA {{ :{sensor} :value {value} }}")
 
 
-@pytest.mark.promise_cases(4)
 @pytest.mark.parametrize("seed", slow_after(1, range(examples(5))))
 @pytest.mark.hypothesis
 def test_each_crossing_raises_one_alarm_across_restarts(seed, tmp_path):
@@ -162,7 +161,6 @@ def test_trigger_in_the_background_sees_each_state_and_a_client_with_its_query_d
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("seed", range(examples(3)))
 @pytest.mark.hypothesis
 def test_triggers_in_the_background_raise_one_alarm_for_each_crossing(seed):

@@ -172,7 +172,6 @@ def test_failed_runs_hold_no_updates():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_no_update_and_no_run_passes_while_a_trigger_starts(monkeypatch):
     repair = "DELETE { ?m :state 'broken' } WHERE { ?m :state 'broken' ; :spare ?part }"
     with AutomatedBroker(scheduler=READER_PROCESSES) as broker:
@@ -198,7 +197,6 @@ def test_no_update_and_no_run_passes_while_a_trigger_starts(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_slow_rule_is_named_while_the_core_waits_for_it_without_the_store_lock(monkeypatch):
     rule = {"query": "SELECT * { ?sensor :value ?value }", "key": "sensor", "when": "?value > 5"}
     is_evaluating, may_finish, run = threading.Event(), threading.Event(), FullEvaluationTask.run

@@ -54,7 +54,6 @@ def choose_delta(rng, quads, graphs):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 6))])
 def test_each_earlier_state_comes_back_and_no_number_is_reused(tmp_path, seed):
     rng = random.Random(seed)
@@ -182,7 +181,6 @@ def test_restore_keeps_the_intact_records_before_its_snapshot(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_backup_takes_the_security_directory_as_data(tmp_path, capsys):
     data, security = tmp_path / "data", tmp_path / "security"
     settings = f"--set=store.data={data}", f"--set=security.directory={security}"

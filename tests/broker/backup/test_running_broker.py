@@ -12,7 +12,7 @@ from support.waiting import wait_until
 from triplewire.broker.journal import backup, commit_lock
 from triplewire.broker.journal.recovery import rebuild_dataset
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 # The store waits with a write of `urn:slow` until a file tells it the outcome.
 HOLD_WRITE = """

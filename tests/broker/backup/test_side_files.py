@@ -121,7 +121,6 @@ def test_backup_without_secrets_names_what_it_lacks(data, tmp_path, capsys):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("pattern", [*COMMON_FILES, "streams/a.items", "ages.json"])
 def test_damaged_file_is_named_and_does_not_prevent_a_backup_of_the_rest(data, tmp_path, capsys, pattern):
     assert run("backup", "--data", data, tmp_path / "whole") == 0
@@ -160,7 +159,6 @@ def test_broken_link_is_reported(data, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("pattern", [*COMMON_FILES, "repeats.json"])
 def test_repair_sets_only_the_damaged_file_aside(data, pattern):
     settings = config.load(overrides=[f"store.data={data}"])
@@ -270,7 +268,6 @@ def backup(data, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_verify_notices_each_missing_file_of_a_backup(backup, tmp_path):
     for name in list_files(backup) - {MANIFEST_FILE_NAME}:
         (backup / name).rename(tmp_path / "away")

@@ -173,7 +173,6 @@ def test_delta_that_the_store_rejects_is_removed_from_the_journal(tmp_path, monk
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("is_ended", [False, True])
 def test_write_that_rocksdb_stored_despite_reporting_an_error_is_undone(tmp_path, monkeypatch, is_ended):
     """RocksDB may have a delta in its log although it reported a full disk."""
@@ -253,7 +252,6 @@ def test_sync_flushes_the_journal_to_disk_unless_fsync_is_set_to_never(tmp_path,
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_full_disk_rejects_writes_keeps_data_readable_and_recovers(tmp_path, engine):
     with small_disk(tmp_path / "small", megabytes=8 if engine == "memory" else 16) as mount:

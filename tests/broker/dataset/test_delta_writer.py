@@ -167,7 +167,6 @@ def test_failed_write_raises_store_error_and_changes_nothing():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_concurrent_reader_never_sees_a_partial_delta():
     store = pyoxigraph.Store()
     done = threading.Event()

@@ -123,7 +123,6 @@ def test_disk_store_that_lacks_a_record_is_not_served(disk):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_disk_store_is_served_without_a_rebuild_after_its_own_write_has_filled_the_disk(disk, monkeypatch):
     monkeypatch.setattr("triplewire.broker.dataset.dataset.require_disk_space", lambda *_: None)
     filler = fill_disk(disk, left=3_000_000)
@@ -149,7 +148,6 @@ def test_disk_store_is_served_without_a_rebuild_after_its_own_write_has_filled_t
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("change", ["add", "replace", "create graph"])
 def test_disk_store_with_a_trace_of_a_failed_write_is_not_served(disk, change):
     write_two_snapshots(disk, "disk")

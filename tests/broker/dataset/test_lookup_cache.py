@@ -72,7 +72,6 @@ def test_lookups_of_unchanged_terms_equal_the_store_with_few_and_many_matches(qu
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.usefixtures("eager_cache")
 @pytest.mark.parametrize("role", ["volatile", "journal", "follower"])
 @pytest.mark.parametrize("seed", range(3))
@@ -143,7 +142,6 @@ def test_write_that_fails_halfway_leaves_no_outdated_matches():
     check_patterns(dataset, [(A, P, None, None)])
 
 
-@pytest.mark.promise_cases(3)
 @pytest.mark.quick_cases(1)
 @pytest.mark.usefixtures("eager_cache")
 @pytest.mark.parametrize("seed", range(2))

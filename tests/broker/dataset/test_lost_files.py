@@ -73,7 +73,6 @@ MISTAKES = {
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(7)
 @pytest.mark.parametrize("engine", ENGINES)
 @pytest.mark.parametrize("mistake", MISTAKES)
 def test_every_update_survives_a_mistake(tmp_path, engine, mistake):
@@ -100,7 +99,6 @@ def test_every_update_survives_a_mistake(tmp_path, engine, mistake):
         assert set(dataset.store) == expected
 
 
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", slow_after(1, range(10)))
 def test_random_mistakes_between_updates_snapshots_and_restarts_lose_nothing(tmp_path, seed):
     rng = random.Random(seed)

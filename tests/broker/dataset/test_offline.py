@@ -77,7 +77,6 @@ def test_load_into_the_graph_of_inferred_triples_is_forbidden(tmp_path):
         load(tmp_path, parse_triples(THERMOMETER), graph=INFERRED_GRAPH.value)
 
 
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", slow_after(1, range(examples(150))))
 @pytest.mark.hypothesis
 def test_loads_assert_exactly_what_one_of_their_files_asserts(seed, tmp_path, monkeypatch):

@@ -86,7 +86,6 @@ def write_and_crash(directory, engine, last=""):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 def test_crashed_process_loses_no_write(tmp_path, engine):
     write_and_crash(tmp_path, engine)
     reopened = open_directory(tmp_path, engine)
@@ -184,7 +183,6 @@ def test_disk_store_older_than_the_journal_is_rebuilt(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_disk_store_ahead_of_the_journal_starts_a_new_journal(tmp_path):
     dataset = open_directory(tmp_path, "disk")
     write_values(dataset, range(1, 10))
@@ -205,7 +203,6 @@ def test_disk_store_ahead_of_the_journal_starts_a_new_journal(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("before", ["dataset.flush()", "dataset.flush(); dataset.write_snapshot()"])
 def test_quads_in_the_disk_store_but_not_in_the_journal_are_kept_after_a_power_loss(tmp_path, monkeypatch, before):
     """The store may have what the journal lost, so a snapshot records its content, even if the last record has one."""

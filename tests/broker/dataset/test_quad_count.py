@@ -29,7 +29,6 @@ def toggle_quads(dataset, rng):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(3))
 def test_count_is_exact_after_any_history(seed, tmp_path):
     rng, path = Random(seed), tmp_path / "count.json"

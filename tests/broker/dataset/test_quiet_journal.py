@@ -66,7 +66,6 @@ def site(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_records_are_kept_for_a_week_and_then_pruned(site, engine):
     rng = random.Random(engine)

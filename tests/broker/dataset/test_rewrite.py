@@ -202,7 +202,7 @@ def test_rewrite_yields_to_the_recovery_of_a_failed_journal(tmp_path, monkeypatc
         dataset.write_delta(QuadDelta(make_awkward_quads(1), NOTHING))
 
 
-@pytest.mark.parametrize("is_restarted", [pytest.param(False, marks=[pytest.mark.slow, pytest.mark.promise]), True])
+@pytest.mark.parametrize("is_restarted", [pytest.param(False, marks=pytest.mark.slow), True])
 @pytest.mark.parametrize(
     ("owner", "step"), [(DiskStoreDraft, "merge_files"), (Path, "rename"), (os, "link"), (current_store, "open_store")]
 )

@@ -13,7 +13,7 @@ from triplewire.broker.journal.line_sets import read_quad_set
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.model import QuadDelta
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 SHAPES = {
     "short": lambda number, _: f'<urn:a{number}> <urn:p> "a {number}"',

@@ -19,7 +19,7 @@ from triplewire.broker.model import Query, SubscribeRequest, Update
 from triplewire.broker.server.stores import open_store
 from triplewire.spu.analysis.analysis import analyze_query
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 UPDATES_PER_SEED = 150
 # One query for each kind of SPU. Five of them use :p, which is more than an inline update may affect.

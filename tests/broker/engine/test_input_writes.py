@@ -111,7 +111,6 @@ def inserts(text):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("form", packed.FORMS)
 async def test_shuffled_uploads_raise_the_alarms_of_the_model(form):
     rng = random.Random(form)
@@ -123,7 +122,6 @@ async def test_shuffled_uploads_raise_the_alarms_of_the_model(form):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("form", packed.FORMS)
 async def test_message_that_is_planned_in_pieces_has_the_same_effect(monkeypatch, form):
     async def apply_messages():
@@ -244,7 +242,6 @@ async def test_invalid_state_between_portions_is_passed_over(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("time", ["time", "$time"])
 async def test_repetition_after_a_restart_applies_only_the_remaining_portions(tmp_path, time):
     input_ = LONG_FORM | {"bindings": {"sensor": "id", "time": time}}
@@ -340,7 +337,6 @@ async def test_batch_ends_before_a_second_reading_of_a_sensor(mosquitto):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_uploads_in_a_batch_share_their_writes_and_survive_a_failure(mosquitto):
     input_ = SHORT_FORM | {"url": f"mqtt://127.0.0.1:{mosquitto.port}/readings", "batch": 3}
     bodies = [
@@ -396,7 +392,6 @@ async def test_batch_with_two_values_for_one_time_is_not_merged():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("rule", [ONE_VALUE, AREA])
 async def test_declared_readings_give_the_same_writes_as_planned_ones(monkeypatch, rule):
     def draw_reading(rng, now):
@@ -468,7 +463,6 @@ async def test_rule_in_the_background_sees_each_reading():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_post_without_a_key_continues_after_a_restart_and_then_applies_again(tmp_path):
     input_ = LONG_FORM | {"bindings": {"sensor": "id", "time": "$time"}}
     sections = {"alarms": {"high": HIGH}, "store": {"data": str(tmp_path)}}

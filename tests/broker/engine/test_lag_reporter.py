@@ -9,7 +9,7 @@ from support.background_evaluation import InProcessSnapshot, RandomlyDeferringCo
 
 from triplewire.broker.model import Query, Update
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 QUERIES = [
     "SELECT * { ?s <urn:p> ?o }",

@@ -65,7 +65,6 @@ def create_store(data, **settings):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", range(16))
 def test_answers_equal_those_of_oxigraph_for_any_rights_while_the_data_changes(seed):
     rng, nonempty_count = random.Random(seed), 0

@@ -90,7 +90,6 @@ def deliver(rng, readings, delay_s):
     )
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("seed", range(3))
 def test_rule_of_the_manual_raises_and_clears_the_alarms_of_a_plain_model(start, tmp_path, seed):
     (rule,) = (block.text for block in read_blocks("use/alarms.md") if "[alarms.fast_rise]" in block.text)

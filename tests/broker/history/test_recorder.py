@@ -100,7 +100,6 @@ def test_follower_reports_the_period_that_its_leader_no_longer_retains(start, fo
     assert [int(value) for _, value in read_values(leader)] == list(range(value + 1))
 
 
-@pytest.mark.promise
 def test_two_brokers_cannot_share_a_directory(start, follow, tmp_path):
     leader = start("--data", tmp_path / "data")
     follow(leader)

@@ -32,7 +32,6 @@ QUERIES = (
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("seed", range(examples(60)))
 @pytest.mark.hypothesis
 def test_dataset_equals_naive_fixpoint_across_failed_writes_and_restarts_with_other_rules(seed, tmp_path):
@@ -73,7 +72,6 @@ def remove_names(quads):
     return {Quad(*(nodes.get(term, term) for term in quad)) for quad in quads if quad.predicate not in nodes}
 
 
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", slow_after(1, range(examples(100))))
 @pytest.mark.hypothesis
 def test_properties_without_a_name_imply_the_same_as_properties_with_one(seed, tmp_path):

@@ -84,7 +84,6 @@ def start(tmp_path, rules, *, schema=False, graphs=(), **sections):
     return AutomatedBroker(inference=inference, **sections)
 
 
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", slow_after(1, range(examples(10))))
 @pytest.mark.hypothesis
 def test_rules_infer_what_their_queries_construct(seed, tmp_path):

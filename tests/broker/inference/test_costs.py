@@ -40,7 +40,6 @@ def count_steps(broker, update):
 
 
 @pytest.mark.quick_cases(2)
-@pytest.mark.promise_cases(7)
 @pytest.mark.parametrize("rules", SPELLINGS, ids=range(len(SPELLINGS)))
 def test_switch_for_one_customer_costs_little_in_any_spelling_also_after_a_start(tmp_path, rules):
     grid = Grid(1, lateral_count=1)
@@ -83,7 +82,6 @@ def test_triple_with_very_many_derivations_needs_only_one_of_them(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_random_switchings_in_a_meshed_network_agree_with_a_search(tmp_path):
     rng, grid = Random(0), Grid(2, lateral_count=2)
     switches = [name for name, _ in grid.list_equipment("Switch") if not name.startswith("drop")]

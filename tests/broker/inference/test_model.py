@@ -121,7 +121,6 @@ def check_some_proofs(rng, broker, model, quads):
         check_proof(broker, model, quads, goal)
 
 
-@pytest.mark.promise_cases(21)
 @pytest.mark.parametrize("seed", slow_after(2, range(examples(150))))
 @pytest.mark.hypothesis
 def test_inferred_triples_equal_the_stable_model_and_have_valid_proofs(seed, tmp_path, monkeypatch):

@@ -92,7 +92,6 @@ def check_health(broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("seed", range(examples(16)))
 @pytest.mark.hypothesis
 @pytest.mark.usefixtures("method")
@@ -133,7 +132,6 @@ def select_triples(quads, *graphs):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", range(examples(8)))
 @pytest.mark.hypothesis
 @pytest.mark.usefixtures("method")

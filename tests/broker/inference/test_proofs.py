@@ -53,7 +53,6 @@ def test_search_begins_again_if_an_update_comes_between(tmp_path, monkeypatch):
         assert abbreviate(step.premises) == ["s is live", "s link c"]
 
 
-@pytest.mark.promise_cases(5)
 @pytest.mark.parametrize("seed", slow_after(1, range(examples(40))))
 @pytest.mark.hypothesis
 def test_proofs_have_no_cycles_after_a_start_that_has_not_applied_the_rules(seed, tmp_path):

@@ -114,7 +114,6 @@ def test_large_change_of_a_property_without_a_name_survives_a_fork_and_a_restart
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(("engine", "fork_count"), [("memory", 2), pytest.param("disk", 0, marks=pytest.mark.slow)])
 @pytest.mark.usefixtures("early_forks")
 def test_large_changes_equal_the_naive_fixpoint(engine, fork_count, tmp_path, monkeypatch):
@@ -142,7 +141,6 @@ def test_short_update_with_many_consequences_leaves_the_event_loop():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("settings", "error"),
     [

@@ -41,7 +41,6 @@ def start(directory, engine, rules=("rdfs-plus",)):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize("seed", range(examples(3)))
 @pytest.mark.hypothesis
 def test_each_start_gives_the_naive_closure_and_the_exact_counts(seed, engine, tmp_path):
@@ -91,7 +90,6 @@ def test_start_after_a_stop_does_not_count_the_inferred_triples(engine, tmp_path
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_start_recomputes_after_a_writer_that_knows_nothing_of_the_stamp(engine, tmp_path):
     with start(tmp_path, engine) as broker:
         broker.update(SCHEMA)

@@ -17,7 +17,7 @@ from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover
 from triplewire.broker.journal.snapshot_writer import take_snapshot
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 CONFIG = JournalConfig(segment_bytes=1500, snapshots_kept=2)
 

@@ -178,7 +178,6 @@ def test_reopened_journal_continues_in_the_last_segment(journal, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_partly_written_last_record_is_truncated_when_the_journal_is_opened():
     with fresh_directory() as directory:
         journal = Journal.open(directory, CONFIG)
@@ -415,7 +414,6 @@ def test_committed_records_survive_any_sequence_of_undo_reopen_and_tear(steps):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_concurrent_reader_sees_all_committed_and_no_undone_records(tmp_path):
     journal = Journal.open(tmp_path, JournalConfig(segment_bytes=5000))
     count = 1000

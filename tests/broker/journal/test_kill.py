@@ -15,7 +15,7 @@ from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.recovery import recover
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 CHILD_SCRIPT = """
 import sys

@@ -70,7 +70,6 @@ def make_long_record(line_count):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_long_record_is_never_in_memory_as_text():
     original = make_long_record(200_000)
     tracemalloc.start()

@@ -96,7 +96,6 @@ def test_megabytes_of_trailing_zeros_are_skipped_as_an_incomplete_write(segment)
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_flipped_bit_in_any_byte_is_reported_with_its_record_offset(segment):
     path, ends = segment
     original = bytearray(path.read_bytes())

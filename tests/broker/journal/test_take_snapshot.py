@@ -118,7 +118,6 @@ def test_failed_snapshot_leaves_existing_files_unchanged(journal, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_recovery_from_a_snapshot_taken_during_updates_gives_the_final_dataset(journal, tmp_path):
     store = pyoxigraph.Store()
     done = threading.Event()

@@ -211,7 +211,6 @@ def write_at_random(broker, generator):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(12)
 @pytest.mark.parametrize("seed", range(10))
 @pytest.mark.parametrize("sections", [{}, {"inference": INFERENCE}], ids=["plain", "inference"])
 def test_undoing_the_newest_updates_restores_the_dataset_exactly(tmp_path, seed, sections):
@@ -226,7 +225,6 @@ def test_undoing_the_newest_updates_restores_the_dataset_exactly(tmp_path, seed,
                 assert broker.read_state() == state
 
 
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", slow_after(1, range(20)))
 def test_undoing_an_older_update_never_gives_a_replaced_value_a_second_one(broker, seed):
     rng = random.Random(seed)

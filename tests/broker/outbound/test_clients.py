@@ -72,7 +72,6 @@ def proxy(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("scheme", ["http", "https"])
 @pytest.mark.parametrize("use", [*OWN_CLIENTS, use_requests])
 async def test_only_other_hosts_are_reached_through_the_proxy(proxy, tmp_path, use, scheme):

@@ -36,7 +36,6 @@ def test_sort_agrees_with_sorting_in_memory(spool, count, run_bytes):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_sort_keeps_only_a_part_of_the_lines_in_memory():
     line_bytes, count = 2000, 15_000
     random = Random(1)

@@ -51,7 +51,6 @@ def test_read_only_open_is_retried_a_limited_number_of_times_if_store_files_chan
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_reader_sees_every_write_despite_flushes_and_compactions(tmp_path):
     world = World(tmp_path / "s", [])
     for number in range(60):
@@ -66,7 +65,6 @@ def test_reader_sees_every_write_despite_flushes_and_compactions(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_reader_process_sees_new_writes_with_or_without_its_own_copy_of_the_store(tmp_path):
     world = World(tmp_path / "s", [quad("a", "0")])
     for number in range(1, 20):

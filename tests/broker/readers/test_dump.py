@@ -45,7 +45,6 @@ def compare_paths(http, headers=None):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(4)
 @pytest.mark.parametrize(
     "settings",
     [
@@ -68,7 +67,6 @@ def test_dump_has_the_quads_of_the_query(tmp_path, settings):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("isolation", ["process", "thread"])
 def test_dump_has_only_the_graphs_that_the_client_may_read(tmp_path, isolation):
     with SecuredBroker(tmp_path, f"scheduler.reader_isolation={isolation}", *INFERENCE) as broker:

@@ -207,7 +207,6 @@ def test_reader_is_replaced_if_a_delta_cannot_be_serialized(memory):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(40), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(histories(max_size=10), st.lists(st.booleans(), min_size=10, max_size=10))
 def test_reader_matches_the_store_after_any_sequence_of_deltas(history, asked):
@@ -244,7 +243,6 @@ def parse_rows(data):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_reader_process_sees_the_same_quads_as_the_store_during_hundreds_of_random_writes(make, kind):
     rng = random.Random(7)
     world = make([])

@@ -67,7 +67,6 @@ def list_readings(store):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("planner_index", [PREPARED, GENERAL])
 @pytest.mark.parametrize("template", [ONE_OPERATION, TWO_OPERATIONS], ids=["one", "two"])
 def test_every_reading_is_in_a_delta_and_the_dataset_has_the_newest(template, planner_index):

@@ -76,7 +76,6 @@ def draw_other_write(rng):
     )
 
 
-@pytest.mark.promise
 @pytest.mark.quick_cases(3)
 @pytest.mark.parametrize("seed", range(18))
 def test_documents_and_other_writes_give_the_dataset_of_the_general_path(seed):

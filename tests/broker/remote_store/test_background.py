@@ -54,7 +54,6 @@ def notified_values(message, side="addedResults"):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_subscription_survives_503_from_the_endpoint_and_gets_one_combined_notification(endpoint, broker):
     endpoint.answer = rows_response(1)
     async with websockets.connect(broker.ws) as socket:

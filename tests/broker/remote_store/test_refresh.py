@@ -231,7 +231,6 @@ def draw_update(rng):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(5)
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("seed", range(examples(20)))
 async def test_initial_results_and_changes_equal_a_fresh_evaluation(seed):

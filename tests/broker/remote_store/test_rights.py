@@ -6,7 +6,7 @@ import pytest
 from support.running import RunningOxigraph
 from support.secured import PERMISSIONS, SecuredBroker
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 WRITER = '[clients.writer]\nscopes = ["update"]\nread = ["*"]\nwrite = ["*"]'
 QUERY = "SELECT * { GRAPH ?g { ?s ?p ?o } }"

@@ -98,7 +98,6 @@ def evaluate_fresh(store, query):
     return (store.evaluate(query) if construct is None else construct.evaluate(store)).bag()
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize(
     "config",
     [

@@ -67,7 +67,6 @@ async def test_retry_at_the_writer_covers_all_that_a_lost_attempt_has_applied(mo
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_follower_forwards_a_bundle_as_one_and_reports_a_lost_response(pair):
     async with CuttingProxy(lambda _: urlsplit(pair.leader.http).port) as link:
         follower = await asyncio.to_thread(pair.follow, url=link.url)
@@ -98,7 +97,6 @@ def test_bundle_fits_the_leaders_limit_if_it_fits_the_followers(pair):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_leader_of_version_2_0_applies_a_forwarded_bundle_once(pair, tmp_path, request):
     if not (ROOT / ".git").exists():
         requirements.missing("the project's Git history")

@@ -59,7 +59,6 @@ def restart_leader(pair, *arguments):
     pair.leader = pair.lead(*arguments, port=int(pair.leader.http.rpartition(":")[2]))
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("end", ["kill", "stop"])
 def test_follower_fetches_only_the_records_that_it_lacks(pair, copy, end):
     getattr(start_follower_and_write(pair, copy), end)()
@@ -73,7 +72,6 @@ def test_follower_fetches_only_the_records_that_it_lacks(pair, copy, end):
     assert read_health(follower)["dataset"]["quads"] == read_health(pair.leader)["dataset"]["quads"]
 
 
-@pytest.mark.promise
 def test_files_of_an_earlier_version_are_rebuilt_once_if_the_leader_has_derived_literals(pair, copy):
     update(pair.leader, "INSERT DATA { :a :p '5'^^<http://www.w3.org/2001/XMLSchema#int> }")
     pair.follow(*list_disk_options(copy)).stop()
@@ -92,7 +90,6 @@ def test_files_of_an_earlier_version_are_rebuilt_once_if_the_leader_has_derived_
     assert_continued(pair.follow(*list_disk_options(copy)))
 
 
-@pytest.mark.promise
 def test_follower_sets_aside_a_record_after_its_checkpoint_that_the_restored_leader_lacks(pair, copy, tmp_path):
     update(pair.leader, DATA)
     assert cli.run(["backup", str(tmp_path / "backup"), "--data", str(pair.directory)]) == 0
@@ -195,7 +192,6 @@ def test_follower_gets_a_delta_that_a_power_loss_has_left_only_in_the_store_of_i
     assert rows(follower, "SELECT ?o { <urn:only> ?p ?o }") == ["urn:store"]
 
 
-@pytest.mark.promise
 def test_running_follower_adopts_another_journal_and_then_continues_from_it(pair, copy, tmp_path):
     follower = start_follower_and_write(pair, copy)
     before = dataset(follower)

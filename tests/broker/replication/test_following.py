@@ -74,7 +74,6 @@ def test_follower_can_be_set_to_reject_updates_and_names_the_leader(pair):
     assert pair.leader.http in response.json()["error_description"]
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("updates", [200, pytest.param(10_000, marks=pytest.mark.soak)])
 def test_follower_and_leader_send_the_same_notifications(pair, updates):
     rng = random.Random(5)

@@ -103,7 +103,6 @@ def start_follower(tmp_path, request):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_leader_applies_posts_to_the_input_of_a_follower_with_the_rights_of_their_senders(tmp_path, request):
     follower = start_follower(tmp_path, request)
 
@@ -116,7 +115,6 @@ def test_leader_applies_posts_to_the_input_of_a_follower_with_the_rights_of_thei
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_leader_applies_forwarded_updates_with_the_rights_keys_and_names_of_their_clients(tmp_path, request, capsys):
     follower = start_follower(tmp_path, request)
     operator, sensor = (log_in(follower, register(follower, name)) for name in ("operator", "sensor"))

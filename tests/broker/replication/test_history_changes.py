@@ -89,7 +89,6 @@ def on_kafka(kafka):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("is_leader_first", [False, True])
 def test_follower_switches_at_the_leaders_record(start, lead, is_leader_first):
     leader = lead(OLD)

@@ -7,7 +7,7 @@ from support.cluster_clients import log_in, register
 from support.running import RunningBroker
 from support.value_histories import EX, HTTP, history_arguments, parse_rows
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 PERMISSIONS = """
 [clients.peer]

@@ -58,7 +58,6 @@ def basic_header(credentials):
     return {"Authorization": request.headers["authorization"]}
 
 
-@pytest.mark.promise
 def test_follower_accepts_the_secrets_of_its_leader_until_they_change(brokers):
     leader, follower = brokers
     operator, sensor = register(leader, "operator"), register(leader, "sensor")
@@ -72,7 +71,6 @@ def test_follower_accepts_the_secrets_of_its_leader_until_they_change(brokers):
     assert sensor[1] not in follower.log + leader.log
 
 
-@pytest.mark.promise
 def test_update_with_a_password_is_forwarded_with_the_rights_and_the_name_of_its_client(brokers):
     leader, follower = brokers
     operator, sensor = register(leader, "operator"), register(leader, "sensor")
@@ -89,7 +87,6 @@ def test_update_with_a_password_is_forwarded_with_the_rights_and_the_name_of_its
     assert_rights_apply_to_updates(follower, basic_header(operator), basic_header(sensor), admin_path_status=401)
 
 
-@pytest.mark.promise
 def test_wrong_secrets_at_a_follower_block_only_their_address_at_both_brokers(brokers):
     leader, follower = brokers
     sensor = register(leader, "sensor")

@@ -44,7 +44,6 @@ def test_reader_passes_the_marks_of_its_own_protocol_and_stops_at_a_later_one():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_old_follower_is_refused_and_continues_from_its_files_after_its_upgrade(pair, tmp_path, old_environment):
     port = free_port()
     leader_options = f"--data={tmp_path}/leader", f"--set=http.port={port}"
@@ -77,7 +76,6 @@ def test_old_follower_is_refused_and_continues_from_its_files_after_its_upgrade(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_follower_neither_replicates_nor_writes_to_an_old_leader(pair, tmp_path, old_environment):
     update(pair.leader, "INSERT DATA { :a :p 1 }")
     follower = pair.follow()
@@ -93,7 +91,6 @@ def test_follower_neither_replicates_nor_writes_to_an_old_leader(pair, tmp_path,
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.timeout(600)
 def test_topic_has_one_protocol_at_a_time_and_keeps_its_records(sharing, tmp_path, old_environment):
     sharing.configure("follow.timeout_s=3")

@@ -66,7 +66,6 @@ def test_stored_receipts_keep_the_eight_fields_that_earlier_versions_read():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_retry_gets_the_first_counts_after_a_crash_and_through_a_follower(pair):
     post_update(pair.leader)
     pair.leader.kill()

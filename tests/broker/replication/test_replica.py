@@ -56,7 +56,7 @@ def test_every_broker_of_a_cluster_accepts_updates_and_all_reach_the_same_datase
     assert len(wait_for_same_dataset(sharing.brokers)) > 6
 
 
-@pytest.mark.parametrize("disk_count", [0, pytest.param(2, marks=pytest.mark.promise), 3])
+@pytest.mark.parametrize("disk_count", [0, 2, 3])
 @pytest.mark.parametrize("takeovers", [2, pytest.param(30, marks=[pytest.mark.soak, pytest.mark.timeout(3600)])])
 def test_updates_apply_exactly_once_while_writers_are_killed_or_paused(sharing, takeovers, disk_count, tmp_path):
     rng = random.Random(SEED)

@@ -84,7 +84,6 @@ def delete_topics(sharing, *suffixes):
     wait_until(lambda: names.isdisjoint(administer(sharing.kafka, lambda admin: admin.list_topics())))
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("end", ["kill", "stop"])
 def test_replica_continues_with_its_quads_and_keys_and_can_take_over(sharing, copy, end):
     writer, replica = start_writer_and_replica(sharing, copy)
@@ -160,7 +159,6 @@ def unconfirmed_write(sharing, kafka_relay, copy):
         yield writer, replica
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("is_number_reused", [True, False])
 def test_writer_that_is_killed_with_an_unconfirmed_write_rebuilds(sharing, kafka_relay, copy, is_number_reused):
     with unconfirmed_write(sharing, kafka_relay, copy) as (writer, replica):
@@ -300,7 +298,6 @@ def start_writer_with_checkpoint(sharing, copy):
     return writer
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize(
     ("end", "lost"), [("kill", "both"), ("kill", "journal"), ("stop", "both"), ("power loss", "both")]
 )
@@ -316,7 +313,7 @@ def test_last_copy_outlasts_deleted_topics(sharing, copy, end, lost):
     refuse_and_recover(sharing, copy, expected)
 
 
-@pytest.mark.parametrize("end", [pytest.param("kill", marks=pytest.mark.promise), "stop"])
+@pytest.mark.parametrize("end", ["kill", "stop"])
 def test_last_copy_outlasts_the_loss_of_its_last_record(sharing, kafka, copy, end):
     """After a kill, only the watermark tells this record from one that Kafka has never confirmed."""
     writer = start_writer_with_checkpoint(sharing, copy)

@@ -10,7 +10,7 @@ from support.waiting import wait_until
 
 from triplewire.clients import cli
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 BACKFILL = f"?key\t?time\t?value\n<{EX}old>\t2025-01-01T00:00:00Z\t1\n<{EX}old>\t2025-12-01T00:00:00Z\t2\n"
 
 

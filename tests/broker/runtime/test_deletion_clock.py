@@ -108,7 +108,6 @@ def test_confirmed_date_accepts_only_that_date(machine):
     assert machine.run(DAY) == 0
 
 
-@pytest.mark.promise_cases(18)
 @pytest.mark.parametrize("seed", slow_after(2, range(20)))
 def test_errors_that_are_corrected_in_time_never_delete_early(machine, seed):
     rng = random.Random(seed)

@@ -48,7 +48,6 @@ def test_commands(data, commands):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     "arguments",
     ["--data=data --repair --secure", "--data=data --set=store.engine=disk", "--secure --set=security.directory=data"],

@@ -63,7 +63,6 @@ def start_broker(stack, *settings, memory=True):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_provider_user_does_not_get_the_section_of_a_local_client(secured, provider):
     assert secured.http.get("/oauth/clients", headers=secured.headers("app")).status_code == 200
     assert secured.http.get("/oauth/clients", headers=bearer(provider.token())).status_code == 403
@@ -95,7 +94,6 @@ def test_revoking_an_invitation_does_not_lock_out_the_provider_user(secured, pro
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_retry_is_recognized_if_its_receipt_was_stored_without_the_issuer(provider, tmp_path):
     """A provider that counts as the broker gives its clients the plain IDs that version 0.3.0 stored."""
     settings = f"security.provider={provider.issuer}", f"store.data={tmp_path}", OPEN_PERMISSIONS
@@ -107,7 +105,6 @@ def test_retry_is_recognized_if_its_receipt_was_stored_without_the_issuer(provid
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_followers_apply_sections_and_idempotency_keys_as_their_leader_does(provider, tmp_path):
     port = free_port()
     leader_url = f"http://127.0.0.1:{port}"

@@ -229,7 +229,6 @@ def test_brokers_starting_concurrently_share_one_key(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_concurrent_rotation_and_lookup_never_miss_a_key(tmp_path, clock):
     keys = open_key_store(tmp_path, clock, key_s=100.0, token_s=300.0)
     missed, done, checked = [], threading.Event(), threading.Event()

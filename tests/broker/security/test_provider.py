@@ -73,7 +73,6 @@ def judge(clock):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_identity_provider_token_is_accepted_using_keys_found_by_openid_discovery(provider):
     before = int(time.time())
     claims = await IdentityProvider(SecurityConfig(provider=provider.issuer, provider_timeout_s=30.0)).verify_jws(

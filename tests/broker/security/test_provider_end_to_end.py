@@ -68,7 +68,6 @@ def test_broker_accepts_tokens_issued_by_another_broker_configured_as_its_identi
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_token_groups_grant_permissions_even_while_the_identity_provider_is_down(tmp_path):
     provider = RunningProvider.start()
     permissions = tmp_path / "permissions.toml"

@@ -95,7 +95,6 @@ def test_token_without_scopes_verifies_with_no_scopes(world):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("client", ["SEPATest", "ünïcode 🦉", 'with "quotes" and \\', "x" * 256, "a\nb"])
 def test_any_client_id_round_trips_through_a_token(world, client):
     assert world.tokens.verify(world.tokens.issue(client, QUERY_AND_UPDATE, 5).token).client_id == client

@@ -47,7 +47,6 @@ def list_pages(pager):
     return list({request.id: request.body.decode() for request in pager.came}.values())
 
 
-@pytest.mark.promise
 def test_edit_keeps_the_open_alarm_and_a_new_name_needs_a_confirmation(reloadable, outputs, pager, tmp_path):
     broker = reloadable("--data", tmp_path / "data", outputs=outputs)
     update(broker, WARM_SENSOR)
@@ -91,7 +90,6 @@ def test_own_update_with_the_built_in_name_is_kept(reloadable):
     assert rows(broker, "SELECT ?ran { :own :ran ?ran }") == ["true"]
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("is_union", [False, pytest.param(True, marks=pytest.mark.slow)])
 def test_first_acknowledgment_is_stored_beside_its_alarm_and_needs_a_right(tmp_path, is_union):
     permissions = f"""
@@ -151,7 +149,6 @@ def sections(outputs):
     return {"alarms": {"warm": DELAYED | {"for": "1h"}}, "outputs": outputs}
 
 
-@pytest.mark.promise
 def test_kill_repeats_and_loses_no_alarm(reloadable, sections, pager, tmp_path):
     broker = reloadable("--data", tmp_path / "data", **sections)
 

@@ -152,7 +152,6 @@ async def test_stop_before_the_inputs_have_caught_up_keeps_the_held_time(serve, 
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_first_start_after_an_upgrade_continues_from_the_saved_clock(serve, stopped_site, feed, pager, tmp_path):
     path = tmp_path / "data" / "clock.json"
     state = json.loads(path.read_text())

@@ -42,7 +42,6 @@ def list_pages(pager):
     return [json.loads(request.body)["text"] for request in pager.came]
 
 
-@pytest.mark.promise
 def test_rejected_page_is_a_problem_until_a_reload_delivers_it(reloadable, settings, pager):
     pager.check = lambda body: 400 if b"cellar" in body else None
     broker = reloadable(**settings)
@@ -142,7 +141,7 @@ def check_pages_across_kills(broker, pager, kill_and_replace, kill_count):
 
 
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("kill_count", [pytest.param(3, marks=pytest.mark.promise), 30])
+@pytest.mark.parametrize("kill_count", [3, 30])
 def test_kills_within_uploads_lose_no_page(reloadable, upload_settings, pager, tmp_path, kill_count):
     broker = reloadable("--data", tmp_path / "data", **upload_settings)
 

@@ -44,7 +44,6 @@ def list_output_settings(folder):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(("mode", "file_mode"), [(0o700, 0o600), (0o750, 0o640), (0o755, 0o644)])
 def test_state_and_copies_outside_the_data_directory_are_as_private_as_it_is(tmp_path, mode, file_mode):
     data, state = tmp_path / "data", tmp_path / "state"
@@ -64,7 +63,6 @@ def test_state_and_copies_outside_the_data_directory_are_as_private_as_it_is(tmp
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_secure_follower_keeps_its_histories_private_in_an_open_folder(tmp_path):
     leader = RunningBroker.start("--data", str(tmp_path / "data"), *VALUES, memory=False)
     set_value(leader, "a", 1)

@@ -72,7 +72,6 @@ def test_plain_start_imports_no_library_that_only_optional_features_need():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("arguments", [["serve", "--secure"], ["tracker"]])
 def test_server_on_a_read_only_disk_exits_with_the_status_that_systemd_retries(tmp_path, arguments):
     with small_disk(tmp_path / "disk", 1) as disk:

@@ -12,7 +12,7 @@ from triplewire.broker.server.app import serve_broker
 from triplewire.broker.server.settings.source import SettingsSource
 from triplewire.gates.http.router import Router
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 PERMISSIONS = """
 [anonymous]

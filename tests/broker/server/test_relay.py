@@ -90,7 +90,6 @@ async def wait_until_connected(url, *body_lists):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_events_reach_the_consumers_of_all_relays_once_and_in_order(start_relay):
     r1, r2, r3 = [await start_relay(name) for name in ("r1", "r2", "r3")]
     assert (r1.node_name, r1.stream_names) == ("r1", ["news"])
@@ -182,7 +181,6 @@ async def test_secured_relay_gives_anonymous_clients_only_the_health_status_and_
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_events_of_a_persistent_stream_survive_a_relay_restart(tracker_url, tmp_path):
     overrides = [
         f"relay.trackers={tracker_url}",

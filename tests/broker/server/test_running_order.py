@@ -95,7 +95,6 @@ async def test_updates_that_arrive_during_the_start_wait_for_the_outputs(webhook
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("component", ["outputs", "streams"])
 async def test_updates_wait_for_a_slow_start_however_long_it_takes(webhook, events, monkeypatch, component):
     may_finish, run = threading.Event(), InitialResultsTask.run

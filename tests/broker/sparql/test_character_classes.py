@@ -7,7 +7,7 @@ import pytest
 
 from triplewire.broker.sparql.lexer import _PN_BASE, _PN_CHARS, _PN_CHARS_U, _character_class
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 
 def test_negated_classes_match_the_same_code_points():

@@ -67,7 +67,6 @@ def test_too_many_joins_are_rejected(check, around, family, patterns):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(4)
 @pytest.mark.parametrize(("check", "around"), [(check_query_limits, as_query), (check_update_limits, as_update)])
 @pytest.mark.parametrize("family", TOGETHER.values(), ids=TOGETHER)
 def test_text_with_600_individually_small_groups_is_rejected_as_too_complex(check, around, family):
@@ -231,7 +230,6 @@ def test_queries_and_updates_of_real_applications_pass_the_complexity_check():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.needs_data("w3c")
 def test_w3c_queries_and_updates_pass_the_complexity_check():
     """This includes the syntax errors, which are the parser's concern."""

@@ -10,7 +10,7 @@ from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import QueryTooComplex
 from triplewire.broker.sparql.guard import ComplexityMeter, check_query_limits
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 LIMITS = LimitsConfig(nesting=4, operators=4, joins=4)
 DECLARATIONS = "PREFIX : <http://example.org/> PREFIX ex: <urn:ex:> PREFIX relative: <a/> "

@@ -244,7 +244,6 @@ def test_splice_replaces_only_the_given_spans(parts, rest):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @given(
     st.lists(
         st.sampled_from(['"', "'", '"""', "'''", "\\", "\n", " ", "a" * 5000, "\\n" * 70, "'x" * 70]),

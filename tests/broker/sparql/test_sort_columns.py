@@ -59,7 +59,6 @@ def draw_update(rng):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(22)
 @pytest.mark.parametrize("text", SLICED_QUERIES)
 def test_rows_sorted_by_their_keys_equal_the_answer_after_each_update(text):
     rng, query = Random(text), rewrite(text)

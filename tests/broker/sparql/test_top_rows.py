@@ -149,9 +149,7 @@ def compare_with_full_sort(store, rng, query_count, storage):
     assert planned_count > query_count / 2
 
 
-@pytest.mark.parametrize(
-    "seed", [0, *(pytest.param(seed, marks=[pytest.mark.slow, pytest.mark.promise]) for seed in range(1, 9))]
-)
+@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 9))])
 @pytest.mark.parametrize("storage", Storage)
 def test_rows_equal_those_of_a_full_sort(tmp_path, seed, storage):
     store = Store(tmp_path) if storage is Storage.DISK else Store()
@@ -265,7 +263,6 @@ def test_ranking_that_can_differ_between_evaluations_is_left_to_oxigraph(where):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_store_uses_helper_queries_in_a_reader_process(tmp_path, monkeypatch, engine):
     monkeypatch.setattr("triplewire.broker.sparql.joins.query._MIN_RANKED_ROWS", dict.fromkeys(Storage, 1000))

@@ -29,7 +29,6 @@ TRIPLES = f'_:x <{EX}p> "new" .\n_:x <{EX}q> _:x .\n'
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(12)
 @pytest.mark.parametrize(
     ("edit", "graph", "created", "values"),
     [

@@ -29,7 +29,6 @@ def store(request, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 def test_query_is_answered_from_the_rebuilt_files(store):
     sink = MemoryResultSink()
     sink.raise_if_canceled = lambda: store.reader_pool.last_start_error and store.dataset.restore_if_lost()

@@ -78,7 +78,7 @@ def open_with_engine(large_writes, tmp_path, client):
     [
         ("memory", update),
         ("memory", replicate),
-        pytest.param("disk", update, marks=[pytest.mark.slow, pytest.mark.promise]),
+        pytest.param("disk", update, marks=pytest.mark.slow),
     ],
 )
 def test_queries_see_the_old_state_and_then_the_new_one(open_with_engine, client, engine, write):
@@ -158,7 +158,6 @@ def call_between_batches(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_process_that_starts_between_two_batches_sees_none_of_the_write(open_with_engine, client, call_between_batches):
     store, counts = open_with_engine("disk"), []
 
@@ -174,7 +173,6 @@ def test_process_that_starts_between_two_batches_sees_none_of_the_write(open_wit
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_process_without_a_copy_sees_no_batch_before_the_last(
     open_with_engine, client, call_between_batches, monkeypatch
 ):
@@ -189,7 +187,6 @@ def test_process_without_a_copy_sees_no_batch_before_the_last(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_write_that_fails_between_two_batches_leaves_nothing(open_with_engine, client, call_between_batches, tmp_path):
     store = open_with_engine("disk")
 
@@ -208,7 +205,6 @@ def test_write_that_fails_between_two_batches_leaves_nothing(open_with_engine, c
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_process_without_a_copy_never_sees_a_part_of_a_failed_write(
     open_with_engine, client, call_between_batches, monkeypatch
 ):

@@ -11,7 +11,7 @@ from triplewire.broker.readers.child import detect_query_form
 from triplewire.broker.store import rows
 from triplewire.broker.values.namespaces import XSD
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 PREDICATE = NamedNode("urn:p")
 TEXTS = ["1", "-0", "+1", "1.", ".5", "1.0", "1e0", "1.e1", "9" * 30, "true", "NaN", "", " ", "#", "é😀"]

@@ -15,7 +15,7 @@ from triplewire.broker.model import Update
 from triplewire.broker.server.stores import open_store
 from triplewire.broker.store import snapshot_lookups
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 NODES = ["<urn:a>", "<urn:b>", "_:c"]
 OBJECTS = [*NODES, "1", "1.0", "1e0", "'1'", "'1'@en", "<<( _:c <urn:p> 1 )>>"]

@@ -49,7 +49,6 @@ def clear_spans(collector):
     collector.spans.clear()
 
 
-@pytest.mark.promise
 def test_update_has_a_root_span_with_its_steps_in_order(broker, collector):
     with Subscriber(broker.ws) as subscriber:
         subscriber.subscribe("SELECT ?o { <a:s> <a:p> ?o }")

@@ -237,7 +237,6 @@ def test_inferred_triples_about_a_node_do_not_count_as_a_change(graph, is_whole_
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("make_document", [make_forest, make_tangle])
 def test_graph_is_isomorphic_to_each_random_document_and_a_repeat_is_no_change(store, make_document):
@@ -266,7 +265,6 @@ def test_deep_and_symmetric_documents_take_linear_time():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.needs_data("223p")
 def test_shuffled_ontology_is_no_change():
     triples = [quad.triple for quad in pyoxigraph.parse(path=ASHRAE_DATA / "223p.ttl")]

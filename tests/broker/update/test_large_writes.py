@@ -80,7 +80,6 @@ def try_write(broker, write):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.parametrize(
     "sections", [{}, {"inference": {"rules": ["rdfs-plus"], "graphs": ["*"]}}], ids=["plain", "inference"]

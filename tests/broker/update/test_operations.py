@@ -254,7 +254,6 @@ def parse_cached(reader, text):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @given(updates, st.data())
 @examples(400)
 def test_cached_shape_parses_like_the_text_for_any_constants(text, data):

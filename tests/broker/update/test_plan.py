@@ -149,7 +149,6 @@ def test_text_that_is_valid_trig_but_invalid_sparql_is_rejected(text):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(600), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(data_blocks(), max_size=4), updates)
 def test_plan_matches_oxigraph_for_random_updates_and_datasets(data, text):
@@ -211,7 +210,6 @@ lookup_updates = st.one_of(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(1500), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(
     st.lists(lookup_patterns.filter(lambda pattern: "?" not in pattern), max_size=8),
@@ -251,7 +249,6 @@ def test_blank_node_deleted_and_reinserted_under_another_predicate_keeps_its_ide
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_random_templates_with_shared_parts_match_oxigraph(monkeypatch):
     monkeypatch.setattr("triplewire.broker.update.template_fragments._MIN_QUADS_IN_SHARED_FRAGMENT", 2)
     monkeypatch.setattr("triplewire.broker.update.template_fragments._MAX_REMEMBERED_COMBINATIONS", 3)

@@ -14,7 +14,7 @@ from triplewire.broker.update.operations import parse_operations
 from triplewire.broker.update.plan import UpdateDeltaBuilder
 from triplewire.broker.update.planners import build_update_planners
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 CONFIG = SparqlConfig()
 UPDATES_PER_SEED = 300

@@ -216,7 +216,6 @@ def compare_with_general_planner(seed, *, has_dataset=False):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", range(10))
 def test_delta_and_refusals_equal_those_of_the_general_planner(seed):
     outcomes = compare_with_general_planner(seed)
@@ -227,7 +226,6 @@ def test_delta_and_refusals_equal_those_of_the_general_planner(seed):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", range(20, 24))
 def test_delta_with_using_parameters_equals_that_of_the_general_planner(seed):
     outcomes = compare_with_general_planner(seed, has_dataset=True)
@@ -279,7 +277,6 @@ def test_sums_and_comparisons_equal_those_of_the_general_planner():
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", range(10, 13))
 def test_shared_parts_of_templates_have_the_same_delta_in_both_planners(monkeypatch, seed):
     monkeypatch.setattr("triplewire.broker.update.template_fragments._MIN_QUADS_IN_SHARED_FRAGMENT", 1)

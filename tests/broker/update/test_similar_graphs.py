@@ -16,7 +16,7 @@ def build_quads(graph, numbers):
     return {Quad(NamedNode(f"urn:{n}"), NamedNode("urn:p"), Literal(f'"{n}"\\ .\n}} é\x01'), graph) for n in numbers}
 
 
-@pytest.mark.parametrize("size", [10, pytest.param(12_000, marks=[pytest.mark.slow, pytest.mark.promise])])
+@pytest.mark.parametrize("size", [10, pytest.param(12_000, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("operation", ["COPY", "MOVE"])
 def test_target_gets_only_the_difference(tmp_path, operation, size):
     old, new = range(size), range(size // 2, size + size // 2)

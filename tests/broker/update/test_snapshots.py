@@ -13,7 +13,7 @@ from triplewire.broker.update.combined import combine_updates
 from triplewire.broker.update.planners import build_update_planners
 from triplewire.broker.update.snapshots import plan_snapshot
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 PREFIXES = {"": "urn:x:"}
 BEFORE = [

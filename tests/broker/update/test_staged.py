@@ -96,7 +96,7 @@ class StagedChangesMatchACopy(RuleBasedStateMachine):
 
 
 TestStagedChangesMatchACopy = StagedChangesMatchACopy.TestCase
-TestStagedChangesMatchACopy.pytestmark = [pytest.mark.slow, pytest.mark.promise]
+TestStagedChangesMatchACopy.pytestmark = pytest.mark.slow
 TestStagedChangesMatchACopy.settings = examples(150)
 
 
@@ -137,7 +137,6 @@ def test_deleting_a_noncanonical_literal_removes_its_stored_canonical_form():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_staged_changes_in_large_quad_sets_equal_those_of_writing_to_a_copy_of_the_store(monkeypatch):
     use_lines_for_few_quads(monkeypatch)
     monkeypatch.setattr("triplewire.broker.update.staged._MAX_QUADS_IN_BUILTIN_SET", 1)

@@ -67,7 +67,6 @@ def test_check_that_exceeds_the_limit_alone_is_omitted_until_the_limit_is_raised
         assert (broker.health["results"], broker.health["omitted"]) == (3, 0)
 
 
-@pytest.mark.promise_cases(2)
 @pytest.mark.quick_cases(1)
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("seed", range(max(3, examples(300) // 10)))

@@ -212,7 +212,6 @@ def draw_update(rng, broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("seed", range(max(4, examples(300) // 5)))
 def test_reports_follow_the_definition_after_each_random_edit(tmp_path, seed):

@@ -65,7 +65,6 @@ def find_results(directory, shapes, data):
     return set(results)
 
 
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", slow_after(1, range(40)))
 def test_skipped_part_adds_no_result(tmp_path, seed):
     generator = random.Random(seed)

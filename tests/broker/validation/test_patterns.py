@@ -67,7 +67,6 @@ def test_only_a_match_that_may_be_slow_leaves_the_event_loop(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_long_match_ends_at_the_time_limit(tmp_path, engine):
     text = "".join(Random(0).choices("ab", k=900_000))  # minutes of work

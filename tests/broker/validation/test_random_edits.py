@@ -26,7 +26,6 @@ def fill(broker, rng, graph=""):
     broker.update(f"INSERT DATA {{ GRAPH {graph} {{ {triples} }} }}" if graph else f"INSERT DATA {{ {triples} }}")
 
 
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("component", COMPONENTS)
 def test_report_equals_that_of_pyshacl_after_each_edit(tmp_path, component):
     """The examples continue until the component has had a result. The path kinds and the target kinds take turns."""
@@ -50,7 +49,6 @@ def test_report_equals_that_of_pyshacl_after_each_edit(tmp_path, component):
     pytest.fail("the component never had a result")
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(max(4, examples(300) // 3)))
 def test_reports_need_no_correction_after_recursive_shapes_inference_refusals_and_failed_writes(tmp_path, seed):
     rng = Random(seed)

@@ -71,7 +71,6 @@ def test_results_are_written_before_the_update_is_answered(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("query", "focus_nodes"),
     [

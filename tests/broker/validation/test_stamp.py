@@ -52,7 +52,6 @@ def draw_triple(random):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(4)
 @pytest.mark.parametrize("seed", range(examples(4)))
 @pytest.mark.hypothesis
 def test_each_start_has_the_reports_of_a_new_validation(seed, engine, tmp_path):

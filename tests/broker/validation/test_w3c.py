@@ -51,7 +51,6 @@ def test_suite_is_complete():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     "case",
     [

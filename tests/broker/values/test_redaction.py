@@ -59,7 +59,6 @@ def test_config_prints_no_secret(tmp_path, capsys, settings, blamed_setting):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("log_format", ["text", "json"])
 def test_running_broker_shows_no_password_of_a_url(tmp_path, log_format):
     leader = RunningBroker.start("--data", str(tmp_path), memory=False)

@@ -59,7 +59,6 @@ def test_json_deeper_than_limit_is_rejected(build):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     "text",
     [

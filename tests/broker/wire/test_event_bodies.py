@@ -77,7 +77,6 @@ def test_malformed_n3_or_json_event_body_is_rejected(syntax, body, why):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("nested", [b"[<p> %b]", b"{%b}", b"(%b)", b"{%b <b> <c>}"])
 def test_validating_a_deeply_nested_n3_body_does_not_crash(nested):
     before, after = (part * 100_000 for part in nested.split(b"%b"))

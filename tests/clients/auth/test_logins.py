@@ -220,7 +220,6 @@ def test_user_can_vouch_for_a_broker_once(broker, relay):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("has_key", [True, False])
 @pytest.mark.parametrize("asks_for_address_of_broker", [True, False])
 def test_impostor_that_claims_the_issuer_gets_neither_secret_nor_token(
@@ -268,7 +267,6 @@ def test_only_an_administrator_gets_a_signature_for_a_follower(secured):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_identity_works_at_a_follower_which_never_gets_the_secret(broker, follower):
     log_in(broker).register()
     urls = []

@@ -41,7 +41,6 @@ def count_triples(broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("faults", [[Fault(502)], [Fault(504, forwards=True)] * 3], ids=["request", "responses"])
 def test_write_is_applied_once_although_a_proxy_loses_its(empty_broker, write, faults, capsys):
     assert run_behind_proxy(empty_broker, write, *faults) == 0

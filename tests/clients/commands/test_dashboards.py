@@ -176,7 +176,6 @@ def test_check_needs_no_broker_and_reports_every_file(capsys):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_token_needs_the_rights_to_read_and_write_and_invitations_survive(run, tmp_path):
     rights = {"deployer": ([GRAPH], [GRAPH]), "reader": ([GRAPH], []), "writer": ([], [GRAPH])}
     permissions = "".join(

@@ -56,7 +56,6 @@ def test_backup_does_not_take_a_leftover_directory_for_that_of_the_running_broke
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_identity_without_a_url_logs_in_at_the_broker_of_the_folder(port, monkeypatch, tmp_path, capsys):
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     (tmp_path / "permissions.toml").write_text('[clients.ann]\nscopes = ["query", "update"]\nwrite = ["default"]\n')

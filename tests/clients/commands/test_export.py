@@ -143,7 +143,6 @@ def test_graph_is_selected_from_the_whole_dump_of_a_broker_that_ignores_the_sele
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_union_default_graph_and_limits_on_queries_do_not_change_the_export(tmp_path, capsys):
     default_graph = "<a:s> <a:p> 1, 2 ."
     trig = default_graph + "<a:g> { <a:s> <a:p> 2, 3 }"

@@ -42,7 +42,6 @@ def generate_dump(random):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_lines_select_the_same_quads_as_the_markers_of_parsed_quads():
     for seed in range(examples(1000)):

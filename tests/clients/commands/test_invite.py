@@ -14,7 +14,6 @@ def credentials_file(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_administrator_invites_lists_and_revokes_over_the_network(tmp_path, capsys):
     with SecuredBroker(tmp_path) as secured:
         url = "--url", secured.running.https, "--ca", str(secured.authority.ca)

@@ -35,7 +35,6 @@ def trig_file(tmp_path):
     return tmp_path / "a.trig"
 
 
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", slow_after(3, range(20)))
 def test_load_gives_the_same_dataset_as_insert_data(empty_broker, tmp_path, seed):
     random = Random(seed)

@@ -29,7 +29,6 @@ def broker():
     running_broker.stop()
 
 
-@pytest.mark.promise
 def test_top_once_prints_health_and_update_rate_without_escape_codes(broker):
     script = [sys.executable, "-P", "-m", "triplewire.clients", "top", "--url", broker.http, "--once"]
     update = {"update": "INSERT DATA { <a:a> <a:b> 1 }"}

@@ -25,7 +25,6 @@ def validate(directory, shapes, data, *options):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("shapes", "data", "options", "exit_code"),
     [

@@ -196,7 +196,6 @@ def test_close_sends_queued_updates(profile):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_queued_update_and_subscription_wait_for_broker_start_and_reconnect_after_restart():
     port = str(free_port())
     recorded = []

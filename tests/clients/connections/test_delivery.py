@@ -117,7 +117,6 @@ async def test_on_refused_callback_for_a_refused_update_finishes_before_the_conn
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(("status", "code"), [(401, "invalid_grant"), (403, "insufficient_scope"), (404, "not_found")])
 async def test_denied_access_raises_for_awaited_updates_but_background_updates_are_retried(fake, status, code):
     fake.replies.extend([broker_error(status, code)] * 3)

@@ -57,7 +57,6 @@ def registered(secure):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_registered_identity_can_query_and_subscribe(secure, registered):
     broker, settings = secure
     ann = registered("Ann")

@@ -117,7 +117,6 @@ async def test_closing_does_not_repeat_an_error_that_the_caller_has_got(fake):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_program_that_does_not_close_its_connection_still_sends_its_updates():
     script = (
         "import sys; from triplewire.clients import Connection; app = Connection(sys.argv[1])\n"
@@ -151,7 +150,6 @@ def test_unsent_updates_stay_in_file_for_next_run(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("restarts", [5, pytest.param(20, marks=pytest.mark.soak)])
 def test_updates_are_applied_once_and_in_order_across_restarts_and_kills(tmp_path, restarts):
     rng = random.Random(25)

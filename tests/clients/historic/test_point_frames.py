@@ -41,7 +41,6 @@ def build_frame(key, values):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_points_of_all_chunks_equal_the_frame(broker, key, monkeypatch):
     monkeypatch.setattr("triplewire.clients.historic.loading.backfill.POINTS_PER_CHUNK", 70)
     monkeypatch.setattr("triplewire.clients.historic.point_frames._ROWS_PER_SLICE", 30)

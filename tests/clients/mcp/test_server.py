@@ -70,7 +70,6 @@ async def next_resource_update(stream):
         return await anext(aiter(stream))
 
 
-@pytest.mark.promise_cases(1)
 async def test_mcp_client_can_update_query_and_subscribe_and_is_notified_of_changed_results(either):
     async with either() as agent:
         await agent.call("update", sparql="INSERT DATA { <http://x/a> <http://x/value> 1 }")

@@ -39,7 +39,6 @@ def status(url, version="2026-07-28", **headers):
     return httpx.post(url, json=PING_REQUEST, headers=HEADERS | {"MCP-Protocol-Version": version} | named).status_code
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("version", ["2026-07-28", "2025-11-25"])
 def test_unknown_host_or_origin_header_is_refused(url, version):
     """This prevents DNS rebinding."""
@@ -70,13 +69,11 @@ def test_signal_ends_stdio_server_with_status_0(number):
         assert process.wait(30) == 0
 
 
-@pytest.mark.promise
 def test_oversized_request_gets_413(url):
     answer = httpx.post(url, content=b" " * 10_001, headers=HEADERS)
     assert answer.status_code == 413
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("host", "expected"),
     [
@@ -94,7 +91,6 @@ def test_only_loopback_addresses_and_localhost_are_loopback(host, expected):
     assert is_loopback(host) is expected
 
 
-@pytest.mark.promise
 def test_server_bound_to_all_interfaces_allows_only_configured_host_headers():
     security = McpListenAddress("0.0.0.0", 1, ("agents.example",)).build_security_settings()
     assert security.allowed_hosts == ["agents.example"]

@@ -21,7 +21,6 @@ def list_cells(column):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_frame_has_the_points_of_all_pages_in_typed_columns(recording):
     frame = points(recording.leader, "observations", key=KEYS)
 

@@ -133,7 +133,6 @@ def kind(request):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_consumer_loses_no_events_when_relays_are_killed(kind):
     with LoneStream() as one, LoneStream() as two, LoneStream() as three:
         relays = {"one": one, "two": two, "three": three}

@@ -189,7 +189,6 @@ def test_moving_consumer_gets_each_event_exactly_once(items, delays, begin, move
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(40), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32), st.floats(3.0, 30.0))
 def test_busy_stream_is_delivered_exactly_across_moves(delays, seed, moved_at):
@@ -207,7 +206,6 @@ def test_busy_stream_is_delivered_exactly_across_moves(delays, seed, moved_at):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(40), deadline=None)
 @given(
     st.tuples(delays_of, delays_of, delays_of),
@@ -233,7 +231,6 @@ def test_no_events_are_lost_if_relays_die_during_replay(delays, seed, deaths):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(25), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32), st.integers(60, 250))
 def test_small_id_memory_shortens_overlap_without_duplicates(delays, seed, remembered):
@@ -251,7 +248,6 @@ def test_small_id_memory_shortens_overlap_without_duplicates(delays, seed, remem
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(25), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32), st.floats(0.0, 1.5))
 def test_events_lost_with_a_relay_do_not_affect_other_events(delays, seed, alone_s):
@@ -277,7 +273,6 @@ def events_with_stalled_publisher(seed, since):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(25), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32), st.floats(5.0, 50.0))
 def test_events_of_stalled_publisher_are_fetched_from_next_relay(delays, seed, since):
@@ -294,7 +289,6 @@ def test_events_of_stalled_publisher_are_fetched_from_next_relay(delays, seed, s
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(25), deadline=None)
 @given(st.tuples(delays_of, delays_of, delays_of), st.integers(0, 2**32))
 def test_gap_is_reported_if_next_relay_evicted_stalled_events(delays, seed):

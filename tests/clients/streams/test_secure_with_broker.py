@@ -57,7 +57,6 @@ def credentials(secured, settings, secrets):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_client_credentials_allow_publishing_and_consuming(url, settings, credentials):
     authorization = credentials("all")
     first, second = (new_item("s", "text/plain", body) for body in (b"one", b"two"))

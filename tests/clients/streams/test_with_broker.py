@@ -80,7 +80,6 @@ def ids(items):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("access", ["", "/stream", "/compressed", "/priority"])
 @pytest.mark.parametrize("options", [{}, {"as_json": True}, {"compressed": True}])
 def test_published_events_arrive_unchanged_in_every_format(url, item, access, options):
@@ -230,7 +229,6 @@ def test_emulated_third_party_ztreamy_clients_receive_all_published_events(url, 
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_consumer_reconnects_to_restarted_broker_and_reports_gap(item):
     first = RunningBroker.start()
     port = first.streams.rstrip("/").rpartition(":")[2]

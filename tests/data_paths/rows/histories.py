@@ -50,7 +50,6 @@ class History(Recording):
 
     covers = (("history", "local"),)
     part = "history"
-    promised = ("lost_position",)
 
     def __init__(self, site):
         super().__init__(site)
@@ -128,7 +127,6 @@ class FollowerHistory(Recording, Follower):
     """A follower's history, which must get every record of the leader, and not only its dataset."""
 
     covers = (("history", "replicated"),)
-    promised = ()
     folders = (*Follower.folders, "history")
 
     @property

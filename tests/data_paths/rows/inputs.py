@@ -131,7 +131,6 @@ class Input(Row):
 
 class MqttInput(Input):
     covers = (("input", "MQTT"),)
-    promised = ("dies_later", "lost_position", "loses_power")
 
     def __init__(self, site):
         super().__init__(site)
@@ -174,7 +173,6 @@ class MqttInput(Input):
 class ShortFormInput(MqttInput):
     """An input in the short form, whose numbers are read from its history. A late reading also gets a point there."""
 
-    promised = ("refuses_one",)
     loses_power = Row.loses_power  # The short form has no update that could match nothing.
 
     def start(self):
@@ -227,7 +225,6 @@ class FeedInput(Input):
     """A feed whose document has the readings since the last one that the input has processed."""
 
     covers = (("input", "polled"),)
-    promised = ("dies_later",)
 
     def __init__(self, site):
         super().__init__(site)
@@ -260,7 +257,6 @@ class PostedInput(Input):
 
     covers = (("input", "posted"),)
     outage_cause = "max_silence_s"
-    promised = ("no_effect", "loses_power")
 
     def __init__(self, site):
         super().__init__(site)

@@ -62,7 +62,6 @@ class Output(Row):
 
 class WebhookOutput(Output):
     covers = (("output", "webhook"),)
-    promised = ("down_at_start", "refuses_one", "loses_power")
     lost_position = CannotOccur("The output's own queue has the position, and the receiver has none.")
 
     def __init__(self, site):

@@ -19,7 +19,6 @@ class RemoteStore(MqttInput):
 
     covers = (("store", "remote"),)
     outage_cause = "endpoint"
-    promised = ()
     lost_position = CannotOccur("The input has the position, and the store has none.")
     loses_power = CannotOccur("A broker with a remote store has no data directory.")
 

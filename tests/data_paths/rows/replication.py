@@ -88,7 +88,6 @@ class Copy(Row):
 
 class Follower(Copy):
     covers = (("copy", "follower"),)
-    promised = ("refuses_one", "loses_power")
     folders = ("leader", "data")
     settings = ()  # further ones of the follower
 

@@ -54,7 +54,6 @@ class Mirror(Row):
     first_sync = "*/data/streams/copy.items"
     covers = (("stream", "relay"),)
     part = "streams"
-    promised = ("dies_later",)
 
     def __init__(self, site):
         super().__init__(site)
@@ -119,7 +118,6 @@ class Mirror(Row):
 
 class SubscriptionStream(Mirror):
     covers = (("stream", "subscription"),)
-    promised = ()
     refuses_one = no_effect = CannotOccur("The broker builds the events itself, and each one enters the stream.")
     lost_position = CannotOccur("Each subscription starts with the complete results.")
 
@@ -138,7 +136,6 @@ class StoredStream(Row):
     part = "streams"
     outage_cause = "SPARQL endpoint"
     first_sync = "*/events.items"
-    promised = ("loses_power",)
     lost_position = CannotOccur(
         "The replay buffer retains each event until it is stored, and the store has no position."
     )
@@ -199,7 +196,6 @@ class StoredStream(Row):
 
 class JoinStream(StoredStream):
     covers = (("stream", "join"),)
-    promised = ()
 
     def describe_streams(self):
         """Return the streams' settings, with replay buffers that every request exceeds."""

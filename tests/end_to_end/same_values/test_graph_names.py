@@ -121,7 +121,6 @@ def test_graphs_of_permissions(tmp_path, key):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(("setting", "expected"), [("default_graphs", BOTH_GRAPHS), ("named_graphs", ONE_GRAPH)])
 def test_graphs_of_outputs(site, webhook, setting, expected):
     def receive(name):

@@ -3,7 +3,6 @@
 from itertools import product
 from random import Random
 
-import pytest
 from pyoxigraph import RdfFormat, Store
 
 from triplewire.clients.historic.loading.corrections import build_removal, select_replaced
@@ -55,7 +54,6 @@ def write_folder(folder, rng):
     return last_results
 
 
-@pytest.mark.promise
 def test_last_row_gives_the_whole_result_in_each_graph(engine, tmp_path, monkeypatch):
     # On Spark, the labels of a sensor are too many to merge in memory.
     if hasattr(engine, "func"):
@@ -77,7 +75,6 @@ def test_last_row_gives_the_whole_result_in_each_graph(engine, tmp_path, monkeyp
     assert lines == sorted(f"{' '.join(quad)} ." for quad in map_all_rows(mapping).quads)
 
 
-@pytest.mark.promise
 def test_descriptions_neither_replace_a_reading_nor_each_other(engine, tmp_path):
     (tmp_path / "a.csv").write_text("at,t,by\n2024-01-01T00:00:00Z,115,Ann\n2024-01-01T00:00:00Z,11.5,Bob\n")
     (tmp_path / "z.csv").write_text("at,flag\n2024-01-01T00:00:00Z,late\n2024-01-01T00:00:00Z,odd\n")

@@ -210,7 +210,6 @@ def test_values_that_an_input_and_an_import_read_differently(engine, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(("factor", "offset"), [("1/3600", "0"), ("-0.125", "40.5"), ("5/9", "-160/9"), ("1/2", "0")])
 def test_conversions_equal_those_of_fractions(engine, tmp_path, factor, offset):
     random = Random(factor)
@@ -227,7 +226,6 @@ def test_conversions_equal_those_of_fractions(engine, tmp_path, factor, offset):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize(
     "settings", ["factor = 1e9", 'factor = "-1000000/3", offset = 0.5', "factor = -0.5555555555555556", "offset = -1"]
 )

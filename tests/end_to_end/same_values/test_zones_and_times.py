@@ -135,7 +135,6 @@ def test_zone_of_an_output():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_zone_of_a_history_request(site):
     def find_start_of_day(zone):
         response = get_history(site, "h", key=f"{EX}noon", every="1d", timezone=zone)
@@ -216,7 +215,6 @@ def test_patterns_of_an_input():
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 def test_patterns_of_an_import(run_import):
     def read_time(case):
         (quads,) = run_import([(case[1], "")], time_settings=f'formats = ["{case[0]}"]\nzone = "UTC"')

@@ -37,7 +37,6 @@ async def create_session(run_connectors, mosquitto, **inputs):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("mistake", ["name", "name and topic", "directory", "client_id"])
 async def test_remedy_for_orphaned_input_state_applies_each_waiting_message_once(
     run_connectors, mosquitto, sensors, readings, tmp_path, *, mistake

@@ -51,7 +51,6 @@ def rows(broker, query):
         return sorted(tuple(value.value for value in row.values()) for row in client.select(query))
 
 
-@pytest.mark.promise
 def test_webhook_receives_every_change_across_broker_kills(start, server):
     rng = random.Random(7)
     server.answer = lambda _: 500 if rng.random() < 0.2 else 200
@@ -83,7 +82,6 @@ def test_webhook_receives_every_change_across_broker_kills(start, server):
     assert len({each.spuid for each in deliveries}) == 1
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("batch", [1, 20])
 @pytest.mark.parametrize("kills", [3, pytest.param(10, marks=pytest.mark.soak)])
 async def test_mqtt_messages_are_applied_once_across_broker_kills(start, tmp_path, mosquitto, kills, batch):

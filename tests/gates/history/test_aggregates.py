@@ -211,7 +211,6 @@ def test_keys_query_with_too_many_rows_gets_413(broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_keys_query_sees_only_the_graphs_that_the_client_may_read(tmp_path):
     arguments = history_arguments("values", "SELECT ?s ?v { GRAPH <g> { ?s :value ?v } }")
     settings = [argument.removeprefix("--set=") for argument in arguments]

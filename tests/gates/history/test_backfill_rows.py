@@ -21,7 +21,6 @@ def parse(text, *, is_csv=False):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_numbers_become_the_terms_that_the_dataset_would_have():
     rng = random.Random(1)
     cells = [f'"18446744073709551615"^^<{XSD}unsignedLong>', f'"NaN"^^<{XSD}double>', "true", '"a\\tb"@en', "1e3"]

@@ -179,7 +179,6 @@ write = ["*"]
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_only_a_client_that_may_write_changes_the_past(tmp_path):
     settings = [f"store.data={tmp_path / 'data'}", *(each.removeprefix("--set=") for each in OBSERVATIONS)]
     with SecuredBroker(tmp_path, *settings, permissions=PERMISSIONS) as broker:

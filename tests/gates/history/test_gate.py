@@ -58,7 +58,6 @@ def test_removing_the_old_value_after_inserting_the_new_one_leaves_no_gap(broker
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("format_", [QueryResultsFormat.JSON, QueryResultsFormat.XML, QueryResultsFormat.TSV])
 def test_values_come_back_as_the_terms_that_a_query_returns(broker, format_):
     sensor = f"term-{format_.file_extension}"
@@ -259,7 +258,6 @@ def test_broker_without_histories_lists_none():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_client_reads_only_the_histories_of_whose_graphs_it_may_read_all(tmp_path):
     patterns = {
         "permitted": "GRAPH <g> { ?s :value ?v }",

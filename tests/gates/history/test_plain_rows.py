@@ -11,7 +11,7 @@ from triplewire.broker.values.namespaces import XSD
 from triplewire.gates.history.backfill_rows import BackfillParser
 from triplewire.gates.history.plain_rows import parse_plain_rows
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 COLUMNS = ["a", "b", "time", "value"]
 HEADER = "?a\t?b\t?time\t?value\n"

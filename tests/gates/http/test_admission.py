@@ -100,7 +100,6 @@ def read_over_each_protocol(http, headers):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize(("user", "status"), [("", 403), ("stranger", 403), ("expired", 401)])
 def test_no_protocol_delivers_a_row_without_the_login(http, user, status):
     for actual_status, text in read_over_each_protocol(http, login(user)):

@@ -195,7 +195,6 @@ def test_url_up_to_64_kib_is_accepted_and_a_longer_one_gets_414(broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_client_with_incomplete_headers_is_disconnected_after_the_header_timeout(short_timeout_broker):
     with (
         RawHttpConnection(short_timeout_broker.http) as silent,
@@ -214,7 +213,6 @@ def test_incomplete_body_gets_504_after_the_body_timeout(short_timeout_broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_client_that_keeps_sending_a_rejected_body_slowly_is_disconnected(short_timeout_broker):
     with RawHttpConnection(short_timeout_broker.http) as raw:
         raw.send(POST, "Content-Length: 99999999999\r\n\r\nASK")

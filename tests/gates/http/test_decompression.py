@@ -100,7 +100,6 @@ def test_more_than_1000_gzip_members_are_malformed():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_decompression_bomb_uses_memory_only_for_the_requested_chunk():
     stream = zlib.compressobj(9, zlib.DEFLATED, 16 + zlib.MAX_WBITS)
     bomb = b"".join(stream.compress(bytes(1 << 20)) for _ in range(256)) + stream.flush()

@@ -23,7 +23,7 @@ from triplewire.gates.http.body_budget import RequestBodyMemoryBudget
 from triplewire.gates.http.connection import ConnectionLimits, HttpConnection
 from triplewire.gates.http.fast_path import FastPathConnection, HttpFastPathState
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 # `#` stands for a random digit, so that requests with equal heads have different bodies.
 QUERIES = [

@@ -69,7 +69,6 @@ def query_values(raw: RawHttpConnection) -> list[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_every_update_that_repeats_cached_http_headers_is_applied(raw):
     for number in range(10):
         raw.send(build_post("/update", f"INSERT DATA {{ <urn:s> <urn:p> {number} }}"))
@@ -78,7 +77,6 @@ def test_every_update_that_repeats_cached_http_headers_is_applied(raw):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_split_and_pipelined_requests_that_repeat_cached_http_headers_are_served(raw):
     whole = build_post("/update", "INSERT DATA { <urn:s> <urn:p> 1 }")
     for _ in range(2):

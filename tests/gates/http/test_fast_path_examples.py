@@ -112,7 +112,6 @@ def test_pipelined_fast_request_does_not_overtake_a_slow_one(populated_broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_request_counts_once_against_the_rate_limit_on_either_path(broker_with):
     with RawHttpConnection(broker_with("limits.address_requests_per_s=0.001", "limits.address_burst=6").http) as raw:
         statuses = []

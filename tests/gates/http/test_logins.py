@@ -114,7 +114,6 @@ def send_repeatedly(connection, credentials, sparql=INSERT):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(("method", "path", "options"), WRITES)
 def test_write_is_challenged_and_then_accepted_with_a_password(secured, method, path, options):
     refusal = secured.http.request(method, path, **options)
@@ -131,7 +130,6 @@ def test_challenge_also_offers_bearer_except_to_jena(secured, user_agent, offers
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_setting_gives_only_java_clients_the_bearer_challenge_alone(tmp_path):
     with SecuredBroker(tmp_path, "security.java_challenge=bearer") as secured:
         for user_agent in ("ApacheJena/5.6.0", "Java-http-client/21", "curl/8.14"):
@@ -308,7 +306,6 @@ def test_each_address_has_the_quotas_of_a_client(secured):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("section", "result"), [("", 401), ("[anonymous]", 401), (ANONYMOUS.replace("urn:public", "default"), ["default"])]
 )
@@ -361,7 +358,6 @@ def test_contexts_of_json_ld_are_downloaded_only_for_a_client_with_a_login(secur
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_anonymous_callers_of_many_addresses_leave_half_of_the_sockets_to_clients(secured):
     def is_admitted(stack, number):
         headers = {"X-Forwarded-For": f"198.51.100.{number}"}

@@ -84,7 +84,6 @@ def compare(left, symbol, right):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 20))])
 def test_call_passes_only_if_the_comparison_is_false(define, seed):
     rng = random.Random(seed)

@@ -43,7 +43,6 @@ def call(store, registry, access=RUNNER, **values):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("access", [RUNNER, UNRESTRICTED_ACCESS])
 @pytest.mark.parametrize(
     "update",

@@ -195,7 +195,6 @@ async def test_json_token_request_with_valid_basic_credentials_gets_201_regardle
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("authorization", "status", "code"),
     [
@@ -285,7 +284,6 @@ async def test_form_token_request_gets_200_with_the_requested_and_permitted_scop
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("fields", "status", "code"),
     [

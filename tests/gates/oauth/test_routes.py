@@ -78,7 +78,6 @@ MEDIA = st.sampled_from(["application/json", "application/x-www-form-urlencoded"
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @given(
     path=st.sampled_from(["/oauth/register", "/oauth/token", "/oauth/revoke", "/secure/oauth/token"]),
     body=BODY,

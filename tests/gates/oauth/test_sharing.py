@@ -33,7 +33,6 @@ def list_states(secured):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(("role", "write_status"), [("viewer", 403), ("editor", 200)])
 def test_only_an_editor_writes_and_neither_administers(secured, role, write_status):
     headers = secured.invited_headers(f"the {role}", role)
@@ -103,7 +102,6 @@ def test_link_works_for_exactly_one_of_several_browsers(secured):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_expired_and_revoked_links_are_refused(secured):
     expired_link, revoked_link = secured.invite("late", expires_in=1), secured.invite("unwanted")
     assert list_states(secured)["unwanted"] == "open"
@@ -155,7 +153,6 @@ def test_cookie_is_no_token_and_cannot_be_altered_or_used_by_other_sites(secured
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_session_survives_a_restart_and_groups_limit_the_graphs_of_a_role(tmp_path):
     with SecuredBroker(tmp_path) as secured:
         viewer, editor = Browser(secured), Browser(secured)
@@ -192,7 +189,6 @@ def test_session_survives_a_restart_and_groups_limit_the_graphs_of_a_role(tmp_pa
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_broker_that_trusts_the_issuer_applies_the_role_and_not_its_default_permissions(tmp_path):
     """This is how a follower accepts its leader's tokens."""
     port = free_port()

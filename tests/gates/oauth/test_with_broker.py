@@ -100,7 +100,6 @@ def secrets(secured):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("method", ["client_secret_basic", "client_secret_post"])
 def test_authlib_can_discover_fetch_use_and_revoke_a_token(secured, secrets, method):
     with secured.session("sensor", secrets["sensor"], method) as session:
@@ -118,7 +117,6 @@ def test_authlib_can_discover_fetch_use_and_revoke_a_token(secured, secrets, met
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_flood_of_wrong_secrets_is_throttled_while_other_clients_are_served(secured, secrets):
     guesser_transport = httpx.HTTPTransport(verify=secured.trust, local_address="127.0.0.2")
     with (
@@ -151,7 +149,6 @@ def test_openapi_document_lists_the_oauth_paths(secured, secrets):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_revoked_tokens_stay_revoked_and_others_stay_valid_after_the_broker_is_killed(secured, secrets):
     boss, sensor = secrets["boss"], secrets["sensor"]
     headers = {}

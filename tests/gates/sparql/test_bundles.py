@@ -84,7 +84,6 @@ def test_other_json_requests_are_refused(broker, parameters, body, status):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_rights_and_quotas_apply_to_each_update(tmp_path):
     texts = [f"INSERT DATA {{ GRAPH <{graph}> {{ [] <p> 1 }} }}" for graph in ("g", "hidden")]
     with SecuredBroker(tmp_path, "limits.client_requests_per_s=0.001", "limits.client_burst=5") as secured:

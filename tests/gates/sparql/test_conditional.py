@@ -36,7 +36,6 @@ def write(http, method, url, headers):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("method", "url"),
     [(method, url) for method in ("PUT", "POST", "DELETE") for url in (GRAPH, DEFAULT, DATASET)][:-1],
@@ -120,7 +119,6 @@ def test_retry_of_a_successful_write_is_replayed_and_a_failed_one_leaves_its_key
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_sixteen_clients_lose_no_increment(broker):
     assert_no_increment_is_lost([broker], 2)
 
@@ -150,7 +148,6 @@ def test_tag_is_never_sent_with_other_content_while_updates_arrive(setting, tmp_
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_tag_reveals_nothing_about_graphs_that_the_client_may_not_read(tmp_path):
     hidden = f"{DATASET}?graph=http://localhost/hidden"
     with SecuredBroker(tmp_path, "security.algorithm=ES256") as secured:
@@ -220,7 +217,6 @@ def test_tag_follows_the_content_through_a_kill_a_restore_and_an_offline_load(en
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_remote_store_has_no_tags_and_refuses_conditional_writes(broker_with, oxigraph):
     broker = broker_with(f"store.query_endpoint={oxigraph.query}", f"store.update_endpoint={oxigraph.update}")
     with Sparql(broker.http) as client:

@@ -86,7 +86,6 @@ def test_dataset_has_its_texts_and_only_a_web_address_as_an_iri(text, term_type)
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("public_graphs", ["", '"default"'])
 def test_only_those_who_may_read_a_graph_learn_the_title(tmp_path, public_graphs):
     permissions = f'{PERMISSIONS}\n[clients.blind]\nscopes = ["query"]\n'
@@ -103,7 +102,6 @@ def test_only_those_who_may_read_a_graph_learn_the_title(tmp_path, public_graphs
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_description_says_whether_the_default_graph_is_a_union():
     for has_union in False, True:
         broker = RunningBroker.start(f"--set=sparql.union_default_graph={str(has_union).lower()}")

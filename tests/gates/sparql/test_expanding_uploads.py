@@ -85,7 +85,6 @@ def test_form_that_is_too_large_or_unreadable_changes_nothing(capped, files, sta
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_unpacked_files_count_among_the_bodies_of_all_requests(broker_with):
     with Sparql(broker_with(f"limits.bodies_bytes={len(HALF) // 2}").http) as client:
         assert client.http.post(URL, files={"file": ("a.ttl.gz", gzip.compress(HALF))}).status_code == 429

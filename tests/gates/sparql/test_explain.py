@@ -88,7 +88,6 @@ def test_invalid_explain_request_gets_400_405_or_413_with_a_description(sparql, 
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_each_explain_path_requires_its_scope(tmp_path):
     with SecuredBroker(tmp_path) as secured:
         options = {"params": {"query": QUERY}}

@@ -26,7 +26,6 @@ def count_inserted(broker, name):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_request_repeated_with_the_same_key_gets_its_first_response_and_is_not_reapplied(broker):
     assert_replayed(broker, "kinds", send_keyed_requests(broker, "kinds"))
 
@@ -132,7 +131,6 @@ def test_multipart_upload_retried_with_another_boundary_is_applied_once(broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_idempotency_keys_are_remembered_after_a_kill_and_in_a_backup(tmp_path):
     broker = RunningBroker.start("--data", str(tmp_path / "data"), memory=False)
     try:
@@ -151,7 +149,6 @@ def test_idempotency_keys_are_remembered_after_a_kill_and_in_a_backup(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_two_people_of_one_application_do_not_share_keys_at_a_follower_or_after_a_restart(tmp_path):
     (tmp_path / "broker.toml").write_text(
         '[inputs.votes]\nreceive = true\nupdate = "INSERT DATA { [] <urn:posted> ?n }"\nbindings = {n = "$.n"}\n'
@@ -190,7 +187,6 @@ def test_two_people_of_one_application_do_not_share_keys_at_a_follower_or_after_
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_equal_idempotency_keys_of_different_clients_do_not_collide(tmp_path):
     with SecuredBroker(tmp_path) as secured:
         tokens = {client: secured.headers(client) for client in ("all", "some", "admin")}

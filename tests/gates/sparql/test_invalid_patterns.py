@@ -72,7 +72,6 @@ def test_call_with_a_value_gets_no_warning(client, call):
     assert get_warning(response) == ""
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize(
     "update",
     [

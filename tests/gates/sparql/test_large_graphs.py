@@ -59,7 +59,6 @@ def add(http, url, number, tag=None):
     return http.post(url, content=f"<urn:s> <urn:added> {number} .", headers=headers).status_code
 
 
-@pytest.mark.promise
 def test_version_holds_until_its_own_graph_is_written_or_the_broker_stops(data):
     with serve(f"--data={data}", "--set=store.engine=disk") as http:
         first, second, whole = (read_tag(http, url) for url in (FIRST, SECOND, STORE))
@@ -89,7 +88,6 @@ def test_hash_of_a_large_graph_is_still_accepted(data):
         assert [add(http, FIRST, number, tag) for number in range(2)] == [204, 412]
 
 
-@pytest.mark.promise
 def test_tags_of_a_follower_and_its_leader_allow_one_write_each(data):
     with serve(f"--data={data}", "--set=store.engine=disk") as leader, serve(f"--follow={leader.base_url}") as follower:
         for reader in (leader, follower):

@@ -92,7 +92,6 @@ def read_card(broker, card):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_only_the_owner_moves_a_card(broker, card):
     ann, bob = broker.headers("ann"), broker.headers("bob")
     assert run(broker.http, ann, "add", card=card).status_code == 200
@@ -207,7 +206,6 @@ def test_bundle_applies_calls_in_order_and_stops_at_an_update_without_the_right(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_follower_forwards_a_call_with_its_rights_and_its_key(tmp_path, card):
     leader = RunningBroker.start("--data", str(tmp_path / "data"), "--http-port", str(free_port()), memory=False)
     (tmp_path / "broker.toml").write_text(PREFIXES + UPDATES)

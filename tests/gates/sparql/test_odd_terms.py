@@ -73,7 +73,6 @@ def _list_texts(rows):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 @pytest.mark.parametrize("seed", range(12))
 def test_random_graph_is_returned_in_every_format_that_can_express_it(client, seed):

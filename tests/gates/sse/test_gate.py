@@ -289,7 +289,6 @@ def test_resuming_with_last_event_id_closes_the_old_stream_and_continues_its_sub
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_only_an_event_source_gets_a_retry_delay_instead_of_a_temporary_refusal(broker_with):
     with Sparql(broker_with("limits.subscriptions=1").http) as sparql, EventStream(sparql.http, ALL) as stream:
         stream.next_event()
@@ -316,7 +315,6 @@ def test_event_source_repeats_a_request_that_has_only_waited_too_long(broker_wit
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_event_source_repeats_a_query_after_a_temporary_fault_of_the_remote_store_but_not_a_timeout(broker_with):
     endpoint = StubEndpoint()
     try:

@@ -146,8 +146,8 @@ class World:
 @pytest.mark.parametrize(
     ("seed", "settings", "workers"),
     [
-        pytest.param(1, {}, 0, marks=pytest.mark.promise),
-        pytest.param(2, {"keep": True}, 0, marks=pytest.mark.promise),
+        (1, {}, 0),
+        (2, {"keep": True}, 0),
         (3, {"source_id": "fixed"}, 0),
         (4, {"keep": True, "window_s": 0.005}, 0),
         (5, {}, 2),
@@ -232,7 +232,6 @@ async def test_consumers_of_a_restarted_relay_get_each_event_or_learn_of_the_gap
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("workers", [0, 2])
 async def test_orderly_restart_of_a_kept_stream_is_no_gap_for_consumers_with_filters(tmp_path, workers):
     world = World(random.Random(0), tmp_path, {"keep": True}, workers)

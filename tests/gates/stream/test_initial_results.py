@@ -101,7 +101,6 @@ async def follow(broker, endpoint, final_value):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("workers", [0, 2])
 async def test_consumers_that_join_during_updates_get_each_change_once(workers):
     rng, consumers = Random(workers), []

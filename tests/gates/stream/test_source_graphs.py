@@ -69,7 +69,6 @@ def list_streams(response):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(5)
 @pytest.mark.parametrize(
     ("client", "allowed"),
     [
@@ -116,7 +115,6 @@ def test_stream_that_is_added_later_inherits_the_graphs(secured):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_losing_a_graph_ends_the_responses_and_waiting_polls_of_its_streams(tmp_path):
     with SecuredBroker(tmp_path, *STREAMS, permissions=CLIENTS) as secured, ThreadPoolExecutor() as pool:
         headers, admin = secured.headers("cleared"), secured.headers("admin")
@@ -135,7 +133,6 @@ def test_losing_a_graph_ends_the_responses_and_waiting_polls_of_its_streams(tmp_
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_mirror_that_logs_in_needs_all_graphs(tmp_path):
     http_port, stream_port = free_port(), free_port()
     mirror = {
@@ -152,7 +149,6 @@ def test_mirror_that_logs_in_needs_all_graphs(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_persistent_stream_needs_its_earlier_graphs_while_it_has_their_events(tmp_path):
     def read_status(graph):
         persistence = f"store.data={tmp_path / 'data'}", "streams.kept.keep=true", "security.reregistration=true"

@@ -153,7 +153,6 @@ class Simulation:
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("max_rows", [10, 13, 30, 10_000])
 @pytest.mark.parametrize("seed", range(3))
 async def test_missed_changes_and_their_limit_equal_those_of_the_model(seed, max_rows):

@@ -186,7 +186,6 @@ async def test_losing_a_connection_with_a_filled_buffer_stops_the_task(connectio
         await connection.running
 
 
-@pytest.mark.promise_cases(16)
 @pytest.mark.parametrize("seed", slow_after(4, range(20)))
 async def test_direct_writes_equal_the_batches_of_the_task(seed):
     """Bursts over the limit are coalesced, and status messages wake the task."""

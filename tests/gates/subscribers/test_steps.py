@@ -28,7 +28,6 @@ def put_update(queue, number):
     queue.confirm_sync(number)
 
 
-@pytest.mark.promise_cases(16)
 @pytest.mark.parametrize("seed", slow_after(4, range(20)))
 async def test_steps_stay_whole_while_notifications_are_coalesced_or_withheld(seed, monkeypatch):
     monkeypatch.setattr(send_queue, "MAX_BATCH_BYTES", 1)

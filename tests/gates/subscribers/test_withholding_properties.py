@@ -12,7 +12,7 @@ from support.outbox_machine import OutboxMachine, names, plain
 from triplewire.broker.model import Failure, Notification
 from triplewire.gates.subscribers.withholding import WithholdingSendQueue
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 
 class WithholdingMachine(OutboxMachine):

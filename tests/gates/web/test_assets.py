@@ -37,7 +37,6 @@ def test_gzip_response_has_the_same_content_and_another_etag(sparql):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_page_files_are_served_but_not_build_sources_or_other_versions(sparql):
     for path in load_page_assets().assets_by_url_path:
         assert sparql.http.head(path).status_code == 200, path

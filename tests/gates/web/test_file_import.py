@@ -32,7 +32,6 @@ def send_file(client, content=FILE, headers=None, **parameters):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_preview_has_the_readings_and_stores_nothing_until_its_updates_are_sent(sparql):
     preview = send_file(sparql.http, name="K\u00fcche 1.csv", updates="true").json()
     assert preview["table"] == [["K\u00fcche 1", "Temp", "2024-07-15T10:00:00Z", "21.5", "\u00b0C"]]
@@ -164,7 +163,6 @@ def test_merged_series_of_a_json_file_get_a_warning(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     "headers", [("Temp (\u00b0C)",) * 2, ("Temp", "Temp"), ("Temp (\u00b0F)", "Temp (\u00b0C)"), ("Temp (K)", "Temp")]
 )

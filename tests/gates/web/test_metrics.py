@@ -127,7 +127,6 @@ OPTIONAL_FEATURES = (
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("persistent_broker", [OPTIONAL_FEATURES], indirect=True)
 def test_every_declared_metric_is_exported_by_a_leader_or_follower(persistent_broker):
     follower = RunningBroker.start("--follow", persistent_broker.http, memory=False)

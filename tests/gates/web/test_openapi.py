@@ -49,7 +49,6 @@ def test_document_has_renamed_paths_and_the_routes_of_fastapi(document):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_document_has_each_path_of_the_manual(tmp_path):
     tables = "\n".join(
         line.partition(" | ")[0]

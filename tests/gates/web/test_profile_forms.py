@@ -34,7 +34,6 @@ def bind(binding, *texts, sparql="ASK { ?s ?p ?v }"):
 
 @pytest.mark.needs_data("jsap")
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("name", sorted(path.name for path in JSAP_DATA.glob("*.jsap")))
 def test_each_entry_of_a_real_profile_gets_the_text_of_the_python_client(name):
     names = [name, "localhost.jsap"] if name == "wikidata.federation.jsap" else [name]

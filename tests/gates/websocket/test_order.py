@@ -26,7 +26,6 @@ def group_notifications(messages):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 def test_each_update_produces_one_notification_in_order(subscriber, sparql):
     """SEPA's reference tests count notifications exactly, so nothing may be coalesced here."""
     subscriber.subscribe(ALL)
@@ -59,7 +58,6 @@ def test_pipelined_valid_and_invalid_messages_are_answered_in_order(subscriber):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 def test_subscriptions_made_during_updates_miss_no_change(broker, subscriber, sparql, url):
     publishers = [Sparql(broker.http) for _ in range(4)]
 
@@ -104,7 +102,6 @@ def test_all_subscriptions_of_a_socket_get_one_update_before_the_next(broker, su
     assert seen.count(59) == 23
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.quick_cases(1)
 def test_no_notification_follows_the_unsubscribed_message(broker, subscriber, sparql):
     rng = random.Random(7)

@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 import pytest
 from support.secured import SecuredBroker
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 RESULTS = b'{"head": {"vars": []}, "results": {"bindings": []}}'
 RESPONSE = (

@@ -13,7 +13,7 @@ from support.subscriber import values
 from support.waiting import wait_until
 from websockets.exceptions import ConnectionClosed
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 QUERY = "SELECT ?o { ?s <p> ?o }"
 TOKEN_LIFETIME_S = 1.0

@@ -13,7 +13,7 @@ from released.intended import INTENDED, LAST_RELEASE_COMMIT, UNRELEASED_CHANGES,
 from support import requirements
 from support.checkout import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 COMMITS = os.environ.get("TRIPLEWIRE_COMPARE", f"{LAST_RELEASE_COMMIT}..").split("..")
 SCENARIOS = [name.removeprefix("observe_") for name in vars(scenarios) if name.startswith("observe_")]

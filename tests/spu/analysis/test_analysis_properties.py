@@ -415,7 +415,6 @@ def check_random_queries(text, dataset, union, seed):
             COVERAGE_COUNTS["unanswerable"] += 1
 
 
-@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.timeout(600)
 def test_analysis_of_random_queries_never_misses_a_result_row_that_an_update_changes():
@@ -457,7 +456,6 @@ def _read_quads(file, graph):
     }
 
 
-@pytest.mark.promise_cases(60)
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.name)
 @pytest.mark.needs_data("w3c")
 def test_analysis_of_w3c_queries_never_misses_a_result_row_that_an_update_changes(case):

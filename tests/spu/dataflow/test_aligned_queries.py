@@ -71,7 +71,6 @@ def test_query_whose_state_exceeds_a_limit_gets_the_same_rows(text):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_store_gives_the_initial_results_of_the_operators_for_generated_concatenations():
     for rng in map(Random, range(examples(300))):
@@ -125,7 +124,6 @@ VALUES = [
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_choices_of_a_group_belong_together_in_the_operators_and_in_the_store():
     for rng in map(Random, range(examples(200))):

@@ -87,7 +87,6 @@ def generate_query(rng, pattern):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 12))])
 def test_results_equal_a_new_evaluation_after_each_write(seed):
     rng = Random(seed)
@@ -103,7 +102,6 @@ def test_results_equal_a_new_evaluation_after_each_write(seed):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 12))])
 def test_results_equal_a_new_evaluation_if_they_are_loaded_beside_the_writes(seed):
     with closing(CoreWithFakeClock(seed)) as core:

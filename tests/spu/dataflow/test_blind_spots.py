@@ -58,7 +58,6 @@ def generate_operation(rng, now_s):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 12))])
 def test_results_equal_a_new_evaluation_after_each_write(seed):
     rng = Random(seed)

@@ -59,7 +59,6 @@ def test_text_of_a_query_never_reaches_generated_code(monkeypatch, text):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize(
     ("pattern_count", "optional_count", "is_chain"),
     [(64, 0, False), (64, 0, True), (1, 30, False), (18, 30, True), (40, 30, False)],

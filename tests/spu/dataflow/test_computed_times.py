@@ -94,7 +94,6 @@ def check(clocked):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(len(QUERIES))
 @pytest.mark.parametrize("seed", range(4 * len(QUERIES)))
 def test_results_equal_a_fresh_evaluation_at_any_moment(seed):
     rng, clocked = Random(seed), ManualClockCore(every_s=10**9)
@@ -119,7 +118,6 @@ def test_results_equal_a_fresh_evaluation_at_any_moment(seed):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(4)
 @pytest.mark.parametrize("seed", range(20))
 def test_results_stay_correct_if_queries_load_in_the_background_and_move_there_at_random(seed):
     rng = Random(seed)

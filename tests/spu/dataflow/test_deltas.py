@@ -126,7 +126,6 @@ queries = st.builds(lambda wrapper, pattern: Query(PROLOGUE + wrapper.format(pat
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(400), deadline=None, suppress_health_check=list(HealthCheck))
 @given(st.lists(queries, min_size=2, max_size=5), histories())
 def test_join_finds_the_difference_between_two_evaluations(asked_queries, deltas):
@@ -157,7 +156,6 @@ def test_join_finds_the_difference_between_two_evaluations(asked_queries, deltas
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(10)
 @pytest.mark.parametrize(
     "text",
     [

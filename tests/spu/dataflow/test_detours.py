@@ -161,7 +161,6 @@ def draw_quads(rng, count):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_joins_with_detours_agree_with_full_evaluation(monkeypatch):
     set_tiny_limits(monkeypatch)

@@ -103,7 +103,6 @@ def run_examples(query_lists, step_lists, numbers=NUMBERS):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_for_all_query_forms():
     labels = run_examples(
@@ -114,7 +113,6 @@ def test_notifications_agree_with_full_reevaluation_for_all_query_forms():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_for_aggregates():
     labels = run_examples(
@@ -126,7 +124,6 @@ def test_notifications_agree_with_full_reevaluation_for_aggregates():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_for_queries_that_differ_in_constants():
     labels = run_examples(
@@ -137,7 +134,6 @@ def test_notifications_agree_with_full_reevaluation_for_queries_that_differ_in_c
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_notifications_agree_with_full_reevaluation_for_every_spelling_of_a_constant():
     """`1` and `01` are one term in the store, and numbers, dates and language tags have many spellings."""

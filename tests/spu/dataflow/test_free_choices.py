@@ -69,7 +69,6 @@ def check_scenario(seed, *, forks):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("has_tiny_limits", [False, True])
 def test_rows_are_always_a_result_that_sparql_allows(monkeypatch, has_tiny_limits):
@@ -83,7 +82,6 @@ def test_rows_are_always_a_result_that_sparql_allows(monkeypatch, has_tiny_limit
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_rows_are_a_result_that_sparql_allows_if_a_reader_process_loads_them():
     assert sum(check_scenario(seed, forks=True) for seed in range(30))
 

@@ -84,14 +84,12 @@ def assert_values_match_store(expression, operands):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("expression", UNARY_EXPRESSIONS)
 def test_expression_of_one_term_has_the_value_of_the_store(expression):
     assert_values_match_store(expression, [(term,) for term in TERMS])
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(14)
 @pytest.mark.parametrize("expression", BINARY_EXPRESSIONS)
 def test_expression_of_two_terms_has_the_value_of_the_store(expression):
     """The `soak` profile tries all pairs."""
@@ -115,7 +113,6 @@ def draw_number(rng):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize(
     "expression",
     [

@@ -88,7 +88,6 @@ def test_index_finds_every_accepting_row_once_after_additions_and_removals(opera
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(5)
 @each_operator
 @pytest.mark.parametrize(
     "where",

@@ -22,7 +22,6 @@ PATHS = [":p+", ":p*", "(:p|^:p)+", "(:p/:q)*", "(:p+/:q?)+", "(!:q)+", "(^:p*/:
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(20)
 @pytest.mark.parametrize("path", PATHS)
 @pytest.mark.parametrize(
     "where",
@@ -58,7 +57,6 @@ def test_results_stay_exact_while_links_and_instances_come_and_go(path, where):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(60)
 @pytest.mark.parametrize("seed", range(400))
 def test_subscriptions_agree_with_a_search_also_if_they_load_in_the_background(monkeypatch, seed):
     rng = Random(seed)

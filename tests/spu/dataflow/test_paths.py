@@ -11,7 +11,6 @@ from support.plans import find_label
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("path", [":p+", ":p*", ":p?", "(:p|^:q)+", "(:p/:q)*", "(:p+/:q?)+", "(!:q)+", "^:p*/:q"])
 @pytest.mark.parametrize("where", [":n0 PATH ?o", "?s PATH :n1", "?s :q ?m . ?m PATH ?o", "?s :q ?m . ?m PATH ?s"])
 def test_path_follows_random_changes_of_its_links_without_evaluation(path, where):

@@ -29,7 +29,6 @@ from triplewire.broker.model import Query, Update
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.promise,
     pytest.mark.hypothesis,
     pytest.mark.timeout(0 if "TRIPLEWIRE_EXAMPLES" in os.environ else 300),
 ]

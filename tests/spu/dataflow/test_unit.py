@@ -61,7 +61,6 @@ changes = st.one_of(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(300), deadline=None, suppress_health_check=list(HealthCheck))
 @given(
     st.lists(data_blocks(), max_size=3),

@@ -65,7 +65,6 @@ def write_random_update(rng, now):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", range(examples(60)))
 @pytest.mark.hypothesis
 def test_windows_equal_full_evaluation_while_time_passes_and_is_set_back(seed):
@@ -86,7 +85,6 @@ def test_windows_equal_full_evaluation_while_time_passes_and_is_set_back(seed):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize("seed", range(examples(60)))
 @pytest.mark.hypothesis
 def test_windows_equal_full_evaluation_when_they_are_loaded_during_writes(seed):

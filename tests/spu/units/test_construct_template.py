@@ -100,7 +100,6 @@ def test_graph_equals_oxigraphs_for_random_queries_and_data(data, text):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @RELAXED
 @given(st.lists(data_blocks(), max_size=4), constructs, updates)
 def test_same_solution_gets_the_same_blank_nodes_in_every_evaluation(data, text, update):

@@ -71,7 +71,6 @@ def site(tmp_path):
     broker.stop()
 
 
-@pytest.mark.promise
 def test_late_readings_are_judged_among_the_live_ones_or_reported(site):
     site.post("overlapping", {0: 4, 5: 4, 10: 4})
     site.post("overlapping", {5: 4, 10: 4, 15: 4})
@@ -94,7 +93,6 @@ def test_late_readings_are_judged_among_the_live_ones_or_reported(site):
     assert site.list_warned_rules() == ["judged", "plain", "area"]
 
 
-@pytest.mark.promise
 def test_gap_in_a_backlog_delays_an_all_clear_but_not_a_page(site):
     before = dict.fromkeys(range(0, 30, 5), 4)
     site.post("reopened", before | {30: 9, 35: 9, 40: 9, 100: 9})
@@ -113,7 +111,6 @@ def test_gap_in_a_backlog_delays_an_all_clear_but_not_a_page(site):
     wait_until(lambda: site.list_periods("reopened") == ["00:30,00:45", "00:50,"])
 
 
-@pytest.mark.promise
 def test_late_normal_reading_divides_an_open_alarm(site):
     site.post("divided", dict.fromkeys(range(0, 30, 5), 4) | dict.fromkeys([30, 35, 40, 50, 55, 60], 9))
     site.post("divided", {45: 4})
@@ -125,7 +122,6 @@ def build_config(rule, input_):
     return add_input_histories(build_section(Config, add_input_prefixes(settings)))
 
 
-@pytest.mark.promise
 def test_rule_follows_a_renamed_history():
     rules = [load_alarm_rule("a", build_config({}, {"history": name})) for name in ("old", "new")]
     assert [rule.late.source[0] for rule in rules] == ["old", "new"]

@@ -416,7 +416,6 @@ def get_sort_key(alarm):
     return alarm.rule, alarm.key, alarm.since_s, str(alarm.cleared_s), str(alarm.ended_s), str(alarm.value)
 
 
-@pytest.mark.promise_cases(5)
 @pytest.mark.parametrize("seed", range(15))
 def test_alarms_equal_those_of_the_model(seed, tmp_path):
     scenario = Scenario(seed, tmp_path)

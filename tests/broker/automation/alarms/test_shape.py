@@ -72,7 +72,6 @@ def assert_alarms(broker, periods):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("name", QUERIES)
 def test_alarms_of_two_windows_and_a_valve_equal_a_model(name):
     rng = random.Random(len(name))
@@ -113,7 +112,6 @@ def test_clock_of_a_closed_window_does_not_lengthen_a_short_overlap():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("name", ["blank_nodes", "results"])
 @pytest.mark.parametrize(("end_minute", "periods"), [(1009, []), (1010, [(1000, 1010)])])
 def test_alarm_that_began_at_the_time_of_one_reading_continues_from_the_newest(
@@ -167,7 +165,6 @@ GROUPED = f"""SELECT ?room (MAX(?o) AS ?open) (MAX(?h) AS ?heat) (MAX(?t) AS ?ti
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("query", "is_warned"),
     [

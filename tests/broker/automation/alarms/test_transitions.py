@@ -42,7 +42,6 @@ def test_alarm_stores_its_rule_key_start_value_and_end():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("order", [list, reversed])
 @pytest.mark.parametrize(
     ("values_by_age_s", "counts", "values"),
@@ -69,7 +68,6 @@ def test_backlog_is_judged_by_its_times_in_any_order_of_the_transitions(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("rule", [TOO_WARM, TOO_WARM | {"until": "?t < 28"}])
 @pytest.mark.parametrize("value", ['"20"', '"NaN"^^xsd:double', '"low"^^xsd:integer', ":low"])
 def test_value_that_cannot_be_compared_is_reported_and_gives_no_all_clear(rule, value):

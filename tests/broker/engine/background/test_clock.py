@@ -18,7 +18,6 @@ from triplewire.broker.model import ClockTick, Query, Update
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(10)
 @pytest.mark.parametrize("patience_s", [0.0, 10.0])
 @pytest.mark.parametrize("seed", range(examples(40) // 2))
 @pytest.mark.hypothesis

@@ -44,7 +44,6 @@ INITIAL_DATA = Update(f"{PROLOGUE}INSERT DATA {{ {FULL} }}")
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=EXAMPLES)
 @given(st.lists(queries, min_size=1, max_size=5), st.integers(0, 2**32))
 def test_notifications_add_up_when_queries_move_to_the_background_at_random(asked_queries, seed):
@@ -52,7 +51,6 @@ def test_notifications_add_up_when_queries_move_to_the_background_at_random(aske
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=EXAMPLES)
 @given(st.lists(aggregates | aggregates | queries, min_size=1, max_size=5), st.integers(0, 2**32))
 def test_notifications_add_up_when_stateful_spus_return_to_the_core(asked_queries, seed):
@@ -61,7 +59,6 @@ def test_notifications_add_up_when_stateful_spus_return_to_the_core(asked_querie
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(50))
 @given(st.lists(aggregates | queries, min_size=1, max_size=5), st.integers(0, 2**32))
 def test_notifications_add_up_with_forked_snapshots(asked_queries, seed):

@@ -233,7 +233,6 @@ class Trial:
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("seed", range(3))
 def test_histories_of_leader_and_follower_equal_the_model(start, tmp_path, seed):

@@ -121,7 +121,6 @@ def compare_with_scan(file, seed):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", range(8))
 def test_totals_equal_the_scan_after_edits_expiry_and_kills(tmp_path, seed):
     rng = Random(seed)
@@ -140,7 +139,6 @@ def test_totals_equal_the_scan_after_edits_expiry_and_kills(tmp_path, seed):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(3))
 def test_undo_of_a_large_backfill_keeps_other_points_and_the_triggers(tmp_path, seed):
     rng = Random(seed)

@@ -95,13 +95,11 @@ def check_ranges(seed, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(4))
 def test_range_has_the_steps_of_the_whole_series(seed, monkeypatch):
     check_ranges(seed, monkeypatch)
 
 
-@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.slow
 def test_many_ranges_have_the_steps_of_the_whole_series(monkeypatch):

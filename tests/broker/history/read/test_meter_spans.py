@@ -69,7 +69,6 @@ EXAMPLES = {
 }
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize(("values", "increase", "resets"), EXAMPLES.values(), ids=EXAMPLES)
 def test_fall_is_judged_by_what_follows(broker, values, increase, resets):
     meter = Meter(broker, enumerate(values))
@@ -116,7 +115,6 @@ def test_reading_that_a_wrong_clock_dates_in_the_future_does_not_change_the_tota
     assert meter.read("resets") == [0]
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("first_reading", [0, 50_000, 2_000_000_000])
 @pytest.mark.parametrize("aggregate", ["increase", "difference"])
 def test_use_has_no_more_decimals_than_the_readings(broker, first_reading, aggregate):
@@ -212,7 +210,6 @@ def check_parts_add_up(broker, seed):
         assert part == [pytest.approx(sum(hours[start:end]), abs=1e-6)], seed
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(6, 10))
 @pytest.mark.parametrize("check", [check_true_use, check_parts_add_up])
 def test_seeded_meter(broker, check, seed):

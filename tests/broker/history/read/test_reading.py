@@ -105,7 +105,6 @@ def list_cells(frame):
     return list(zip(frame["key"], frame["time"], strict=True)), numbers.to_numpy().ravel().tolist()
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("seed", range(max(len(PERIODS), examples(100) // 10)))
 @pytest.mark.hypothesis
 @pytest.mark.slow

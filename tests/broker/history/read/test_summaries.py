@@ -227,13 +227,11 @@ def compare_with_pandas(broker, seed):
         assert frame[name].tolist() == (cells if is_exact else pytest.approx(cells, nan_ok=True, abs=1e-9)), parameters
 
 
-@pytest.mark.promise_cases(16)
 @pytest.mark.parametrize("seed", range(2 * len(INTERVALS)))
 def test_aggregates_equal_those_of_pandas(broker, seed):
     compare_with_pandas(broker, seed)
 
 
-@pytest.mark.promise
 def test_range_from_the_newest_point_reports_only_the_missing_periods_after_its_start(broker):
     zone = "Europe/Rome"  # its points are the latest, so the other zones' missing periods are earlier
     parameters = {"key": EX + name_sensor(zone, "reading"), "aggregates": "rate"}

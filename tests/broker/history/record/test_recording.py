@@ -34,7 +34,6 @@ TIME = "2020-01-01T00:00:00Z"
 AT = f':at "{TIME}"^^<http://www.w3.org/2001/XMLSchema#dateTime>'
 
 
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", slow_after(1, range(3)))
 def test_newest_point_always_has_the_value_of_one_of_the_rows(tmp_path, seed):
     rng, rows = random.Random(seed), []

@@ -53,7 +53,6 @@ def test_every_value_of_a_burst_within_one_request_has_its_own_point(start, tmp_
     assert [int(value) for _, value in read_values(broker)] == list(range(300, -1, -1))
 
 
-@pytest.mark.promise
 def test_cursor_gives_a_reader_each_point_of_concurrent_writers_once(start, tmp_path):
     broker = start("--data", tmp_path, *VALUES)
     response = get_history(broker, "values")

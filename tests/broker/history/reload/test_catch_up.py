@@ -54,7 +54,6 @@ def trim_journal(broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("engine", ["memory", "disk"])
 def test_present_values_are_recorded_once_and_a_kill_loses_none(start, tmp_path, engine):
     arguments = ("--data", tmp_path, f"--set=store.engine={engine}")
@@ -75,7 +74,6 @@ def test_present_values_are_recorded_once_and_a_kill_loses_none(start, tmp_path,
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_replayed_records_give_the_same_points_as_live_recording(start, tmp_path):
     rng = Random(1)
     patterns = {

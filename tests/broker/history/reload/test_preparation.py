@@ -94,7 +94,6 @@ class Site:
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(11)
 @pytest.mark.parametrize("seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(4, 40))])
 @pytest.mark.parametrize("mishap", ["removed", "misspelled", "misspelled twice", "refused"])
 def test_history_has_every_point_after_a_mishap(tmp_path, seed, mishap):
@@ -117,7 +116,6 @@ def test_history_has_every_point_after_a_mishap(tmp_path, seed, mishap):
     assert not list(tmp_path.glob("history/new*"))
 
 
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", slow_after(1, range(3)))
 def test_new_and_changed_histories_have_the_values_of_the_moment_of_the_switch(tmp_path, seed):
     pattern = PATTERNS[seed]

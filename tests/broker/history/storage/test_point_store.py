@@ -45,7 +45,6 @@ def check_lookups(file, model, rng):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(2))
 def test_late_and_repeated_points_are_read_like_a_dictionary_and_survive_a_kill(tmp_path, seed):
     rng, model, saved_rows = random.Random(seed), {}, []

@@ -85,7 +85,6 @@ def test_invalid_settings_exit_with_2(ran, capsys, arguments):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_broker_prints_ready_and_exits_with_0_on_sigterm():
     command = [
         sys.executable,

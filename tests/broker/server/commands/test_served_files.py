@@ -30,7 +30,6 @@ def started(monkeypatch, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_files_are_served_with_prefixes_inference_and_validation(tmp_path):
     rooms, shapes = tmp_path / "rooms.ttl", tmp_path / "shapes.ttl"
     rooms.write_text(ROOMS)

@@ -42,7 +42,6 @@ def check_preview(client, update, **parameters):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize(
     "update",
     [

@@ -39,7 +39,6 @@ def test_health_counts_keys_and_warns_of_a_rule_that_watches_nothing(reloadable)
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_counts_need_the_rights_to_their_graphs(tmp_path):
     permissions = """
         [clients]

@@ -24,7 +24,6 @@ def has_reading(broker):
     return bool(rows(broker, "SELECT ?o { ?o :at ?t }"))
 
 
-@pytest.mark.promise
 def test_policy_needs_a_confirmation_exactly_if_it_may_delete_more(reloadable):
     broker = reloadable(retention=policy(graphs=["default", ":a"]))
     for wider in (
@@ -40,7 +39,6 @@ def test_policy_needs_a_confirmation_exactly_if_it_may_delete_more(reloadable):
     broker.reload(retention=policy(graphs=[":b"]))
 
 
-@pytest.mark.promise
 def test_start_holds_a_shorter_age_until_it_is_confirmed_or_corrected(reloadable, tmp_path):
     def restart():
         broker.running.kill()

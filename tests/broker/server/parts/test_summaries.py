@@ -288,7 +288,6 @@ def test_next_writer_continues_its_summaries_and_drops_the_others(kafka, start, 
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_examples_of_the_manual_raise_and_clear_their_alarms(start):
     def send(key, quantity, values_by_age_in_minutes):
         table = "?key_sensor\t?key_property\t?time\t?value\n"

@@ -20,7 +20,6 @@ def set_value(http, value):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_updates_continue_and_each_peak_is_judged_while_rules_are_edited_and_added(reloadable):
     broker = reloadable(alarms={"r0": rule(0)})
     subscriptions_per_rule = broker.health()["subscriptions"]

@@ -40,7 +40,6 @@ def test_alarm_rule_with_a_graph_gets_a_warning_unless_its_readers_may_read_the_
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     "section",
     [

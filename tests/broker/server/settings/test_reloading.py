@@ -112,7 +112,6 @@ def test_setting_that_needs_a_restart_is_named_until_it_is_undone_and_options_st
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_rules_and_shapes_change_as_one_update_or_not_at_all(reloadable, data, shapes):
     broker = reloadable(*data)
     add_probes(broker)
@@ -172,7 +171,6 @@ def test_only_the_command_confirms_a_deletion(reloadable, data):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_empty_or_cut_off_file_removes_nothing(reloadable):
     broker = reloadable(triggers={"mark": MARK})
     text = f"[sparql.prefixes]\n'' = '{EX}'\n[triggers.mark]\nupdate = '{MARK['update']}'\n"
@@ -298,7 +296,6 @@ def test_owner_and_administrators_reload_and_a_reader_gets_the_new_report(tmp_pa
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_reload_names_changed_permissions_and_certificate_until_they_are_applied(tmp_path):
     with SecuredBroker(tmp_path) as secured:
 

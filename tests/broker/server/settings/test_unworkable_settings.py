@@ -182,7 +182,6 @@ def test_commands_name_the_line_of_each_rule_that_cannot_fire(tmp_path, capsys, 
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_new_unit_in_a_history_needs_a_confirmation_at_a_reload_and_at_a_start(reloadable, tmp_path):
     def build_settings(unit):
         return {"inputs": build_inputs(a=("h", unit))}

@@ -84,7 +84,7 @@ def test_aggregate_of_durations(call, values, value, argument):
     assert evaluate(f"{call}{argument})", f"VALUES ?v {{ {values} }}") == parse(value)
 
 
-@pytest.mark.parametrize("group_size", [4, pytest.param(200, marks=[pytest.mark.slow, pytest.mark.promise])])
+@pytest.mark.parametrize("group_size", [4, pytest.param(200, marks=pytest.mark.slow)])
 def test_subscribed_totals_equal_a_fresh_evaluation(group_size):
     rng, clocked = Random(group_size), ManualClockCore()
     values = ["dt:PT10S", "dt:-PT0.5S", "dt:P1DT7S"]

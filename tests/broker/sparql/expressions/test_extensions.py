@@ -111,7 +111,6 @@ def test_today_changes_at_the_midnight_of_each_zone_also_when_the_clocks_change(
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(4)
 @pytest.mark.parametrize("start", ["2027-03-26T22:00:00Z", "2027-10-29T22:00:00Z", "2027-04-02T12:00:00Z"])
 @pytest.mark.parametrize(
     "where",
@@ -137,7 +136,6 @@ def test_parts_of_the_local_time_equal_a_fresh_evaluation(where, start):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("engine", ["disk", "memory"])
 def test_functions_work_in_updates_queries_and_subscriptions_of_a_running_broker(request, tmp_path, engine):
     broker = RunningBroker.start(f"--data={tmp_path}/data", f"--set=store.engine={engine}", memory=False)

@@ -117,7 +117,6 @@ def draw_join(rng):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", range(15))
 def test_random_joins_take_less_work_in_the_mean_and_never_much_more(site, seed):
     rng = random.Random(seed)
@@ -130,7 +129,6 @@ def test_random_joins_take_less_work_in_the_mean_and_never_much_more(site, seed)
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("seed", range(8))
 def test_random_joins_without_figures_take_no_more_work_than_in_oxigraph(site, seed):
     rng = random.Random(seed)

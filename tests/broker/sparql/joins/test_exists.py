@@ -100,7 +100,6 @@ INNER = [
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("outer", OUTER)
 def test_joined_exists_keeps_the_results(outer):
     rng, store = Random(outer), Store()

@@ -104,7 +104,6 @@ def list_plans(query, **options):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("name", QUERIES)
 def test_every_plan_has_the_answer_of_the_unplanned_query(store, name):
     merges_graphs = "FROM" in QUERIES[name]

@@ -18,7 +18,7 @@ from triplewire.broker.model import Query
 from triplewire.broker.sparql.expressions.evaluation import run_translated_query
 from triplewire.spu.units.construct_template import StableBlankNodeConstruct
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 RELAXED = settings(max_examples=examples(1500), deadline=None, suppress_health_check=list(HealthCheck))
 EXISTING = (

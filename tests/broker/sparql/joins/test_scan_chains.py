@@ -40,7 +40,6 @@ def supply():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("query", "join_count"),
     [
@@ -66,7 +65,6 @@ def test_only_a_join_that_reads_most_of_its_patterns_is_hashed(supply, query, jo
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(("megabytes", "join_count"), [(4, 0), (12, 1), (24, 2)])
 def test_hash_tables_fit_into_their_memory(supply, megabytes, join_count):
     query = f"{PREFIX} SELECT * {{ ?o :by ?s ; :at ?t ; :unit ?unit }}"
@@ -75,7 +73,6 @@ def test_hash_tables_fit_into_their_memory(supply, megabytes, join_count):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_query_whose_hash_join_exhausts_its_memory_is_repeated_with_lookups(tmp_path, monkeypatch):
     with closing(embedded(data=str(tmp_path), engine="disk", isolation="process")) as store:
         triples = " ".join(f":r{number} :by :s ; :at {number} ." for number in range(READING_COUNT))

@@ -76,14 +76,12 @@ def evaluate(store, query, dataset):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("seed", range(40))
 def test_plans_do_not_change_the_solutions(seed):
     compare_plans(seed, "Q")
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("seed", range(5))
 def test_plans_with_conditions_and_later_patterns_do_not_change_the_solutions(seed):
     compare_plans(seed, "{ A E T FILTER(K) }")

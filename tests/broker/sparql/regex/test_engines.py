@@ -29,7 +29,6 @@ def search_all(expression, flags, texts):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(4)
 @pytest.mark.parametrize("seed", range(10))
 def test_search_equals_that_of_re2(monkeypatch, seed):
     random = Random(seed)

@@ -18,7 +18,6 @@ CHINESE = "".join(map(chr, range(0x4E00, 0x4F40)))
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(3)
 @pytest.mark.parametrize("seed", range(15))
 def test_results_equal_those_of_plain_oxigraph(seed):
     random = Random(seed)

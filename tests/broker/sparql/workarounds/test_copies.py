@@ -51,7 +51,6 @@ RANDOM_JOULES = "xsd:decimal((?a + ?b) * 1800 + 0 * RAND())"
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_brackets_and_uncopyable_operands_do_not_change_a_value():
     store, count, checked = embedded(), examples(1000), 0
@@ -73,7 +72,6 @@ def test_brackets_and_uncopyable_operands_do_not_change_a_value():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_notification_has_the_value_of_the_query():
     core, count, incremental = CountingCore(), examples(400), 0

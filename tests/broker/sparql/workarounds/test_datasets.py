@@ -125,7 +125,6 @@ def test_blank_node_label_in_two_patterns_is_still_refused(store):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(20), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(triples, triples)
 def test_results_equal_those_for_one_graph_with_the_same_triples(first, second):
@@ -136,7 +135,6 @@ def test_results_equal_those_for_one_graph_with_the_same_triples(first, second):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(5), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(st.tuples(st.sampled_from(["INSERT", "INSERT", "DELETE"]), st.sampled_from("gh"), triples), min_size=4))
 def test_subscriptions_agree_with_queries(updates):

@@ -60,7 +60,6 @@ def test_pattern_gives_the_rows_of_each_graph(pattern, rows):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(20), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(triples, triples)
 def test_results_equal_those_of_one_query_for_each_graph(first, second):
@@ -81,7 +80,6 @@ updates = st.one_of(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(5), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(st.lists(updates, min_size=6))
 def test_subscriptions_agree_with_queries(texts):

@@ -22,7 +22,6 @@ UNUSUAL += ["'''a6'''", "-1", "007", "8.0", "9e0", "(10)", "true", "'a7'^^<unit>
 UNUSUAL += [f"'{number}'^^xsd:{kind}" for number in (2**24 + 100, 2**53 + 100, "NaN") for kind in ("float", "double")]
 
 
-@pytest.mark.promise_cases(18)
 @pytest.mark.quick_cases(6)
 @pytest.mark.parametrize("operator", ["IN", "NOT IN"])
 @pytest.mark.parametrize(

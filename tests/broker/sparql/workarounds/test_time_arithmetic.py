@@ -29,7 +29,6 @@ def store():
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize(
     ("expression", "value"),
     [

@@ -186,7 +186,6 @@ def test_import_that_shares_no_key_with_its_history_warns(url, run, tmp_path, ca
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_first_file_of_a_known_sensor_with_known_quantities_gets_no_warning(tmp_path, capsys, monkeypatch, request):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     settings = '[inputs.gauges]\nreceive = true\nsensor = "id"\nvalues = ["level", "rain"]\nhistory = "readings"'

@@ -54,7 +54,7 @@ def count_replaced(output):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("engine", ["plain", pytest.param("spark", marks=[pytest.mark.slow, pytest.mark.promise])])
+@pytest.mark.parametrize("engine", ["plain", pytest.param("spark", marks=pytest.mark.slow)])
 def test_validated_file_replaces_the_provisional_one_until_it_is_undone(
     site, site_broker, engine, tmp_path_factory, monkeypatch
 ):
@@ -92,7 +92,6 @@ def test_earlier_import_with_another_mapping_is_named_only_if_its_readings_stay(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_triples_of_others_and_of_other_graphs_stay(site):
     site.import_file("provisional", "utc", *TARGETS["graph"])
     site.import_file("provisional", "utc")
@@ -264,7 +263,6 @@ def test_parts_that_are_loaded_later_and_again_replace_the_results(site):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("command", ["import", "undo"])
 @pytest.mark.parametrize("last_update", [1, 2, 3])
 def test_interrupted_command_leaves_one_result_and_can_be_repeated(site, monkeypatch, command, last_update):

@@ -68,7 +68,6 @@ def test_sheet_and_sensor_per_column_are_not_asked_again():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_roles_are_asked_until_the_user_confirms_them():
     Path("lab.csv").write_text(APPLIANCES, "utf-8")
     assert run_on_terminal(["draft", "lab.csv", "--out", "m.toml"], ["", "", "1 sensor", ""]) == cli.EXIT_INTERRUPTED
@@ -339,7 +338,6 @@ def test_failed_draft_of_readings_does_not_point_back_to_a_register(capsys):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_terminal_asks_about_each_doubt():
     Path("lab.csv").write_text("Zeit;kWh\n03/04/2025;998\n04/04/2025;1.012\n")
     mapping = tomllib.loads(draft_on_terminal(["3", "1", "2"], "--zone", "UTC", "--sensor", "meter"))

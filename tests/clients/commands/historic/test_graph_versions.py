@@ -43,7 +43,7 @@ def read_calls(site):
     return {str(row["s"])[-1:]: row["minute"] for row in site.client.rows(CALLS)}
 
 
-@pytest.mark.parametrize("engine", [pytest.param("plain", marks=pytest.mark.promise), "spark"])
+@pytest.mark.parametrize("engine", ["plain", "spark"])
 def test_parts_go_into_the_graph_that_was_given_with_out(site, engine, tmp_path_factory, monkeypatch):
     if engine == "spark":
         site.use_spark(tmp_path_factory, monkeypatch)
@@ -55,7 +55,6 @@ def test_parts_go_into_the_graph_that_was_given_with_out(site, engine, tmp_path_
     assert {quad[3] for quad in site.read_all() if isinstance(quad, tuple)} == {"<urn:t:plan>", "<urn:t:notes>"}
 
 
-@pytest.mark.promise
 def test_new_version_is_one_write_of_its_difference(site, site_broker):
     site.client.update("INSERT DATA { <urn:t:a> <urn:t:minute> 9 GRAPH <urn:t:old> { <urn:t:a> <urn:t:minute> 9 } }")
     others = site.read_all()
@@ -74,7 +73,6 @@ def test_new_version_is_one_write_of_its_difference(site, site_broker):
     assert others <= site.read_all()
 
 
-@pytest.mark.promise
 def test_parts_replace_a_graph_and_a_much_smaller_version_needs_force(site):
     write_calls(a=1, b=2, c=3)
     assert site.run(*OPTIONS, "--no-spark") == 0
@@ -86,7 +84,6 @@ def test_parts_replace_a_graph_and_a_much_smaller_version_needs_force(site):
     assert read_calls(site) == {"a": 2}
 
 
-@pytest.mark.promise
 def test_replacement_that_cannot_be_exact_changes_nothing(site):
     write_calls(a=1)
     assert site.run("--mapping=calls.yml", "--no-spark", "--replace") == 2
@@ -97,7 +94,6 @@ def test_replacement_that_cannot_be_exact_changes_nothing(site):
     assert read_calls(site) == {}
 
 
-@pytest.mark.promise
 def test_imports_into_a_replaced_graph_are_no_longer_offered_for_an_undo(site):
     site.import_file("a", "utc", "--graph=urn:t:plan")
     site.import_file("a", "utc")
@@ -119,7 +115,6 @@ def test_dry_run_counts_the_graph_that_the_brokers_prefix_names(monkeypatch, cap
     assert "the 2 triples of <urn:t:plan>" in capsys.readouterr().err
 
 
-@pytest.mark.promise
 def test_rejected_row_is_deleted_only_on_request(site):
     minutes = {f"n{number}": number for number in range(200)}
     write_calls(**minutes)
@@ -135,7 +130,6 @@ def test_rejected_row_is_deleted_only_on_request(site):
     assert len(site.client.rows(CALLS)) == 199
 
 
-@pytest.mark.promise
 def test_parts_that_do_not_count_their_rejected_rows_replace_a_graph_only_on_request(site):
     write_calls(a=1)
     assert cli.run(["import", *OPTIONS, "--no-spark", "--out=parts"]) == 0
@@ -146,7 +140,6 @@ def test_parts_that_do_not_count_their_rejected_rows_replace_a_graph_only_on_req
     assert site.run("parts", "parts", "--graph=urn:t:plan", "--replace", "--max-rejected=100%") == 0
 
 
-@pytest.mark.promise
 def test_register_keeps_the_thing_of_a_rejected_row(site):
     rows = "".join(f"d{number},{number}\n" for number in range(200))
     Path("things.csv").write_text("id,floor\n" + rows)
@@ -160,7 +153,6 @@ def test_register_keeps_the_thing_of_a_rejected_row(site):
     assert site.read_all() < stored
 
 
-@pytest.mark.promise
 def test_graph_that_the_client_may_not_read_is_not_replaced(tmp_path):
     with SecuredBroker(tmp_path) as secured:
 

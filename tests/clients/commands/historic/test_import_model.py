@@ -358,7 +358,6 @@ def broker_urls(tmp_path_factory, site_broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(6)
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", range(36))
 def test_imports_stops_undos_and_edits_by_hand_equal_the_model(site, broker_urls, monkeypatch, seed):

@@ -160,7 +160,6 @@ def source(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.usefixtures("source")
 def test_small_file_is_loaded_without_any_extra(fake, form, tmp_path):
     program = (

@@ -10,7 +10,7 @@ from support.import_site import SOSA, TARGETS
 from triplewire.clients import cli
 from triplewire.clients.commands.historic import doubts
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 
 def write_readings(path, *values):

@@ -137,7 +137,6 @@ def test_import_through_spark_replaces_the_register(client, run_import, tmp_path
     assert read_quads(client) == expected
 
 
-@pytest.mark.promise_cases(4)
 @pytest.mark.parametrize("seed", slow_after(1, range(5)))
 def test_batched_and_interrupted_updates_end_with_the_triples_of_the_last_file(tmp_path, seed):
     generator = random.Random(seed)

@@ -62,7 +62,6 @@ def test_undone_imports_leave_the_result_of_the_others(site, target, seed):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("target", ["graph", "history"])
 def test_undo_keeps_what_the_broker_had_before(site, target):
     before = site.compute_result([("b", "utc")], *TARGETS[target])
@@ -351,7 +350,6 @@ def test_undo_in_an_older_backup_says_how_to_forget_the_import_that_it_lacks(sit
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_undo_works_after_a_move_and_after_a_restore(site):
     @contextmanager
     def serve(folder):
@@ -495,7 +493,6 @@ def test_undo_keeps_the_points_of_two_later_imports_that_do_not_overlap_each_oth
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_undo_finds_backfills_on_all_pages_of_edits(site, monkeypatch):
     before = site.read_all()
     rows = "".join(f"room{number},2024-07-01 10:00,1\n" for number in range(1010))
@@ -671,7 +668,6 @@ def test_backfill_resumes_only_if_its_points_were_not_taken_back(site, monkeypat
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_undo_removes_a_point_that_a_later_import_has_failed_to_replace(site, tmp_path):
     settings = 'receive = true\nsensor = "id"\nhistory = "readings"\nvalues.t.range = [-50, 60]'
     Path("broker.toml").write_text(f"[inputs.posts]\n{settings}")
@@ -728,7 +724,6 @@ def test_undo_recognizes_its_points_however_their_values_are_spelled(site):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("has_union", ["true", "false"])
 def test_undo_tells_the_default_graph_from_a_named_graph_with_the_same_readings(site, has_union):
     broker = RunningBroker.start(f"--set=sparql.union_default_graph={has_union}")

@@ -4,7 +4,7 @@ from support.fake_stream import FakeStream
 
 from triplewire.broker.wire.items import Item
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

@@ -49,7 +49,6 @@ def read_parts(out):
     return result
 
 
-@pytest.mark.promise
 def test_output_files_are_globally_sorted_and_deduplicated_and_keep_subjects_together(spark, tmp_path, monkeypatch):
     monkeypatch.setattr(sorting, "_MIN_BYTES_WORTH_PARTITIONING", 1)
     monkeypatch.setattr(sorting, "_MIN_BYTES_WORTH_SAMPLING", 1)

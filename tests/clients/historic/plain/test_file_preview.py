@@ -90,7 +90,6 @@ def test_preview_has_the_same_quads_and_rejected_lines_as_spark(spark, tmp_path,
     assert [int(rejection.split(":")[1]) for rejection in preview.rejections] == [row["line"] for row in rejected]
 
 
-@pytest.mark.promise
 def test_spark_needs_a_zone_and_stops_at_a_doubt(spark, tmp_path):
     (tmp_path / "data.csv").write_text("t,v\n2024-10-27 02:30,1\n2024-01-01T00:00+01:00,2\n")
     with map_to_quads(spark, write_mapping(tmp_path, time="")) as mapped:

@@ -104,7 +104,6 @@ def assert_same_results(spark, mapping, folder, part_count):
     return report
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize(
     ("seed", "format_", "has_points", "split_bytes"),
     [
@@ -182,7 +181,6 @@ def pack_into_uploads(rows, rng):
         yield rng.choice(["", '{"data": {"log": []}}', '{"data": {"log": [{'])
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize(("seed", "split_bytes"), [(1, 900), (2, 1 << 20)])
 def test_uploads_give_the_same_result_as_single_rows(spark, choose_partitions, tmp_path, seed, split_bytes):
     rng = Random(seed)

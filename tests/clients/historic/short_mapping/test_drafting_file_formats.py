@@ -396,7 +396,6 @@ def map_with_draft(path):
     return list_readings(preview), preview.rejections
 
 
-@pytest.mark.promise
 @pytest.mark.quick_cases(24)
 @pytest.mark.parametrize("kind", FILES_BY_PRODUCER)
 def test_drafted_mapping_yields_every_reading_without_rejections(tmp_path, kind):

@@ -115,7 +115,6 @@ def write_export(rng):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(3)
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("first_seed", range(0, 2000, 50))
 def test_draft_gives_the_known_readings_once_its_doubts_are_settled(tmp_path, first_seed):

@@ -294,7 +294,6 @@ def draw_table(rng):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(2)
 @pytest.mark.quick_cases(1)
 @pytest.mark.parametrize("first_seed", range(0, 2000, 50))
 def test_table_with_extra_columns_in_any_language_is_read_rightly_or_has_a_doubt(write, first_seed):

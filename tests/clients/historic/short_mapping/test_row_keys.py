@@ -125,7 +125,6 @@ def write_workbook(path, *sheets):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("name", FILES)
 def test_draft_gives_the_right_readings(write_csv, name):
     text, expected = FILES[name]

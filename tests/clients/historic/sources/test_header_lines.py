@@ -137,7 +137,7 @@ def test_draft_that_lists_the_columns_refuses_another_header(tmp_path):
         read_meanings(mapping, tmp_path / "other.csv")
 
 
-@pytest.mark.parametrize("engine", ["plain", pytest.param("spark", marks=[pytest.mark.slow, pytest.mark.promise])])
+@pytest.mark.parametrize("engine", ["plain", pytest.param("spark", marks=pytest.mark.slow)])
 def test_earlier_mapping_keeps_its_iris_and_is_checked_against_its_own_file(tmp_path, tmp_path_factory, engine):
     def run(column, name):
         (tmp_path / "m.toml").write_text(f"""

@@ -75,7 +75,6 @@ def read_properties(mapping_file, path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize("first_seed", range(0, 200, 20))
 def test_each_reading_keeps_its_property_unless_the_file_is_refused_for_moved_columns(tmp_path, first_seed):
     for rng in map(Random, range(first_seed, first_seed + 20)):

@@ -74,7 +74,6 @@ def test_single_table_is_named_after_a_labeled_line_above_it(tmp_path):
     assert list_values(preview_draft(tmp_path / "data.csv")) == TWO_STATIONS_VALUES[:2]
 
 
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("seed", slow_after(2, range(10)))
 def test_tables_with_other_columns_in_any_order_give_all_their_values(tmp_path, seed):
     generator = random.Random(seed)

@@ -80,7 +80,6 @@ DEVICES = {
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("kind", DEVICES)
 async def test_common_device_payload_formats_are_stored_as_triples_using_only_configuration(
     kind, mosquitto, connector, profile, engine

@@ -47,7 +47,6 @@ def create_profile(sparql, **members):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("sparql", UPDATES)
 def test_filled_template_equals_the_update_of_the_profile(sparql):
     rng, profile, store = Random(1), create_profile(sparql), OxigraphStore()

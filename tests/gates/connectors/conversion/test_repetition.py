@@ -35,7 +35,6 @@ def convert(settings, document):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("settings", "document", "error", "setting"),
     [

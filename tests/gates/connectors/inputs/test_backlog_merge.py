@@ -98,7 +98,7 @@ async def publishers(request, mosquitto):
 
 with_publishers = pytest.mark.parametrize(
     "publishers",
-    [pytest.param("mqtt+mqtt", marks=pytest.mark.promise), "kafka+kafka", "kafka+mqtt", "mqtt+kafka"],
+    ["mqtt+mqtt", "kafka+kafka", "kafka+mqtt", "mqtt+kafka"],
     indirect=True,
 )
 
@@ -211,7 +211,6 @@ async def test_backlogs_of_two_inputs_give_the_pages_of_their_true_order(publish
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("publishers", ["mqtt+mqtt"], indirect=True)
 @pytest.mark.parametrize("group_size", [1, 256])
 async def test_wrong_clocks_do_not_reorder_the_other_devices(publishers, pager, tmp_path, monkeypatch, group_size):
@@ -234,7 +233,6 @@ async def test_wrong_clocks_do_not_reorder_the_other_devices(publishers, pager, 
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("publishers", ["mqtt+mqtt"], indirect=True)
 async def test_backlog_that_comes_too_late_is_a_problem_that_names_the_rule(publishers, pager, tmp_path, monkeypatch):
     monkeypatch.setattr(backlog_merge, "_MAX_STALL_S", 0.1)
@@ -280,7 +278,6 @@ async def test_input_that_reconnects_first_waits_for_the_other(publishers, pager
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("publishers", ["mqtt+mqtt"], indirect=True)
 async def test_merge_after_an_outage_ends_although_live_messages_keep_coming(publishers, pager, tmp_path, monkeypatch):
     monkeypatch.setattr("triplewire.gates.connectors.inputs.source_intake._MAX_BATCH_DELAY_S", 2)  # so none is a pause

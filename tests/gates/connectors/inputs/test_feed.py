@@ -36,7 +36,6 @@ def secret_file(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("has_etag", [True, False])
 async def test_document_is_applied_once_for_each_change(poll, feed, readings, has_etag):
     feed.has_etag = has_etag
@@ -51,7 +50,6 @@ async def test_document_is_applied_once_for_each_change(poll, feed, readings, ha
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(2))
 async def test_restarts_and_failures_neither_lose_nor_repeat_a_document(poll, feed, readings, seed):
     rng = random.Random(seed)
@@ -197,7 +195,6 @@ async def test_redirect_that_takes_a_key_to_another_origin_is_refused(poll, feed
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_secrets_that_the_feed_repeats_are_not_recorded(poll, feed, secret_file, caplog, tmp_path):
     caplog.set_level(logging.INFO)
     url = f"{feed.url.replace('//', '//me:password-in-url@')}?key={KEY}"

@@ -118,7 +118,6 @@ async def test_old_topic_is_ignored_even_if_the_state_file_does_not_record_subsc
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("batch", [1, 100])
 async def test_bad_mqtt_messages_are_refused_while_the_valid_ones_between_them_are_applied(
     mosquitto, counter, engine, caplog, batch
@@ -139,7 +138,6 @@ async def test_bad_mqtt_messages_are_refused_while_the_valid_ones_between_them_a
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_input_applies_every_message_once_despite_temporary_disk_errors(mosquitto, counter, engine, monkeypatch):
     failures = {"state": 1, "store": 2}
 

@@ -103,7 +103,6 @@ def draw_messages(rng):
     ]
 
 
-@pytest.mark.promise_cases(8)
 @pytest.mark.parametrize("filters", [False, True])
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 20))])
 async def test_pipelines_have_the_effect_of_single_updates(run_input, seed, filters):

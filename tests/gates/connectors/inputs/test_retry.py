@@ -106,7 +106,6 @@ async def test_input_that_keeps_nothing_is_a_problem_only_while_it_refuses_most(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("is_applied", [False, True])
 @pytest.mark.parametrize("restarts", [False, True])
 async def test_interrupted_retry_applies_each_message_once(run_input, engine, readings, is_applied, restarts):

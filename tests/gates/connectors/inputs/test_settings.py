@@ -175,7 +175,6 @@ async def test_retry_changes_its_settings_between_two_messages(site, readings):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(1)
 @for_kinds("mqtt", KAFKA)
 @pytest.mark.parametrize("path", ["$body", "$.missing"])
 async def test_batch_with_a_lost_response_is_not_applied_again_by_new_settings(site, readings, path):

@@ -43,7 +43,6 @@ def test_ledger_keeps_a_query_incremental(text):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("text", QUERIES)
 def test_rows_are_those_of_the_plain_query_and_return_when_their_alarm_is_reopened(text):
     query = recognize(text)

@@ -88,7 +88,6 @@ async def test_changes_made_while_an_output_is_stopped_are_delivered_as_one_mess
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_refused_messages_are_retried_in_order_and_shown_in_health(broker, server, output):
     server.answer = lambda _: 500
     async with output() as connector:

@@ -52,7 +52,6 @@ async def test_outdated_rows_are_not_repeated_while_changes_are_coalesced(engine
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_change_overtakes_the_reminders_and_ends_those_of_its_rows(engine, receiver, output):
     row_count = 600
     is_released = threading.Event()

@@ -73,7 +73,6 @@ def test_value_cannot_complete_a_dot_segment(segment, value):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("value", "in_url", "in_header"),
     [

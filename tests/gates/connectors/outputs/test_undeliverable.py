@@ -79,7 +79,6 @@ async def test_lowering_the_message_size_limit_splits_events_that_are_already_qu
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("status", [400, 413, 422])
 async def test_repeatedly_rejected_event_is_saved_to_a_file_and_later_events_are_delivered(
     connector, engine, receiver, tmp_path, status

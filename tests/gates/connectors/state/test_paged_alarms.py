@@ -167,7 +167,6 @@ def test_file_without_the_tables_for_alarms_continues(pager):
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(13)
 @pytest.mark.parametrize("seed", range(40))
 def test_corrected_receiver_knows_exactly_the_open_alarms(pager, seed):
     rng = random.Random(seed)

@@ -37,7 +37,6 @@ def content(message):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("is_shared", [False, True], ids=["file", "kafka"])
 @pytest.mark.parametrize("seed", range(3))
 def test_each_message_is_stored_removed_or_counted_as_lost_across_restarts(tmp_path, seed, is_shared):

@@ -31,7 +31,6 @@ class ImmediateSession:
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", range(3))
 def test_queue_is_the_same_after_each_takeover(seed):
     rng, session, config = random.Random(seed), ImmediateSession(), OutputConfig()

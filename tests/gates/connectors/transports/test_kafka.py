@@ -65,7 +65,6 @@ async def committed(kafka, topic, is_complete):
         await consumer.stop()
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize(("count", "size"), [(150, 10_000), (2, 500_000)], ids=["backlog", "large messages"])
 async def test_sink_delivers_over_a_slow_uplink_what_takes_longer_than_its_timeout(kafka_relay, count, size):
     topic = f"slow-{count}"

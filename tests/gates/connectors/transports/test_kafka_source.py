@@ -163,7 +163,6 @@ def test_next_writer_continues_exactly_after_a_kill(kafka, topic):
         cluster.stop()
 
 
-@pytest.mark.promise
 async def test_backlog_arrives_in_bounded_fetches_also_with_a_record_above_the_bound(kafka_relay, connector, readings):
     kafka = kafka_relay.kafka
     await asyncio.to_thread(create_topic, kafka, "backlog", 6, {"max.message.bytes": "2000000"})

@@ -133,7 +133,6 @@ async def test_input_reads_past_a_transaction_marker_that_compaction_has_emptied
     assert set(await readings()) == {1, 2}
 
 
-@pytest.mark.promise
 async def test_offset_that_was_moved_into_an_open_transaction_counts(relay, connector, readings):
     address, partition = relay.kafka.address, TopicPartition("moved", 0)
     await asyncio.to_thread(produce, relay.kafka, "moved", build_readings([1]))
@@ -156,7 +155,6 @@ async def test_offset_that_was_moved_into_an_open_transaction_counts(relay, conn
     assert await readings() == [1, 4]
 
 
-@pytest.mark.promise
 async def test_output_repeats_no_batch_that_its_queue_has_failed_to_remove(relay):
     config = OutputConfig(url=f"kafka://{relay.address}/kept", timeout_s=120)
     events = [OutputEvent(n, f"run-{n}", "triplewire.added", "2026", None, b"%d" % n) for n in range(3)]

@@ -68,7 +68,6 @@ class HeldWrites:
         return await self._scheduler.submit(update)
 
 
-@pytest.mark.promise_cases(1)
 @pytest.mark.parametrize("mqtt_version", ["5", pytest.param("3.1.1", marks=pytest.mark.slow)])
 async def test_lost_session_is_reported_until_it_is_dismissed(run_input, mosquitto, mqtt_version):
     await create_session(run_input, mosquitto, mqtt_version=mqtt_version)

@@ -12,7 +12,7 @@ from support.following import PREFIX
 from support.running import RunningBroker
 from support.value_histories import HTTP, OBSERVATIONS, backfill, update
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 NODES = [f":n{number}" for number in range(6)]
 VARIABLES = ["?a", "?a", "?a", "?b", "?b", "?c"]

@@ -204,7 +204,6 @@ def test_query_has_its_answer_while_updates_change_its_keys(broker):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_clauses_share_one_budget_of_rows(broker):
     clause = 'SERVICE h:observations { [] h:key :old ; h:to "2001-01-08" ; h:every "12s" ; h:fill "previous" }'
     assert select(broker, f"SELECT (COUNT(*) AS ?n) {{ {clause} }}") == [("50400",)]
@@ -217,7 +216,6 @@ def test_range_beyond_max_age_is_an_error(broker, bound, status):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_new_follower_refuses_the_range_that_it_lacks_and_sees_its_own_updates(broker, tmp_path):
     directory = f"--set=store.history_directory={tmp_path}"
     with run_broker(directory, "--follow", broker.http, "--set=scheduler.reader_isolation=thread") as follower:
@@ -290,7 +288,6 @@ def test_update_in_the_settings_is_refused(section, tmp_path, capsys):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_anonymous_caller_and_password_read_only_their_histories(tmp_path):
     public = history_arguments("public", "SELECT * { GRAPH <g> { ?s :value ?v } }")
     settings = [argument.removeprefix("--set=") for argument in (HISTORY_PREFIX, *VALUES, *public)]

@@ -28,7 +28,6 @@ def join(first, expression, times_us):
     return Counter(map(tuple, run_translated_query(Store(), text)))
 
 
-@pytest.mark.promise
 @pytest.mark.parametrize("first", [CLAUSE, f"{{ {CLAUSE} }} UNION {{ }}"])
 @pytest.mark.parametrize("duration", ["P7D", "-P1M", "PT24H", "P1W", "P9999999999Y", "P99999999999999999Y"])
 def test_rows_are_those_of_the_general_path(first, duration):

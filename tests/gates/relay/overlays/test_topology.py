@@ -69,7 +69,6 @@ def test_small_overlay_is_a_complete_graph(count):
     assert links_of(topology) == {frozenset(pair) for pair in combinations(topology, 2)}
 
 
-@pytest.mark.promise_cases(8)
 @pytest.mark.quick_cases(4)
 @pytest.mark.parametrize("degree", [2, 3, 4, 5, 6, 7])
 @pytest.mark.parametrize("choice", ["detour", "uniform"])
@@ -197,7 +196,6 @@ def make_restarted(topology, **how):
     return OverlayTopology(delay_by_region, seed=99, **how)
 
 
-@pytest.mark.promise_cases(2)
 @pytest.mark.parametrize("seed", slow_after(1, range(3)))
 def test_reported_links_survive_a_restart(seed):
     old = OverlayTopology(delay_by_region, seed=seed)

@@ -58,7 +58,6 @@ statuses = st.builds(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @given(statuses)
 def test_status_round_trips(status):
     assert NodeStatus.parse(status.node, status.encode(), LIMITS) == status
@@ -91,7 +90,6 @@ instructions = st.builds(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @given(instructions)
 def test_instructions_round_trip_on_one_line(sent):
     body = sent.encode()

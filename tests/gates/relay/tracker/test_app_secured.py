@@ -16,7 +16,7 @@ from support.waiting import wait_until
 
 from triplewire.broker.rights import Scope
 
-pytestmark = [pytest.mark.slow, pytest.mark.promise]
+pytestmark = pytest.mark.slow
 
 PROTECTED_ROUTES = (
     ("PUT", "/nodes/n"),

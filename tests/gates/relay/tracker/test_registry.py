@@ -212,7 +212,6 @@ async def test_stored_registry_is_used_after_a_restart_without_the_broker(tmp_pa
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_only_clients_with_write_access_can_change_the_registry(tmp_path):
     with SecuredBroker(tmp_path, permissions=PERMISSIONS) as broker:
         insert = f"{PREFIXES} INSERT DATA {{ GRAPH <{GRAPH}> {{ {stream('s', 'sensor')} }} }}"

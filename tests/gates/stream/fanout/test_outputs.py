@@ -50,7 +50,6 @@ def max_unread_bytes(port):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize(
     ("path", "header"),
     [

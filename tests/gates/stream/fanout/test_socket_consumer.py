@@ -255,7 +255,6 @@ async def test_stream_end_and_shutdown_close_with_1001(monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_expired_or_revoked_token_closes_with_1008():
     soon = Access("client", expires_at=time.time() + 0.2)
     judge = FakeAuthority(good=Access("client"), soon=soon)

@@ -96,7 +96,6 @@ async def test_token_revalidation_skips_a_consumer_that_leaves_while_it_runs():
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_streaming_response_ends_cleanly_when_its_token_expires_or_is_revoked():
     judge = FakeAuthority(short=Access("ann", expires_at=time.time() + 0.5), long=Access("bob"))
     async with serving(authority=judge) as port:

@@ -182,7 +182,6 @@ def take_random_steps(site, rng):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 def test_each_consumer_gets_each_match_once_and_in_order_or_is_told_of_a_gap(monkeypatch):
     for seed in range(examples(300)):

@@ -77,7 +77,6 @@ def create_cache(loop, **config):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("seed", [*range(6), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(6, 30))])
 def test_indexed_filters_pass_exactly_the_events_that_each_filter_accepts(seed):
     rng, loop = Random(seed), SteppedLoop()

@@ -324,7 +324,6 @@ def test_close_during_a_sync_also_syncs_the_events_that_were_added_since(path, m
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_accepted_events_survive_sigkill(path):
     rng = random.Random(7)
     environment = {**os.environ, "PYTHONPATH": str(TESTS)}

@@ -117,7 +117,6 @@ async def test_relay_without_keep_continues_from_its_position_file(tmp_path, ear
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 async def test_position_file_survives_a_power_loss(tmp_path):
     disk = SimulatedDisk(tmp_path)
     file = LastSeenPositionFile(tmp_path / "data" / "streams" / "mirror.seen")

@@ -393,7 +393,6 @@ def publish_until_killed(broker, first):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_sigkill_neither_loses_nor_duplicates_stored_events(tmp_path):
     arguments = [
         "--data",

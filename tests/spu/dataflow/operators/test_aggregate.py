@@ -83,7 +83,6 @@ changes = st.one_of(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(250), deadline=None, suppress_health_check=list(HealthCheck))
 @given(blocks, st.lists(cases, min_size=1, max_size=6), st.lists(changes, min_size=1, max_size=8))
 def test_aggregate_notifications_add_up_as_values_and_groups_change(data, texts, updates):
@@ -91,7 +90,6 @@ def test_aggregate_notifications_add_up_as_values_and_groups_change(data, texts,
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(250), deadline=None, suppress_health_check=list(HealthCheck))
 @given(blocks, cases, st.lists(changes, min_size=1, max_size=5), st.integers(0, 5))
 def test_groups_loaded_before_later_updates_are_brought_up_to_date(data, text, updates, loaded_after):
@@ -144,7 +142,6 @@ observations = st.lists(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(300), deadline=None, suppress_health_check=list(HealthCheck))
 @given(
     observations,
@@ -185,7 +182,6 @@ def _round_numbers(bag):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(200), deadline=None, suppress_health_check=list(HealthCheck))
 @given(
     fickle_blocks,

@@ -25,7 +25,6 @@ def replace_value(number, value):
 
 
 @pytest.mark.quick_cases(2)
-@pytest.mark.promise_cases(6)
 @pytest.mark.parametrize("steps_per_attempt", [0, 2000])
 @pytest.mark.parametrize("is_loaded_in_background", [False, True])
 @pytest.mark.parametrize(
@@ -56,7 +55,6 @@ def test_answer_is_right_while_solutions_come_and_go(monkeypatch, where, is_load
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 def test_start_does_not_count_all_solutions(monkeypatch):
     monkeypatch.setattr(unit, "_MAX_INITIAL_STEPS", 0)
     monkeypatch.setattr(unit, "_MAX_INITIAL_SCAN_STEPS", 0)

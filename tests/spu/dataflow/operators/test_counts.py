@@ -54,7 +54,6 @@ changes = st.one_of(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(250), deadline=None, suppress_health_check=list(HealthCheck))
 @given(blocks, st.lists(cases, min_size=1, max_size=6), st.lists(changes, min_size=1, max_size=8))
 def test_count_notifications_add_up_as_groups_appear_and_disappear(data, texts, updates):

@@ -72,7 +72,6 @@ changes = st.one_of(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(150), deadline=None, suppress_health_check=list(HealthCheck))
 @given(
     st.lists(queries, min_size=2, max_size=5, unique=True),
@@ -92,7 +91,6 @@ def test_deltas_and_initial_results_agree_with_naive_spu(asked_queries, data, te
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(100), deadline=None, suppress_health_check=list(HealthCheck))
 @given(queries, st.lists(data_blocks(), max_size=4), st.lists(changes, max_size=4))
 def test_state_loaded_before_later_updates_is_brought_up_to_date(query, data, texts):

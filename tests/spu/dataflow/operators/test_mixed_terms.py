@@ -58,7 +58,6 @@ def check_seed(seed, tally):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.hypothesis
 @pytest.mark.parametrize("has_small_reserves", [True, False])
 def test_results_with_mixed_terms_agree_with_a_new_evaluation(monkeypatch, caplog, has_small_reserves):

@@ -60,7 +60,6 @@ def assert_valid_top_rows(bag, text, order, limit, store):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(400), deadline=None, suppress_health_check=list(HealthCheck))
 @given(
     blocks,

@@ -66,7 +66,6 @@ def aggregate_in_store(group, functions):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(800), deadline=None, suppress_health_check=list(HealthCheck))
 @given(
     some,

@@ -98,7 +98,6 @@ def test_group_that_takes_too_long_to_compute_continues_in_the_background(call):
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @pytest.mark.parametrize("later_updates", [None, []])
 def test_values_of_computed_groups_are_dropped_before_the_limit_on_state_is_reached(later_updates):
     rng = Random(1)

@@ -20,7 +20,6 @@ QUADS = [
 
 
 @pytest.mark.slow
-@pytest.mark.promise_cases(24)
 @pytest.mark.parametrize(
     "outer",
     [

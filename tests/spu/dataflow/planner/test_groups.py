@@ -41,7 +41,6 @@ changes = st.one_of(
 
 
 @pytest.mark.slow
-@pytest.mark.promise
 @settings(max_examples=examples(200), deadline=None, suppress_health_check=list(HealthCheck))
 @given(
     st.lists(texts, min_size=3, max_size=6),
