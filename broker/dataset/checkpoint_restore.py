@@ -1,48 +1,34 @@
 """Taking an on-disk store back to the checkpoint that was made before a large write, after that write has failed.
 
 Undoing the write quad by quad would need more space than the write did. Instead, the store's files are replaced with
-hard links to those of the checkpoint (`broker/readers/store_copies.py`), which also frees what the write has used. The
-checkpoint stays marked as kept until that is complete, so a start can repeat it.
-
-A rewrite (rewrite.py) installs its new files in the same way.
+those of the checkpoint (`broker/readers/store_copies.py`), which also frees what the write has used. The checkpoint
+stays marked as kept until that is complete, so a start can repeat it.
 """
 
 from __future__ import annotations
 
 import gc
-import os
 import shutil
 from pathlib import Path
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.readers.store_copies import KEPT_MARKER, get_checkpoint_path
-from triplewire.broker.runtime.files import fsync_folder, fsync_folder_recursively
+from triplewire.broker.runtime.files import fsync_folder, link_or_copy
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
-from .own_files import list_store_files
+from .file_exchange import settle_exchange
+from .own_files import fsync_store, list_store_files
 
 _OPEN_IN_THIS_PROCESS_MESSAGE = "lock hold by current process"  # Oxigraph has no class for this status of RocksDB
 
 
-def settle_checkpoint(store_path: Path) -> None:
-    """Restore a checkpoint that an earlier run has kept, and delete any checkpoint. Raises `StoreError`."""
+def settle_store_files(store_path: Path) -> None:
+    """Clear up after a rewrite or a large write that an earlier run has left unfinished. Raises `StoreError`."""
+    settle_exchange(store_path)
     checkpoint = get_checkpoint_path(store_path)
     if (checkpoint / KEPT_MARKER).exists():
         restore_checkpoint(store_path)
     shutil.rmtree(checkpoint, ignore_errors=True)
-
-
-def keep_as_checkpoint(source: Path, store_path: Path) -> None:
-    """Durably make the closed and flushed store `source` the kept checkpoint of a store. Raises `OSError`."""
-    checkpoint = get_checkpoint_path(store_path)
-    for log in source.glob("*.log"):  # RocksDB reuses its logs, so one can be large although it has no write
-        log.unlink()
-    (source / "LOCK").unlink()  # The store keeps its own.
-    (source / KEPT_MARKER).touch()
-    fsync_folder_recursively(source)
-    source.rename(checkpoint)
-    fsync_folder(checkpoint.parent)
-    fsync_folder(store_path.parent)
 
 
 def restore_checkpoint(store_path: Path) -> None:
@@ -59,11 +45,8 @@ def restore_checkpoint(store_path: Path) -> None:
             if file.name != "LOCK":  # by which the broker recognizes its own folder
                 file.unlink()
         for file in reversed(list_store_files(checkpoint)):
-            if file.stat().st_dev == store_path.stat().st_dev:
-                os.link(file, store_path / file.name)
-            else:  # the store's folder is a mount point
-                shutil.copyfile(file, store_path / file.name)
-        fsync_folder_recursively(store_path)
+            link_or_copy(file, store_path / file.name)
+        fsync_store(store_path)
         (checkpoint / KEPT_MARKER).unlink(missing_ok=True)
         fsync_folder(checkpoint)
     except OSError as error:

@@ -55,7 +55,7 @@ from triplewire.broker.runtime.file_guard import describe_file_loss
 from triplewire.broker.runtime.files import fsync_descriptor, fsync_folder, write_atomically
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
-from .checkpoint_restore import settle_checkpoint
+from .checkpoint_restore import settle_store_files
 from .copy_evidence import (
     NO_SEQUENCE,
     CopyCheckpoint,
@@ -133,7 +133,7 @@ class CopyFiles:
         if position is not None and position.is_consistent_with_journal:  # A power loss can bring back an old one.
             with contextlib.suppress(FileNotFoundError):
                 mark_checkpoint_as_kept(self.store_path)
-        settle_checkpoint(self.store_path)
+        settle_store_files(self.store_path)
 
     def _open_watermark_file(self) -> int:
         self.path.mkdir(exist_ok=True)

@@ -31,7 +31,7 @@ from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from . import write_costs
 from .batch_writer import BatchWriter
-from .checkpoint_restore import keep_as_checkpoint, restore_checkpoint
+from .checkpoint_restore import restore_checkpoint
 from .churn import DeletedQuadTracker
 from .copying import copy_store, load_nquads_dump
 from .delta_writer import (
@@ -41,9 +41,10 @@ from .delta_writer import (
     write_delta,
     write_delta_without_isolation,
 )
+from .file_exchange import exchange_files, settle_exchange
 from .lookup_cache import LookupCache
 from .memory_floor import MemoryFloor
-from .store_files import open_read_only, open_store
+from .store_files import open_read_only
 
 _DUMP_BUFFER_BYTES = 1024 * 1024
 _CLOSING_POLL_INTERVAL_S = 0.005
@@ -77,7 +78,6 @@ class OxigraphStoreHolder:
         self.replacement_lock = threading.RLock()
         self.has_forked_reader_processes = False
         self.store_copier: StoreCopier | None = None
-        self._private_copier: StoreCopier | None = None  # keeps a checkpoint if there are no reader processes
         self.is_closing = False
         self.store_replaced_callbacks: list[Callable[[], None]] = []
         self.lookup_cache: LookupCache | None = None
@@ -181,7 +181,7 @@ class OxigraphStoreHolder:
         Raises:
             StoreError: That is not possible yet.
         """
-        copier = self.store_copier or self._private_copier
+        copier = self.store_copier
         if copier is None or not copier.has_kept_checkpoint:
             return False
         restore_checkpoint(copier.store_path)
@@ -207,31 +207,20 @@ class OxigraphStoreHolder:
     def adopt_files(self, source: Path, store_path: Path) -> None:
         """Replace the files of the closed store with those of the closed store `source`, which has the same quads.
 
-        The caller holds all three locks. The store is open afterward, but read-only after a failure.
+        The caller holds all three locks.
 
         Raises:
-            StoreError, OSError: The disk failed. The caller must call `restore_checkpoint` before it reopens the store.
+            StoreError, OSError: The disk failed. The store is read-only, or closed if its old files cannot be brought
+                back yet. The caller must call `settle_exchange` before it reopens the store.
         """
-        if self.store_copier is None and self._private_copier is None:
-            self._private_copier = StoreCopier(store_path, self.write_lock, self.require_store)
-        copier = self.store_copier or self._private_copier
-        assert copier is not None
         try:
-            keep_as_checkpoint(source, store_path)
-            restore_checkpoint(store_path)
+            store = exchange_files(source, store_path)
         except (StoreError, OSError):
-            is_kept = not source.exists()  # A start would restore it, so the old files must get no further write.
-            if is_kept:
-                copier.serve_kept_checkpoint()
-            self.replace_store(open_read_only(get_checkpoint_path(store_path) if is_kept else store_path))
-            raise
-        try:
-            self.replace_store(open_store(store_path))
-        except StoreError:
+            self.replace_store(None)
+            settle_exchange(store_path)
             self.replace_store(open_read_only(store_path))
             raise
-        finally:
-            copier.discard_checkpoint()
+        self.replace_store(store)
 
     def revert_delta(self, delta: QuadDelta) -> None:
         """Undo `apply_delta` for a delta that it `may_refuse_midway`. The caller still holds `write_lock`."""

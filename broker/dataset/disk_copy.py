@@ -24,6 +24,7 @@ from . import store_files
 from .copy_files import CopyFiles
 from .current_store import OxigraphStoreHolder
 from .disk_engine import combine_with_undo, discard_if_tainted, reopen_files
+from .file_exchange import settle_exchange
 from .store_draft import DiskStoreDraft
 
 log = logging.getLogger("triplewire.broker.dataset")
@@ -156,6 +157,7 @@ class DiskCopy:
 
     def _reopen_files(self) -> None:
         holder, path = self._store_holder, self.files.store_path
+        settle_exchange(path)
         if holder.restore_checkpoint():
             self.files.forget_missing_tables()
         if self._replacement is None:

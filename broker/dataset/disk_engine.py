@@ -34,6 +34,7 @@ from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from . import store_files
 from .current_store import OxigraphStoreHolder
+from .file_exchange import settle_exchange
 from .own_files import remove_store
 from .quad_count import QuadCount, write_quad_count
 from .store_aside import AsideStores
@@ -185,6 +186,7 @@ class DiskStoreManager:
         if time.monotonic() < self._next_reopen_at:
             raise StoreError(self._reopen_error_message)
         path = self._directory / "store"
+        settle_exchange(path)
         self._store_holder.restore_checkpoint()
         if self.describe_loss():
             self._rebuild(path)

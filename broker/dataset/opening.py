@@ -31,7 +31,7 @@ from triplewire.broker.runtime.files import set_aside
 from triplewire.broker.runtime.progress import log_progress
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
-from .checkpoint_restore import settle_checkpoint
+from .checkpoint_restore import settle_store_files
 from .churn import DeletedQuadTracker
 from .copy_files import CopyFiles
 from .copying import copy_store
@@ -97,7 +97,7 @@ def open_dataset(
     try:
         check_format(directory)  # A newer broker may have started and stopped since the first check.
         remove_temporary_files(directory)
-        settle_checkpoint(directory / "store")
+        settle_store_files(directory / "store")
         _resume_clock(clock, directory, journal)
         engine = choose_engine(config)
         is_on_disk = engine == "disk"

@@ -10,10 +10,11 @@ from pathlib import Path
 from typing import Final
 
 from triplewire.broker.errors import StoreError
+from triplewire.broker.journal.copy_folder import COPY_FOLDER
 from triplewire.broker.journal.directory_format import FORMAT_FILE_NAME
 from triplewire.broker.journal.segment import SEGMENTS_FOLDER
 from triplewire.broker.journal.snapshot import SNAPSHOT_DRAFT_GLOB, SNAPSHOTS_FOLDER
-from triplewire.broker.runtime.files import fsync_folder, fsync_folder_recursively
+from triplewire.broker.runtime.files import fsync_file, fsync_folder
 
 from .engine_file import ENGINE_FILE_NAME
 from .protection_file import PROTECTION_FILE_NAME
@@ -44,7 +45,7 @@ _TEMPORARY_GLOBS: Final = (
     "streams/*.items*.draft",
     *(f"{folder}/*.{suffix}.draft" for folder in ("inputs", "outputs") for suffix in ("db", "origin")),
     *(f"readers/{16 * '[0-9a-f]'}{suffix}" for suffix in ("", ".tmp")),
-    f"readers/draft-{8 * '[0-9a-z_]'}",
+    *(f"{folder}/draft-{8 * '[0-9a-z_]'}" for folder in ("readers", "store", f"{COPY_FOLDER}/store")),
 )
 
 
@@ -85,6 +86,14 @@ def list_store_files(folder: Path) -> list[Path]:
     return sorted(files, key=lambda file: file.name != "CURRENT")
 
 
+def fsync_store(folder: Path) -> None:
+    """Make a closed store durable. Its folder may have other entries, such as `lost+found`, that cannot be opened."""
+    for file in list_store_files(folder):
+        fsync_file(file)
+    fsync_folder(folder)
+    fsync_folder(folder.parent)
+
+
 def remove_store(folder: Path) -> None:
     """Delete the files of an Oxigraph store, and its folder unless that has other files. Errors are ignored."""
     # Without CURRENT, a start that follows an interruption rebuilds the store instead of opening the remaining files.
@@ -104,7 +113,7 @@ def move_store(source: Path, folder: Path) -> None:
     folder.mkdir(exist_ok=True)  # It may be a mount point, so only its files are replaced.
     for file in reversed(list_store_files(source)):
         shutil.move(file, folder / file.name)
-    fsync_folder_recursively(folder)
+    fsync_store(folder)
 
 
 def remove_temporary_files(directory: Path) -> None:

@@ -3,15 +3,13 @@
 It works like a compaction in memory (compaction.py), so queries and updates continue:
 
 1. The rewriter starts to record the deltas that are written.
-2. It copies the live quads into a draft beside the store.
+2. It copies the live quads into a draft below the store's folder, which may be a mount point.
 3. It writes the combined effect of the recorded deltas into the draft, until little is left.
 4. Between two requests of the core, it takes the locks, writes the rest, and closes both stores.
-5. It makes the draft the store's *kept checkpoint*, with one rename. The files are then exchanged as after a large
-   write that has failed (checkpoint_restore.py), and the store is opened again.
+5. It exchanges the files (file_exchange.py), and opens the store again.
 
-Only steps 4 and 5 hold up updates. A kill or a failure before the rename leaves the old store as it was. After the
-rename, a start or the recovery from the failure completes the exchange. Both stores have the same quads at that moment,
-so the position file and a copy's watermark hold for either.
+Only steps 4 and 5 hold up updates. After a kill or a failure, the store has either its old files or all new ones. Both
+have the same quads at that moment, so the position file and a copy's watermark hold for either.
 """
 
 from __future__ import annotations
@@ -31,7 +29,6 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.record import JournalRecord
 from triplewire.broker.journal.recovery import NetDatasetChange
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.readers.store_copies import READER_STORE_COPIES_FOLDER
 from triplewire.broker.runtime.gc import release_free_memory
 from triplewire.broker.runtime.memory import has_memory
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
@@ -118,7 +115,7 @@ class DiskStoreRewriter:
             freed_bytes = self.dead_terms.dead_bytes
         try:
             self._require_room(max(0, measure_tables(self._store_path) - freed_bytes))
-            with contextlib.closing(self._create_draft()) as draft:
+            with contextlib.closing(DiskStoreDraft(self._store_path)) as draft:
                 draft.copy_in_portions(holder.require_store(), lambda: self._check_progress(draft, on_progress))
                 draft.merge_files()
                 pause_s = self._catch_up_and_swap(draft)
@@ -135,12 +132,6 @@ class DiskStoreRewriter:
         self.dead_terms.save()
         return pause_s
 
-    def _create_draft(self) -> DiskStoreDraft:
-        folder = self._store_path.with_name(READER_STORE_COPIES_FOLDER)
-        with translate_write_errors():
-            folder.mkdir(exist_ok=True)
-        return DiskStoreDraft(folder)
-
     def _check_progress(self, draft: DiskStoreDraft, on_progress: Callable[[], None]) -> None:
         on_progress()
         self._collect_missed_deltas()
@@ -149,10 +140,10 @@ class DiskStoreRewriter:
     def _require_room(self, size: int) -> None:
         """Give up before the disk is full, because updates need it too."""
         needed_bytes = size + _SPARE_DISK_BYTES
-        if shutil.disk_usage(self._store_path.parent).free < needed_bytes:
+        if shutil.disk_usage(self._store_path).free < needed_bytes:
             raise StoreError(
                 f"No space left on device: freeing the text of deleted terms takes at least "
-                f"{needed_bytes / 1e6:.0f} MB more in {self._store_path.parent}"
+                f"{needed_bytes / 1e6:.0f} MB more in {self._store_path}"
             )
 
     def _collect_missed_deltas(self) -> None:
@@ -233,7 +224,6 @@ class DiskStoreRewriter:
             if not holder.try_to_close_store(_MAX_WAIT_FOR_READERS_S):
                 return False
             draft.close_store()
-            _link_tables(self._store_path, draft.path.parent)
             try:
                 with translate_write_errors():
                     holder.adopt_files(draft.path, self._store_path)
@@ -242,10 +232,3 @@ class DiskStoreRewriter:
                 raise
         self._owner.record_rewrite("")
         return True
-
-
-def _link_tables(store_path: Path, folder: Path) -> None:
-    """Give the tables a second name. Freeing their space is slow, and so happens with `folder`, outside the locks."""
-    with contextlib.suppress(OSError):
-        for table in store_path.glob("*.sst"):
-            (folder / table.name).hardlink_to(table)

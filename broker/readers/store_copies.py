@@ -127,13 +127,6 @@ class StoreCopier:
         fsync_folder(checkpoint)
         return checkpoint
 
-    def serve_kept_checkpoint(self) -> None:
-        """Let new processes see a kept checkpoint that another component has made. The caller holds the write lock."""
-        self._folder_lock.close()
-        self._checkpoint = get_checkpoint_path(self.store_path)
-        self._folder_lock.enter_context(lock_store_folder(self.store_path, fcntl.LOCK_EX))
-        self.has_kept_checkpoint = True
-
     def discard_checkpoint(self) -> None:
         """Let new processes see the store again. The caller holds the write lock."""
         self.has_kept_checkpoint = False

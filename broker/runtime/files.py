@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -33,7 +34,7 @@ def fsync_descriptor(descriptor: int) -> None:
 
 def fsync_folder(folder: Path) -> None:
     """Make the creation, removal and renaming of files in `folder` durable."""
-    _fsync_path(folder)
+    fsync_file(folder)
 
 
 def fsync_file_and_name(path: Path) -> None:
@@ -42,7 +43,7 @@ def fsync_file_and_name(path: Path) -> None:
     Call this for a file that an earlier process has left. If that was killed before its sync, the file shows data that
     a power loss would still take back.
     """
-    _fsync_path(path)
+    fsync_file(path)
     fsync_folder(path.parent)
     with suppress(PermissionError):  # The folder is not new if its parent is closed to us.
         fsync_folder(path.absolute().parent.parent)
@@ -51,15 +52,24 @@ def fsync_file_and_name(path: Path) -> None:
 def fsync_folder_recursively(folder: Path) -> None:
     """Make `folder` durable, with its own name and everything below it."""
     for path in (*folder.rglob("*"), folder, folder.parent):
-        _fsync_path(path)
+        fsync_file(path)
 
 
-def _fsync_path(path: Path) -> None:
+def fsync_file(path: Path) -> None:
+    """Make the content of a file durable, but not its name."""
     descriptor = os.open(path, os.O_RDONLY)
     try:
         fsync_descriptor(descriptor)
     finally:
         os.close(descriptor)
+
+
+def link_or_copy(source: Path, destination: Path) -> None:
+    """Give a file a second name, or copy it. A link fails between two mounts, and on some file systems."""
+    try:
+        os.link(source, destination)
+    except OSError:
+        shutil.copyfile(source, destination)
 
 
 def set_aside(path: Path) -> Path:

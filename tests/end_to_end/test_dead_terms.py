@@ -104,15 +104,15 @@ def test_leader_and_follower_level_off_while_they_serve(tmp_path, start, isolati
 @pytest.mark.parametrize(
     ("is_follower", "sync", "loses_power"),
     [
-        (True, "*/readers", False),  # The draft has just become the checkpoint.
-        (False, "*/readers/checkpoint", True),  # The files have just been exchanged.
-        (False, "*/readers/draft-*/KEPT", False),
-        (False, "*/readers", False),
-        (False, "*/readers", True),
-        (False, "*/data/store/IDENTITY", True),
-        (True, "*/readers/draft-*/KEPT", False),
-        (True, "*/journal-copy/store/IDENTITY", False),
-        (True, "*/readers/checkpoint", True),
+        (True, "*/store/moving", False),  # CURRENT has just left.
+        (False, "*/store/moving", False),
+        (False, "*/store/moving", True),
+        (True, "*/store/moving", True),
+        (False, "*/store/draft-*/store/IDENTITY", False),  # The draft is complete.
+        (True, "*/store/draft-*/store/IDENTITY", True),
+        (False, "*/data/store/OPTIONS-*", False),  # The new files are being opened.
+        (False, "*/data/store/OPTIONS-*", True),
+        (True, "*/journal-copy/store/OPTIONS-*", True),
     ],
 )
 def test_kill_during_the_exchange_of_the_files_loses_nothing(tmp_path, start, is_follower, sync, loses_power):
@@ -136,7 +136,7 @@ def test_kill_during_the_exchange_of_the_files_loses_nothing(tmp_path, start, is
     wait_until(lambda: has_observations(broker, 11))
     wait_for_rewrite(broker)
     assert read_health(broker)["status"] == "ok"
-    assert not list(tmp_path.glob("data/**/readers/checkpoint"))
+    assert not [*tmp_path.glob("data/**/store/moving"), *tmp_path.glob("data/**/store/replaced")]
 
 
 def test_follower_counts_the_terms_that_it_deletes_while_it_catches_up(tmp_path, start):

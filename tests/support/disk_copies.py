@@ -27,7 +27,7 @@ def read_store(store):
     """Return the bytes of a store's files, even while they are being merged or exchanged."""
     while True:
         with contextlib.suppress(FileNotFoundError):
-            return b"".join(file.read_bytes() for file in store.iterdir())
+            return b"".join(file.read_bytes() for file in store.iterdir() if not file.is_dir())
 
 
 def pretend_reboot(directory, position_file="journal-copy/store.json"):

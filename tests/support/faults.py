@@ -17,11 +17,21 @@ from support.waiting import TIMEOUT_S
 from .requirements import require_proc
 
 
-@contextlib.contextmanager
 def small_disk(folder, megabytes):
     """Mount a file system of the given size at `folder` for the duration of the block."""
-    folder.mkdir()
-    command = ["mount", "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs", folder]
+    return _mount(folder, "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs")
+
+
+def bind_mount(source, folder):
+    """Create two folders, and mount the first at the second for the duration of the block."""
+    source.mkdir()
+    return _mount(folder, "--bind", source)
+
+
+@contextlib.contextmanager
+def _mount(folder, *options):
+    folder.mkdir(parents=True)
+    command = ["mount", *options, folder]
     if os.geteuid() or subprocess.run(command, check=False).returncode:
         not_permitted("permission to mount a file system")
     try:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import errno
+import os
 import threading
 
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad, Store
+from support.faults import bind_mount
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset import batch_writer, opening, write_costs
@@ -89,3 +92,26 @@ def test_start_restores_a_kept_checkpoint_instead_of_rebuilding(tmp_path, fail_h
         dataset.write_delta(QuadDelta(NEW, frozenset()))
     with open_directory(tmp_path) as dataset:
         assert frozenset(dataset.store) == OLD | NEW
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+@pytest.mark.parametrize("obstacle", ["no links", pytest.param("bind mount", marks=pytest.mark.slow)])
+def test_checkpoint_is_restored_where_it_cannot_be_linked(tmp_path, monkeypatch, fail_halfway, obstacle, is_restarted):
+    def refuse_link(*_):
+        raise OSError(errno.EOPNOTSUPP, "Operation not supported")
+
+    with contextlib.ExitStack() as stack:
+        if obstacle == "bind mount":
+            stack.enter_context(bind_mount(tmp_path / "volume", tmp_path / "data/store"))
+        else:
+            monkeypatch.setattr(os, "link", refuse_link)
+        with open_directory(tmp_path / "data") as dataset:
+            dataset.write_delta(QuadDelta(OLD, frozenset()))
+            fail_halfway(dataset)
+            if not is_restarted:
+                dataset.ensure_writable()
+                assert set(dataset.store) == OLD
+        with open_directory(tmp_path / "data") as dataset:
+            assert set(dataset.store) == OLD
+            dataset.write_delta(QuadDelta(NEW, OLD))
+            assert set(dataset.store) == NEW

@@ -7,22 +7,25 @@ import hashlib
 import json
 import os
 import shutil
+import subprocess
 import threading
 from contextlib import closing
-from pathlib import Path
+from functools import partial
 from random import Random
 
 import pytest
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
 from support.disk_copies import read_store
+from support.faults import bind_mount
 from support.waiting import wait_until
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.dataset import current_store, dead_terms, rewrite
+from triplewire.broker.dataset import dead_terms, file_exchange, rewrite, store_files
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.dataset.store_draft import DiskStoreDraft
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import QuadDelta
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import XSD
 
 P, EMPTY_GRAPH = NamedNode("urn:p"), NamedNode("urn:empty")
@@ -86,7 +89,7 @@ def test_dead_text_is_freed_once_it_outweighs_the_live_data(tmp_path, version_co
         assert set(dataset.store) == quads
         assert dataset.store.contains_named_graph(EMPTY_GRAPH)
         assert not dataset.health_problems()
-    assert not list(tmp_path.glob("readers/*"))
+    assert not list(tmp_path.glob("store/draft-*"))
 
 
 def test_replaced_numbers_and_times_leave_no_dead_text(tmp_path):
@@ -202,28 +205,101 @@ def test_rewrite_yields_to_the_recovery_of_a_failed_journal(tmp_path, monkeypatc
         dataset.write_delta(QuadDelta(make_awkward_quads(1), NOTHING))
 
 
-@pytest.mark.parametrize("is_restarted", [pytest.param(False, marks=pytest.mark.slow), True])
-@pytest.mark.parametrize(
-    ("owner", "step"), [(DiskStoreDraft, "merge_files"), (Path, "rename"), (os, "link"), (current_store, "open_store")]
-)
-def test_failed_step_is_reported_and_loses_nothing(tmp_path, monkeypatch, owner, step, is_restarted):
-    def fail(*_):
-        description = "No space left on device"
-        raise OSError(errno.ENOSPC, description) if owner in (Path, os) else StoreError(description)
+class FailingDisk:
+    """A fault of the file operation with a given number. If it `is_lasting`, all later operations fail too."""
 
-    dataset = open_on_disk(tmp_path)
-    notes = replace_notes(dataset, 4)
-    with monkeypatch.context() as patch:
-        patch.setattr(owner, step, fail)
-        dataset.run_maintenance()
-    assert "No space" in dataset.health_problems()["rewrites"]
-    assert set(dataset.store) == notes
-    if is_restarted:
-        dataset.close()
-        dataset = open_on_disk(tmp_path)
-    with closing(dataset):
+    def __init__(self, patch, number, is_lasting, before_failure):
+        self.has_failed = False
+        self._operations_left = number
+        self._is_lasting = is_lasting
+        self._before_failure = before_failure
+        for name in ("mkdir", "rename", "unlink", "rmdir", "link", "fsync"):
+            patch.setattr(os, name, self._wrap(getattr(os, name)))
+        patch.setattr(store_files, "OxigraphStore", self._wrap(store_files.OxigraphStore))
+        store_files.OxigraphStore.read_only = OxigraphStore.read_only
+
+    def _wrap(self, operation):
+        def run(*arguments, **options):
+            self._operations_left -= 1
+            if self._operations_left == -1:
+                self._before_failure()
+                self.has_failed = True
+            if self._operations_left == -1 or (self.has_failed and self._is_lasting):
+                raise OSError(errno.EIO, "Input/output error")
+            return operation(*arguments, **options)
+
+        return run
+
+
+@pytest.mark.parametrize("is_lasting", [False, True])
+@pytest.mark.parametrize(
+    "numbers", [range(16, 26, 4), pytest.param(range(1000), marks=pytest.mark.slow)], ids=["some", "all"]
+)
+def test_each_file_operation_can_fail_or_be_the_last_before_a_kill(tmp_path, monkeypatch, caplog, numbers, is_lasting):
+    caplog.set_level("INFO")
+    with closing(open_on_disk(tmp_path / "original")) as dataset:
+        notes = replace_notes(dataset, 4)
+    caplog.clear()
+    unflushed, later = make_awkward_quads(1), make_awkward_quads(2)
+    for number in numbers:
+        directory, killed = tmp_path / f"failed-{number}", tmp_path / f"killed-{number}"
+        shutil.copytree(tmp_path / "original", directory)
+        with closing(open_on_disk(directory)) as dataset:
+            dataset.write_delta(QuadDelta(unflushed, NOTHING))
+            with monkeypatch.context() as patch:
+                copy_as_killed = partial(subprocess.run, ["cp", "-a", directory, killed], check=False)
+                disk = FailingDisk(patch, number, is_lasting, copy_as_killed)
+                dataset.run_maintenance()
+            if not disk.has_failed:
+                assert number > 25
+                assert not has_first_text(directory)
+                break
+            if not is_lasting:
+                assert set(dataset.store) == notes | unflushed
+            wait_until(partial(is_writable, dataset))
+            dataset.write_delta(QuadDelta(later, NOTHING))
+            assert set(dataset.store) == notes | unflushed | later
+        for folder, quads in {directory: notes | unflushed | later, killed: notes | unflushed}.items():
+            with closing(open_on_disk(folder)) as dataset:
+                assert set(dataset.store) == quads
+                assert not [path for path in (folder / "store").iterdir() if path.is_dir()]
+    assert "rebuilding" not in caplog.text
+
+
+def is_writable(dataset):
+    dataset.run_maintenance()
+    try:
         dataset.ensure_writable()
-        dataset.write_delta(QuadDelta(make_awkward_quads(1), NOTHING))
-        wait_until(lambda: dataset.run_maintenance() or not (dataset.health_problems() or has_first_text(tmp_path)))
+    except StoreError:
+        return False
+    return True
+
+
+@pytest.mark.parametrize(("owner", "step"), [(DiskStoreDraft, "merge_files"), (file_exchange, "open_store")])
+def test_failed_rewrite_is_reported_and_keeps_the_old_files_until_a_later_one(tmp_path, monkeypatch, owner, step):
+    def fail(*_):
+        raise StoreError("No space left on device")
+
     with closing(open_on_disk(tmp_path)) as dataset:
+        notes = replace_notes(dataset, 4)
+        with monkeypatch.context() as patch:
+            patch.setattr(owner, step, fail)
+            dataset.run_maintenance()
+            assert "No space" in dataset.health_problems()["rewrites"]
+            assert has_first_text(tmp_path)
+            dataset.write_delta(QuadDelta(make_awkward_quads(1), NOTHING))
+        wait_until(lambda: dataset.run_maintenance() or not (dataset.health_problems() or has_first_text(tmp_path)))
         assert set(dataset.store) == notes | make_awkward_quads(1)
+
+
+@pytest.mark.slow
+def test_store_on_a_bind_mount_is_rewritten(tmp_path):
+    with bind_mount(tmp_path / "volume", tmp_path / "data/store"):
+        with closing(open_on_disk(tmp_path / "data")) as dataset:
+            notes = replace_notes(dataset, 4)
+            dataset.run_maintenance()
+            assert not dataset.health_problems()
+            assert not has_first_text(tmp_path / "data")
+            dataset.write_delta(QuadDelta(make_awkward_quads(1), NOTHING))
+        with closing(open_on_disk(tmp_path / "data")) as dataset:
+            assert set(dataset.store) == notes | make_awkward_quads(1)
