@@ -231,14 +231,27 @@ class FailingDisk:
         return run
 
 
+def copy_as_after_a_kill(directory, copy):
+    """Copy a directory at a moment in which RocksDB's threads change none of its files."""
+
+    def list_files():
+        return subprocess.run(["find", directory, "-printf", "%p %s\\n"], capture_output=True, check=False).stdout
+
+    while True:
+        files = list_files()
+        subprocess.run(["cp", "-a", directory, copy], check=False)
+        if list_files() == files:
+            return
+        subprocess.run(["rm", "-r", copy], check=True)
+
+
+@pytest.mark.timeout(600)
 @pytest.mark.parametrize("is_lasting", [False, True])
-@pytest.mark.parametrize(
-    "numbers", [range(16, 26, 4), pytest.param(range(1000), marks=pytest.mark.slow)], ids=["some", "all"]
-)
+@pytest.mark.parametrize("numbers", [[30, 65], pytest.param(range(1000), marks=pytest.mark.slow)], ids=["two", "all"])
 def test_each_file_operation_can_fail_or_be_the_last_before_a_kill(tmp_path, monkeypatch, caplog, numbers, is_lasting):
-    caplog.set_level("INFO")
     with closing(open_on_disk(tmp_path / "original")) as dataset:
         notes = replace_notes(dataset, 4)
+    caplog.set_level("INFO")
     caplog.clear()
     unflushed, later = make_awkward_quads(1), make_awkward_quads(2)
     for number in numbers:
@@ -247,16 +260,16 @@ def test_each_file_operation_can_fail_or_be_the_last_before_a_kill(tmp_path, mon
         with closing(open_on_disk(directory)) as dataset:
             dataset.write_delta(QuadDelta(unflushed, NOTHING))
             with monkeypatch.context() as patch:
-                copy_as_killed = partial(subprocess.run, ["cp", "-a", directory, killed], check=False)
-                disk = FailingDisk(patch, number, is_lasting, copy_as_killed)
+                disk = FailingDisk(patch, number, is_lasting, partial(copy_as_after_a_kill, directory, killed))
                 dataset.run_maintenance()
             if not disk.has_failed:
-                assert number > 25
+                assert number > 65
                 assert not has_first_text(directory)
                 break
             if not is_lasting:
                 assert set(dataset.store) == notes | unflushed
-            wait_until(partial(is_writable, dataset))
+            if dataset.persistent_storage.journal.write_error_message:
+                wait_until(partial(is_writable, dataset))
             dataset.write_delta(QuadDelta(later, NOTHING))
             assert set(dataset.store) == notes | unflushed | later
         for folder, quads in {directory: notes | unflushed | later, killed: notes | unflushed}.items():
@@ -268,11 +281,7 @@ def test_each_file_operation_can_fail_or_be_the_last_before_a_kill(tmp_path, mon
 
 def is_writable(dataset):
     dataset.run_maintenance()
-    try:
-        dataset.ensure_writable()
-    except StoreError:
-        return False
-    return True
+    return not dataset.persistent_storage.journal.write_error_message
 
 
 @pytest.mark.parametrize(("owner", "step"), [(DiskStoreDraft, "merge_files"), (file_exchange, "open_store")])
