@@ -51,7 +51,7 @@ from .alarms.late.watch import LateWatch
 from .alarms.rule import AlarmRule
 from .alarms.rule_set import AlarmRuleSet
 from .expiry_rule import ExpiryRule
-from .loops import NO_CHAIN, TriggerChain
+from .loops import CLOCK_CHAIN, NO_CHAIN, TriggerChain
 from .policy_set import PolicySet
 from .retention import RetentionPolicy
 from .retry import RetrySchedule, find_earliest, is_due
@@ -78,10 +78,12 @@ class Automation:
         self._deletion_clock = store.dataset.deletion_clock
         self._core = core
         self._store = store
-        self._runner = TriggerRunner(core, store, self._record_trigger_write, self._take_constraint_messages)
+        self._update_hold = UpdateHold(core.awaited_queries)
+        self._runner = TriggerRunner(
+            core, store, self._update_hold, self._record_trigger_write, self._take_constraint_messages
+        )
         self._triggers: dict[str, Trigger] = {}  # without those of the alarm rules
         self._alarms = AlarmRuleSet(store, self._runner, self.clock)
-        self._update_hold = UpdateHold(core.awaited_queries)
         self._rule_watch: RuleWatch | None = None
         self._constraints: ConstraintRunner | None = None
         self._chain_of_results = NO_CHAIN  # the runs whose effect on the SPARQL constraints is not written yet
@@ -313,8 +315,7 @@ class Automation:
         self._next_work_at_ns = None if self._term is None else find_earliest(times)
 
     def _are_triggers_behind(self) -> bool:
-        self._update_hold.refresh(self._runner.busy_triggers, self.clock())
-        return self._update_hold.is_active
+        return any(trigger.is_starting or trigger.holds_updates for trigger in self._runner.busy_triggers)
 
     def _do_scheduled_work(self) -> None:
         now_ns = self.clock()
@@ -365,7 +366,7 @@ class Automation:
 
     def _expire_batch(self, policy: RetentionPolicy) -> None:
         def delete(quads: set[Quad]) -> None:
-            chain = self._chains_of_expired_times.get(policy.section, NO_CHAIN)
+            chain = self._chains_of_expired_times.get(policy.section, CLOCK_CHAIN)
             write = partial(self._store.write_quads, quads, (), is_refusable=False, author=policy.section)
             self._runner.write(write, chain)
 

@@ -90,6 +90,12 @@ class TriggerChain:
     """
 
     _links: Mapping[str, _Link] = field(default_factory=dict)  # in the order of each trigger's latest run
+    # The subscriber IDs of the triggers that have run since an update. None after time or a cycle has had a part.
+    _awaited_ids: frozenset[str] | None = frozenset()
+
+    def is_awaited_for(self, subscriber_id: str) -> bool:
+        """Check whether updates wait for the solutions that this chain brings a trigger, however many there are."""
+        return self._awaited_ids is not None and subscriber_id not in self._awaited_ids
 
     def find_looping_rows(
         self, name: str, max_depth: int, rows: list[Row], match_quads: QuadMatcher, now_ns: int
@@ -131,7 +137,13 @@ class TriggerChain:
             made_up = [term for term in terms if not is_term_stored(term, match_quads)]
             for cycle in cycles:
                 cycle.made_up_terms.update(made_up)
-        return TriggerChain(links)
+        return TriggerChain(links, self._awaited_ids)
+
+    def add_subscriber(self, subscriber_id: str) -> TriggerChain:
+        """Return the chain after a trigger's runs. Unlike `add_runs`, this tells the transitions of a rule apart."""
+        if self._awaited_ids is None or subscriber_id in self._awaited_ids:
+            return TriggerChain(self._links, None)
+        return TriggerChain(self._links, self._awaited_ids | {subscriber_id})
 
     def record_results(self, inserted: Iterable[Quad]) -> None:
         """Count the validation results that this chain has caused, and their messages, among its made-up terms."""
@@ -142,13 +154,22 @@ class TriggerChain:
 
     def add_expiry(self, policy: str) -> TriggerChain:
         """Return the chain for a policy's deletion of the expired times that this chain has written."""
-        return TriggerChain({name: link._replace(undone_by=policy) for name, link in self._links.items()})
+        links = {name: link._replace(undone_by=policy) for name, link in self._links.items()}
+        return TriggerChain(links, None)
+
+    def add_tick(self) -> TriggerChain:
+        """Return the chain for the solutions that come when a time which this chain has written is due."""
+        return TriggerChain(self._links, None)
 
     def __or__(self, other: TriggerChain) -> TriggerChain:
-        return TriggerChain({**self._links, **other._links})
+        links = {**self._links, **other._links}
+        if self._awaited_ids is None or other._awaited_ids is None:
+            return TriggerChain(links, None)
+        return TriggerChain(links, self._awaited_ids | other._awaited_ids)
 
 
 NO_CHAIN = TriggerChain()
+CLOCK_CHAIN = NO_CHAIN.add_tick()
 
 
 def is_term_stored(term: Any, match_quads: QuadMatcher) -> bool:

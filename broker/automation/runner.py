@@ -8,9 +8,9 @@ are always those of the present dataset, once it has started. No trigger runs wh
 would miss the states in between.
 
 The newest solutions run first. Triggers that cause each other thus reach their depth limit quickly, even if each run
-doubles the solutions. `batches.py` decides which runs are written together, and `loops.py` which solutions must not
-run. Before each write, and at the end of each request, the runner brings the stored marks of the handled solutions up
-to date (`marks.py`).
+doubles the solutions. Only those for which updates no longer wait (`update_hold.py`) come after all others.
+`batches.py` decides which runs are written together, and `loops.py` which solutions must not run. Before each write,
+and at the end of each request, the runner brings the stored marks of the handled solutions up to date (`marks.py`).
 
 A chain of runs also continues where a solution does not come directly from a write: through a time that is due at once,
 and through the deletion of a time that had expired when it was written.
@@ -48,10 +48,11 @@ from triplewire.broker.store.protocol import BeforeWriteCallback
 
 from .batches import Batch, choose_batch, list_remaining_runs
 from .lapses import find_lapsed_rows
-from .loops import NO_CHAIN, TriggerChain
+from .loops import CLOCK_CHAIN, NO_CHAIN, TriggerChain
 from .marks import MAX_MARKS_PER_WRITE, MarkChanges, Marks
 from .retry import is_due
 from .trigger import Cause, Trigger
+from .update_hold import UpdateHold
 
 _AddressedMessages: TypeAlias = tuple[tuple[SubscriberId, CoreOutputMessage], ...]
 
@@ -79,6 +80,7 @@ class TriggerRunner:
         self,
         core: Core,
         store: EmbeddedStore,
+        update_hold: UpdateHold,
         on_run: Callable[[QuadDelta, TriggerChain], None],
         filter_outcome: Callable[[CoreRequestOutcome], CoreRequestOutcome],
     ) -> None:
@@ -90,6 +92,7 @@ class TriggerRunner:
         self._last_chain = NO_CHAIN  # of the current request's last write
         self._core = core
         self._store = store
+        self._update_hold = update_hold
         self._on_run = on_run
         self._filter_outcome = filter_outcome
         self._serial_numbers = count(1)
@@ -209,7 +212,8 @@ class TriggerRunner:
             and (includes_backlog or cause.serial_number > self._request_serial_number)
         ]:
             deadline = deadline or time.thread_time() + _MAX_TRIGGER_CPU_S
-            cause, trigger = max(candidates, key=lambda candidate: candidate[0].serial_number)
+            cause, trigger = max(candidates, key=_rank_candidate)
+            self._update_hold.record_batch(trigger, cause)
             rows = trigger.list_newest_rows(cause)
             run = partial(self._run_batch, trigger, rows, cause)
             if error := call_core_catching_errors(trigger.section, run):
@@ -250,6 +254,7 @@ class TriggerRunner:
         rows[:] = (tuple(run.solution.values()) for run in runs)
         with store.store_lock:
             chain = cause.chain.add_runs(trigger.section, rows, inserted, store.match_quads, now_ns)
+        chain = chain.add_subscriber(trigger.subscriber_id)
         trigger.start_runs(rows, runs, len(candidates))
         delta = self._write_batch(trigger, batch, chain)
         applied_rows = rows.copy()
@@ -384,14 +389,15 @@ class TriggerRunner:
         is_write = outcome.update_result is not None
         for subscriber, message in messages:
             if (trigger := triggers.get(subscriber)) is not None:
-                cause = Cause(serial_number, chain if is_write else self._find_clock_chain(trigger))
+                is_tick = bool(trigger.spuid) and not is_write  # otherwise a write, or the initial results
+                cause = Cause(serial_number, self._find_clock_chain(trigger) if is_tick else chain)
                 self._deliver(trigger, message, cause)
         return tuple(entry for entry in outcome.subscriber_messages if entry[0] not in triggers), follow_up
 
     def _find_clock_chain(self, trigger: Trigger) -> TriggerChain:
         """Return the chain for solutions that the passage of time has brought."""
         chain, valid_until_ns = trigger.imminent_chain
-        return chain if self._core.clock() <= valid_until_ns else NO_CHAIN
+        return chain.add_tick() if self._core.clock() <= valid_until_ns else CLOCK_CHAIN
 
     def _deliver(self, trigger: Trigger, message: CoreOutputMessage | BrokerError, cause: Cause) -> None:
         if not trigger.is_subscribed:
@@ -403,3 +409,9 @@ class TriggerRunner:
                 self._read_marks_of(trigger, trigger.marks)
         elif isinstance(message, Failure | BrokerError):
             trigger.record_subscription_failure(BrokerError(message.description), self._core.clock())
+
+
+def _rank_candidate(candidate: tuple[Cause, Trigger]) -> tuple[bool, int]:
+    """Return the key by which the greatest candidate runs first."""
+    cause, trigger = candidate
+    return trigger.holds_updates, cause.serial_number

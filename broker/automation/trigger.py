@@ -41,7 +41,7 @@ _MAX_BATCH_SIZE = 100
 _MAX_ACCUMULATING_BATCH_SIZE = 1000
 _ACCUMULATING_BATCHES_PER_BACKLOG = 4
 _MAX_REMEMBERED_NEW_VALUES = 1000
-MAX_HEALTHY_BACKLOG_S = 60
+_MAX_HEALTHY_BACKLOG_S = 60
 
 
 class Cause(NamedTuple):
@@ -66,6 +66,7 @@ class Trigger:
         spuid: The ID of the subscription, once it has delivered its initial results.
         summed_columns: The positions of the update's `summed_variables` in a solution.
         imminent_chain: The chain of a write whose time is about to change the solutions, and until when it applies.
+        is_lagging: Whether only the awaited solutions hold up updates, and so run first (`update_hold.py`).
     """
 
     def __init__(self, section: str, update: TriggerUpdate, max_depth: int, transition: str = "") -> None:
@@ -78,6 +79,7 @@ class Trigger:
         self.is_subscribed = False
         self.spuid = ""
         self.imminent_chain = NO_CHAIN, 0
+        self.is_lagging = False
         self.run_log = RunLog()
         self.variables: tuple[str, ...] = ()
         self.summed_columns: Sequence[int] = ()
@@ -85,6 +87,7 @@ class Trigger:
         self._run_retry = RetrySchedule(section)
         self._rows: Counter[Row] = Counter()
         self._pending: OrderedDict[Row, Cause] = OrderedDict()
+        self._awaited: OrderedDict[Row, Cause] = OrderedDict()  # the pending solutions that an update has caused
         self._failed: dict[Row, Cause] = {}
         self._unconfirmed: dict[Row, Cause] = {}
         self._stopped: set[Row] = set()
@@ -115,7 +118,11 @@ class Trigger:
             new_rows = self._drop_replacements_of_done_rows(new_rows, delta.removed)
         if self.summed_columns and delta.removed:
             new_rows = self._drop_rows_close_to_done_rows(new_rows, delta.removed)
-        self._pending.update((row, cause) for row in new_rows)
+        if new_rows:
+            causes = dict.fromkeys(new_rows, cause)
+            self._pending.update(causes)
+            if cause.chain.is_awaited_for(self.subscriber_id):
+                self._awaited.update(causes)
         delta.apply_in_place(self._rows)
         for row in delta.removed:
             if row not in self._rows:
@@ -173,7 +180,7 @@ class Trigger:
         self.is_subscribed = False
         self.spuid = ""
         self._backlog_since_ns = None
-        for rows in (self._rows, self._pending, self._failed, self._unconfirmed, self._stopped):
+        for rows in (self._rows, self._pending, self._awaited, self._failed, self._unconfirmed, self._stopped):
             rows.clear()
         self._handled_roundings.clear()
         self._run_retry.reset()
@@ -203,20 +210,30 @@ class Trigger:
         self._clear_error_if_recovered()
 
     def _cancel_run(self, row: Row) -> None:
-        for rows in (self._pending, self._failed, self._unconfirmed):
+        for rows in (self._pending, self._awaited, self._failed, self._unconfirmed):
             rows.pop(row, None)
         self._stopped.discard(row)
 
     @property
+    def _queue(self) -> OrderedDict[Row, Cause]:
+        """The pending solutions from whose end the next batch is taken."""
+        return self._awaited if self.is_lagging and self._awaited else self._pending
+
+    @property
     def newest_cause(self) -> Cause | None:
-        """The cause of the newest pending solution, or None if the trigger has nothing to run for."""
-        return next(reversed(self._pending.values())) if self._pending and self.spuid else None
+        """The cause of the solution that is next to run, or None if the trigger has nothing to run for."""
+        return next(reversed(self._queue.values())) if self._pending and self.spuid else None
 
     @property
     def has_new_solutions(self) -> bool:
         """Whether solutions are pending, other than those that are being retried."""
         cause = self.newest_cause
         return cause is not None and cause.serial_number > 0
+
+    @property
+    def holds_updates(self) -> bool:
+        """Whether updates must wait for some of the pending solutions."""
+        return self.has_new_solutions and (not self.is_lagging or bool(self._awaited))
 
     @property
     def pending_count(self) -> int:
@@ -249,7 +266,7 @@ class Trigger:
 
     def list_newest_rows(self, cause: Cause) -> list[Row]:
         """Return some of the newest pending solutions, which have this cause. They are the candidates for a batch."""
-        newest = takewhile(lambda row: self._pending[row] == cause, reversed(self._pending))
+        newest = takewhile(lambda row: self._pending[row] == cause, reversed(self._queue))
         return list(islice(newest, self._batch_size))
 
     def postpone_newer_rows(self, serial_number: int, upload: Claim, now_ns: int) -> None:
@@ -269,6 +286,7 @@ class Trigger:
         """Mark the solutions of a batch as done, just before it is written, and adapt the number of candidates."""
         for row in rows:
             del self._pending[row]
+            self._awaited.pop(row, None)
         if self.update.replaced_variables:
             self._new_values.extend(hash(value) for run in runs for value in run.new_values if value is not None)
         # The planning for the other candidates was wasted.
@@ -299,6 +317,7 @@ class Trigger:
         self._stopped.update(rows)
         for row in rows:
             del self._pending[row]
+            self._awaited.pop(row, None)
 
     def record_failure(self, rows: list[Row], cause: Cause, error: BrokerError, now_ns: int) -> None:
         """Schedule another run for these solutions. If one of them may be at fault, each is retried on its own."""
@@ -317,6 +336,7 @@ class Trigger:
         for row in rows:
             if row in self._rows:
                 self._pending.pop(row, None)
+                self._awaited.pop(row, None)
                 causes_by_row[row] = cause
                 if self.marks is not None:
                     self.marks.follow([row])
@@ -358,8 +378,8 @@ class Trigger:
         if self._stopped:
             return f"stopped for {len(self._stopped)} of its solutions, because {self._stop_reason}"
         since_ns = self._backlog_since_ns
-        if since_ns is not None and now_ns - since_ns > MAX_HEALTHY_BACKLOG_S * NS_PER_SECOND:
-            return f"solutions have been waiting for more than {MAX_HEALTHY_BACKLOG_S} s"
+        if since_ns is not None and now_ns - since_ns > _MAX_HEALTHY_BACKLOG_S * NS_PER_SECOND:
+            return f"solutions have been waiting for more than {_MAX_HEALTHY_BACKLOG_S} s"
         return ""
 
 

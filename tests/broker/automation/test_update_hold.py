@@ -25,6 +25,23 @@ TICKETS = "SELECT ?m { ?ticket :for ?m }"
 MACHINE_COUNT = 250  # more than two batches
 BREAK_ALL = " ; ".join(f"INSERT DATA {{ :m{number} :state 'broken' }}" for number in range(MACHINE_COUNT))
 REPAIR_ALL = "DELETE WHERE { ?m :state 'broken' }"
+STEP = """DELETE { ?s :due ?t } INSERT { ?s :due ?next }
+    WHERE { ?s :due ?t FILTER(?t < NOW()) BIND(?t + "PT1S"^^xsd:dayTimeDuration AS ?next) }"""
+OLD_JOB = f":job :due {time_literal(-1e6)}"
+ENDLESS_RUNS = {
+    "old date": ({"step": STEP}, OLD_JOB),
+    "two triggers": (
+        {
+            "step": STEP.replace(":due ?next", ":passed ?next"),
+            "renew": "DELETE { ?s :passed ?t } INSERT { ?s :due ?t } WHERE { ?s :passed ?t }",
+        },
+        OLD_JOB,
+    ),
+    "timers": (
+        {"step": STEP.replace('?t + "PT1S"', 'NOW() + "PT0.1S"')},
+        " ".join(f":job{number} :due {time_literal(-1)} ." for number in range(600)),
+    ),
+}
 
 
 @pytest.fixture(autouse=True)
@@ -138,16 +155,77 @@ def test_retention_waits_for_the_runs_on_expired_events():
         assert not broker.select("SELECT ?event { ?event :at ?time }")
 
 
-def test_runs_that_never_get_fewer_end_the_hold_and_are_reported():
-    step = """DELETE { ?s :due ?t } INSERT { ?s :due ?next }
-        WHERE { ?s :due ?t FILTER(?t < NOW()) BIND(?t + "PT1S"^^xsd:dayTimeDuration AS ?next) }"""
-    with AutomatedBroker(triggers=triggers(step=step)) as broker:
-        broker.update(f"INSERT DATA {{ :a :due {time_literal(-1e6)} }}")
-        assert broker.core.holds_updates
-        broker.now += 61 * SECOND
+def tick_for_a_second(broker):
+    for _ in range(5):
+        broker.now += SECOND // 5
         broker.execute(ClockTick())
-        assert not broker.core.holds_updates
-        assert "step" in broker.core.status().problems["triggers"]
+
+
+def tick_until_updates_pass(broker):
+    for _ in range(100):
+        if not broker.core.holds_updates:
+            return
+        broker.now += SECOND // 5
+        broker.execute(ClockTick())
+    pytest.fail("updates still wait")
+
+
+@pytest.mark.parametrize("cause", ENDLESS_RUNS)
+def test_endless_runs_hold_updates_briefly_and_miss_no_peak(cause):
+    updates, data = ENDLESS_RUNS[cause]
+    with AutomatedBroker(triggers=triggers(**updates, ticket=TICKET)) as broker:
+        broker.update(f"INSERT DATA {{ {data} }} ; {BREAK_ALL}")  # The endless runs are newer than the tickets.
+        assert broker.core.holds_updates
+        tick_until_updates_pass(broker)
+        assert len(broker.select(TICKETS)) == MACHINE_COUNT
+        for _ in range(3):
+            tick_for_a_second(broker)
+        assert "behind" in broker.core.status().problems["triggers"]
+        for _ in range(3):
+            broker.execute(ClockTick())
+            assert not broker.core.holds_updates
+        broker.update(REPAIR_ALL)
+        broker.update(BREAK_ALL)
+        assert broker.core.holds_updates
+        tick_until_updates_pass(broker)
+        assert len(broker.select(TICKETS)) == 2 * MACHINE_COUNT
+        broker.update("DELETE WHERE { ?job :due ?time } ; DELETE WHERE { ?job :passed ?time }")
+        tick_until_updates_pass(broker)
+        assert not broker.core.status().problems["triggers"]
+
+
+def test_lagging_trigger_runs_for_all_solutions_of_an_update_before_the_next():
+    step = STEP.replace("INSERT {", "INSERT { ?s :seen true .")
+    jobs = " ".join(f":j{number} :due {time_literal(-1e6)} ." for number in range(MACHINE_COUNT))
+    with AutomatedBroker(triggers=triggers(step=step)) as broker:
+        broker.update(f"INSERT DATA {{ :old :due {time_literal(-1e6)} }}")
+        tick_until_updates_pass(broker)
+        broker.update(f"INSERT DATA {{ {jobs} }}")
+        tick_until_updates_pass(broker)
+        assert len(broker.select("SELECT ?s { ?s :seen true }")) == MACHINE_COUNT + 1
+
+
+def test_updates_wait_for_solutions_that_an_update_has_caused_through_another_trigger_however_long():
+    spread = "INSERT { ?m :state 'broken' } WHERE { ?line :state 'down' ; :has ?m }"
+    machines = ", ".join(f":m{number}" for number in range(4 * MACHINE_COUNT))
+    with AutomatedBroker(triggers=triggers(spread=spread, ticket=TICKET)) as broker:
+        broker.update(f"INSERT DATA {{ :line :state 'down' ; :has {machines} }}")
+        tick_until_updates_pass(broker)
+        assert len(broker.select(TICKETS)) == 4 * MACHINE_COUNT
+
+
+def test_updates_wait_briefly_for_due_solutions_also_beside_a_lagging_trigger():
+    late = "INSERT { [] :for ?m } WHERE { ?m :deadline ?t FILTER(?t < NOW()) }"
+    deadlines = " ".join(f":m{number} :deadline {time_literal(60)} ." for number in range(MACHINE_COUNT))
+    with AutomatedBroker(triggers=triggers(late=late, step=STEP)) as broker:
+        broker.update(f"INSERT DATA {{ {deadlines} :old :due {time_literal(-1e6)} }}")
+        tick_until_updates_pass(broker)
+        broker.now += 60 * SECOND
+        broker.execute(ClockTick())
+        assert broker.core.holds_updates
+        while broker.core.holds_updates:
+            broker.execute(ClockTick())
+        assert len(broker.select(TICKETS)) == MACHINE_COUNT
 
 
 def test_queries_can_start_while_the_core_follows_a_slow_trigger(monkeypatch):
