@@ -82,7 +82,8 @@ class UpdateBundler:
 def build_bundle_request(url: str, bundle: Sequence[QueuedUpdate]) -> HttpRequestAction:
     """Build the HTTP request for several updates."""
     body = encode_bundle(queued.update.operation for queued in bundle)
-    return HttpRequestAction("POST", url, (), {"content-type": BUNDLE_MEDIA_TYPE, "prefer": "receipt"}, body)
+    headers = {"content-type": BUNDLE_MEDIA_TYPE, "prefer": "receipt"}
+    return HttpRequestAction("POST", url, (), headers, body, is_query_or_update=True)
 
 
 def _parse_outcomes(reply: HttpReply) -> list[UpdateReceipt | HttpReply]:

@@ -92,6 +92,7 @@ class HttpRequestAction:
             means the driver's limit.
         before_body: Called right before the body is sent. An exception keeps the body back. The blocking driver
             supports this only for a direct request.
+        is_query_or_update: Whether the request is one of the SPARQL Protocol or a bundle, and so may be direct.
     """
 
     method: str
@@ -103,6 +104,7 @@ class HttpRequestAction:
     is_response_streamed: bool = False
     response_timeout_s: float | None = None
     before_body: Callable[[], None] | None = None
+    is_query_or_update: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,6 +212,7 @@ class HttpRequestFlows:
             is_response_streamed=call.is_response_streamed,
             response_timeout_s=call.response_timeout_s,
             before_body=call.before_body,
+            is_query_or_update=call.is_query_or_update,
         )
 
 
@@ -286,7 +289,9 @@ def build_query_request(url: str, query: Query, method: Method, *, streamed: boo
         *(("default-graph-uri", graph) for graph in query.default_graphs),
         *(("named-graph-uri", graph) for graph in query.named_graphs),
     )
-    build_request = partial(HttpRequestAction, is_safe_to_retry=True, is_response_streamed=streamed)
+    build_request = partial(
+        HttpRequestAction, is_query_or_update=True, is_safe_to_retry=True, is_response_streamed=streamed
+    )
     if method is Method.GET:
         return build_request("GET", url, (("query", query.sparql), *graphs))
     if method is Method.URL_ENCODED_POST:
@@ -325,7 +330,14 @@ def build_update_request(
         body = update.sparql.encode()
         headers["content-type"] = "application/sparql-update"
     return HttpRequestAction(
-        "POST", url, graphs, headers, body, response_timeout_s=response_timeout_s, before_body=before_body
+        "POST",
+        url,
+        graphs,
+        headers,
+        body,
+        response_timeout_s=response_timeout_s,
+        before_body=before_body,
+        is_query_or_update=True,
     )
 
 

@@ -18,7 +18,7 @@ from triplewire.clients.protocol.flows import HttpReply, HttpRequestAction
 from triplewire.clients.protocol.network_errors import NetworkFailure, build_network_error
 from triplewire.clients.settings import ClientSettings
 
-from .routes import MAX_IDLE_S, MIN_TIMEOUT_S, DirectRequest, DirectRoutes
+from .routes import MAX_IDLE_S, MIN_TIMEOUT_S, DirectRequest, DirectRoutes, merge_headers
 
 _MAX_HEADER_BYTES = 64 * 1024  # as in the other libraries; a header can have several warnings
 _MAX_BUFFERED_BODY_BYTES = 16 * 1024  # writing such a body never waits
@@ -72,6 +72,7 @@ class AsyncDirectTransport:
             max_line_size=_MAX_HEADER_BYTES,
             max_field_size=_MAX_HEADER_BYTES,
         )
+        self._session._retry_connection = False  # noqa: SLF001 - or it would repeat a GET after a broken connection
         weakref.finalize(self, self._session.detach)  # see `_Connector`
 
     async def send(self, call: HttpRequestAction, request: DirectRequest) -> HttpReply:
@@ -93,10 +94,7 @@ class AsyncDirectTransport:
             if body is not None and body.error is not None:
                 raise body.error from None
             raise _translate_error(error, call.url) from error
-        headers: dict[str, str] = {}
-        for name, value in response.headers.items():
-            key = name.lower()
-            headers[key] = f"{headers[key]}, {value}" if key in headers else value
+        headers = merge_headers(response.headers.items())
         if "set-cookie" in headers:
             self._routes.store_cookies(request.url, response.headers.getall("set-cookie"))
         return HttpReply(response.status, headers, content)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
@@ -13,7 +13,7 @@ from triplewire.clients.protocol.flows import HttpRequestAction
 
 MAX_DIRECT_BODY_BYTES = 256 * 1024  # the time limit of a direct request covers its whole body, and not each chunk
 MAX_IDLE_S = 5.0  # A router may have forgotten an older connection. httpx has the same limit.
-MIN_TIMEOUT_S = 1e-6  # urllib3 refuses 0, and aiohttp takes it for no limit
+MIN_TIMEOUT_S = 1e-6  # 0 would make a socket non-blocking, and aiohttp takes it for no limit
 
 
 class Origin(NamedTuple):
@@ -50,7 +50,7 @@ class DirectRoutes:
 
     def prepare(self, call: HttpRequestAction) -> DirectRequest | None:
         """Return how to send a request, or None if it needs the general path."""
-        if call.is_response_streamed or len(call.body) > MAX_DIRECT_BODY_BYTES:
+        if not call.is_query_or_update or call.is_response_streamed or len(call.body) > MAX_DIRECT_BODY_BYTES:
             return None
         if (route := self._find_route(call.url)) is None:
             return None
@@ -59,7 +59,7 @@ class DirectRoutes:
             merged_url = httpx.URL(url).copy_merge_params(call.query_params)
             url = str(merged_url)
             target = merged_url.raw_path.decode()
-        headers = {"accept-encoding": "gzip, deflate", **call.headers}
+        headers = {"accept-encoding": "gzip, deflate", "user-agent": "triplewire", **call.headers}
         if not all(value.isascii() and value.isprintable() for value in headers.values()):
             return None  # the general path reports the invalid header
         if self._cookies:
@@ -72,6 +72,15 @@ class DirectRoutes:
         """Keep the cookies of a response for later requests."""
         headers = [("set-cookie", value) for value in set_cookie_headers if value.isascii()]
         self._cookies.extract_cookies(httpx.Response(200, headers=headers, request=httpx.Request("GET", url)))
+
+
+def merge_headers(lines: Iterable[tuple[str, str]]) -> dict[str, str]:
+    """Return the headers of a response by their names in lowercase, with repeated ones joined."""
+    headers: dict[str, str] = {}
+    for name, value in lines:
+        key = name.lower()
+        headers[key] = f"{headers[key]}, {value}" if key in headers else value
+    return headers
 
 
 def _find_route(text: str) -> tuple[Origin, str, str] | None:

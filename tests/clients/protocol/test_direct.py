@@ -6,12 +6,14 @@ import asyncio
 import gc
 import gzip
 import os
+import socket
 import socketserver
 import ssl
 import threading
 import warnings
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
+from functools import partial
 from http.client import parse_headers
 
 import httpx
@@ -20,12 +22,22 @@ from support.certificates import LocalAuthority
 from support.running import free_port
 
 from triplewire.broker.errors import BrokerMisbehaved, ClientError
+from triplewire.broker.model import Query, Update
 from triplewire.broker.runtime.tls import client_context
-from triplewire.clients.protocol.flows import ConnectFailed, ConnectionDropped, HttpRequestAction, ResponseTimedOut
+from triplewire.clients.protocol.flows import (
+    ConnectFailed,
+    ConnectionDropped,
+    HttpRequestAction,
+    Method,
+    ResponseTimedOut,
+    build_query_request,
+    build_update_request,
+)
 from triplewire.clients.protocol.http_drivers import AsyncHttpDriver, HttpDriver
 from triplewire.clients.settings import ClientSettings
 
 SETTINGS = ClientSettings()
+build_call = partial(HttpRequestAction, is_query_or_update=True)
 
 
 def build_response(status, headers=b"", body=b"yes"):
@@ -64,6 +76,7 @@ class Handler(socketserver.StreamRequestHandler):
                     return
                 names = "host", "cookie", "authorization", "content-type", "accept-encoding"
                 self.server.requests.append((line, [headers.get(name) for name in names], body))
+                self.server.connection = self.connection
                 self.server.ports.append(self.client_address[1])
                 path = line.split()[1].decode()[1:].partition("?")[0]
                 if path in RESPONSES:
@@ -133,10 +146,10 @@ both_drivers = pytest.mark.parametrize("run", [run_blocking, run_async])
 def test_requests_and_responses_equal_those_of_the_general_path(server, run):
     parameters = ("query", "ASK { <é> ?p 'a+b&c=%41/' }"), ("default", "")
     calls = [
-        HttpRequestAction("GET", f"{server.url}/plain?key=a%2Fb", parameters),
-        HttpRequestAction("POST", f"{server.url}/plain", (), {"content-type": "text/plain"}, b"x" * 100_000),
-        HttpRequestAction("GET", server.url.replace("//", "//ann:secret@") + "/plain"),
-        *(HttpRequestAction("PUT", f"{server.url}/{path}", (), {"content-type": "a/b"}, b"x") for path in RESPONSES),
+        build_call("GET", f"{server.url}/plain?key=a%2Fb", parameters),
+        build_call("POST", f"{server.url}/plain", (), {"content-type": "text/plain"}, b"x" * 100_000),
+        build_call("GET", server.url.replace("//", "//ann:secret@") + "/plain"),
+        *(build_call("PUT", f"{server.url}/{path}", (), {"content-type": "a/b"}, b"x") for path in RESPONSES),
     ]
     assert run(calls) == run_general(calls)
     assert server.requests[: len(calls)] == server.requests[len(calls) :]
@@ -147,14 +160,40 @@ def test_requests_and_responses_equal_those_of_the_general_path(server, run):
 @pytest.mark.parametrize("path", FAILURES)
 def test_failures_have_the_errors_of_the_general_path_and_are_not_retried(server, run, path):
     timeout_s = 0.05 if path == "silent" else None
-    calls = [HttpRequestAction("POST", f"{server.url}/{path}", body=b"x", response_timeout_s=timeout_s)]
+    calls = [build_call("POST", f"{server.url}/{path}", body=b"x", response_timeout_s=timeout_s)]
     assert run(calls) == run_general(calls) == [FAILURES[path][1]]
     assert len(server.requests) <= 2
 
 
 @both_drivers
+@pytest.mark.parametrize("is_query_or_update", [False, True])
+@pytest.mark.parametrize("method", ["GET", "PUT", "DELETE", "POST"])
+def test_request_whose_response_is_lost_is_sent_once(server, run, method, is_query_or_update):
+    calls = [HttpRequestAction(method, f"{server.url}/{path}") for path in ("plain", "closed")]
+    outcomes = run([replace(call, is_query_or_update=is_query_or_update) for call in calls])
+    assert (outcomes[1], len(server.requests)) == (ConnectionDropped, 2)
+
+
+@both_drivers
+def test_only_queries_and_updates_are_direct(server, run):
+    url = f"{server.url}/plain"
+    query = build_query_request(url, Query("ASK {}"), Method.GET)
+    update = build_update_request(url, Update("CLEAR ALL"), Method.POST)
+    run([build_call("GET", url), query, update, HttpRequestAction("DELETE", url)])
+    assert [port == server.ports[0] for port in server.ports] == [True, True, True, False]
+
+
+def test_connection_that_the_server_has_closed_is_not_used_again(server):
+    with closing(HttpDriver(SETTINGS)) as driver:
+        driver.run_flow(send_all([build_call("POST", f"{server.url}/plain", body=b"x")]))
+        server.connection.shutdown(socket.SHUT_RDWR)
+        ((status, _, _),) = driver.run_flow(send_all([build_call("POST", f"{server.url}/plain", body=b"x")]))
+    assert (status, len(set(server.ports))) == (200, 2)
+
+
+@both_drivers
 def test_unreachable_server_is_known_to_have_received_nothing(run):
-    assert run([HttpRequestAction("POST", f"http://127.0.0.1:{free_port()}/", body=b"x")]) == [ConnectFailed]
+    assert run([build_call("POST", f"http://127.0.0.1:{free_port()}/", body=b"x")]) == [ConnectFailed]
 
 
 @both_drivers
@@ -162,7 +201,7 @@ def test_error_of_before_body_keeps_the_request_back(server, run):
     def refuse():
         raise ClientError("given up")
 
-    call = HttpRequestAction("POST", f"{server.url}/plain", body=b"x")
+    call = build_call("POST", f"{server.url}/plain", body=b"x")
     refusal, (status, _, _) = run([replace(call, before_body=refuse), call])
     assert (refusal, status, len(server.requests)) == (ClientError, 200, 1)
 
@@ -174,17 +213,17 @@ def test_certificate_and_host_name_are_verified_unless_that_is_turned_off(run, t
     context.load_cert_chain(authority.certificate, authority.key)
     trusting = ClientSettings(ca_file=str(authority.ca))
     with serve(context) as server:
-        calls = [HttpRequestAction("GET", f"{server.url}/plain")]
+        calls = [build_call("GET", f"{server.url}/plain")]
         assert run(calls) == [ConnectFailed]
         assert run(calls, trusting) == run(calls, ClientSettings(verify=False)) == run_general(calls, trusting)
-        assert run([HttpRequestAction("GET", f"{server.url.replace('localhost', '127.1')}/plain")], trusting) == [
+        assert run([build_call("GET", f"{server.url.replace('localhost', '127.1')}/plain")], trusting) == [
             ConnectFailed
         ]
         assert len(server.requests) == 3
 
 
 def test_forked_child_does_not_use_the_connection_of_its_parent(server):
-    calls = [HttpRequestAction("GET", f"{server.url}/plain")]
+    calls = [build_call("GET", f"{server.url}/plain")]
     with closing(HttpDriver(SETTINGS)) as driver, warnings.catch_warnings(action="ignore"):  # about the threads
         driver.run_flow(send_all(calls))
         if (pid := os.fork()) == 0:
@@ -199,6 +238,6 @@ def test_forked_child_does_not_use_the_connection_of_its_parent(server):
 
 
 async def test_driver_that_is_never_closed_logs_nothing(caplog):
-    await AsyncHttpDriver(SETTINGS).run_flow(send_all([HttpRequestAction("GET", f"http://127.0.0.1:{free_port()}/")]))
+    await AsyncHttpDriver(SETTINGS).run_flow(send_all([build_call("GET", f"http://127.0.0.1:{free_port()}/")]))
     gc.collect(1)
     assert not caplog.records
