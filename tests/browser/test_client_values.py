@@ -224,6 +224,23 @@ def test_value_stays_refused_and_new_ones_accepted_after_many_rows():
     run_in_node(source, rowsUrl=(MODULE.parent / "src" / "rows.js").as_uri())
 
 
+def test_guard_forgets_only_old_values_and_refuses_no_new_one_after_millions():
+    source = """
+      const { TextFilter } = await import(filterUrl);
+      const filter = new TextFilter();
+      const count = 4_200_000;
+      filter.add("once");
+      for (let n = 0; n < count; n++) {
+        filter.add(`${n}`);
+        if (n % 900_000 === 0) filter.add("repeatedly");
+      }
+      assert(!filter.has("once") && filter.has("repeatedly"));
+      for (let n = count - 1_000_000; n < count; n += 100) assert(filter.has(`${n}`));
+      for (let n = count; n < count + 100_000; n++) assert(!filter.has(`${n}`));
+    """
+    run_in_node(source, filterUrl=(MODULE.parent / "src" / "text_filter.js").as_uri())
+
+
 def test_construct_results_decode_to_the_same_javascript_values_as_select_results(run):
     """An empty graph, blank nodes and triple terms are read too."""
     run("""

@@ -17,7 +17,7 @@ import { TextFilter } from "./text_filter.js";
 const MAX_EXACT_DIGITS = 15; // of a decimal that a JavaScript number holds without rounding
 const TEXT_WITH_LANGUAGE = "a text with a language";
 
-// A program can keep a value for as long as it runs, while a subscription brings new ones without end.
+// A program can keep a value for long, while a subscription brings new ones without end.
 const readValues = new TextFilter();
 // The descriptions of the terms that values have stood for. Each maps to whether `=` finds the term with its value.
 const lostTerms = { string: new Map(), number: new Map(), bigint: new Map() };

@@ -1,22 +1,38 @@
-// A set of texts that never forgets one, and whose memory does not grow (a Bloom filter).
+// A set of the latest texts, whose memory does not grow.
 //
-// In return, `has` can be true for a text that was not added. That chance is below one in a billion for a million texts,
-// and one in a million for two million.
+// It has two Bloom filters. When the newer one has a million texts, it replaces the older one. So a text stays for at
+// least a million other texts after it was last added. `has` can be true for a text that was not added, but however
+// many texts have passed, that chance is below one in ten billion.
 
 const FILTER_BITS = 2 ** 26; // 8 MB
 const BITS_PER_TEXT = 16;
+const TEXTS_PER_FILTER = 1_000_000;
 
 export class TextFilter {
-  #bytes;
+  #newer;
+  #older;
+  #newerCount = 0;
 
   add(text) {
-    this.#bytes ??= new Uint8Array(FILTER_BITS / 8);
-    for (const bit of chooseBits(text)) this.#bytes[bit >> 3] |= 1 << (bit & 7);
+    const bits = chooseBits(text);
+    if (hasBits(this.#newer, bits)) return;
+    if (this.#newerCount % TEXTS_PER_FILTER === 0) {
+      this.#older = this.#newer;
+      this.#newer = new Uint8Array(FILTER_BITS / 8);
+      this.#newerCount = 0;
+    }
+    for (const bit of bits) this.#newer[bit >> 3] |= 1 << (bit & 7);
+    this.#newerCount++;
   }
 
   has(text) {
-    return this.#bytes !== undefined && chooseBits(text).every(bit => this.#bytes[bit >> 3] & (1 << (bit & 7)));
+    const bits = chooseBits(text);
+    return hasBits(this.#newer, bits) || hasBits(this.#older, bits);
   }
+}
+
+function hasBits(bytes, bits) {
+  return bytes !== undefined && bits.every(bit => bytes[bit >> 3] & (1 << (bit & 7)));
 }
 
 function chooseBits(text) {
