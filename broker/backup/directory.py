@@ -39,6 +39,7 @@ from triplewire.broker.dataset.protection_file import (
     PROTECTION_FILE_NAME,
     Protection,
     find_protections,
+    read_protections,
     write_protections,
 )
 from triplewire.broker.errors import ConfigError, StoreError
@@ -130,6 +131,8 @@ class BrokerFileCopier:
         self._copy_files(sorted(files, key=lambda file: file.kind is FileKind.OUTPUT), out)
         if not (out / PROTECTION_FILE_NAME).exists():
             self._record_protections(out)
+        elif self._directory is not None:  # A backup without secrets lacks the evidence that overrules the file.
+            write_protections(out, read_protections(self._directory))
 
     def _record_protections(self, out: Path) -> None:
         """Record what is known about a site without that file, which a backup without secrets would not show."""

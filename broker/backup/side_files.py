@@ -22,7 +22,11 @@ from triplewire.broker.config import Config
 from triplewire.broker.dataset.dataset_id import DATASET_ID_FILE
 from triplewire.broker.dataset.engine_file import ENGINE_FILE_NAME
 from triplewire.broker.dataset.own_files import LOADING_FOLDER
-from triplewire.broker.dataset.protection_file import PROTECTION_FILE_NAME, decode_protections
+from triplewire.broker.dataset.protection_file import (
+    GIVEN_UP_LOGINS_FILE_NAME,
+    PROTECTION_FILE_NAME,
+    decode_protections,
+)
 from triplewire.broker.history.storage.schema import FILE_SUFFIX, HISTORY_FOLDER, connect_for_reading
 from triplewire.broker.journal.copy_folder import COPY_FOLDER
 from triplewire.broker.journal.directory_format import FORMAT_FILE_NAME
@@ -49,6 +53,7 @@ _UNNEEDED_PATHS = (
     *("store", "store.json", "count.json", "dead-terms.json", "epochs.json"),
     *("journal/inference.json", "journal/validation.json"),
     COPY_FOLDER,  # The backup of brokers on Kafka reads the topics.
+    GIVEN_UP_LOGINS_FILE_NAME,  # The copy of a database has another digest.
     DATASET_ID_FILE,  # A restored dataset may lack the later imports.
     *("lock", "*/lock", LOADING_FOLDER, "readers", "lost+found", MANIFEST_FILE_NAME, INCOMPLETE_BACKUP_FILE_NAME),
 )

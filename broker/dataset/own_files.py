@@ -17,7 +17,7 @@ from triplewire.broker.journal.snapshot import SNAPSHOT_DRAFT_GLOB, SNAPSHOTS_FO
 from triplewire.broker.runtime.files import fsync_file, fsync_folder
 
 from .engine_file import ENGINE_FILE_NAME
-from .protection_file import PROTECTION_FILE_NAME
+from .protection_file import GIVEN_UP_LOGINS_FILE_NAME, PROTECTION_FILE_NAME
 
 LOADING_FOLDER: Final = "loading"  # a store that is being filled, before it replaces the directory's store
 
@@ -28,6 +28,7 @@ _STATE_FILES: Final = (
     "dead-terms.json",
     ENGINE_FILE_NAME,
     "epochs.json",
+    GIVEN_UP_LOGINS_FILE_NAME,
     PROTECTION_FILE_NAME,
     "repeats.json",
     "store.json",

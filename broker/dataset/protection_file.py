@@ -6,10 +6,15 @@ that lacks one of them is refused until the owner gives it up with `triplewire u
 Releases up to 2.0 did not write the file. For a protection that it does not mention, the directory's contents decide:
 `clients.db` shows logins, and a validation report shows shapes, which may have refused updates. Nothing shows a
 permissions file, so the owner must decide if its absence could give someone access (`broker/server/protection.py`).
+
+Such a release can also turn on logins in a directory whose file says that it has none. So `clients.db` overrules the
+file, unless the owner has given up the logins of that very database, whose digest is then in `given-up-logins`.
 """
 
 from __future__ import annotations
 
+import contextlib
+import hashlib
 import json
 import shlex
 from collections.abc import Collection, Mapping
@@ -22,6 +27,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.runtime.files import write_atomically
 
 PROTECTION_FILE_NAME: Final = "protection.json"
+GIVEN_UP_LOGINS_FILE_NAME: Final = "given-up-logins"
 
 
 class Protection(StrEnum):
@@ -65,9 +71,36 @@ def read_protections(directory: Path) -> dict[Protection, bool]:
         raise StoreError(f"{path} can't be read: {error.strerror}") from error
     except ValueError as error:
         raise StoreError(f"{path} is damaged: delete it, and start the broker with the site's settings") from error
-    if (directory / "clients.db").exists():
-        protections.setdefault(Protection.LOGINS, True)
+    if not protections.get(Protection.LOGINS) and _has_evidence_of_logins(directory, protections):
+        if Protection.LOGINS in protections:  # The file is older than the logins, and so than any permissions.
+            protections.pop(Protection.PERMISSIONS, None)
+        protections[Protection.LOGINS] = True
     return protections
+
+
+def _has_evidence_of_logins(directory: Path, protections: Collection[Protection]) -> bool:
+    if not (directory / "clients.db").exists():
+        return False
+    if Protection.LOGINS in protections:
+        with contextlib.suppress(OSError):
+            return (directory / GIVEN_UP_LOGINS_FILE_NAME).read_bytes() != _digest_clients(directory)
+    return True
+
+
+def _digest_clients(directory: Path) -> bytes:
+    digest = hashlib.sha256()
+    for name in ("clients.db", "clients.db-wal"):
+        with contextlib.suppress(FileNotFoundError):
+            digest.update((directory / name).read_bytes())
+    return digest.hexdigest().encode()
+
+
+def give_up_protections(directory: Path, protections: Collection[Protection]) -> None:
+    """Record that a locked directory no longer needs some protections. Raise `OSError` or `StoreError` on failure."""
+    remaining = read_protections(directory) | dict.fromkeys(protections, False)
+    if Protection.LOGINS in protections:
+        write_atomically(directory / GIVEN_UP_LOGINS_FILE_NAME, _digest_clients(directory))
+    write_protections(directory, remaining)
 
 
 def decode_protections(content: bytes) -> dict[Protection, bool]:

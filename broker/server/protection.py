@@ -41,7 +41,8 @@ def check_protection(config: Config, *, has_authorize_function: bool = False) ->
         directory = Path(config.store.data)
         needed = read_protections(directory)
         if missing := [each for each in Protection if needed.get(each) and not protections[each]]:
-            raise build_protection_error(directory, missing, _REMEDY)
+            remedy = f"{_REMEDY} or --secure" if Protection.LOGINS in missing else _REMEDY
+            raise build_protection_error(directory, missing, remedy)
         if (
             Protection.PERMISSIONS not in needed
             and protections[Protection.LOGINS]

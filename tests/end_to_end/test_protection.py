@@ -91,6 +91,25 @@ def test_logins_survive_a_deleted_record_a_backup_and_a_restore():
                 check_start(data=data)
 
 
+@pytest.mark.quick
+@pytest.mark.parametrize("was_given_up", [False, True])
+def test_logins_that_an_earlier_release_has_added_overrule_the_record(was_given_up):
+    create_earlier_site("hash")
+    RECORD.write_text('{"logins": false, "permissions": false, "shapes": false}')
+    if was_given_up:
+        assert cli.run(["unprotect", "logins", "permissions"]) == 0
+        check_start()
+        with contextlib.closing(OAuthClientDatabase(RECORD.parent)) as clients:
+            clients.register_client("later", "hash")
+    assert cli.run(["backup", "--without-secrets", "--data=triplewire-data", "backup"]) == 0
+    for data in ("triplewire-data", "backup"):
+        with pytest.raises(StoreError, match="--secure"):
+            check_start(data=data)
+    with pytest.raises(StoreError, match="unprotect permissions"):
+        check_start("security.enabled=true")
+    check_start("security.enabled=true", "security.permissions=permissions.toml")
+
+
 def create_earlier_site(secret_hash=None, *, is_revoked=False, directory="triplewire-data"):
     """Write a data directory with logins and without a record, whose only client has this hash."""
     assert load_bad_file() == 0

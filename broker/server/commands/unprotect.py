@@ -29,7 +29,7 @@ def unprotect(data: Path, names: tuple[str, ...]) -> None:
     forget those that you name, until a broker runs with them again. It changes neither the data nor the settings.
     """
     from triplewire.broker.backup.directory import is_data_directory
-    from triplewire.broker.dataset.protection_file import Protection, read_protections, write_protections
+    from triplewire.broker.dataset.protection_file import Protection, give_up_protections, read_protections
     from triplewire.broker.journal.copy_folder import is_copy
     from triplewire.broker.journal.directory_format import check_format
     from triplewire.broker.journal.lock import DirectoryLock
@@ -39,5 +39,5 @@ def unprotect(data: Path, names: tuple[str, ...]) -> None:
         raise click.UsageError(f"{data} is no broker's data directory")
     with contextlib.ExitStack() as stack:
         stack.callback(DirectoryLock(data).release)
-        write_protections(data, read_protections(data) | {Protection(name): False for name in names})
+        give_up_protections(data, [Protection(name) for name in names])
     print(f"{data} can now be used without {' and '.join(names)}", file=sys.stderr)
