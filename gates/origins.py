@@ -8,7 +8,8 @@ first. So the broker refuses the request itself, by three rules:
   read the response, but can time it. So Sec-Fetch-Site must show that the broker's own page or the user has caused the
   request, or else Referer must name an allowed page. A page can suppress that header, but not forge it. Browsers send
   Sec-Fetch-Site only over TLS and to loopback addresses. Elsewhere, an address that the user has typed looks like
-  another site's frame, and is refused too. A link to the web interface or to /health is always allowed.
+  another site's frame, and is refused too. A link to the web interface or to /health is always allowed, and so are
+  the interface's static files.
 - The Host header must not be a name that another site controls. That site could point its name at the broker, and its
   pages would then have the broker's own origin (DNS rebinding). An IP address, this machine's name and a configured
   host are always accepted. Other names depend on the address at which the request arrives:
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from websockets.http11 import Request
 
 _PRIVATE_DOMAINS = (".local", ".internal", ".home.arpa")  # RFC 6762, ICANN's resolution 2024.07.29.06, and RFC 8375
+PAGE_FILES_PATH = "/page"
 _LINKABLE_PATHS = frozenset({"", "/", "/health"})  # no link can make these read the dataset
 
 
@@ -92,6 +94,9 @@ class OriginPolicy:
             return None
         if web_path in _LINKABLE_PATHS and headers.get("sec-fetch-dest", "document") == "document":
             return None
+        # These files have no data. A module's imports lack Referer if a proxy has given it the policy `no-referrer`.
+        if web_path is not None and web_path.startswith(f"{PAGE_FILES_PATH}/"):
+            return None
         page = _cut_off_path(headers.get("referer", ""))
         if page and self.allows_origin(page, headers.get("host")):
             return None
@@ -117,6 +122,19 @@ class OriginPolicy:
             " to allow that, list this exact origin in http.allowed_origins",
             code="origin_not_allowed",
         )
+
+    def check_may_register(self, headers: Mapping[str, str]) -> None:
+        """Raise `Forbidden` if another site's page has sent a registration, for which it needs no login."""
+        origin = headers.get("origin")  # A browser sends it with every POST.
+        if origin is None or parse_origin(origin) in self.listed_origins:
+            return
+        # A page with a rebound name has the broker's own origin.
+        if not (self.allows_origin(origin, headers.get("host")) and self.allows_host(headers, is_on_loopback=True)):
+            raise Forbidden(
+                f"a page from {origin!r:.100} may not register a client;"
+                " to allow that, list this exact origin in http.allowed_origins",
+                code="origin_not_allowed",
+            )
 
     def is_from_own_or_listed_page(self, headers: Mapping[str, str]) -> bool:
         """Return whether a browser's request shows that one of the broker's pages or a listed one has sent it."""
@@ -232,6 +250,6 @@ def create_origin_policy(config: Config, *, has_authorize_function: bool = False
 
 
 def create_cookie_policy(config: Config) -> OriginPolicy:
-    """Create the policy for requests with the browser's login: only the broker's own and listed origins pass."""
+    """Create the policy for a browser's logins and registrations, which only own and listed origins pass."""
     origins = frozenset(filter(None, map(parse_origin, config.http.allowed_origins)))
     return OriginPolicy(origins, allows_local_pages=False, known_hostnames=frozenset())

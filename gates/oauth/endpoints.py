@@ -17,6 +17,7 @@ from triplewire.gates.basic_auth import invalid_client_error, is_basic_auth, par
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.request import FORM_MEDIA_TYPE
 from triplewire.gates.http.starlette_body import read_starlette_body
+from triplewire.gates.origins import OriginPolicy
 
 from .responses import build_json_response, build_token_response
 from .server import AuthenticatedClient, AuthorizationServer
@@ -30,7 +31,8 @@ MAX_BODY_BYTES = 64 * 1024
 class OAuthEndpoints:
     """The route handlers that clients call to register and to obtain and revoke tokens."""
 
-    def __init__(self, server: AuthorizationServer) -> None:
+    def __init__(self, server: AuthorizationServer, origin_policy: OriginPolicy) -> None:
+        self._origin_policy = origin_policy
         self._server = server
         self._body_timeout_s = server.components.body_timeout_s
 
@@ -48,6 +50,7 @@ class OAuthEndpoints:
         return await self._register_client(request, parse_json_body(body))
 
     async def _register_client(self, request: Request, document: Any) -> Response:
+        self._origin_policy.check_may_register(request.headers)
         registration = document.get("register") if isinstance(document, dict) else None
         if not isinstance(registration, dict) or not isinstance(registration.get("client_identity"), str):
             raise RequestError(

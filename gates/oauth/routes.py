@@ -20,6 +20,7 @@ from triplewire.broker.wire.address_proof import ADDRESS_URL_PATH
 from triplewire.gates.http.logins import SECURE_URL_PATH_PREFIX
 from triplewire.gates.http.parameters import UrlParameters
 from triplewire.gates.http.router import require_token_scope
+from triplewire.gates.origins import OriginPolicy
 
 from .addresses import AddressEndpoints, refuse_at_follower
 from .endpoints import CLIENT_CREDENTIALS_GRANT_TYPE, OAuthEndpoints
@@ -164,14 +165,16 @@ def build_metadata_document(paths: PathsConfig, issuer: str, base_url: str = "")
     }
 
 
-def create_oauth_routes(server: AuthorizationServer, paths: PathsConfig, base_url: str = "") -> APIRouter:
-    """Create the routes of the authorization server.
+def create_oauth_routes(
+    server: AuthorizationServer, paths: PathsConfig, origin_policy: OriginPolicy, base_url: str = ""
+) -> APIRouter:
+    """Create the routes of the authorization server. `origin_policy` has the web pages that may register clients.
 
     The register, token, revoke, keys and well-known paths are public. The others need an `Access` with the admin
     scope under the key `triplewire.access` of the ASGI scope.
     """
     router = APIRouter(tags=["oauth"])
-    endpoints = OAuthEndpoints(server)
+    endpoints = OAuthEndpoints(server, origin_policy)
     metadata = OAuthMetadata(server, paths, base_url)
     administration = OAuthAdministration(server)
     _add_route_also_under_secure_path(

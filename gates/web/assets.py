@@ -15,9 +15,10 @@ from importlib.resources import files
 from importlib.resources.abc import Traversable
 from pathlib import PurePosixPath
 
+from triplewire.gates.origins import PAGE_FILES_PATH
+
 from .client_module import build_client_module
 
-ASSETS_URL_PATH = "/page"
 JS_CLIENT_URL_PATH = "/triplewire.js"  # Other sites import the JavaScript client, so its path has no hash.
 _MEDIA_TYPES_BY_SUFFIX = {
     ".js": "text/javascript; charset=utf-8",
@@ -81,7 +82,7 @@ def build_bundle(named_contents: Iterable[tuple[str, bytes]]) -> AssetBundle:
     digest = hashlib.sha256()
     for name, content in contents_by_name.items():
         digest.update(f"{name}\0{len(content)}\0".encode() + content)
-    base = f"{ASSETS_URL_PATH}/{digest.hexdigest()[:_BUNDLE_HASH_LENGTH]}"
+    base = f"{PAGE_FILES_PATH}/{digest.hexdigest()[:_BUNDLE_HASH_LENGTH]}"
     return AssetBundle(
         base, {f"{base}/{name}": Asset.from_file(name, content) for name, content in contents_by_name.items()}
     )

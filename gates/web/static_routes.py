@@ -35,7 +35,6 @@ def add_html_page_routes(router: APIRouter, html: str, files: AssetBundle, polic
         headers = {
             "Content-Security-Policy": policy(request),
             "X-Frame-Options": "DENY",
-            "Referrer-Policy": "same-origin",  # without TLS, only Referer identifies the page's GET requests
             "Cache-Control": "no-cache",
             "ETag": tag,
         }

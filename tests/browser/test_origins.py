@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import threading
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import httpx
 import pytest
@@ -13,6 +15,7 @@ from support.pages import launch_chromium, open_page
 from support.running import RunningBroker, free_port
 from support.running_relay import RunningRelay
 from support.running_tracker import RunningTracker
+from support.waiting import wait_until
 
 pytestmark = pytest.mark.slow
 
@@ -233,3 +236,37 @@ def test_other_site_reaches_no_data_on_any_port_but_can_link_to_the_page(resolvi
         page.get_by_text("page").click()
         expect(page.get_by_role("tab", name="Query")).to_be_visible()
         assert page.evaluate("fetch('/query?query=ASK{}').then(({ status }) => status)") == 200
+
+
+class NoReferrerProxy(BaseHTTPRequestHandler):
+    """A reverse proxy for GET requests that hardens each response, and records its status."""
+
+    def do_GET(self):
+        response = self.server.client.get(self.path, headers=dict(self.headers))
+        self.server.statuses[self.path] = response.status_code
+        self.send_response(response.status_code)
+        self.send_header("Content-Type", response.headers.get("content-type", ""))
+        self.send_header("Referrer-Policy", "no-referrer")
+        self.end_headers()
+        self.wfile.write(response.content)
+
+    def log_message(self, *_):
+        pass
+
+
+def test_web_interface_works_behind_a_proxy_that_forbids_referrers(resolving_browser):
+    with ThreadingHTTPServer(("127.0.0.1", 0), NoReferrerProxy) as proxy:
+        origin = f"http://broker.internal:{proxy.server_port}"  # which gets no Sec-Fetch-Site
+        target = RunningBroker.start("--allow-origin", origin)
+        proxy.statuses = {}
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        try:
+            with httpx.Client(base_url=target.http) as proxy.client, resolving_browser.new_page() as page:
+                page.goto(origin)
+                page.get_by_role("tab", name="Data", exact=True).click()
+                wait_until(lambda: {"/whoami", "/prefixes"} <= proxy.statuses.keys())
+                assert page.evaluate("fetch('/query?query=ASK{}').then(({ status }) => status)") == 200
+                assert 403 not in proxy.statuses.copy().values()
+        finally:
+            proxy.shutdown()
+            target.stop()

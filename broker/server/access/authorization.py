@@ -37,6 +37,7 @@ from triplewire.gates.oauth.routes import (
 )
 from triplewire.gates.oauth.server import AuthorizationComponents, AuthorizationServer
 from triplewire.gates.oauth.sessions import SESSION_URL_PATH
+from triplewire.gates.origins import create_cookie_policy
 from triplewire.gates.stream.source_graphs import find_configured_source_graphs
 
 from .access_control import AccessControl
@@ -152,7 +153,7 @@ def _build_access_control(config: Config, stack: contextlib.ExitStack) -> Access
     authority.accept_owner_key(server.owner_key)
     # The default issuer names the HTTPS port, which does not listen without a certificate.
     base_url = "" if security.issuer or config.tls.certificate else f"http://localhost:{config.http.port}"
-    routes = create_oauth_routes(server, config.paths, base_url)
+    routes = create_oauth_routes(server, config.paths, create_cookie_policy(config), base_url)
     sharing_routes = create_sharing_routes(server, permissions, authority, list_session_keys)
     address_routes = create_address_routes(create_address_endpoints(config, list_session_keys))
     sharing_paths = {getattr(route, "path", "").removeprefix("/secure") for route in sharing_routes.routes}

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import httpx
 from fastapi import FastAPI
 
-from triplewire.broker.config import PathsConfig, SecurityConfig
+from triplewire.broker.config import Config, PathsConfig, SecurityConfig
 from triplewire.broker.errors import Unauthorized
 from triplewire.broker.security.clients import OAuthClientDatabase
 from triplewire.broker.security.keys import SigningKeyStore
@@ -21,6 +21,7 @@ from triplewire.broker.security.token_authority import TokenAuthority
 from triplewire.broker.security.tokens import TokenGranter, TokenIssuer
 from triplewire.gates.oauth.routes import create_oauth_routes
 from triplewire.gates.oauth.server import AuthorizationComponents, AuthorizationServer
+from triplewire.gates.origins import create_cookie_policy
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -102,7 +103,7 @@ class Office:
         )
         self.server = AuthorizationServer(self.parts)
         self.application = FastAPI()
-        self.application.include_router(create_oauth_routes(self.server, self.paths))
+        self.application.include_router(create_oauth_routes(self.server, self.paths, create_cookie_policy(Config())))
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         bearer = dict(scope["headers"]).get(b"authorization", b"").decode("latin-1")

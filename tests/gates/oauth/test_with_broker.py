@@ -183,3 +183,38 @@ def assert_secrets_are_hidden(secured, *secrets):
         assert secret not in log
         assert secret.rpartition(".")[2] not in log
         assert secret.encode() not in stored
+
+
+@pytest.mark.parametrize("origins", ["auto", "*"])
+def test_only_programs_and_own_or_listed_pages_can_register(tmp_path, origins):
+    (tmp_path / "permissions.toml").write_text("".join(f'[clients.c{n}]\nscopes = ["admin"]\n' for n in range(3)))
+    settings = [
+        f"--set=security.permissions={tmp_path / 'permissions.toml'}",
+        "--secure",
+        f"--data={tmp_path / 'data'}",
+    ]
+    target = RunningBroker.start(
+        *settings, f"--allow-origin={origins}", "--allow-origin=https://a.example", memory=False
+    )
+    rebound_host = target.http.replace("http://127.0.0.1", "rebound.example")
+    foreign_pages = [
+        {"Origin": "https://elsewhere.example", "Sec-Fetch-Site": "cross-site"},
+        {"Origin": "null"},
+        {"Origin": "http://localhost:5173"},
+        {"Origin": f"http://{rebound_host}", "Host": rebound_host},
+        {"Origin": f"http://{rebound_host}", "Host": rebound_host, "Sec-Fetch-Site": "same-origin"},
+    ]
+
+    def register(name, headers, path="register"):
+        document = {"register": {"client_identity": name, "grant_types": ["client_credentials"]}}
+        return httpx.post(f"{target.http}/oauth/{path}", json=document, headers=headers)
+
+    try:
+        for headers in foreign_pages:
+            for path in ("register", "token"):
+                response = register("c0", headers, path)
+                assert (response.status_code, response.json()["error"]) == (403, "origin_not_allowed")
+        for number, headers in enumerate([{}, {"Origin": "https://a.example"}, {"Origin": target.http}]):
+            assert register(f"c{number}", headers).status_code == 201
+    finally:
+        target.stop()
