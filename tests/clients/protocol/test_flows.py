@@ -54,6 +54,7 @@ def test_direct_post_query_has_dataset_in_url():
         {"content-type": "application/sparql-query", "accept": RESULTS_ACCEPT_HEADER},
         b"SELECT ?x {}",
         is_safe_to_retry=True,
+        is_query_or_update=True,
     )
 
 
