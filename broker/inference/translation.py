@@ -114,6 +114,7 @@ class RuleTranslator:
     def _translate_group(self, group: tree.GroupGraphPattern, scope: _Scope) -> list[_Branch]:
         branches = [_Branch()]
         conditions: list[tree.Expression] = []
+        in_scope: set[str] = set()
         for element in group.elements:
             match element:
                 case tree.TriplesBlock(triples):
@@ -127,9 +128,10 @@ class RuleTranslator:
                 case tree.Bind():
                     branches = [new for branch in branches for new in self._add_binding(branch, element, scope)]
                 case tree.Minus(inner):
-                    branches = [self._add_minus(branch, inner, scope) for branch in branches]
+                    branches = [self._add_minus(branch, in_scope, inner, scope) for branch in branches]
                 case tree.Filter(expression):
                     conditions += expression.conjuncts()
+            in_scope |= tree.variables_in_scope(element)
             check_branch_count(len(branches))
         # A FILTER applies to its whole group, wherever it stands (SPARQL 1.1 Query, 5.2.2).
         for condition in conditions:
@@ -173,11 +175,13 @@ class RuleTranslator:
                 )
         return [(predicates, names) for names, predicates in tables.items()]
 
-    def _add_minus(self, branch: _Branch, group: tree.GroupGraphPattern, scope: _Scope) -> _Branch:
+    def _add_minus(self, branch: _Branch, in_scope: set[str], group: tree.GroupGraphPattern, scope: _Scope) -> _Branch:
+        """Subtract a group from a branch. `in_scope` has the variables that are written before the MINUS."""
         inner_scope = self._enter(group, branch, scope)._replace(substituted=scope.substituted)
-        # MINUS removes nothing if its sides share no variable (SPARQL 1.1 Query, 18.5).
-        names = branch.names - scope.substituted
-        sides = [side for side in self._translate_group(group, inner_scope) if side.names & names]
+        # MINUS removes nothing unless both sides bind a variable that both have (SPARQL 1.1 Query, 18.5). Inside an
+        # EXISTS, an outer variable is bound everywhere, as in a query (`workarounds.minus`).
+        names = in_scope & tree.variables_in_scope(group) & (branch.names | scope.substituted)
+        sides = [side for side in self._translate_group(group, inner_scope) if names & (side.names | scope.substituted)]
         if not sides:
             return branch
         return _Branch((*branch.items, self._build_exists(group, sides, inner_scope, FALSE)), branch.names)

@@ -14,6 +14,8 @@ from support.stores import EX, PROLOGUE
 from triplewire.broker.errors import ConfigError, Conflict, RequestTooLarge
 from triplewire.broker.model import Query
 from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
+from triplewire.broker.sparql.mistakes import Findings
+from triplewire.broker.sparql.parser import parse_query
 
 VALUES = [
     ":a",
@@ -50,6 +52,10 @@ WHERE_CLAUSES = [
     "?x :p ?y FILTER NOT EXISTS { ?x :q ?z FILTER NOT EXISTS { ?z :p ?y } }",
     "?x :p ?y FILTER EXISTS { { ?x :q ?y } UNION { ?y :q ?x } }",
     "?x :p ?y FILTER EXISTS { ?s :q ?o MINUS { ?x :p ?o } }",
+    "?x :p ?y FILTER EXISTS { ?x :p ?o MINUS { ?x :q ?z } }",
+    "?x :p ?y FILTER NOT EXISTS { ?x :p ?o MINUS { ?x :q ?z } }",
+    "?x :p ?y FILTER EXISTS { { ?x :q 1 } UNION { ?s :p ?o } MINUS { ?x :q ?z } }",
+    "?x :p ?y FILTER EXISTS { ?x :p ?o MINUS { { ?x :q 1 } UNION { :a :q :b } } }",
     "?x :p ?y MINUS { ?s :q ?o }",
     "?x :p ?y MINUS { { ?x :q 1 } UNION { ?s :q ?o } }",
     "?x :p ?y MINUS { ?x :q ?z } ?z :p ?w",
@@ -107,6 +113,55 @@ def test_rules_infer_what_their_queries_construct(seed, tmp_path):
                     rows = [row for query in group for row in plain.store.evaluate(Query(PROLOGUE + query)).rows]
                 inferred = {quad for quad in broker.quads if quad.graph_name == INFERRED_GRAPH}
                 assert inferred == {Quad(*row, INFERRED_GRAPH) for row in rows}
+
+
+@pytest.mark.parametrize(("keyword", "fine"), [("NOT EXISTS", ["fan"]), ("EXISTS", ["pump"])])
+def test_minus_inside_exists_compares_an_outer_variable_that_both_sides_have(tmp_path, keyword, fine):
+    where = f"?d :in ?room FILTER {keyword} {{ ?d :fault ?f MINUS {{ ?d :repaired ?when }} }}"
+    with start(tmp_path, f"CONSTRUCT {{ ?d a :Fine }} WHERE {{ {where} }}") as broker:
+        broker.update("INSERT DATA { :fan :in :hall ; :fault 1 ; :repaired 2026 . :pump :in :hall ; :fault 2 }")
+        assert broker.select("SELECT ?d { ?d a :Fine }") == fine
+
+
+def draw_group(rng, depth):
+    """Draw triple patterns, and then some MINUS, EXISTS, UNION and conditions, over a few shared variables."""
+
+    def draw_node():
+        return rng.choice(["?x", "?y", "?z", "?x", "?y", "?w", ":a"])
+
+    parts = [f"{draw_node()} {rng.choice([':p', ':q'])} {draw_node()} ."]
+    if depth and rng.random() < 0.25:
+        parts = [f"{{ {parts[0]} }} UNION {draw_group(rng, depth - 1)}"]
+    for _ in range(rng.randint(1, 2) if depth else 0):
+        keyword = rng.choice(["MINUS", "MINUS", "MINUS", "FILTER EXISTS", "FILTER NOT EXISTS"])
+        parts.append(f"{keyword} {draw_group(rng, rng.randrange(depth))}")
+    if rng.random() < 0.15:
+        parts.append(rng.choice(["FILTER(BOUND(?y))", "FILTER(?x != :a)"]))
+    return f"{{ {' '.join(parts)} }}"
+
+
+def has_mistake(where):
+    query = parse_query(f"{PROLOGUE} ASK {{ {where} }}").syntax_tree
+    return not Findings([query]).is_empty
+
+
+@pytest.mark.parametrize("seed", slow_after(1, range(examples(20))))
+@pytest.mark.hypothesis
+def test_rules_with_nested_negations_infer_what_their_queries_construct(seed, tmp_path):
+    rng = Random(seed)
+    keywords = ["FILTER EXISTS", "FILTER NOT EXISTS", "MINUS"]
+    clauses = [f"?x :p ?y {rng.choice(keywords)} {draw_group(rng, 2)}" for _ in range(20)]
+    clauses = [where for where in clauses if not has_mistake(where)]
+    rules = [f"CONSTRUCT {{ ?x :result{number} ?y }} WHERE {{ {where} }}" for number, where in enumerate(clauses)]
+    triples = [f"{s} {p} {o}" for s in VALUES[:3] for p in (":p", ":q") for o in VALUES[:3]]
+    with start(tmp_path, "\n".join(rules)) as broker:
+        for _ in range(4):
+            old, new = " . ".join(rng.sample(triples, 8)), " . ".join(rng.sample(triples, 5))
+            broker.update(f"DELETE DATA {{ {old} }} ; INSERT DATA {{ {new} }}")
+            for number, where in enumerate(clauses):
+                with broker.store.store_lock:
+                    expected = broker.fresh(Query(f"{PROLOGUE} SELECT DISTINCT ?x ?y {{ {where} }}"))
+                    assert broker.fresh(Query(f"{PROLOGUE} SELECT * {{ ?x :result{number} ?y }}")) == expected, where
 
 
 DARK_AND_FINE = [
