@@ -65,6 +65,7 @@ def test_event_without_rdf_fails_ask_filter():
         "ASK { ?s ?p ?o FILTER(REPLACE(STR(?o), '.', '$0$0') = '') }",
         "ASK { ?s ?p ?o FILTER(ENCODE_FOR_URI(STR(?o)) = '') }",
         "ASK { ?s ?p ?o FILTER(<urn:f>(?o)) }",
+        "ASK { ?s ?p ?o FILTER(RAND() < 0.5) }",
         "ASK { ?s (<urn:p>|<urn:q>)* ?o }",
         "ASK { ?s (<urn:p>|<urn:q>)/(<urn:p>|<urn:q>) ?o }",
         "ASK { << ?s ?p ?o >> ?q ?v }",
