@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 
 from triplewire.spu.analysis.clock import CalendarPeriod
 
@@ -13,21 +13,22 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _SECOND = timedelta(seconds=1)
 
 
+def find_utc_offset_ns(zone: tzinfo, second: int) -> int:
+    """Return the offset that a zone has at a time in seconds since 1970."""
+    offset = datetime.fromtimestamp(second, zone).utcoffset()
+    return (offset or timedelta()) // _SECOND * NS_PER_SECOND
+
+
 def next_calendar_period_start_ns(now_ns: int, period: CalendarPeriod) -> int:
     """Return the time at which the next period begins, or at which the offset of its zone changes before that."""
-
-    def find_utc_offset_ns(second: int) -> int:
-        offset = datetime.fromtimestamp(second, period.zone).utcoffset()
-        return (offset or timedelta()) // _SECOND * NS_PER_SECOND
-
     first_second = (now_ns + period.zone_offset_from_now_ns) // NS_PER_SECOND
-    utc_offset_ns = find_utc_offset_ns(first_second)
+    utc_offset_ns = find_utc_offset_ns(period.zone, first_second)
     shift_ns = period.offset_from_now_ns + utc_offset_ns
     start_ns = _find_next_start_ns(now_ns + shift_ns, period.unit) - shift_ns
     seconds = range(first_second, (start_ns + period.zone_offset_from_now_ns) // NS_PER_SECOND + 1)
-    if find_utc_offset_ns(seconds[-1]) == utc_offset_ns:
+    if find_utc_offset_ns(period.zone, seconds[-1]) == utc_offset_ns:
         return start_ns
-    position = bisect_left(seconds, True, key=lambda second: find_utc_offset_ns(second) != utc_offset_ns)
+    position = bisect_left(seconds, True, key=lambda second: find_utc_offset_ns(period.zone, second) != utc_offset_ns)
     return seconds[position] * NS_PER_SECOND - period.zone_offset_from_now_ns
 
 

@@ -26,7 +26,7 @@ from pyoxigraph import BlankNode, NamedNode, Quad
 from triplewire.broker.errors import TooManyRowsForCore
 from triplewire.broker.model import DatasetView, QuadDelta, Query, Term
 from triplewire.broker.sparql.now import format_now_literal
-from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_TEMPLATE
+from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_FUNCTION
 from triplewire.broker.values.namespaces import RDF, XSD
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.occurrence import Anchor, Hop, QuadRoute
@@ -343,7 +343,7 @@ def build_next_due_timestamp_queries(timing: QueryTimeDependence, now_ns: int) -
     for offset_ns in timing.offsets_from_timestamp_ns:
         for source in timing.timestamp_sources:
             pattern = (
-                f"{_timestamp_pattern_in_any_graph(source)} BIND({INSTANT_TEMPLATE.format('?time')} AS ?instant) "
+                f"{_timestamp_pattern_in_any_graph(source)} BIND({INSTANT_FUNCTION}(?time) AS ?instant) "
                 f"FILTER(?instant >= {format_now_literal(max(now_ns - offset_ns, 0))})"
             )
             yield offset_ns, f"SELECT (MIN(?instant) AS ?first) {{ {pattern} }}"
@@ -359,5 +359,6 @@ def _in_any_graph(pattern: str, graph_variable: str) -> str:
 
 def _build_timestamps_query(pattern: str, since: str) -> str:
     # The comparison fails for a timestamp without a zone, and for a term that is not a timestamp.
-    datatypes = f"<{XSD}dateTime>, <{XSD}dateTimeStamp>, <{XSD}date>, <{XSD}string>"
+    names = ("dateTime", "dateTimeStamp", "date", "gYearMonth", "gYear", "string")
+    datatypes = ", ".join(f"<{XSD}{name}>" for name in names)
     return f"SELECT DISTINCT ?time {{ {pattern} FILTER(COALESCE(?time >= {since}, DATATYPE(?time) IN ({datatypes}))) }}"

@@ -54,7 +54,7 @@ class ClockHold:
         held_time = self.held_time
         if held_time is None or group.query_clock is None or not query.has_own_clock:
             return
-        if not group.query_clock.time_dependence.depends_only_on_calendar and query not in self._exempt_queries:
+        if group.query_clock.time_dependence.may_compare_timestamps and query not in self._exempt_queries:
             group.query_clock.hold(held_time)
 
     def add_group(self, group: QueryGroup, query: Query) -> None:

@@ -3,6 +3,7 @@
     ?seen < NOW() - "PT5M"^^xsd:duration      five minutes after each ?seen
     NOW() - ?seen > "PT5M"^^xsd:duration      the same
     ?seen + ?timeout < NOW()                  at times that the query computes
+    ?opens <= xsd:time(NOW())                 at times that the query computes, on every day
     HOURS(NOW()) >= 22                        when an hour begins
     (NOW() AS ?now)                           all the time
 
@@ -17,11 +18,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import UTC, timedelta, timezone, tzinfo
+from datetime import UTC, tzinfo
+from enum import Flag, auto
 from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.sparql.expressions.table import get_function
-from triplewire.broker.sparql.expressions.zones import find_zone_constant, read_zone_constant
+from triplewire.broker.sparql.expressions.zones import find_zone_constant, read_zone, read_zone_constant
 from triplewire.broker.sparql.parser import ParsedSparql
 from triplewire.broker.sparql.tree import (
     COMPARISONS,
@@ -39,8 +41,10 @@ from triplewire.broker.sparql.tree import (
 )
 from triplewire.broker.values.durations import parse_xsd_duration_ns
 from triplewire.broker.values.namespaces import XSD
-from triplewire.broker.values.zones import MAX_XSD_OFFSET
 
+from .occurrence import parse_canonical_term
+
+TIME_OF_DAY_CAST = f"<{XSD}time>"
 # Functions whose result is one of the values that they are given.
 _VALUE_PRESERVING_FUNCTIONS = frozenset({"MAX", "MIN", "SAMPLE", f"<{XSD}dateTime>"})
 # Functions of NOW() whose result never changes.
@@ -48,6 +52,14 @@ _TIME_ZONE_FUNCTIONS = frozenset({"TZ", "TIMEZONE"})
 # The period during which a prefix of a timestamp's string keeps its value, by the prefix's length.
 _CALENDAR_UNIT_BY_PREFIX_LENGTH = {"4": "year", "7": "month", "10": "day", "13": "hour", "16": "minute"}
 _DURATION_DATATYPE_SUFFIXES = frozenset({f"^^<{XSD}duration>", f"^^<{XSD}dayTimeDuration>"})
+
+
+class ComputedTimes(Flag):
+    """The kinds of computed times that a query compares with NOW()."""
+
+    NONE = 0
+    TIMESTAMPS = auto()
+    TIMES_OF_DAY = auto()
 
 
 class TimeThreshold(NamedTuple):
@@ -74,13 +86,14 @@ class NowFunctionUsage:
     """A summary of how a query uses NOW(), and of whether the times at which its results change can be predicted.
 
     They can if all uses are in `time_thresholds` and `calendar_periods`, or are comparisons with computed times.
-    `computed_time_variables` has the variables of such comparisons, and is None if there is no such comparison.
+    `computed_time_variables` has the variables of such comparisons.
     """
 
     time_thresholds: frozenset[TimeThreshold] = frozenset()
     calendar_periods: frozenset[CalendarPeriod] = frozenset()
     has_predictable_change_times: bool = True
-    computed_time_variables: frozenset[str] | None = None
+    computed_time_variables: frozenset[str] = frozenset()
+    computed_times: ComputedTimes = ComputedTimes.NONE
 
 
 class NowComparison(NamedTuple):
@@ -98,6 +111,7 @@ class LinearTimeExpression(NamedTuple):
         other_summands: The parts of the expression that are no sums, and that may use NOW() in their own way.
         zone: The zone to which NOW() is adjusted, or None if that is no constant.
         zone_offset_ns: The part of `offset_ns` that is added before the adjustment.
+        is_time_of_day: Whether only the time of day of NOW() counts.
     """
 
     now_coefficient: int = 0
@@ -108,6 +122,7 @@ class LinearTimeExpression(NamedTuple):
     other_summands: tuple[Expression, ...] = ()
     zone: tzinfo | None = UTC
     zone_offset_ns: int = 0
+    is_time_of_day: bool = False
 
     def add_or_subtract(self, other: LinearTimeExpression, sign: int) -> LinearTimeExpression:
         """Add `other` if `sign` is 1, or subtract it if `sign` is -1."""
@@ -121,6 +136,7 @@ class LinearTimeExpression(NamedTuple):
             self.other_summands + other.other_summands,
             with_now.zone,
             with_now.zone_offset_ns,
+            self.is_time_of_day or other.is_time_of_day,
         )
 
     @property
@@ -182,7 +198,8 @@ class _NowUsageFinder:
         self._variables_derived_from_now: dict[str, LinearTimeExpression] = {}
         self._time_thresholds: set[TimeThreshold] = set()
         self._calendar_periods: set[CalendarPeriod] = set()
-        self._computed_comparisons: list[Expression] = []
+        self._computed_time_variables: set[str] = set()
+        self._computed_times = ComputedTimes.NONE
 
     def find_usage(self) -> NowFunctionUsage:
         nodes = list(walk(self._parsed_query.syntax_tree))
@@ -194,12 +211,12 @@ class _NowUsageFinder:
                 expressions.append(node.expression)
         uses_are_known = [self._record_expression_change_times(expression) for expression in expressions]
         is_predictable = all(uses_are_known) and not self._is_alias_used_outside_expressions(nodes)
-        variables = frozenset(name for comparison in self._computed_comparisons for name in comparison.variables)
         return NowFunctionUsage(
             frozenset(self._time_thresholds),
             frozenset(self._calendar_periods),
             is_predictable,
-            variables if self._computed_comparisons else None,
+            frozenset(self._computed_time_variables),
+            self._computed_times,
         )
 
     def _record_bind(self, bind: Bind, expressions: list[Expression]) -> bool:
@@ -233,7 +250,10 @@ class _NowUsageFinder:
         parts = expression.children
         difference = _subtract_comparison_sides(expression, aliases)
         if difference is not None and abs(difference.now_coefficient) == 1:
-            self._computed_comparisons.append(expression)
+            self._computed_time_variables |= expression.variables
+            self._computed_times |= (
+                ComputedTimes.TIMES_OF_DAY if difference.is_time_of_day else ComputedTimes.TIMESTAMPS
+            )
             parts = difference.other_summands
         elif difference is not None and not difference.now_coefficient and not difference.is_computed:
             parts = difference.other_summands
@@ -292,6 +312,10 @@ def to_linear_time_expression(expression: Expression, aliases: _Aliases) -> Line
             return LinearTimeExpression(now_coefficient=1)
         case FunctionCall(name, [argument]) if name in _VALUE_PRESERVING_FUNCTIONS:
             return to_linear_time_expression(argument, aliases)
+        case FunctionCall(name, [argument]) if name == TIME_OF_DAY_CAST:
+            time = to_linear_time_expression(argument, aliases)
+            if time.now_coefficient == 1:
+                return time._replace(is_computed=True, is_time_of_day=True)
         case FunctionCall("ADJUST", [argument, zone_argument]):
             time = to_linear_time_expression(argument, aliases)
             if time.is_shifted_now:
@@ -300,12 +324,16 @@ def to_linear_time_expression(expression: Expression, aliases: _Aliases) -> Line
                 return time._replace(zone=zone, zone_offset_ns=time.offset_ns, other_summands=other_summands)
         case Term() if (length_ns := _read_fixed_duration(expression)) is not None:
             return LinearTimeExpression(offset_ns=length_ns)
-        case BinaryOperationChain(operators, [first, *rest]) if operators[0] in {"+", "-"}:
-            total = to_linear_time_expression(first, aliases)
-            for operator, operand in zip(operators, rest, strict=True):
-                total = total.add_or_subtract(to_linear_time_expression(operand, aliases), 1 if operator == "+" else -1)
-            return total
+        case BinaryOperationChain(["+" | "-", *_]):
+            return _add_up(expression, aliases)
     return LinearTimeExpression(is_computed=True, other_summands=(expression,))
+
+
+def _add_up(sum_: BinaryOperationChain, aliases: _Aliases) -> LinearTimeExpression:
+    total, *others = (to_linear_time_expression(operand, aliases) for operand in sum_.operands)
+    for operator, other in zip(sum_.operators, others, strict=True):
+        total = total.add_or_subtract(other, 1 if operator == "+" else -1)
+    return total
 
 
 def _read_fixed_duration(term: Term) -> int | None:
@@ -320,8 +348,6 @@ def _read_zone(adjustment: FunctionCall) -> tzinfo | None:
     if (name := find_zone_constant(adjustment)) is not None:
         return read_zone_constant(name.text)
     argument = adjustment.arguments[1]
-    if not isinstance(argument, Term) or (offset_ns := _read_fixed_duration(argument)) is None:
+    if not isinstance(argument, Term) or _read_fixed_duration(argument) is None:
         return None
-    minutes, rest_ns = divmod(offset_ns, 60 * 10**9)
-    is_valid = not rest_ns and abs(minutes) <= MAX_XSD_OFFSET // timedelta(minutes=1)
-    return timezone(timedelta(minutes=minutes)) if is_valid else None
+    return read_zone(parse_canonical_term(argument.constant.text, None))

@@ -26,7 +26,7 @@ from triplewire.broker.sparql.tree import (
     Values,
 )
 
-from .clock import CalendarPeriod, NowFunctionUsage, TimeThreshold
+from .clock import CalendarPeriod, ComputedTimes, NowFunctionUsage, TimeThreshold
 from .occurrence import AnalyzedTriplePattern, constant_or_none
 from .shape_analysis import QueryShapeAnalysis
 
@@ -134,9 +134,20 @@ class QueryTimeDependence:
     has_predictable_change_times: bool = True
     # The comparisons, with the variables that the query compares.
     time_thresholds: frozenset[TimeThreshold] = frozenset()
-    has_computed_times: bool = False
+    computed_times: ComputedTimes = ComputedTimes.NONE
     # The quads from whose objects those times are computed.
     operand_sources: tuple[TimestampSource, ...] = ()
+
+    @property
+    def has_computed_times(self) -> bool:
+        """Whether the query compares NOW() with times that it computes, or with times of day."""
+        return bool(self.computed_times)
+
+    @property
+    def may_compare_timestamps(self) -> bool:
+        """Whether the query may compare NOW() with timestamps, which are old if the dataset is."""
+        has_timestamps = bool(self.timestamp_sources) or ComputedTimes.TIMESTAMPS in self.computed_times
+        return has_timestamps or not self.has_predictable_change_times
 
     @property
     def depends_only_on_timestamps(self) -> bool:
@@ -151,7 +162,7 @@ class QueryTimeDependence:
     def without_dataflow(self) -> QueryTimeDependence:
         """Return the dependence of the query if it is fully evaluated, so that its computed times are unknown."""
         return (
-            replace(self, has_computed_times=False, has_predictable_change_times=False)
+            replace(self, computed_times=ComputedTimes.NONE, has_predictable_change_times=False)
             if self.has_computed_times
             else self
         )
@@ -180,11 +191,13 @@ def find_time_dependence(
     provenance = None if shape_analysis is None else VariableProvenance(shape_analysis.syntax_tree)
     names: set[str] = set()
     stored_thresholds = set()
-    operands = set(usage.computed_time_variables or ())
+    operands = set(usage.computed_time_variables)
+    computed_times = usage.computed_times
     for threshold in usage.time_thresholds:
         origins = None if provenance is None else provenance.trace_origins(threshold.timestamp_variable)
         if origins is None:
             operands.add(threshold.timestamp_variable)
+            computed_times |= ComputedTimes.TIMESTAMPS
         else:
             stored_thresholds.add(threshold)
             names |= origins
@@ -197,7 +210,7 @@ def find_time_dependence(
         usage.calendar_periods,
         usage.has_predictable_change_times,
         frozenset(stored_thresholds),
-        has_computed_times=bool(operands) or usage.computed_time_variables is not None,
+        computed_times,
         operand_sources=find_timestamp_sources(provenance.trace_operands(operands) if provenance else (), occurrences),
     )
 

@@ -264,7 +264,7 @@ class Deadlines:
 
 @dataclass(frozen=True, slots=True)
 class TimedCompute:
-    """An item like `Compute` whose expression calls NOW() once, so that it can change without a write.
+    """An item like `Compute` whose expression calls NOW(), so that it can change without a write.
 
     The expression is either a comparison of sums, which can change for the due rows of `deadlines`, or a function of
     the calendar, such as `HOURS(NOW())`, which has no variables.

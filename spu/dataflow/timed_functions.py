@@ -12,11 +12,11 @@ from triplewire.broker.sparql.expressions.times import parse_exact_timestamp, pa
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.tree import COMPARISONS
 from triplewire.broker.sparql.workarounds.now_comparisons import convert_to_instant
-from triplewire.spu.analysis.clock import NowComparison
+from triplewire.spu.analysis.clock import TIME_OF_DAY_CAST, NowComparison
 from triplewire.spu.analysis.occurrence import parse_canonical_term
 
 from .expression_code import create_store_function
-from .rules import NOW, Call, Expression, list_expression_slots
+from .rules import NOW, Call, Expression, list_expression_slots, walk_expression
 from .run import Run
 
 # Takes a run, a state of the dataset, and a term for each entry of `list_expression_slots`.
@@ -51,7 +51,8 @@ def create_timed_function(expression: Call) -> TimedFunction:
     def compute_in_store(run: Run, state: int, *operands: Term | None) -> Term | None:
         return store_function(run, _create_now_literal(run.times_ns[state]), *[operands[at] for at in positions])
 
-    if expression.name not in COMPARISONS:
+    calls = (part for part in walk_expression(expression) if isinstance(part, Call))
+    if expression.name not in COMPARISONS or any(call.name == TIME_OF_DAY_CAST for call in calls):
         return compute_in_store
     compare = COMPARISONS[expression.name]
     left_side, right_side = expression.arguments

@@ -22,6 +22,7 @@ from triplewire.broker.sparql.workarounds.functions import (
     compute_solution_key,
 )
 from triplewire.broker.sparql.workarounds.geometries import GEOMETRY_FUNCTION, GeometryFallback
+from triplewire.broker.sparql.workarounds.now_comparisons import CONVERSION_FUNCTION, convert_to_instant
 from triplewire.broker.sparql.workarounds.products import PRODUCT_FUNCTION, compute_product
 from triplewire.broker.sparql.workarounds.registers import STORE_FUNCTION, create_register_functions
 from triplewire.broker.sparql.workarounds.time_arithmetic import TIME_SUM_FUNCTION, compute_time_sum
@@ -35,6 +36,7 @@ _IMPLEMENTATIONS: dict[NamedNode, Callable[..., Any]] = {
     **{NamedNode(row.internal_iri[1:-1]): row.implementation for row in FUNCTIONS.values() if row.implementation},
     **CAST_FUNCTIONS,
     **CHOICE_FUNCTIONS,
+    CONVERSION_FUNCTION: convert_to_instant,
     PRODUCT_FUNCTION: compute_product,
     regex.REGEX_FUNCTION: regex.compute_regex,
     regex.REPLACE_FUNCTION: regex.compute_replace,

@@ -83,9 +83,9 @@ _ROWS = [
     Function("ADJUST", rewrite=rewrite_named_zone),
     Function("MINUTES", calendar_unit="minute"),
     Function("HOURS", calendar_unit="hour"),
-    *(Function(name, calendar_unit="day") for name in ("DAY", f"<{XSD}date>")),
-    Function("MONTH", calendar_unit="month"),
-    Function("YEAR", calendar_unit="year"),
+    *(Function(name, calendar_unit="day") for name in ("DAY", f"<{XSD}date>", f"<{XSD}gMonthDay>", f"<{XSD}gDay>")),
+    *(Function(name, calendar_unit="month") for name in ("MONTH", f"<{XSD}gYearMonth>", f"<{XSD}gMonth>")),
+    *(Function(name, calendar_unit="year") for name in ("YEAR", f"<{XSD}gYear>")),
     # Extensions
     Function("<urn:triplewire:weekday>", compute_weekday, calendar_unit="day"),
     Function(f"<{_XPATH}#normalize-unicode>", normalize_unicode, (1, 2), cost=Cost.SLOW),

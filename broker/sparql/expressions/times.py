@@ -9,6 +9,7 @@ from functools import lru_cache
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
+from triplewire.broker.sparql.workarounds.now_comparisons import convert_to_instant
 from triplewire.broker.values.durations import parse_xsd_duration_ns
 from triplewire.broker.values.namespaces import XSD
 
@@ -26,21 +27,30 @@ _EXACT_TIMESTAMP_PATTERN = re.compile(
 _TIMESTAMP_DATATYPES = frozenset(NamedNode(XSD + name) for name in ("dateTime", "dateTimeStamp"))
 _EPOCH_ORDINAL = date(1970, 1, 1).toordinal()
 _MAX_FIXED_DURATION_CHARS = 40
-_XSD_DATE_TIME = NamedNode(f"{XSD}dateTime")
+_XSD_DATE_TIME, _XSD_TIME = NamedNode(f"{XSD}dateTime"), NamedNode(f"{XSD}time")
 _FIXED_DURATION_TYPES = frozenset({NamedNode(f"{XSD}duration"), NamedNode(f"{XSD}dayTimeDuration")})
 _FRACTION_AND_ZONE_PATTERN = re.compile(r"(?:\.(\d+))?(.+)")
 
 
 def list_instants(term: Term) -> tuple[int, ...]:
-    """Return the instant of a timestamp or a date, which is in UTC if it has no zone. Other terms have none."""
-    if not isinstance(term, Literal):
-        return ()
-    if term.datatype in _TIMESTAMP_DATATYPES and (timestamp_ns := parse_exact_timestamp(term)) is not None:
+    """Return the instant at which a time begins, which is in UTC if it has no zone. Other terms have none."""
+    if (timestamp_ns := parse_exact_timestamp(term)) is not None:
         return (timestamp_ns,)  # usually from the cache, because the query has just compared it
-    match = _TIMESTAMP_PATTERN.fullmatch(term.value)
+    instant = convert_to_instant(term)
+    match = _TIMESTAMP_PATTERN.fullmatch(instant.value) if isinstance(instant, Literal) else None
     if match is None or (timestamp_ns := _timestamp_match_to_ns(match)) is None:
         return ()
     return (timestamp_ns,)
+
+
+def parse_time_of_day(term: Term | None, default_offset_ns: int) -> int | None:
+    """Convert an xsd:time to nanoseconds after midnight in UTC, which may be negative. Return None for other terms."""
+    if not isinstance(term, Literal) or term.datatype != _XSD_TIME:
+        return None
+    match = _TIMESTAMP_PATTERN.fullmatch(f"1970-01-01T{term.value}")
+    if match is None or (time_ns := _timestamp_match_to_ns(match)) is None:
+        return None
+    return time_ns if match["zone"] else time_ns - default_offset_ns
 
 
 def lacks_zone(literal: Literal) -> bool:

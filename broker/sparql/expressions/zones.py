@@ -8,7 +8,7 @@ Oxigraph adjusts the time, and Python only supplies the offset of the zone:
 from __future__ import annotations
 
 import re
-from datetime import date, timedelta, tzinfo
+from datetime import date, timedelta, timezone, tzinfo
 from functools import lru_cache
 
 from pyoxigraph import Literal, NamedNode
@@ -18,7 +18,7 @@ from triplewire.broker.sparql.workarounds.copies import OperandCopier
 from triplewire.broker.values.namespaces import XSD, XSD_STRING
 from triplewire.broker.values.times import parse_xsd_datetime
 from triplewire.broker.values.xsd import get_base_datatype, is_well_formed
-from triplewire.broker.values.xsd_durations import DAY_TIME_DURATION
+from triplewire.broker.values.xsd_durations import DAY_TIME_DURATION, read_duration
 from triplewire.broker.values.zones import MAX_XSD_OFFSET, parse_zone
 
 from .texts import is_string
@@ -52,6 +52,14 @@ def read_zone_constant(text: str) -> tzinfo | None:
     """Return the zone that a string in SPARQL's syntax names, or None if there is no such zone."""
     text = text.removesuffix(f"^^<{XSD_STRING}>")
     return _find_zone(text.strip(text[0]))
+
+
+def read_zone(term: object) -> tzinfo | None:
+    """Return the zone that a name or a duration stands for in ADJUST, or None if there is no such zone."""
+    if (duration := read_duration(term)) is None:
+        return _find_zone(term.value) if isinstance(term, Literal) and is_string(term) else None
+    is_valid = not duration.months and not duration.seconds % 60 and abs(duration.seconds) <= MAX_XSD_OFFSET.seconds
+    return timezone(timedelta(seconds=int(duration.seconds))) if is_valid else None
 
 
 def _find_zone(name: str) -> tzinfo | None:

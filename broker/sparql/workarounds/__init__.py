@@ -11,7 +11,7 @@
 | `graphs`          | Does not evaluate a sub-SELECT or VALUES in each graph of `GRAPH ?g`.                        |
 | `long_lists`      | Compares each solution with every entry of an `IN`, however long the list is.                |
 | `minus`           | Counts the variables from outside EXISTS or `GRAPH ?g` as shared by both sides of a MINUS.   |
-| `now_comparisons` | Has no implicit time zone, and cannot compare a date with NOW().                             |
+| `now_comparisons` | Has no implicit time zone, and cannot compare a date or a year with NOW().                   |
 | `operands`        | Cannot compute with the derived literals and long numbers of an `OxigraphStore`.             |
 | `paths`           | Miscounts the matches of alternatives, negated sets, `+`, and paths of length zero.          |
 | `products`        | Leaves many products and quotients of decimals without a value.                              |

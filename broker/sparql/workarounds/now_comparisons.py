@@ -1,7 +1,8 @@
 """Dates, and times without a zone, in comparisons with NOW().
 
 Oxigraph cannot compare a date with a timestamp, and compares a time without a zone only if no zone would change the
-result. Here a date counts as the start of its day, and a value without a zone as UTC, as in the order of values.
+result. Here a date, a month or a year counts as its start, and a value without a zone as UTC, as in the order of
+values. A value that recurs, such as a time of day or a day of the year, only gets the zone.
 
 A *comparison with NOW()* has a side that is made from NOW(), by sums, casts, choices and variables that are bound to
 those. Both sides are read as sums, and each summand that may be a time becomes an *instant*. So `?due + :hour < NOW()`
@@ -12,7 +13,8 @@ In `xsd:date(NOW()) - ?x`, only the data tells whether ?x is a time, or a durati
 date. Outside a comparison, such a *difference* is computed as written, and from instants if that gives no value.
 
 Today's date, `xsd:date(ADJUST(NOW(), "Europe/Rome"))`, begins at midnight in its own zone. Beside such a *day*, a value
-without a zone gets the day's zone instead of UTC, so that two dates compare by their calendar days.
+without a zone gets the day's zone instead of UTC, so that two dates compare by their calendar days. The other parts of
+an adjusted NOW(), such as its time of day, count as days too.
 
 `find_instant_operands` and `find_differences` decide that for translations and for the plans of subscriptions.
 """
@@ -33,32 +35,48 @@ from triplewire.broker.values.xsd import get_base_datatype, is_well_formed
 
 from .copies import OperandCopier, forbids_copies
 from .time_arithmetic import flatten_sum
-from .time_types import may_be_time
+from .time_types import PARTIAL_TIMES, may_be_time
 
 INSTANT_FUNCTION = "<urn:x-triplewire:instant>"  # how the queries of a subscription's plan ask for the conversion
+CONVERSION_FUNCTION = NamedNode("urn:x-triplewire:convert-to-instant")
 
-_DATE, _DATE_TIME = NamedNode(f"{XSD}date"), NamedNode(f"{XSD}dateTime")
-# TZ fails for anything but a time, so a string is not cast. The cast fails for a time that has no full date.
-INSTANT_TEMPLATE = (
+_DATE_TIME = NamedNode(f"{XSD}dateTime")
+# The rest of the timestamp at which a value begins, for each datatype whose values have a start.
+_STARTS_BY_DATATYPE = {
+    _DATE_TIME.value: "",
+    f"{XSD}date": "T00:00:00",
+    f"{XSD}gYearMonth": "-01T00:00:00",
+    f"{XSD}gYear": "-01-01T00:00:00",
+}
+# TZ fails for anything but a time, so a string is not cast. The cast fails for a time that has no full date, and only
+# those times reach Python.
+_INSTANT_TEMPLATE = (
     f'COALESCE( IF( TZ( {{0}} ) = "" , {_DATE_TIME} ( CONCAT( STR( {_DATE_TIME} ( {{0}} ) ) , "Z" ) ) , '
-    f"{_DATE_TIME} ( {{0}} ) ) , {{0}} )"
+    f'{_DATE_TIME} ( {{0}} ) ) , {CONVERSION_FUNCTION} ( {{0}} , IF( TZ( {{0}} ) = "" , "Z" , "" ) ) , {{0}} )'
 )
 # The same, with the zone of a second operand if that has one.
-_LOCAL_INSTANT_TEMPLATE = INSTANT_TEMPLATE.replace('"Z"', 'COALESCE( IF( TZ( {1} ) = "" , "Z" , TZ( {1} ) ) , "Z" )')
-_TIME_PATTERN = re.compile(r"(?P<date>-?\d++-\d\d-\d\d)(?P<time>T[\d:.]++)?(?P<zone>.*)")
+_LOCAL_INSTANT_TEMPLATE = _INSTANT_TEMPLATE.replace('"Z"', 'COALESCE( IF( TZ( {1} ) = "" , "Z" , TZ( {1} ) ) , "Z" )')
+_ZONE_PATTERN = re.compile(r"(?:Z|[+-]\d\d:\d\d)?\Z")
+_UTC = Literal("Z")
 
 
-def convert_to_instant(term: Term | None) -> Term | None:
-    """Return a date or a timestamp as a timestamp with a zone, and any other term as is.
+def convert_to_instant(term: Term | None, default_zone: Literal = _UTC) -> Term | None:
+    """Give a time a zone if it has none, and turn it into the timestamp of its start if it has one.
 
-    This computes `INSTANT_FUNCTION` for one argument. With a day as the second argument, the store computes it.
+    Return any other term as is. This computes `CONVERSION_FUNCTION`, and `INSTANT_FUNCTION` for one argument.
     """
-    if not isinstance(term, Literal) or (datatype := get_base_datatype(term)) not in {_DATE.value, _DATE_TIME.value}:
+    if not isinstance(term, Literal):
         return term
-    match = _TIME_PATTERN.fullmatch(term.value)
-    if match is None or (match["time"] and match["zone"]) or not is_well_formed(term.value, datatype):
+    datatype = get_base_datatype(term)
+    if datatype != _DATE_TIME.value and f"<{datatype}>" not in PARTIAL_TIMES:
         return term
-    return Literal(f"{match['date']}{match['time'] or 'T00:00:00'}{match['zone'] or 'Z'}", datatype=_DATE_TIME)
+    text, start = term.value, _STARTS_BY_DATATYPE.get(datatype)
+    zone = _ZONE_PATTERN.search(text, len(text) - len("+00:00"))
+    assert zone is not None, "the pattern matches the empty string"
+    if (zone[0] and not start) or not is_well_formed(text, datatype):
+        return term
+    text = f"{text[: zone.start()]}{start or ''}{zone[0] or default_zone.value}"
+    return Literal(text, datatype=term.datatype if start is None else _DATE_TIME)
 
 
 def find_instant_operands(nodes: Sequence[tree.TreeNode]) -> dict[Expression, Expression | None]:
@@ -140,7 +158,7 @@ class InstantRewriter:
         _, summands = flatten_sum(expression)
         fields = {summand: f"{{{index}}}" for index, summand in enumerate(summands)}
         if day is None:
-            return [INSTANT_TEMPLATE.format(field) for field in fields.values()]
+            return [_INSTANT_TEMPLATE.format(field) for field in fields.values()]
         return [_LOCAL_INSTANT_TEMPLATE.format(field, fields[day]) for field in fields.values()]
 
     def rewrite(self, expression: Expression) -> None:
@@ -149,12 +167,12 @@ class InstantRewriter:
             self._day_texts[expression] = self._rewriter.text_of(expression)
         match expression:
             case FunctionCall(name, [_] | [_, _] as arguments) if name == INSTANT_FUNCTION:
-                template = INSTANT_TEMPLATE if len(arguments) == 1 else _LOCAL_INSTANT_TEMPLATE
+                template = _INSTANT_TEMPLATE if len(arguments) == 1 else _LOCAL_INSTANT_TEMPLATE
                 self._copier.rewrite(expression, template, arguments)
             case _ if (day := self._operands.get(expression)) is not None:
                 self._copier.rewrite(expression, _LOCAL_INSTANT_TEMPLATE, [expression, day], saved=self._day_texts)
             case _ if expression in self._operands:
-                self._copier.rewrite(expression, INSTANT_TEMPLATE, [expression])
+                self._copier.rewrite(expression, _INSTANT_TEMPLATE, [expression])
 
 
 def _find_results_of_now(nodes: Sequence[tree.TreeNode], *, only_instants: bool) -> set[Expression]:
@@ -163,9 +181,9 @@ def _find_results_of_now(nodes: Sequence[tree.TreeNode], *, only_instants: bool)
 
 
 def _find_days(nodes: Sequence[tree.TreeNode], made_from_now: set[Expression]) -> set[Expression]:
-    """Return the expressions that are made from the date of an adjusted NOW(). Any other date of NOW() is in UTC."""
+    """Return the expressions that are made from a part of an adjusted NOW(). Any other part of NOW() is in UTC."""
     adjusted = _find_results(nodes, lambda call: call.name == "ADJUST" and call in made_from_now, only_instants=False)
-    return _find_results(nodes, lambda call: call.name == str(_DATE) and call in adjusted, only_instants=False)
+    return _find_results(nodes, lambda call: call.name in PARTIAL_TIMES and call in adjusted, only_instants=False)
 
 
 def _find_results(
@@ -212,7 +230,7 @@ def _list_origins(expression: Expression, only_instants: bool) -> Sequence[Expre
             return operands
         case FunctionCall(name, [time, *_]) if name in {"ADJUST", "MIN", "MAX", "SAMPLE", str(_DATE_TIME)}:
             return [time]
-        case FunctionCall(name, [time]) if name == str(_DATE) and not only_instants:
+        case FunctionCall(name, [time]) if name in PARTIAL_TIMES and not only_instants:
             return [time]
         case FunctionCall("IF", [_, *choices]) | FunctionCall("COALESCE", [*choices]) if not only_instants:
             return choices

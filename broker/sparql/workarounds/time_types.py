@@ -7,8 +7,11 @@ from collections.abc import Collection
 from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, FunctionCall, Term, TermKind
 from triplewire.broker.values.namespaces import XSD
 
-# The datatypes, casts and functions that give a time, or a duration.
-TIMES = frozenset({"NOW", "ADJUST", *(f"<{XSD}{name}>" for name in ("dateTime", "dateTimeStamp", "date", "time"))})
+# The datatypes, casts and functions that give a part of a timestamp, any time, or a duration.
+PARTIAL_TIMES = frozenset(
+    f"<{XSD}{name}>" for name in ("date", "time", "gYear", "gYearMonth", "gMonth", "gMonthDay", "gDay")
+)
+TIMES = PARTIAL_TIMES | {"NOW", "ADJUST", f"<{XSD}dateTime>", f"<{XSD}dateTimeStamp>"}
 DURATIONS = frozenset(
     {"TIMEZONE", *(f"<{XSD}{name}>" for name in ("duration", "dayTimeDuration", "yearMonthDuration"))}
 )
@@ -16,7 +19,7 @@ _FUNCTIONS_OF_ANY_TYPE = frozenset({"STRDT", "OBJECT"})
 
 
 def may_be_time(expression: Expression) -> bool:
-    """Check whether an expression may give a timestamp, a date or a time of day."""
+    """Check whether an expression may give a timestamp or a part of one, such as a date."""
     return _may_have_type(expression, TIMES)
 
 

@@ -69,7 +69,7 @@ class DeadlineOperator(Operator):
     def _find_deadline(self, row: Row, after_ns: int) -> int | None:
         first_ns = None
         for summands in self._comparisons:
-            for deadline_ns in list_deadlines(summands, row):
+            for deadline_ns in list_deadlines(summands, row, after_ns):
                 if deadline_ns > after_ns and (first_ns is None or deadline_ns < first_ns):
                     first_ns = deadline_ns
         return first_ns

@@ -26,6 +26,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
+from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_FUNCTION
+from triplewire.spu.analysis.clock import TIME_OF_DAY_CAST
 from triplewire.spu.computed_times import Summand
 from triplewire.spu.dataflow.rules import (
     NOW,
@@ -183,20 +185,32 @@ def _list_subjects(body: Body) -> Iterator[Slot]:
             yield from (slot for slot in (item.slots[:1] if is_pattern else item.slots) if slot >= 0)
 
 
+def reduce_to_summands(expression: Expression) -> Expression:
+    """Remove the calls that keep the time of day of their first argument. That leaves sums, ADJUST and NOW()."""
+    if not isinstance(expression, Call):
+        return expression
+    if expression.name in {TIME_OF_DAY_CAST, INSTANT_FUNCTION}:
+        return reduce_to_summands(expression.arguments[0])
+    return Call(expression.name, tuple(map(reduce_to_summands, expression.arguments)))
+
+
 def _solve_for_now(expression: Expression) -> list[tuple[int, Slot]]:
     """Return the signed slots whose sum is the time at which both sides of a comparison are equal."""
-    (now_sign, _), *others = _list_signed_operands(expression, 1)
+    (now_sign, _), *others = _list_signed_operands(reduce_to_summands(expression), 1)
     return [(-sign * now_sign, slot) for sign, slot in others if isinstance(slot, int)]
 
 
 def _list_signed_operands(expression: Expression, sign: int) -> list[tuple[int, Expression]]:
-    """List the operands of a sum or a comparison from NOW() outwards. A comparison counts as a subtraction."""
+    """List the operands of a sum or a comparison from NOW() outwards. A comparison counts as a subtraction.
+
+    The zone of an ADJUST has the sign 0.
+    """
     if expression == NOW or not isinstance(expression, Call):
         return [(sign, expression)]
     left, right = expression.arguments
     operands = [
         _list_signed_operands(left, sign),
-        _list_signed_operands(right, sign if expression.name == "+" else -sign),
+        _list_signed_operands(right, sign * {"+": 1, "ADJUST": 0}.get(expression.name, -1)),
     ]
     if NOW in walk_expression(right):
         operands.reverse()

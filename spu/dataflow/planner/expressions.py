@@ -18,6 +18,7 @@ from triplewire.broker.sparql.workarounds.time_arithmetic import flatten_sum
 from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.analysis.analysis import QueryAnalysis
 from triplewire.spu.analysis.clock import (
+    TIME_OF_DAY_CAST,
     LinearTimeExpression,
     find_calendar_time,
     find_now_comparison,
@@ -44,11 +45,13 @@ from triplewire.spu.dataflow.rules import (
 )
 from triplewire.spu.watch_list import WatchList, equals_only_itself
 
+from .deadlines import reduce_to_summands
 from .lists import ListConstant, find_membership
 from .triples import Binding, Context, Fragment, TriplePlanner
 
 _MAX_EXPRESSION_DEPTH = 32  # Python limits the nesting of brackets
 _MAX_NODES_WITH_NOW = 64  # chained BINDs could double an expression each time
+_TIME_OF_DAY_OPERATIONS = frozenset({"NOW", "+", "-", "ADJUST", TIME_OF_DAY_CAST, INSTANT_FUNCTION})
 
 
 class ExpressionPlanner(TriplePlanner, ABC):
@@ -258,12 +261,25 @@ class ExpressionPlanner(TriplePlanner, ABC):
 
     def _plan_computed_time_test(self, call: Call, expression: tree.Expression, fragment: Fragment) -> Slot:
         aliases = self._find_alias_sums(fragment)
-        has_fixed_zones = all(to_linear_time_expression(side, aliases).zone is not None for side in expression.children)
-        if not has_fixed_zones or list(walk_expression(call)).count(NOW) != 1:
+        if any(map(_reads_time_of_day, call.arguments)):
+            sides = tuple(self._bind_operands_beside_now(side, fragment) for side in call.arguments)
+        elif all(to_linear_time_expression(side, aliases).zone is not None for side in expression.children):
+            sides = tuple(self._reduce_to_sum(side, fragment, keeps_instant=True) for side in call.arguments)
+        else:
             raise UnsupportedQuery("NOW()")
-        sides = tuple(self._reduce_to_sum(side, fragment, keeps_instant=True) for side in call.arguments)
-        fragment.items.append(test := TimedCompute(self.create_slot(), Call(call.name, sides)))
+        comparison = Call(call.name, sides)
+        if list(walk_expression(reduce_to_summands(comparison))).count(NOW) != 1:
+            raise UnsupportedQuery("NOW()")
+        fragment.items.append(test := TimedCompute(self.create_slot(), comparison))
         return test.target
+
+    def _bind_operands_beside_now(self, value: Expression, fragment: Fragment) -> Expression:
+        """Return a side of a comparison of the time of day, with a slot for each part that does not call NOW()."""
+        if not isinstance(value, Call) or NOW not in walk_expression(value):
+            return self._bind_to_slot(value, fragment).slot
+        if value.name not in _TIME_OF_DAY_OPERATIONS:
+            raise UnsupportedQuery("NOW()")
+        return Call(value.name, tuple(self._bind_operands_beside_now(each, fragment) for each in value.arguments))
 
     def _reduce_to_sum(self, value: Expression, fragment: Fragment, *, keeps_instant: bool) -> Expression:
         """Return a sum of NOW() and slots that compares like an expression, and add the items for those slots.
@@ -305,6 +321,11 @@ def _build_chain(operators: Sequence[str], operands: Sequence[Expression]) -> Ca
     for symbol, operand in zip(operators[1:], operands[2:], strict=True):
         call = Call(symbol, (call, operand))
     return call
+
+
+def _reads_time_of_day(expression: Expression) -> bool:
+    casts = (part for part in walk_expression(expression) if isinstance(part, Call) and part.name == TIME_OF_DAY_CAST)
+    return any(NOW in walk_expression(cast) for cast in casts)
 
 
 def _refuse_now(expression: Expression) -> Expression:

@@ -117,6 +117,18 @@ def test_daily_run_is_due_again_if_its_hours_have_returned_during_a_stop(tmp_pat
             assert broker.select(TICKETS) == ["always", *["day"] * (tickets if hours else 1)]
 
 
+@pytest.mark.parametrize(("stopped_h", "tickets"), [(9, 1), (12, 1), (25, 2)])
+def test_run_at_opening_time_is_due_again_if_the_shop_has_closed_during_a_stop(tmp_path, stopped_h, tickets):
+    daily = "INSERT { [] :for ?s } WHERE { ?s :from ?o ; :to ?c FILTER(?o <= NOW && NOW < ?c) }"
+    daily = daily.replace("NOW", "xsd:time(ADJUST(NOW(), 'Europe/Rome'))")
+    sections = {"triggers": triggers(daily=daily), "store": {"data": str(tmp_path)}}
+    for hours in (0, stopped_h, stopped_h):
+        now = START + hours * 3600 * SECOND
+        with mock.patch("time.time", return_value=now / SECOND), AutomatedBroker(now, **sections) as broker:
+            broker.update("INSERT DATA { :shop :from '08:30:00'^^xsd:time ; :to '18:30:00'^^xsd:time }")
+            assert broker.select(TICKETS) == ["shop"] * (tickets if hours else 1)
+
+
 def test_hold_of_the_clock_at_a_time_before_a_run_does_not_repeat_it(start):
     with start(due="INSERT { [] :for ?m } WHERE { ?m :due ?t FILTER(?t <= NOW()) }") as broker:
         due = f":due {time_literal(5)}"

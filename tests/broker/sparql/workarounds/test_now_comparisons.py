@@ -125,6 +125,52 @@ def test_a_difference_with_now_has_a_value_outside_a_comparison(expression, expe
     assert read_values(6) == [expected]
 
 
+NEW_YEAR_H = 350 * 24  # from MIDNIGHT to 2028-01-01T00:00:00Z
+
+
+@pytest.mark.parametrize("is_stored_first", [False, True])
+@pytest.mark.parametrize("condition", ["?due <= NOW()", "?due + ?grace <= NOW() + ?grace", "NOW() - ?due >= ?grace"])
+def test_a_year_or_a_month_counts_as_its_start(condition, is_stored_first):
+    values = "'2028'^^xsd:gYear, '2028Z'^^xsd:gYear, '2028-01'^^xsd:gYearMonth, '2028-01-05:00'^^xsd:gYearMonth"
+    update = f"INSERT DATA {{ :s :due {values}, '2028', 2028 ; :grace 'PT0S'^^xsd:dayTimeDuration }}"
+    clocked = ManualClockCore(every_s=10**9)
+    if is_stored_first:
+        clocked.update(update)
+    subscription = clocked.subscribe(f"SELECT ?due {{ ?s :due ?due ; :grace ?grace FILTER({condition}) }}")
+    clocked.update(update)
+    for hours, delay_ns, count in ((0, -1, 0), (0, 0, 3), (5, -1, 3), (5, 0, 4)):
+        clocked.pass_to(MIDNIGHT + (NEW_YEAR_H + hours) * 3600 * SECOND + delay_ns)
+        assert len(subscription.bag) == count
+        assert subscription.bag == clocked.fresh(subscription.query)
+
+
+@pytest.mark.parametrize(("now", "hours"), [("NOW()", 0), ("ADJUST(NOW(), 'Europe/Rome')", -1)])
+@pytest.mark.parametrize(
+    ("datatype", "text"),
+    [("gYear", "2028"), ("gYearMonth", "2028-01"), ("gMonth", "--01"), ("gMonthDay", "--01-01"), ("gDay", "---01")],
+)
+def test_a_part_of_now_equals_a_value_without_a_zone_from_its_start(datatype, text, now, hours):
+    read_values = follow(f"?s :at ?v FILTER(xsd:{datatype}({now}) = ?v)", f":s :at '{text}'^^xsd:{datatype}", 10**9)
+    assert read_values(NEW_YEAR_H + hours - 1) == []
+    assert read_values(NEW_YEAR_H + hours) == [text]
+
+
+@pytest.mark.parametrize(
+    ("expression", "expected"),
+    [
+        ("?opens <= xsd:time(NOW()) && xsd:time(NOW()) < ?closes", "true"),
+        ("xsd:time(NOW()) < '13:00:00'^^xsd:time", "true"),
+        ("xsd:gYear(NOW()) = '2027'^^xsd:gYear", "true"),
+        ("xsd:gMonthDay(NOW()) < '--01-17'^^xsd:gMonthDay", "true"),
+        ("?closes - xsd:time(NOW())", "PT7H"),
+        ("?closes - xsd:time(ADJUST(NOW(), 'Europe/Rome'))", "PT6H"),
+    ],
+)
+def test_a_part_of_now_has_a_value_beside_one_without_a_zone(expression, expected):
+    data = ":shop :opens '01:00:00'^^xsd:time ; :closes '09:00:00'^^xsd:time"
+    assert follow(f"?s :opens ?opens ; :closes ?closes BIND({expression} AS ?v)", data, every_s=10)(2) == [expected]
+
+
 def test_an_update_finds_an_old_date():
     with AutomatedBroker() as broker:
         broker.update('INSERT DATA { :a :due "2020-01-01"^^xsd:date . :b :due "2999-01-01"^^xsd:date }')
@@ -151,7 +197,8 @@ def test_a_date_that_is_not_compared_stays_a_date():
 def test_python_converts_as_the_translation_does():
     texts = ["2027-01-16", "2027-01-16-05:00", "-0044-03-15", "12027-01-16Z", "2027-02-30", "2027", "10:00:00", "PT1H"]
     texts += ["2027-01-16T10:00:00", "2027-01-16T10:00:00.5", "2027-01-16T10:00:00+02:00"]
-    names = ["date", "dateTime", "gYear", "time", "duration", "string"]
+    texts += ["2027-05:00", "2027-05", "-0044Z", "10:00:00-05:00", "--01-16", "--01", "--01-05:00", "---16"]
+    names = ["date", "dateTime", "gYear", "gYearMonth", "gMonthDay", "gMonth", "gDay", "time", "duration", "string"]
     terms = [Literal(text, datatype=NamedNode(XSD + name)) for text in texts for name in names]
     terms.append(NamedNode("urn:x"))
     evaluator = RowEvaluator(f"BIND({INSTANT_FUNCTION}(?term) AS ?instant)", ["term"], ["instant"])
