@@ -6,41 +6,22 @@ A list is matched in one of two ways. A *join* compares terms, like VALUES. A *t
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
-from typing import NamedTuple
 from weakref import WeakValueDictionary
 
-from pyoxigraph import BlankNode, Literal, NamedNode
+from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Row, Term
-from triplewire.broker.sparql.expressions.comparison_keys import Kind, to_comparison_key
+from triplewire.broker.sparql.expressions.comparison_keys import ComparisonKey, Kind, to_comparison_key
 
 SELF_EQUAL_KINDS = frozenset({Kind.NO_LITERAL, Kind.TEXT})  # a term of these kinds equals no other term
 _MAX_PRINTED_ROWS = 3
 
 
-class EqualityKey(NamedTuple):
-    """The kind of a term (see `comparison_keys`), and its value.
-
-    Two terms of one kind are equal for `=` exactly if their keys are, except for `Kind.OTHER`. The keys say nothing
-    about terms of different kinds, such as `1` and `1e0`, unless one kind is among the `SELF_EQUAL_KINDS`.
-    """
-
-    kind: Kind
-    value: Hashable
-
-
-def to_equality_key(term: Term) -> EqualityKey:
-    """Return the key of a term in the store's canonical form."""
-    if isinstance(term, NamedNode | BlankNode):
-        return EqualityKey(Kind.NO_LITERAL, term)
-    return EqualityKey(*to_comparison_key(term))
-
-
 def equals_only_itself(term: Term) -> bool:
     """Check whether `=` with this term is true for the same terms as `sameTerm`."""
-    return to_equality_key(term).kind in SELF_EQUAL_KINDS
+    return to_comparison_key(term).kind in SELF_EQUAL_KINDS
 
 
 class WatchList:
@@ -81,7 +62,7 @@ class WatchList:
         return index
 
     @cached_property
-    def equality_keys(self) -> frozenset[EqualityKey]:
+    def equality_keys(self) -> frozenset[ComparisonKey]:
         """The keys of the terms in the first column, except for those of `Kind.OTHER`."""
         return frozenset(key for key in self._keys_by_term.values() if key.kind != Kind.OTHER)
 
@@ -95,8 +76,8 @@ class WatchList:
         return groups
 
     @cached_property
-    def _keys_by_term(self) -> dict[Term, EqualityKey]:
-        return {row[0]: to_equality_key(row[0]) for row in self.rows if row[0] is not None}
+    def _keys_by_term(self) -> dict[Term, ComparisonKey]:
+        return {row[0]: to_comparison_key(row[0]) for row in self.rows if row[0] is not None}
 
 
 _LISTS_IN_USE: WeakValueDictionary[tuple[Row, ...], WatchList] = WeakValueDictionary()

@@ -19,10 +19,10 @@ from pyoxigraph import BlankNode, Literal, NamedNode, Variable
 from triplewire.broker.model import DatasetView, Query, Row, Term
 from triplewire.broker.sparql.expressions import certain
 from triplewire.broker.sparql.expressions.certain import FALSE, RESOURCE_TYPES, TRUE, Truth, UncertainError, combine
-from triplewire.broker.sparql.expressions.comparison_keys import Kind
+from triplewire.broker.sparql.expressions.comparison_keys import Kind, to_comparison_key
 from triplewire.broker.sparql.expressions.numbers import parse_count
 from triplewire.broker.sparql.expressions.rows import RowEvaluator
-from triplewire.spu.watch_list import WatchList, to_equality_key
+from triplewire.spu.watch_list import WatchList
 
 from .run import Run
 
@@ -136,7 +136,7 @@ def is_in_list(run: Run, term: Term | None, watch_list: WatchList) -> Truth:
         return None if watch_list.rows else False
     if isinstance(term, RESOURCE_TYPES):
         return bool(watch_list.find((0,), (term,)))
-    key = to_equality_key(term)
+    key = to_comparison_key(term)
     if key in watch_list.equality_keys:
         return True
     truths: list[Truth] = []

@@ -12,8 +12,8 @@ from collections.abc import Collection, Hashable, Iterable
 from typing import Any
 
 from triplewire.broker.model import Row, Term
-from triplewire.broker.sparql.expressions.comparison_keys import Kind
-from triplewire.spu.watch_list import SELF_EQUAL_KINDS, WatchList, to_equality_key
+from triplewire.broker.sparql.expressions.comparison_keys import Kind, to_comparison_key
+from triplewire.spu.watch_list import SELF_EQUAL_KINDS, WatchList
 
 
 class ListIndex(ABC):
@@ -82,7 +82,7 @@ class ValueListIndex(ListIndex):
         """Return the lists with an entry that equals a term, and those for which only a comparison can show that."""
         if key is None:
             return ()
-        value = to_equality_key(key)
+        value = to_comparison_key(key)
         lists = self._lists_by_key.get(value, {})
         if value.kind not in SELF_EQUAL_KINDS:
             for kind, candidates in self._lists_by_kind.items():

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from enum import IntEnum, auto
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from pyoxigraph import Literal, Triple
 
@@ -47,21 +47,21 @@ _USUAL_TIME_PATTERN = re.compile(r"\d{4}-\d\d-\d\d(?:T\d\d:\d\d:\d\d(?:\.\d{1,18
 
 
 class ComparisonKey(NamedTuple):
-    """The kind of a term, and bytes that compare like the term among the terms of that kind."""
+    """The kind of a term, and a value that compares like the term among the terms of that kind, except `Kind.OTHER`."""
 
     kind: Kind
-    value: bytes
+    value: Any
 
 
 def to_comparison_key(term: Term) -> ComparisonKey:
     """Return the key of a term in the store's canonical form."""
+    if not isinstance(term, Literal):
+        return ComparisonKey(Kind.OTHER if isinstance(term, Triple) else Kind.NO_LITERAL, term)
     kind = _find_kind(term)
     return ComparisonKey(kind, b"" if kind is Kind.OTHER else encode_term(term))
 
 
-def _find_kind(term: Term) -> Kind:
-    if not isinstance(term, Literal):
-        return Kind.OTHER if isinstance(term, Triple) else Kind.NO_LITERAL
+def _find_kind(term: Literal) -> Kind:
     text, datatype = term.value, get_base_datatype(term)
     if datatype in _TEXT_DATATYPES:
         return Kind.TEXT

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from decimal import Decimal
 from functools import lru_cache
 from typing import NamedTuple
@@ -12,15 +11,13 @@ from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
 from triplewire.broker.values.namespaces import XSD
-from triplewire.broker.values.xsd import get_base_datatype
+from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES, FLOAT_DATATYPES, get_base_datatype, is_well_formed
 
 from .rows import RowEvaluator
 
-_INTEGER_PATTERN = re.compile(r"[+-]?[0-9]+")
-_DECIMAL_PATTERN = re.compile(r"[+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)")
-_DOUBLE_PATTERN = re.compile(r"[+-]?(?:(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?|INF)")
 # Oxigraph's decimals have 128 bits with 18 fractional digits, and its integers have 64 bits.
 _MAX_INTEGER_DIGITS, _MAX_FRACTION_DIGITS = 18, 18
+_NUMBER_DATATYPES = EXACT_NUMBER_DATATYPES | FLOAT_DATATYPES
 _MAX_CACHED_CHARS = 40
 _INT64_LIMIT = 1 << 63
 # If two numbers are relatively closer than this, rounding to a double or a float could decide their order.
@@ -50,29 +47,20 @@ def parse_number(term: Term | None) -> NumericValue | None:
 
 def _parse_number(term: Literal) -> NumericValue | None:
     datatype = get_base_datatype(term)
-    if not datatype.startswith(XSD):
-        return None
     text = term.value
-    match datatype[len(XSD) :]:
-        case "integer":
-            if _INTEGER_PATTERN.fullmatch(text) is None:
-                return None
-            integer = int(text)
-            if not -_INT64_LIMIT <= integer < _INT64_LIMIT:
-                raise ValueError(text)
-            return NumericValue(integer, float(integer))
-        case "decimal":
-            if _DECIMAL_PATTERN.fullmatch(text) is None:
-                return None
-            digits, _, fraction = text.lstrip("+-").partition(".")
-            if len(digits) > _MAX_INTEGER_DIGITS or len(fraction) > _MAX_FRACTION_DIGITS:
-                raise ValueError(text)
-            return NumericValue(Decimal(text), float(text))
-        case "double" | "float":
-            if _DOUBLE_PATTERN.fullmatch(text) is None:
-                return None
-            return NumericValue(None, float(text))
-    return None
+    if datatype not in _NUMBER_DATATYPES or text == "NaN" or not is_well_formed(text, datatype):
+        return None
+    if datatype == f"{XSD}integer":
+        integer = int(text)
+        if not -_INT64_LIMIT <= integer < _INT64_LIMIT:
+            raise ValueError(text)
+        return NumericValue(integer, float(integer))
+    if datatype == DECIMAL.value:
+        digits, _, fraction = text.lstrip("+-").partition(".")
+        if len(digits) > _MAX_INTEGER_DIGITS or len(fraction) > _MAX_FRACTION_DIGITS:
+            raise ValueError(text)
+        return NumericValue(Decimal(text), float(text))
+    return NumericValue(None, float(text))
 
 
 _parse_short_number = lru_cache(maxsize=4096)(_parse_number)  # many queries read the values of the same update

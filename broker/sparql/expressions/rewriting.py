@@ -8,16 +8,12 @@ from triplewire.broker.sparql import placeholders
 from triplewire.broker.sparql.now import format_now_literal
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter
 from triplewire.broker.sparql.tree import Expression, FunctionCall, Select, TreeNode, walk
+from triplewire.broker.sparql.workarounds import casts, functions, long_lists, products, regex
 from triplewire.broker.sparql.workarounds.blank_nodes import BlankNodeRewriter
-from triplewire.broker.sparql.workarounds.casts import rewrite_cast
 from triplewire.broker.sparql.workarounds.columns import SelectAliasInliner
 from triplewire.broker.sparql.workarounds.copies import OperandCopier
-from triplewire.broker.sparql.workarounds.functions import rewrite_count, rewrite_empty_in_list, rewrite_group_concat
-from triplewire.broker.sparql.workarounds.long_lists import rewrite_long_in_list
 from triplewire.broker.sparql.workarounds.now_comparisons import InstantRewriter
 from triplewire.broker.sparql.workarounds.operands import OperandMarker
-from triplewire.broker.sparql.workarounds.products import rewrite_product
-from triplewire.broker.sparql.workarounds.regex import rewrite_regex
 from triplewire.broker.sparql.workarounds.time_arithmetic import DateTimeSumRewriter
 
 from .durations import rewrite_duration_aggregate
@@ -71,19 +67,19 @@ class ExpressionRewriter:
         rewriter, copier = self._rewriter, self._copier
         copier.visit(node)
         self._columns.replace_alias_with_expression(node)
-        if not rewrite_long_in_list(node, rewriter):
+        if not long_lists.rewrite_long_in_list(node, rewriter):
             self._operands.mark_operation(node)
         self._sums.rewrite_if_time_sum(node, self._instants.list_conversions(node))
         self._string_sums.rewrite(node)
         _rewrite_call(node, copier)
-        rewrite_product(node, copier)
+        products.rewrite_product(node, copier)
         rewrite_duration_aggregate(node, copier)
-        rewrite_cast(node, copier, self._operands.get_conversion(node))
-        rewrite_regex(node, copier)
+        casts.rewrite_cast(node, copier, self._operands.get_conversion(node))
+        regex.rewrite_regex(node, copier)
         self._blank_nodes.rewrite_call(node)
-        rewrite_count(node, copier)
-        rewrite_group_concat(node, copier)
-        rewrite_empty_in_list(node, rewriter)
+        functions.rewrite_count(node, copier)
+        functions.rewrite_group_concat(node, copier)
+        functions.rewrite_empty_in_list(node, rewriter)
         self._operands.mark_operand(node)
         self._instants.rewrite(node)
 

@@ -85,7 +85,7 @@ def compute_product(operators: Literal, *operands: object) -> Literal | None:
     Return None, which is an error in SPARQL, for operands of the wrong types, a division by zero, or an overflow.
     """
     try:
-        result, *values = (read_duration(operand) or _parse_number(operand) for operand in operands)
+        result, *values = (read_duration(operand) or read_number(operand) for operand in operands)
         for operator, value in zip(operators.value, values, strict=True):
             if isinstance(result, _Number) and isinstance(value, _Number):
                 result = _apply_operator(result, operator, value)
@@ -102,7 +102,7 @@ def compute_product(operators: Literal, *operands: object) -> Literal | None:
     return Literal(text, datatype=_DATATYPES[result.type])
 
 
-def _parse_number(term: object) -> _Number:
+def read_number(term: object) -> _Number:
     """Read a number, also one with more digits than Oxigraph can read. Raise `ValueError` for any other term."""
     if isinstance(term, Literal) and (type_ := _TYPES_BY_DATATYPE.get(get_base_datatype(term))) is not None:
         text = term.value
