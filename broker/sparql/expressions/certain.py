@@ -18,14 +18,15 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.prologue import has_scheme
+from triplewire.broker.sparql.sort_keys import encode_term
 from triplewire.broker.sparql.tree import COMPARISONS
 from triplewire.broker.sparql.workarounds.products import convert_to_double
 
 from . import numbers
-from .comparison_keys import Kind, to_comparison_key
+from .comparison_keys import Kind, find_kind
 from .numbers import DECIMAL_SCALE, parse_number
 from .texts import is_string
-from .times import add_duration
+from .times import add_duration, parse_exact_timestamp
 
 Truth: TypeAlias = bool | None
 
@@ -61,7 +62,7 @@ class _Value(NamedTuple):
 
     Attributes:
         kind: The kind of literals among which `key` is comparable, or None if Python cannot tell.
-        key: The value to compare. For integers and decimals, it is the number times `DECIMAL_SCALE`.
+        key: The value to compare: nanoseconds, an exact number times `DECIMAL_SCALE`, a double, or a sort key.
         is_ordered: Whether `<` is defined for the kind. Tagged strings only have a sort order.
         approximation: For numbers, the value as a double.
         is_decimal: Whether the datatype is xsd:decimal.
@@ -88,13 +89,12 @@ _VALUES = _ValueCache()
 
 
 def _parse_value(term: Term) -> _Value:
-    kind, key = to_comparison_key(term)
-    if kind is Kind.OTHER or not isinstance(term, Literal):
+    if (time_ns := parse_exact_timestamp(term)) is not None:
+        return _Value(Kind.ZONED_TIMESTAMP, time_ns, is_ordered=True)
+    if not isinstance(term, Literal) or (kind := find_kind(term)) in {Kind.OTHER, Kind.ZONED_TIMESTAMP}:
         return _Value()
-    if kind == Kind.TEXT:
-        return _Value(kind, key, is_ordered=term.language is None)
-    if (number := parse_number(term)) is None:
-        return _Value(kind, key, is_ordered=True)
+    if kind == Kind.TEXT or (number := parse_number(term)) is None:
+        return _Value(kind, encode_term(term), is_ordered=term.language is None)
     if number.exact_value is None:
         return _Value(kind, number.float_value, True, number.float_value)
     return _Value(kind, numbers.scale_decimal(term.value), True, number.float_value, term.datatype == numbers.DECIMAL)

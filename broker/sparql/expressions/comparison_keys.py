@@ -57,11 +57,12 @@ def to_comparison_key(term: Term) -> ComparisonKey:
     """Return the key of a term in the store's canonical form."""
     if not isinstance(term, Literal):
         return ComparisonKey(Kind.OTHER if isinstance(term, Triple) else Kind.NO_LITERAL, term)
-    kind = _find_kind(term)
+    kind = find_kind(term)
     return ComparisonKey(kind, b"" if kind is Kind.OTHER else encode_term(term))
 
 
-def _find_kind(term: Literal) -> Kind:
+def find_kind(term: Literal) -> Kind:
+    """Return the kind of a literal in the store's canonical form."""
     text, datatype = term.value, get_base_datatype(term)
     if datatype in _TEXT_DATATYPES:
         return Kind.TEXT
