@@ -23,6 +23,7 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.errors import Forbidden
+from triplewire.broker.journal.record_kinds import RecordKind
 from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, DerivedKind, is_derived_graph
@@ -36,7 +37,6 @@ from .opening import open_dataset
 from .own_files import LOADING_FOLDER, check_store_folder, remove_store
 from .protection_file import Protection, build_protection_error, read_protections, write_protections
 
-JOURNAL_CLIENT_NAME = "load"
 _QUADS_PER_JOURNAL_RECORD = 10_000
 _REPLACEMENTS_PER_JOURNAL_RECORD = 1000
 
@@ -198,7 +198,7 @@ class OfflineRdfLoader:
             self._discard_first_snapshot()
             write_delta(self._dataset.store, delta)
         elif delta:
-            self._dataset.write_delta(delta, JOURNAL_CLIENT_NAME)
+            self._dataset.write_delta(delta, RecordKind.LOAD.value)
 
     @contextmanager
     def _open_temporary_store(self) -> Iterator[OxigraphStore]:

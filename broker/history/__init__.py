@@ -29,6 +29,9 @@ retains the records after it. When a start or a reload opens the history, `catch
 the dataset (`views`), and then runs them through the dataflow in order. That covers a kill, an offline load, a restored
 backup, and the time for which a follower was down.
 
+**Records without their inference.** An offline load, or a broker without its settings, leaves the inferred triples out
+of date until a start corrects them. Those records and the correction count as one change (`outdated_spans`).
+
 **A new definition.** `inspection` first looks for signs of a typo. The replay and the evaluation of the query then run
 beside the updates (`preparation`), and the history changes between two records (`switch`). A changed query also gets
 the records for which the earlier one gave no point (`correction`).

@@ -153,7 +153,7 @@ class PeerHistories:
                 earlier.tracker.error = str(error)
                 return False
         source = replace(self._create_source(), last_record_time_ms=position.time_ms)
-        preparation = Preparation(definition, earlier.file, self._store, source)
+        preparation = Preparation(definition, earlier.file, self._store, source, is_open=True)
         history = History(definition, earlier.file, PointTracker(definition), earlier.writer, earlier.clock)
         history.tracker.add_counts(earlier.tracker)
         history.compared_at_ms = position.time_ms

@@ -8,7 +8,7 @@ import sys
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import TypeAlias
@@ -16,6 +16,7 @@ from typing import TypeAlias
 from triplewire.broker.config import StoreConfig
 from triplewire.broker.errors import BrokerError, Overloaded
 from triplewire.broker.journal.lock import DirectoryLock
+from triplewire.broker.journal.record_kinds import RecordKind
 from triplewire.broker.model import JournalReplayRequest, QuadDelta
 from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.runtime.file_guard import guard_file
@@ -31,7 +32,7 @@ from .record.change import Change, find_start_of_loss
 from .record.file import HistoryFile
 from .record.views import PresentView
 from .reload.preparation import Preparation
-from .reload.redefinition import Redefinition
+from .reload.redefinition import Redefinition, RedefinitionReader
 from .storage.schema import HISTORY_FOLDER, read_last_sequence
 
 log = logging.getLogger("triplewire.broker.history")
@@ -51,6 +52,7 @@ class HistoryRecorder:
         redefined_at: For each history, the sequence number of the last `Redefinition` that the recorder has seen.
         on_redefinition: Gets another broker's redefinition, and returns whether it has switched the history.
         totals: The counters of all histories.
+        withheld_names: The histories that do not get this broker's next record, because others then replace them.
         postponed_sequence: While the histories wait for disk space, the oldest record that they need. Otherwise None.
     """
 
@@ -60,7 +62,9 @@ class HistoryRecorder:
         self.redefined_at: dict[str, int] = {}
         self.on_redefinition: Callable[[Redefinition, Position], bool] = lambda *_: False
         self.totals = SectionTotals(counters=("recorded", "skipped", "deleted", "failures"), gauges=("waiting", "size"))
+        self.withheld_names: Collection[str] = ()
         self.postponed_sequence: int | None = None
+        self._redefinition_reader = RedefinitionReader()
         self._preparations: tuple[Preparation, ...] = ()
         self._late_preparations: tuple[Preparation, ...] = ()  # of the histories that `replace_history` has switched
         self._switch_lock = threading.Lock()  # for those, and for the counters
@@ -202,7 +206,7 @@ class HistoryRecorder:
         """Record a write that this broker has made."""
         position, changes = Position(sequence, time_ms), self._compute_changes(delta, origin, time_ms)
         for preparation in self._preparations + self._late_preparations:
-            preparation.follow_record(delta, Edit.decode(origin), position)
+            preparation.follow_record(delta, origin, position)
         if (redefinition := Redefinition.decode(origin)) is not None:
             self.note_redefinition(redefinition.history, sequence)
             self._withhold_record(changes, redefinition.history)
@@ -227,6 +231,7 @@ class HistoryRecorder:
                 self._uncommitted_records.clear()  # this broker is no longer the writer, and undoes them all
             for history in self.histories.values():
                 history.tracker.reset()
+            self._redefinition_reader = RedefinitionReader()
             self.redefined_at = {name: min(each, request.sequence_number) for name, each in self.redefined_at.items()}
             return
         changes = self._compute_changes(request.delta, request.origin_client_id, time_ms)
@@ -236,6 +241,7 @@ class HistoryRecorder:
             self._committed_sequence = request.sequence_number
         position = Position(request.sequence_number, request.time_ms)
         self._follow_redefinition(request, position, changes)
+        self._note_merged_updates(request, changes)
         if request.allows_sequence_gap:
             if is_unchanged and not request.follows_lost_records:
                 return
@@ -252,16 +258,31 @@ class HistoryRecorder:
             if request.is_rollback or request.allows_sequence_gap:
                 preparation.fail("replication has rolled back or replaced the dataset")
             else:
-                edit = Edit.decode(request.origin_client_id)
-                preparation.follow_record(request.delta, edit, Position(request.sequence_number, time_ms))
+                position = Position(request.sequence_number, time_ms)
+                preparation.follow_record(request.delta, request.origin_client_id, position)
 
     def _follow_redefinition(self, request: JournalReplayRequest, position: Position, changes: _Changes) -> None:
         if request.follows_lost_records:  # the sequence numbers may be used again
             self.redefined_at = {}
-        if (redefinition := Redefinition.decode(request.origin_client_id)) is not None:
+        for origin, _ in request.merged_records:
+            self._redefinition_reader.read(origin)
+        if (announced := Redefinition.decode(request.origin_client_id)) is not None and announced.awaits_inference:
+            self.note_redefinition(announced.history, position.sequence)
+            self._withhold_record(changes, announced.history)
+        for redefinition in self._redefinition_reader.read(request.origin_client_id).values():
             self.note_redefinition(redefinition.history, position.sequence)
             if self.on_redefinition(redefinition, position):
                 self._withhold_record(changes, redefinition.history)
+
+    @staticmethod
+    def _note_merged_updates(request: JournalReplayRequest, changes: _Changes) -> None:
+        """Mark the period as missing in which the leader has taken updates without its rules."""
+        for origin, first_ms in request.merged_records:
+            if RecordKind.from_origin(origin) is RecordKind.UPDATE:
+                for history in changes:
+                    change = changes[history] = changes[history] or Change(request.time_ms)
+                    change.missing_period = Period.between_records(min(first_ms, request.time_ms), request.time_ms)
+                return
 
     @staticmethod
     def _withhold_record(changes: _Changes, name: str) -> None:
@@ -271,6 +292,8 @@ class HistoryRecorder:
 
     def _compute_changes(self, delta: QuadDelta, origin: str, time_ms: int) -> _Changes:
         histories = self.histories.items()
+        if self.withheld_names:
+            histories = {name: history for name, history in histories if name not in self.withheld_names}.items()
         if (edit := Edit.decode(origin)) is not None:
             return {
                 history: Change(time_ms, edit=edit) if name == edit.history else None for name, history in histories

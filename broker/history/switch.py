@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Callable, Container, Iterable, Mapping
 from typing import NamedTuple
 
-from triplewire.broker.errors import Overloaded
+from triplewire.broker.errors import BrokerError, Overloaded
 from triplewire.broker.runtime.file_copies import list_database_files
 from triplewire.broker.store.embedded import EmbeddedStore
 
@@ -37,8 +37,8 @@ class HistorySwitch:
     """The step from a recorder's histories to those of `definitions`.
 
     For each of `list_unprepared`, call `open_file` and `start_preparation`, and run that preparation. An open history
-    without a preparation keeps its query, key, value and time. Then call `commit`, and either `adopt` or `undo`. Always
-    end with `close`.
+    without a preparation keeps its query, key, value and time. Then call `announce`, `commit`, and either `adopt` or
+    `undo`. Always end with `close`.
     """
 
     def __init__(
@@ -54,6 +54,7 @@ class HistorySwitch:
         self._created_names: set[str] = set()
         self._preparations: dict[str, Preparation] = {}
         self._starting_points: dict[str, _StartingPoint] = {}
+        self._announced_names: set[str] = set()
         self._backlogs: list[Backlog] = []
         self._is_adopted = False
 
@@ -82,7 +83,7 @@ class HistorySwitch:
         """Create a history's preparation, on the core thread. `definition` is the writer's, if that applies."""
         name = definition.name
         file = self._opened_files.get(name) or self._earlier[name].file
-        preparation = Preparation(definition, file, self._store, source)
+        preparation = Preparation(definition, file, self._store, source, is_open=name in self._earlier)
         self._preparations[name] = preparation
         self._recorder.add_preparation(preparation)
         return preparation
@@ -98,18 +99,40 @@ class HistorySwitch:
                 redefinitions.append(Redefinition(name, old, preparation.definition.fingerprint, since))
         return redefinitions
 
-    def commit(self, redefinitions: Iterable[Redefinition] = ()) -> None:
-        """Pass all further records to the new histories, on the core thread. After an error, call `undo`.
+    def announce(self, redefinitions: Iterable[Redefinition] = (), *, awaits_inference: bool = False) -> None:
+        """Check the preparations and tell the other brokers, on the core thread. After an error, call `undo`.
 
-        A writer passes the result of `list_redefinitions`.
+        A writer passes the result of `list_redefinitions`. With `awaits_inference`, it then writes the recomputed
+        triples, and calls `commit_after_inference` in place of `commit`.
         """
         self._recorder.wait_for_commits()
         prepared_from, self._earlier = self._earlier, self._recorder.histories
         for name in self._preparations:
             self._check_preparation(name, prepared_from.get(name))
         for redefinition in redefinitions:
-            position = self._recorder.announce(redefinition)
+            position = self._recorder.announce(redefinition._replace(awaits_inference=awaits_inference))
             self._preparations[redefinition.history].switch_at(position)
+            self._announced_names.add(redefinition.history)
+        if awaits_inference:  # the removed histories do not get that record either
+            self._recorder.withheld_names = self._earlier.keys() - (
+                self._definitions.keys() - self._preparations.keys()
+            )
+
+    def commit_after_inference(self) -> None:
+        """Do the `commit` with the rows that follow from the new rules. This does not raise."""
+        try:
+            self._recorder.wait_for_commits()
+        except BrokerError as error:  # the record may be rolled back
+            for preparation in self._preparations.values():
+                preparation.leave_to_next_start(error)
+        else:
+            for name, preparation in self._preparations.items():
+                preparation.include_inference(is_redefined=name in self._announced_names)
+        self.commit()
+
+    def commit(self) -> None:
+        """Pass all further records to the new histories, on the core thread. After an error, call `undo`."""
+        self._recorder.withheld_names = ()
         clock = self._store.dataset.deletion_clock
         for name in self._definitions:
             earlier = self._earlier.get(name)
@@ -141,6 +164,7 @@ class HistorySwitch:
 
     def undo(self) -> None:
         """Continue with the earlier histories, on the core thread. The dataset must be as it was at the `commit`."""
+        self._recorder.withheld_names = ()
         if self._recorder.histories is self._histories:
             self._recorder.switch_to(self._earlier, self._earlier_definitions)
         for name, history in self._histories.items():

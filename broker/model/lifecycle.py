@@ -52,12 +52,16 @@ class Transaction:
         outcome: The result and the notifications of what the changes have written to the dataset so far.
         is_final: Whether the new settings stay in force whatever follows.
         rehearse: Calls `rehearse` of all changes. A change does that before a step that it can undo only in part.
+        will_infer: Whether a change is about to write other inferred triples. This is known after `rehearse`.
+        after_inference: The callbacks of the changes that need the result of that write. They must not raise.
     """
 
     undo: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
     outcome: CoreRequestOutcome = field(default_factory=CoreRequestOutcome)
     is_final: bool = False
     rehearse: Callable[[], None] = lambda: None
+    will_infer: bool = False
+    after_inference: list[Callable[[], None]] = field(default_factory=list)
 
     def make_final(self) -> None:
         """Drop the callbacks in `undo`, because a change has done what cannot be undone. No later one may fail."""
@@ -89,7 +93,7 @@ class Change:
         """
         return contextlib.nullcontext()
 
-    def rehearse(self) -> None:
+    def rehearse(self, transaction: Transaction) -> None:
         """Raise what `commit` would raise for these settings, but change nothing. This runs on the core thread."""
 
     def commit(self, transaction: Transaction) -> None:

@@ -246,6 +246,7 @@ class JournalReplayRequest:
     `allows_sequence_gap` says that the delta leads from any state to that record. `origin_client_id` is the origin of
     the update. With `is_rollback`, the delta takes back the change of that record. `time_ms` is the record's time, or 0
     if that is unknown. With `follows_lost_records`, the journal has lost records that this broker has applied.
+    `merged_records` has the origin and the time of each directly preceding record that the delta includes.
     """
 
     delta: QuadDelta
@@ -255,6 +256,7 @@ class JournalReplayRequest:
     is_rollback: bool = False
     time_ms: int = 0
     follows_lost_records: bool = False
+    merged_records: tuple[tuple[str, int], ...] = ()
 
 
 HISTORY_EDIT_PREFIX = "history-edit "  # starts the origin of a record that has no quads, but an edit of a history

@@ -26,6 +26,8 @@ class AppliedRecordTracker:
 
     def mark_applied(self, sequence: int, result: UpdateResult | None) -> None:
         """Store the result of the record that was just applied, and wake the requests that wait for that record."""
+        if sequence > self._last_applied_sequence_number + 1:  # the change has included earlier records
+            self.skip_to_sequence_number(sequence - 1)
         self._last_applied_sequence_number = sequence
         self._update_results_by_sequence[sequence] = result
         if result is not None and (delta := result.delta) is not None:

@@ -4,7 +4,8 @@ At startup the follower waits for the leader, which may also be restarting after
 lost or goes silent, the follower reconnects and continues after the last applied record. If the leader no longer
 retains the next record, or has reused its number for another change, the follower resynchronizes: it fetches a new
 snapshot and applies the difference as a single change, which subscribers see like any other. Queries are answered
-from the local data throughout.
+from the local data throughout. Records that the leader has written without its rules are applied together with their
+correction (held_records.py).
 
 With the disk engine, a start continues from the files of the last run (copy_keeper.py). Their witness is the leader's
 epoch, so the leader decides as at any reconnection whether its journal still has the follower's records. If
@@ -41,6 +42,7 @@ from triplewire.broker.errors import (
     StoreError,
 )
 from triplewire.broker.journal.feed import (
+    FeedMessage,
     JournalFeedParser,
     JournalHeartbeat,
     RecordTooLarge,
@@ -61,6 +63,7 @@ from triplewire.gates.journal_feed import (
 
 from .applied_records import AppliedRecordTracker
 from .copy_keeper import CopyKeeper, CopyProgress
+from .held_records import HeldRecords, build_replay_request, merge_records
 from .leader import create_leader_auth, create_leader_client
 
 log = logging.getLogger("triplewire.broker.replication")
@@ -358,34 +361,23 @@ class Follower:
         parser = JournalFeedParser(self._config.record_bytes)
         writer_version = response.headers[WRITER_VERSION_HEADER]
         pending: deque[tuple[RecordFrame, asyncio.Future[UpdateResult | None]]] = deque()
+        held = HeldRecords()
         try:
             async for data in response.aiter_raw():
                 messages = parser.feed(data)
                 has_heartbeat = False  # the leader sends one after all records that it has
                 for message in messages:
-                    if isinstance(message, JournalHeartbeat):
-                        has_heartbeat = True
-                        self.replication_state.leader_sequence_number = max(
-                            self.replication_state.leader_sequence_number, message.last_sequence_number
-                        )
-                        self.replication_state.leader_time_ms = message.sent_at_ms
-                        continue
-                    record = decode_and_normalize_record(message, writer_version)
-                    change = JournalReplayRequest(
-                        record.to_quad_delta(),
-                        message.sequence_number,
-                        origin_client_id=record.history_edit,
-                        time_ms=message.time_ms,
-                    )
-                    self.replication_state.leader_sequence_number = max(
-                        self.replication_state.leader_sequence_number, message.sequence_number
-                    )
-                    self.replication_state.leader_time_ms = max(self.replication_state.leader_time_ms, message.time_ms)
-                    self.replication_state.note_received(message.sequence_number, message.time_ms)
-                    self.copy_keeper.write_watermark(message.sequence_number, self._leader_journal_epoch_id)
-                    pending.append((message, scheduler.enqueue_replicated_delta(change)))
-                    if len(pending) > self._config.waiting:
-                        await self._wait_for_pending_records(pending, self._config.waiting // 2)
+                    has_heartbeat |= isinstance(message, JournalHeartbeat)
+                    for frames in self._receive_message(message, held):
+                        if len(frames) == 1:
+                            change = build_replay_request(decode_and_normalize_record(frames[0], writer_version))
+                        else:
+                            await self._wait_for_pending_records(pending, 0)  # the merge reads the store
+                            change = await asyncio.to_thread(merge_records, frames, writer_version, self._dataset.store)
+                        self.copy_keeper.write_watermark(change.sequence_number, self._leader_journal_epoch_id)
+                        pending.append((frames[-1], scheduler.enqueue_replicated_delta(change)))
+                        if len(pending) > self._config.waiting:
+                            await self._wait_for_pending_records(pending, self._config.waiting // 2)
                 await self._wait_for_pending_records(pending, 0)
                 self.replication_state.is_catching_up &= not has_heartbeat
                 if messages:
@@ -396,6 +388,21 @@ class Follower:
             for frame, future in pending:
                 if future.done() and not future.cancelled() and future.exception() is None:
                     self._mark_record_applied(frame.sequence_number, frame.time_ms, future.result())
+
+    def _receive_message(self, message: FeedMessage, held: HeldRecords) -> list[list[RecordFrame]]:
+        """Note the leader's progress, and return the groups of records that can be applied now."""
+        state = self.replication_state
+        if isinstance(message, JournalHeartbeat):
+            state.leader_sequence_number = max(state.leader_sequence_number, message.last_sequence_number)
+            state.leader_time_ms = message.sent_at_ms
+            return held.release_if_complete(message.last_sequence_number)
+        state.leader_sequence_number = max(state.leader_sequence_number, message.sequence_number)
+        state.leader_time_ms = max(state.leader_time_ms, message.time_ms)
+        state.note_received(message.sequence_number, message.time_ms)
+        groups = held.add(message)
+        if held.size_bytes > self._config.record_bytes:
+            raise ResyncRequired("the records that the leader has written without rules exceed follow.record_bytes")
+        return groups
 
     def _record_progress(self) -> None:
         """Note that data has taken effect. Its arrival is not enough: each connection may fail at one record."""
@@ -424,10 +431,12 @@ class Follower:
             fetched = await self._fetch_dataset(draft)
             delta = await asyncio.to_thread(draft.compute_delta_from, self._dataset.store)
         assert fetched.snapshot_sequence_number is not None
-        # The leader keeps all records after its snapshot. If it cannot continue from one, it has been restored.
-        is_restored = fetched.snapshot_sequence_number <= self.replication_state.applied_sequence_number
         supersedes_files = await self._supersedes(
             fetched, self._leader_journal_epoch_id, self.replication_state.applied_sequence_number
+        )
+        # The leader keeps all records after its snapshot. If it cannot continue from one, it has been restored.
+        is_restored = (
+            not supersedes_files and fetched.snapshot_sequence_number <= self.replication_state.applied_sequence_number
         )
         await self.copy_keeper.prepare_replacement(delta, supersedes_files=supersedes_files)
         await scheduler.enqueue_replicated_delta(

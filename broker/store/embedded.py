@@ -20,6 +20,7 @@ from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
 from triplewire.broker.errors import Conflict, UpdateAlreadyApplied, UpdateTimedOut
 from triplewire.broker.journal.authors import encode_author
+from triplewire.broker.journal.record_kinds import RecordKind
 from triplewire.broker.model import (
     HISTORY_EDIT_PREFIX,
     Bindings,
@@ -307,12 +308,16 @@ class EmbeddedStore:
         self.dataset.ensure_writable()
         deriver = self.derivers.by_kind.get(kind)
         delta = compute_removal_delta(self.dataset.store, kind, self._pause) if deriver is None else deriver.recompute()
-        self._write_delta(delta, before_write, is_refusable=False)
+        self.write_derived_graphs(
+            delta, before_write, RecordKind.INFERENCE if kind is DerivedKind.INFERRED else RecordKind.UPDATE
+        )
 
-    def write_derived_graphs(self, delta: QuadDelta, before_write: BeforeWriteCallback) -> None:
+    def write_derived_graphs(
+        self, delta: QuadDelta, before_write: BeforeWriteCallback, kind: RecordKind = RecordKind.UPDATE
+    ) -> None:
         """Write a delta that derivers have computed, as one update. After a `BrokerError`, nothing has changed."""
         self.dataset.ensure_writable()
-        self._write_delta(delta, before_write, is_refusable=False)
+        self._write_delta(delta, before_write, is_refusable=False, author=kind.value)
 
     def prepare_graph_write(self, write: GraphStoreWrite) -> GraphStoreWrite:
         """Implement `Store.prepare_graph_write`."""
@@ -361,11 +366,16 @@ class EmbeddedStore:
         delta = add_implicitly_created_graphs(self.dataset.store, change.delta)
         self._keep_queries_running(delta)
         listener = self.dataset.record_listener
-        has_content = bool(delta or delta.displaced) or change.origin_client_id.startswith(HISTORY_EDIT_PREFIX)
+        has_content = bool(delta or delta.displaced or change.merged_records) or change.origin_client_id.startswith(
+            HISTORY_EDIT_PREFIX
+        )
         if listener is not None and has_content and not change.is_rollback:
             listener.wait_for_room()
         before_write(delta)
-        self.dataset.apply_replicated_delta(delta, change.sequence_number, allow_gap=change.allows_sequence_gap)
+        is_next = change.sequence_number - len(change.merged_records) == self.dataset.last_sequence_number + 1
+        self.dataset.apply_replicated_delta(
+            delta, change.sequence_number, allow_gap=change.allows_sequence_gap or is_next
+        )
         if listener is not None:
             listener.record_replay(change)
         if change.origin_client_id:

@@ -1,6 +1,7 @@
 """Naive histories: each query is evaluated before and after each record that `triplewire journal dump` prints.
 
-The model cannot predict the points by itself, because the broker chooses the order of its own updates.
+The model cannot predict the points by itself, because the broker chooses the order of its own updates. The records
+that a program has written without the rules count as one change, together with the inference that follows them.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ import json
 from collections import Counter
 from collections.abc import Callable
 from datetime import datetime
+from itertools import pairwise
 from typing import NamedTuple
 
 from triplewire.clients import cli
@@ -43,6 +45,10 @@ def _find_readings(view):
     ]
 
 
+def _find_uncopied(view):
+    return [(s, None, t) for s, t in view.pairs(":temperature") if t not in view.objects(s, view.copy_property)]
+
+
 HISTORIES = {
     # Inference adds and removes sensors, a trigger counts, and retention deletes the observations.
     "temperatures": History(
@@ -50,6 +56,8 @@ HISTORIES = {
         DEFAULT,
         lambda view: [(s, None, t) for s, t in view.pairs(":temperature") if s in view.subjects(TYPE, ":Sensor")],
     ),
+    # This has rows only while inference is off, and in the states whose inferred triples are out of date.
+    "uncopied": History("?key :temperature ?value FILTER NOT EXISTS { ?key COPY ?value }", DEFAULT, _find_uncopied),
     "counts": History("?key :count ?value", DEFAULT, lambda view: [(s, None, n) for s, n in view.pairs(":count")]),
     "readings": History(
         "GRAPH :m { ?o sosa:madeBySensor ?key ; sosa:resultTime ?time ; sosa:hasResult/qudt:value ?value }",
@@ -57,6 +65,16 @@ HISTORIES = {
         _find_readings,
     ),
 }
+
+
+class Moment(View):
+    """The dataset after a record, with the time and the author of that record, and the property that was inferred."""
+
+    def __init__(self, quads, copy_property, time_ms=None, author=""):
+        super().__init__(quads)
+        self.copy_property = copy_property
+        self.time_ms = time_ms
+        self.author = author
 
 
 class Point(NamedTuple):
@@ -83,7 +101,9 @@ class Histories:
         sender: The client whose write the next check sees. Unless it may write a graph, it replaces no point from it.
     """
 
-    def __init__(self, *, is_enabled):
+    def __init__(self, inference, *, is_enabled):
+        self._inference = inference
+        self._checked_copy_property = inference.copy_property
         self.is_enabled = is_enabled
         self.max_age = ""  # too long to delete anything; a reload that changes it opens the files again
         self.state = None
@@ -95,7 +115,9 @@ class Histories:
     def build_settings(self):
         return {
             name: {
-                "query": f"SELECT ?key ?value {'?time' * history.has_time} {{ {history.pattern} }}",
+                "query": f"SELECT ?key ?value {'?time' * history.has_time} {{ {history.pattern} }}".replace(
+                    "COPY", self._inference.copy_property
+                ),
                 "key": "key",
                 "value": "value",
                 "time": "time" * history.has_time,
@@ -111,29 +133,40 @@ class Histories:
             return
         state = self.state or State(0, ())
         records = _read_records(directory, state.sequence)
-        views = [View(parse_nquads(leader.download()))]
-        for record in reversed(records):
-            added, removed = (parse_nquads("\n".join(record[side])) for side in ("added", "removed"))
-            views.insert(0, View(views[0].quads.difference(added).union(removed)))
-        times_ms = [round(datetime.fromisoformat(record["time"]).timestamp() * 1000) for record in records]
+        moments = self._list_moments(records, frozenset(parse_nquads(leader.download())))
         fixed_points = {
             point[:3]
             for point in state.points
             if HISTORIES[point.history].has_time and not self.sender.may_write(HISTORIES[point.history].graph)
         }
         self.sender = OPERATOR
-        candidates = [[point for point in _list_points(views, times_ms, state.points) if point[:3] not in fixed_points]]
+        new_points = [point for point in _list_points(moments, state.points) if point[:3] not in fixed_points]
         if self.state is None:  # the history starts after the record of the start's inference, if there is one
-            candidates = [_list_points([View(()), *views[n:]], [None, *times_ms[n:]]) for n in (0, 1)]
+            first = int(len(moments) > 1 and "inference" in moments[1].author)
+            start = Moment(moments[first].quads, self._inference.copy_property)
+            new_points = _list_points([Moment((), ""), start, *moments[first + 1 :]])
         points, has_missing_period = _read_points(leader)
         assert not has_missing_period
-        matches = [new_points for new_points in candidates if _is_same(points, _merge(state.points, new_points))]
-        assert matches, f"the leader has {points}, instead of {_merge(state.points, candidates[0])}"
-        self._new_points = matches[0]
+        expected_points = _merge(state.points, new_points)
+        assert _is_same(points, expected_points), f"the leader has {points}, instead of {expected_points}"
+        self._new_points = new_points
         self.state = State(state.sequence + len(records), points)
         for client in CLIENTS:
             names = [history["name"] for history in json.loads(_get(leader, client, "/history").text)["histories"]]
             assert names == [name for name, history in HISTORIES.items() if client.may_read(history.graph)]
+
+    def _list_moments(self, records, quads):
+        """Return the dataset before some records and after each, given its quads after the last."""
+        moments, copy_property = [], self._inference.copy_property
+        for record in reversed(records):
+            time_ms = round(datetime.fromisoformat(record["time"]).timestamp() * 1000)
+            moments.insert(0, Moment(quads, copy_property, time_ms, record["author"] or record["client"][:12]))
+            added, removed = (parse_nquads("\n".join(record[side])) for side in ("added", "removed"))
+            quads = quads.difference(added).union(removed)
+            if "inference" in moments[0].author:
+                copy_property = self._checked_copy_property
+        self._checked_copy_property = self._inference.copy_property
+        return [Moment(quads, copy_property), *moments]
 
     def restart_follower(self, follower):
         """Expect further points on top of those that a restarted follower has now."""
@@ -156,11 +189,23 @@ class Histories:
         self._snapshot_count = snapshot_count
 
 
-def _list_points(views, times_ms, earlier_points=()):
+def _omit_outdated(moments):
+    """Leave out each state that was written without the rules, if only such states lie before the next inference."""
+    remaining, is_corrected = [], False
+    for moment in reversed([moment for moment in moments if not moment.author.startswith("history")]):
+        if is_corrected and moment.author in {"load", "end of inference"}:
+            continue
+        remaining.insert(0, moment)
+        is_corrected = "inference" in moment.author
+    return remaining
+
+
+def _list_points(moments, earlier_points=()):
     """Return the points for a series of states of the dataset, in their order."""
     points = []
-    for before, after, time_ms in zip(views, views[1:], times_ms, strict=False):
-        for name, history in HISTORIES.items():
+    for name, history in HISTORIES.items():
+        for before, after in pairwise(moments if history.has_time else _omit_outdated(moments)):
+            time_ms = after.time_ms
             old_rows, new_rows = Counter(history.find_rows(before)), Counter(history.find_rows(after))
             values = {}
             for key, time, value in sorted(new_rows - old_rows, key=lambda row: parse_integer(row[2])):

@@ -13,17 +13,19 @@ ROOMS = (":kitchen", ":floor", ":house")
 GRAPH_LISTS = ((":m", ":mCopy", ":loaded"), (":m", ":defaultCopy"), ())
 _SUBCLASS, _SUBPROPERTY = "rdfs:subClassOf", "rdfs:subPropertyOf"
 _OWN_RULE = "CONSTRUCT { ?thing :in ?whole } WHERE { ?thing :in ?part . ?part :partOf ?whole }"
+_COPYING_RULE = "CONSTRUCT { ?thing %s ?value } WHERE { ?thing :temperature ?value }"
 
 
 class Inference(Feature):
-    """The rule set `rdfs-plus`, and one rule from a file, for the default graph and usually for some named graphs."""
+    """The rule set `rdfs-plus`, and two rules from a file, for the default graph and usually for some named graphs."""
 
     def __init__(self):
         self.is_enabled = True  # this takes effect with a restart or a reload
         self.graphs = GRAPH_LISTS[0]  # likewise
+        self.copy_property = ":copy"  # likewise
 
     def build_settings(self, directory):
-        (directory / "site.rq").write_text(PROLOGUE + _OWN_RULE)
+        (directory / "site.rq").write_text(f"{PROLOGUE}{_OWN_RULE}\n{_COPYING_RULE % self.copy_property}")
         rules = ["rdfs-plus", str(directory / "site.rq")] if self.is_enabled else []
         graphs = list(map(expand, self.graphs))
         return {"inference": {"rules": rules, "graphs": graphs}}
@@ -53,14 +55,13 @@ class Inference(Feature):
         if not self.is_enabled:
             return ()
         default = _select_triples(asserted, DEFAULT)
-        known = _infer(default)
+        known = _infer(default, self.copy_property)
         quads = {(*triple, name) for triple in known - default for name in (DEFAULT, INFERRED)}
         for graph in self.graphs:
             own = _select_triples(asserted, graph)
             marker_graph = f"{INFERRED}:{expand(graph)}"
-            quads |= {
-                (*triple, name) for triple in _infer(default | own) - known - own for name in (graph, marker_graph)
-            }
+            inferred = _infer(default | own, self.copy_property) - known - own
+            quads |= {(*triple, name) for triple in inferred for name in (graph, marker_graph)}
         return quads
 
     def check_health(self, model, report):
@@ -73,15 +74,18 @@ def _select_triples(quads, graph):
 
 
 @lru_cache(maxsize=64)
-def _infer(triples):
+def _infer(triples, copy_property):
     """Return some triples together with their consequences."""
     quads = {(*triple, DEFAULT) for triple in triples}
-    while new := {(*triple, DEFAULT) for triple in _apply_rules(View(quads)) if not is_literal(triple[0])} - quads:
+    while (
+        new := {(*triple, DEFAULT) for triple in _apply_rules(View(quads), copy_property) if not is_literal(triple[0])}
+        - quads
+    ):
         quads |= new
     return {(s, p, o) for s, p, o, _ in quads if not is_blank(p)}
 
 
-def _apply_rules(view):
+def _apply_rules(view, copy_property):
     pairs = view.pairs
 
     def join(first, second):
@@ -100,3 +104,4 @@ def _apply_rules(view):
     yield from ((x, TYPE, c) for p, c in pairs("rdfs:domain") for x, _ in pairs(p))
     yield from ((y, TYPE, c) for p, c in pairs("rdfs:range") for _, y in pairs(p))
     yield from ((x, ":in", z) for x, z in join(":in", ":partOf"))
+    yield from ((x, copy_property, value) for x, value in pairs(":temperature"))

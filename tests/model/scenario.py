@@ -9,10 +9,12 @@ from http.client import HTTPException
 from itertools import count, filterfalse
 from typing import NamedTuple
 
+from triplewire.broker.config import Config, StoreConfig
+from triplewire.broker.server.stores import open_store
 from triplewire.clients import cli
 
 from .histories import Histories
-from .inference import GRAPH_LISTS, Inference
+from .inference import GRAPH_LISTS, INFERRED, SENSORS, Inference
 from .inputs import MeterInput
 from .mistakes import MISTAKES
 from .naive import CLIENTS, EDITOR, OPERATOR, Change, Model, RefusedError
@@ -38,6 +40,7 @@ from .writes import (
     HttpWrite,
     build_count_write,
     build_dataset_write,
+    build_insertion,
     draw_insertion,
     draw_quads,
     draw_write,
@@ -83,7 +86,7 @@ class Scenario:
         self._retention = Retention()
         self._model = Model([self._inference, self._triggers, self._retention, self._validation])
         self._leader_settings = self._follower_settings = None  # those that are in force
-        self._histories = Histories(is_enabled=rng.random() < 0.4)
+        self._histories = Histories(self._inference, is_enabled=rng.random() < 0.4)
         self._input = MeterInput(is_enabled=rng.random() < 0.4)
         self._data = self._name_path("data")
         self._has_leader_restarted = self._was_reload_refused = False
@@ -96,17 +99,7 @@ class Scenario:
         """Take random steps. With `restarts_follower`, a follower on disk is restarted after each of them."""
         self._start_leader()
         if restarts_follower or self._rng.random() < 0.25:
-            print("start a follower")
-            settings = self._build_settings() | {"follow": {"url": self._url(self._leader)}}
-            settings["inference"] = {}
-            if restarts_follower or self._rng.random() < 0.6:
-                flush_s = self._rng.choice([0.01, 30])
-                settings["store"] = {"data": str(self._name_path("copy")), "engine": "disk", "flush_s": flush_s}
-            else:
-                settings["store"] = {"history_directory": str(self._name_path("histories"))}
-            self._follower_settings = settings
-            self._follower.start(self._name_path("follower.toml"), settings, self._model.now_s)
-            self.subscribe()
+            self._start_follower(is_on_disk=restarts_follower or self._rng.random() < 0.6)
         self._send(self._leader, OPERATOR, draw_insertion(self._rng, self._model, 6))
         self.check()
         for method in self._rng.choices(list(STEP_WEIGHTS), list(STEP_WEIGHTS.values()), k=step_count):
@@ -116,6 +109,34 @@ class Scenario:
             if restarts_follower:
                 self.restart_follower_on_disk()
                 self.check()
+
+    def run_starts_and_reloads(self, step_count):
+        """Take only the steps that write without the rules or change them, with histories and usually a follower."""
+        self._histories.is_enabled = True
+        self._start_leader()
+        if self._rng.random() < 0.7:
+            self._start_follower(is_on_disk=False)
+        steps = [self.reload, self.restart, self.load_into_directory, self.start_without_settings, self.rename_copy]
+        for method in self._rng.choices([*steps, self.rename_copy], k=step_count):
+            temperature = (self._rng.choice(SENSORS), ":temperature", str(next(self._numbers)), DEFAULT)
+            self._send(self._leader, OPERATOR, build_insertion([temperature]))
+            self.check()
+            print(f"--- {method.__name__}")
+            method()
+            self.check()
+
+    def _start_follower(self, *, is_on_disk):
+        print("start a follower")
+        settings = self._build_settings() | {"follow": {"url": self._url(self._leader)}}
+        settings["inference"] = {}
+        if is_on_disk:
+            flush_s = self._rng.choice([0.01, 30])
+            settings["store"] = {"data": str(self._name_path("copy")), "engine": "disk", "flush_s": flush_s}
+        else:
+            settings["store"] = {"history_directory": str(self._name_path("histories"))}
+        self._follower_settings = settings
+        self._follower.start(self._name_path("follower.toml"), settings, self._model.now_s)
+        self.subscribe()
 
     def check(self):
         """Let the brokers and the model finish their work, and compare their datasets and subscriptions."""
@@ -261,6 +282,9 @@ class Scenario:
         if self._retention.is_enabled != had_retention:
             self._retention.restart()
         self._histories.max_age = rng.choice([self._histories.max_age, "", "P36500D"])
+        self._reload_brokers()
+
+    def _reload_brokers(self):
         history_settings = {"history": self._histories.build_settings()}
         self._leader_settings |= self._build_feature_settings(self._model.features) | history_settings
         for broker, settings in ((self._leader, self._leader_settings), (self._follower, self._follower_settings)):
@@ -270,6 +294,22 @@ class Scenario:
                 assert (report["result"], report["needs_restart"]) == ("applied", [])
         self._was_reload_refused = False
         self._model.apply(Change())
+
+    @step(2)
+    def rename_copy(self):
+        """Rename an inferred property in its rule and in a history, with one reload or start."""
+        if self._backups or not self._inference.is_enabled or not self._model.view.pairs(":temperature"):
+            return  # a backup has the earlier name
+        if self._rng.random() < 0.5:
+            self._inference.copy_property = f":copy{next(self._numbers)}"
+            self._reload_brokers()
+            return
+        self._stop_leader()
+        self._inference.copy_property = f":copy{next(self._numbers)}"
+        if self._rng.random() < 0.5:
+            self._give_up_shapes()
+            self._load([self._draw_file()], "--data", self._data)
+        self._start_leader(may_change_rules=False)
 
     @step(3)
     def reload_with_mistake(self):
@@ -327,6 +367,14 @@ class Scenario:
     def restart(self):
         self._stop_leader()
         self._start_leader()
+
+    @step(1.5)
+    def start_without_settings(self):
+        """Let a broker without rules and histories remove the inferred triples, and start the leader again."""
+        if any(quad[3] == INFERRED for quad in self._model.view.quads):
+            self._stop_leader()
+            open_store(Config(store=StoreConfig(data=str(self._data)))).close()
+            self._start_leader()
 
     @step(8)
     def restart_follower_on_disk(self):

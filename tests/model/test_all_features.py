@@ -6,6 +6,7 @@ The model (`naive.py` and one module for each feature) is plain Python that shar
 
 from __future__ import annotations
 
+import contextlib
 import shutil
 import socket
 from random import Random
@@ -42,20 +43,29 @@ def port():
 @pytest.mark.parametrize("seed", range(examples(250)))
 @pytest.mark.hypothesis
 def test_brokers_equal_the_naive_model_after_each_step(seed, brokers, port, tmp_path):
-    run_scenario(seed, brokers, port, tmp_path, STEP_COUNTS[seed % len(STEP_COUNTS)])
+    with open_scenario(seed, brokers, port, tmp_path) as scenario:
+        scenario.run(STEP_COUNTS[seed % len(STEP_COUNTS)])
 
 
 @pytest.mark.parametrize("seed", range(examples(100)))
 @pytest.mark.hypothesis
 def test_follower_on_disk_equals_the_naive_model_after_each_restart(seed, brokers, port, tmp_path):
-    run_scenario(seed, brokers, port, tmp_path, 4, restarts_follower=True)
+    with open_scenario(seed, brokers, port, tmp_path) as scenario:
+        scenario.run(4, restarts_follower=True)
 
 
-def run_scenario(seed, brokers, port, tmp_path, step_count, **options):
+@pytest.mark.parametrize("seed", range(examples(60)))
+@pytest.mark.hypothesis
+def test_histories_equal_the_naive_model_after_loads_and_changes_of_rules(seed, brokers, port, tmp_path):
+    with open_scenario(seed, brokers, port, tmp_path) as scenario:
+        scenario.run_starts_and_reloads(5)
+
+
+@contextlib.contextmanager
+def open_scenario(seed, brokers, port, tmp_path):
     leader, follower = brokers
     try:
-        scenario = Scenario(Random(seed), tmp_path, leader, follower, port)
-        scenario.run(step_count, **options)
+        yield Scenario(Random(seed), tmp_path, leader, follower, port)
         follower.stop()
         leader.stop()
     except BaseException:

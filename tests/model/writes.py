@@ -39,7 +39,10 @@ def draw_write(rng, model):
 
 
 def draw_insertion(rng, model, part_count=None):
-    quads = draw_quads(rng, model, part_count)
+    return build_insertion(draw_quads(rng, model, part_count))
+
+
+def build_insertion(quads):
     return _update(f"INSERT DATA {{ {format_quads(quads)} }}", lambda *_: Change(inserted=rename_blank_nodes(quads)))
 
 

@@ -14,6 +14,7 @@ from triplewire.broker.history.storage.spool import Spool
 
 from .change import BATCH_BYTES, Change, estimate_bytes
 from .file import HistoryFile
+from .outdated_spans import OutdatedSpans
 
 
 class LiveRecord(NamedTuple):
@@ -32,6 +33,7 @@ class Backlog:
         end_time_ms: The time for the points of a reconciliation.
         past_changes: The changes of the replayed records.
         live_records: The records after those.
+        spans: The records among all those whose inferred triples were out of date.
         present_rows: The rows with which to reconcile the file, if it needs that.
         has_gap: Whether the journal does not continue where the file ends, so that the changes are of no use.
         missing_period: The period of that gap, or the one before a new file on a shared journal.
@@ -49,6 +51,7 @@ class Backlog:
     end_time_ms: int
     past_changes: Iterable[Change] = ()
     live_records: Spool[LiveRecord] = field(default_factory=Spool)
+    spans: OutdatedSpans = field(default_factory=OutdatedSpans)
     present_rows: PresentRows | None = None
     has_gap: bool = False
     missing_period: Period | None = None
@@ -73,7 +76,8 @@ class Backlog:
             file.require_reconciliation(self.definition.graphs, self.definition.fingerprint)
         if file.position is not None and not self.has_gap:
             if rows is not None:
-                file.correct(self._list_changes(check_canceled), None if self.doubtful_period else rows)
+                is_complete = not (self.doubtful_period or self.spans.omits_changes)
+                file.correct(self._list_changes(check_canceled), rows if is_complete else None)
             self._append_changes(file, file.position.sequence, check_canceled)
         if rows is not None:
             self._reconcile(file, rows)
@@ -82,6 +86,10 @@ class Backlog:
         self.is_written.set()
 
     def _list_changes(self, check_canceled: Callable[[], None]) -> Iterator[Change]:
+        changes = self._list_changes_of_records(check_canceled)
+        return self.spans.apply(changes, has_time=self.definition.time_index is not None)
+
+    def _list_changes_of_records(self, check_canceled: Callable[[], None]) -> Iterator[Change]:
         for change in self.past_changes:
             check_canceled()
             yield change

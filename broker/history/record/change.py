@@ -76,3 +76,10 @@ def estimate_bytes(change: Change) -> int:
     for key, _, value in chain(change.points, change.removed_points, change.displaced_points):
         size += _BYTES_PER_POINT + len(key) + len(value[2] or "")
     return size
+
+
+def sort_by_value(points: list[KeyedPoint]) -> list[KeyedPoint]:
+    """Order points alike on every broker, because the last of two values for one key and time stays."""
+    if len(points) > 1:
+        points.sort(key=lambda point: (point[2][1] is not None, point[2][1] or 0.0, point[2][0], point[2][2] or ""))
+    return points

@@ -16,7 +16,7 @@ from triplewire.broker.runtime.sqlite import translate_sqlite_errors
 from triplewire.spu.dataflow.network import Network
 from triplewire.spu.dataflow.unit import DataflowSpu
 
-from .change import Change
+from .change import Change, sort_by_value
 from .skipped_rows import SkippedRowMonitor
 from .views import PatchedView
 
@@ -120,7 +120,7 @@ class PointTracker:
 
     def convert_removed_rows(self, rows: BindingsDelta) -> list[KeyedPoint]:
         """Return the points that the removed rows had."""
-        return _sort_by_value([*filter(None, map(self._convert_row, rows.removed.elements()))])
+        return sort_by_value([*filter(None, map(self._convert_row, rows.removed.elements()))])
 
     def add_counts(self, other: PointTracker) -> None:
         """Include the counters of a tracker that has worked for the same history."""
@@ -165,7 +165,7 @@ class PointTracker:
             self.skipped_rows.record_skipped(len(rows), skipped_count, rows[converted.index(None)])
         else:
             self.skipped_rows.share.record(len(rows), 0)
-        return _sort_by_value([*filter(None, converted)])
+        return sort_by_value([*filter(None, converted)])
 
     def _convert_row(self, row: Row) -> KeyedPoint | None:
         time_index = self._definition.time_index
@@ -184,10 +184,3 @@ class PointTracker:
                 return None
             texts.append(str(term))
         return "\t".join(texts)
-
-
-def _sort_by_value(points: list[KeyedPoint]) -> list[KeyedPoint]:
-    """Order points alike on every broker, because the last of two values for one key and time stays."""
-    if len(points) > 1:
-        points.sort(key=lambda point: (point[2][1] is not None, point[2][1] or 0.0, point[2][0], point[2][2] or ""))
-    return points

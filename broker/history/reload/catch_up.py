@@ -20,6 +20,7 @@ from triplewire.broker.history.record.views import LaterWrites, PastView
 from triplewire.broker.history.storage.spool import Spool
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.record import JournalRecord
+from triplewire.broker.journal.record_kinds import RecordKind
 from triplewire.broker.runtime.sqlite import translate_sqlite_errors
 from triplewire.broker.store.embedded import EmbeddedStore
 
@@ -94,6 +95,7 @@ class CatchUp:
         self._store = store
         self._source = source
         self._later_writes = later_writes
+        self._recorded_sequence = 0  # the last record that the file has, under any definition
         self._quad_count = store.dataset.deleted_quad_tracker.current_quad_count  # before the first replayed record
 
     def run(self, check_canceled: Callable[[], None], *, is_open: bool) -> bool:
@@ -107,11 +109,15 @@ class CatchUp:
         file, backlog = self._file, self._backlog
         self.replaces_points = not file.fingerprint  # only now, because an earlier switch clears it for a while
         start = self._end if is_open else file.position
+        is_changed = not backlog.definition.has_same_meaning(file.fingerprint)
+        backlog.spans.has_new_query = is_changed
+        # A killed broker's last records, and those of another broker, were written while the history was on.
+        backlog.spans.was_closed = not (is_open or file.was_interrupted or self._source.is_shared)
+        self._recorded_sequence = 0 if start is None else start.sequence
         if start is None:
             if self._source.is_shared and self._end.sequence:
                 backlog.missing_period = Period.between_records(0, backlog.end_time_ms)
             return True
-        is_changed = not backlog.definition.has_same_meaning(file.fingerprint)
         if is_changed and file.fingerprint:
             log.warning("history %s has a new query, key, value or time; its earlier points remain", self._name)
         if not self._is_in_journal(start):
@@ -204,11 +210,23 @@ class CatchUp:
                     view.revert_later_writes()
                     if record.sequence_number > self.last_needed_sequence:
                         self._add_surplus_record(record, view)
-                    elif (change := self._compute_change(record, view)) is not None:
-                        change.position = Position(record.sequence_number, record.time_ms)
-                        changes.add(change)
+                    else:
+                        self._add_record(record, view, changes)
         self.tracker.reset()
         self._backlog.past_changes = changes
+
+    def _add_record(self, record: JournalRecord, view: PastView, changes: Spool[Change]) -> None:
+        position = Position(record.sequence_number, record.time_ms)
+        if (change := self._compute_change(record, view)) is not None:
+            change.position = position
+            changes.add(change)
+        kind = RecordKind.from_origin(record.receipt_and_client)
+        spans = self._backlog.spans
+        if kind.is_recomputation:
+            is_relevant = bool(self.tracker.select_relevant_quads(record.to_quad_delta()))
+            spans.add_recomputation(kind, position, change, is_live=False, is_relevant=is_relevant)
+        else:
+            spans.add_record(kind, position, is_live=False, is_recorded=position.sequence <= self._recorded_sequence)
 
     def _add_surplus_record(self, record: JournalRecord, view: PastView) -> None:
         delta = record.to_quad_delta()

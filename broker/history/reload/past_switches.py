@@ -11,13 +11,14 @@ from triplewire.broker.history.definition import HistoryDefinition
 from triplewire.broker.history.meaning import is_same_meaning
 from triplewire.broker.history.points import Position
 from triplewire.broker.history.record.file import HistoryFile
+from triplewire.broker.journal.record_kinds import RecordKind
 
 from .catch_up import RecordSource
-from .redefinition import Redefinition
+from .redefinition import Redefinition, RedefinitionReader
 
 
 class PastSwitch(NamedTuple):
-    """A redefinition in the journal, with the position of its record and that of the record before."""
+    """A redefinition in the journal, with the position of the record at which it takes effect, and the one before."""
 
     redefinition: Redefinition
     position: Position
@@ -43,18 +44,37 @@ def find_switches(
     if start.sequence >= last_sequence:
         return []
     switches, previous_position = [], start
+    reader = RedefinitionReader()
     try:
         with contextlib.closing(source.read_records(start.sequence + 1, last_sequence, start.time_ms)) as records:
             for record in records:
                 check_canceled()
                 position = Position(record.sequence_number, record.time_ms)
-                redefinition = Redefinition.decode(record.history_edit)
-                if redefinition is not None and redefinition.history == name:
+                if (redefinition := reader.read(record.receipt_and_client).get(name)) is not None:
                     switches.append(PastSwitch(redefinition, position, previous_position))
                 previous_position = position
     except Gone:
         return []
     return switches
+
+
+def find_end_of_run(
+    start: Position, end: Position, source: RecordSource, check_canceled: Callable[[], None]
+) -> Position:
+    """Return the last record up to `end` before another program, or a broker without the rules, began to write."""
+    if start.sequence >= end.sequence:
+        return end
+    position = start
+    with (
+        contextlib.suppress(Gone),
+        contextlib.closing(source.read_records(start.sequence + 1, end.sequence, start.time_ms)) as records,
+    ):
+        for record in records:
+            check_canceled()
+            if RecordKind.from_origin(record.receipt_and_client) in {RecordKind.LOAD, RecordKind.END_OF_INFERENCE}:
+                return position
+            position = Position(record.sequence_number, record.time_ms)
+    return end
 
 
 def plan_stages(own: HistoryDefinition, file: HistoryFile, switches: list[PastSwitch]) -> list[Stage]:

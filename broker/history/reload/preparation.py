@@ -14,6 +14,9 @@ An open history keeps recording with its earlier definition until step 4. So eac
 and a refused reload leaves no trace. Where nothing would have to be undone, as in a new file, the thread writes its
 results before step 4, so that they do not hold up the queue.
 
+If the same settings change the inferred triples, step 4 follows the record of that change, and nothing that the record
+can affect is written early. So the new query meets only the new rules, and the old query only the old ones.
+
 A switch at another broker's record (`peers.py`) lies in the past when step 3 runs. So instead of step 4, `finish_at`
 takes the scanned rows back to that record.
 """
@@ -26,7 +29,7 @@ from collections.abc import Callable
 from functools import partial
 from itertools import chain
 
-from triplewire.broker.errors import Overloaded
+from triplewire.broker.errors import BrokerError, Overloaded
 from triplewire.broker.history.definition import HistoryDefinition
 from triplewire.broker.history.edit.edits import Edit
 from triplewire.broker.history.points import Position
@@ -36,6 +39,7 @@ from triplewire.broker.history.record.file import HistoryFile
 from triplewire.broker.history.record.tracker import PointTracker
 from triplewire.broker.history.record.views import LaterWrites, PresentView
 from triplewire.broker.history.storage.spool import Spool
+from triplewire.broker.journal.record_kinds import RecordKind
 from triplewire.broker.model import QuadDelta, Row
 from triplewire.broker.store.embedded import EmbeddedStore
 from triplewire.broker.store.evaluator import PointInTimeDatasetView
@@ -49,13 +53,21 @@ log = logging.getLogger("triplewire.broker.history")
 class Preparation:
     """The work for one history. Create it on the core thread. Its steps run one after another.
 
+    A file that `is_open` belongs to a history, which gets all records anyway, but under the earlier definition.
+
     Attributes:
         tracker: The dataflow that follows the dataset, and that the history takes over.
         backlog: What the file is to get.
     """
 
     def __init__(
-        self, definition: HistoryDefinition, file: HistoryFile, store: EmbeddedStore, source: RecordSource
+        self,
+        definition: HistoryDefinition,
+        file: HistoryFile,
+        store: EmbeddedStore,
+        source: RecordSource,
+        *,
+        is_open: bool,
     ) -> None:
         self.definition = definition
         self.file = file
@@ -70,6 +82,8 @@ class Preparation:
         self._snapshot: PointInTimeDatasetView | None = None
         self._failure = ""
         self._is_following = True
+        self._is_open = is_open
+        self._is_new = file.position is None
         self._switch_time_ms = 0
 
     def _create_backlog(self) -> Backlog:
@@ -91,14 +105,15 @@ class Preparation:
 
     # --- on the core thread -------------------------------------------------------------------------------------
 
-    def follow_record(self, delta: QuadDelta, edit: Edit | None, position: Position) -> None:
+    def follow_record(self, delta: QuadDelta, origin: str, position: Position) -> None:
         """Take a record that has just been applied to the dataset. This never raises."""
         if self._failure or not self._is_following:
             return
         self._position = position
         try:
-            self._later_writes.add(self.tracker.select_relevant_quads(delta))
-            if edit is not None:
+            relevant_delta = self.tracker.select_relevant_quads(delta)
+            self._later_writes.add(relevant_delta)
+            if (edit := Edit.decode(origin)) is not None:
                 if edit.history == self.definition.name:
                     self._live_records.add(LiveRecord(Change(position.time_ms, edit=edit, position=position), []))
                 return
@@ -107,6 +122,11 @@ class Preparation:
                 change.position = position
                 removed_points = [] if rows is None else self.tracker.convert_removed_rows(rows)
                 self._live_records.add(LiveRecord(change, removed_points))
+            kind, spans = RecordKind.from_origin(origin), self.backlog.spans
+            if kind.is_recomputation:
+                spans.add_recomputation(kind, position, change, is_live=True, is_relevant=bool(relevant_delta))
+            else:  # an open history records an update with its earlier definition, and a new one begins after it
+                spans.add_record(kind, position, is_live=True, is_recorded=self._is_open or self._is_new)
         except Exception as error:  # noqa: BLE001 - the update is written, and must not appear to have failed
             self.fail(f"the changed rows of an update are unknown: {error}")
 
@@ -134,6 +154,31 @@ class Preparation:
         """Give the present rows the time of a `Redefinition`, as the other brokers do."""
         self._switch_time_ms = position.time_ms
 
+    def include_inference(self, *, is_redefined: bool) -> None:
+        """Make sure that `finish` succeeds, after the record of a recomputation that cannot be taken back."""
+        if is_redefined:
+            self.switch_at(self._position)
+        if not self._failure:
+            return
+        # The record has changed too many rows for the dataflow.
+        self._failure = ""
+        self.tracker.reset()
+        unknown_change = Change(self._position.time_ms, needs_reconciliation=True, position=self._position)
+        self._live_records.add(LiveRecord(unknown_change, []))
+        self.backlog.spans.add_recomputation(
+            RecordKind.INFERENCE, self._position, unknown_change, is_live=True, is_relevant=True
+        )
+        try:
+            self.scan_rows(lambda: None)
+        except BrokerError as error:
+            self.leave_to_next_start(error)
+
+    def leave_to_next_start(self, error: BrokerError) -> None:
+        """Make sure that `finish` succeeds, with a backlog that only marks the file for a reconciliation."""
+        self._failure = ""
+        self.tracker.error = f"the rows of its new query are unknown: {error}"
+        self.backlog.is_incomplete = True
+
     def finish(self) -> Backlog:
         """Return all that the file lacks up to the latest record. Raise `Overloaded` if that is unknown."""
         self._advance_backlog()
@@ -144,10 +189,10 @@ class Preparation:
 
     # --- in a thread --------------------------------------------------------------------------------------------
 
-    def replay_records(self, check_canceled: Callable[[], None], *, is_open: bool) -> bool:
+    def replay_records(self, check_canceled: Callable[[], None]) -> bool:
         """Compute the changes of the earlier records, and return whether the file must also be reconciled."""
         with contextlib.closing(self._later_writes):
-            return self._catch_up.run(check_canceled, is_open=is_open)
+            return self._catch_up.run(check_canceled, is_open=self._is_open)
 
     def limit_replay(self, last_sequence: int) -> None:
         """Let `replay_records` leave out the changes after a record that is to be passed to `finish_at`."""
@@ -160,6 +205,7 @@ class Preparation:
         if backlog.has_gap:  # the file continues with the present values
             return
         backlog.end = position
+        backlog.spans.forget_live_records()
         backlog.end_time_ms = position.time_ms or backlog.end_time_ms
         if (rows := backlog.present_rows) is None:
             return
@@ -195,6 +241,12 @@ class Preparation:
         self.raise_if_failed()
         self.backlog.write_to(self.file, check_canceled)
         self.backlog = self._create_backlog()
+
+    def start_new_file(self) -> None:
+        """Give a new file its position without any points, in place of `write_early`."""
+        backlog = self.backlog
+        self.file.append([Change(backlog.end_time_ms, missing_period=backlog.missing_period)], backlog.end)
+        backlog.missing_period = None
 
     def release_snapshot(self) -> None:
         """Give back the reader process, if there is one."""

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
 from triplewire.broker.errors import Conflict, InvalidSetting, RequestTooLarge
+from triplewire.broker.journal.record_kinds import RecordKind
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import DerivedKind
 from triplewire.broker.store.embedded import EmbeddedStore
@@ -44,10 +45,7 @@ def start_derivers(store: EmbeddedStore, config: Config, sections: DeriverSectio
     """
     swap = DeriverSwap(store, config, sections, ())
     swap.compute(is_start=True)
-    # A leader's records include the derived graphs. On Kafka, each new writer recomputes them (`Automation`).
-    if not (config.follow.url or config.journal.kafka):
-        with store.store_lock:
-            swap.write(ignore_before_write, is_start=True)
+    swap.write_at_start()
     swap.install()
 
 
@@ -64,12 +62,17 @@ class DeriverSwap:
 
     Call `compute`, then `write` if this broker writes its own derived graphs, and `install`. After an error, call
     `discard`. The store must not change in between.
+
+    Attributes:
+        record_kind: The kind of the record that `write` appends, once the change is computed.
     """
 
     def __init__(
         self, store: EmbeddedStore, config: Config, sections: DeriverSections, unchanged_sections: Container[str]
     ) -> None:
         self._store = store
+        self.record_kind = RecordKind.UPDATE
+        self._has_histories = any(section.is_enabled for section in config.history.values())
         self._is_follower = bool(config.follow.url)
         self._is_on_kafka = bool(config.journal.kafka)
         self._reasoner = (
@@ -95,6 +98,8 @@ class DeriverSwap:
             if not self._is_follower:
                 with _explain_limit(DerivedKind.INFERRED):
                     self._delta = self._compute_inferred_triples(is_start=is_start)
+                if self._delta:
+                    self.record_kind = self._choose_record_kind()
             if self._is_follower or (is_start and self._is_on_kafka):
                 if self._validator is not None:
                     self._validator.count_stored_results()
@@ -104,6 +109,15 @@ class DeriverSwap:
             else:
                 with _explain_limit(DerivedKind.REPORT):
                     self._delta = self._add_reports(self._validator, is_start=is_start)
+
+    def _choose_record_kind(self) -> RecordKind:
+        if self._reasoner is None:
+            return RecordKind.INFERENCE if self._has_histories else RecordKind.END_OF_INFERENCE
+        store = self._store.dataset.store
+        for graph in DerivedKind.INFERRED.list_graphs(store).values():
+            if next(store.quads_for_pattern(None, None, None, graph), None) is not None:
+                return RecordKind.INFERENCE
+        return RecordKind.FIRST_INFERENCE
 
     def _add_reports(self, validator: Validator, *, is_start: bool) -> QuadDelta:
         is_data_unchanged = is_start and not self._delta
@@ -124,8 +138,15 @@ class DeriverSwap:
             if old is not None:
                 old.remove_stamp()
         if self._delta or not is_start:  # after a start on a full disk, the store may refuse even an empty change
-            self._store.write_derived_graphs(self._delta, before_write)
+            self._store.write_derived_graphs(self._delta, before_write, self.record_kind)
         self._is_written = True
+
+    def write_at_start(self) -> None:
+        """Write the computed change to a store without subscriptions, if that is up to this broker."""
+        # A leader's records include the derived graphs. On Kafka, each new writer recomputes them (`Automation`).
+        if not (self._is_follower or self._is_on_kafka):
+            with self._store.store_lock:
+                self.write(ignore_before_write, is_start=True)
 
     def install(self) -> None:
         """Apply the new rules and shapes to all further updates."""

@@ -14,7 +14,7 @@ from triplewire.broker.errors import ConfigError, InvalidSetting, NotTheJournalW
 from triplewire.broker.model.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.telemetry.section_totals import SectionTotals
 
-from .deriver_swap import DeriverSections, DeriverSwap, start_derivers
+from .deriver_swap import DeriverSections, DeriverSwap
 from .part import Part, PartContext, Transition
 from .section_digests import SectionDigests, digest_file
 
@@ -101,29 +101,34 @@ class _DeriversChange(Change):
         self._totals = totals
         self._sections = sections
         self._transition = transition
+        self._swap: DeriverSwap | None = None
 
-    def rehearse(self) -> None:
-        if self._transition.reason is not Reason.START:
-            swap = DeriverSwap(self._store, self._transition.config, self._sections, self._transition.changes.unchanged)
-            try:
-                swap.compute()
-            finally:
-                swap.discard()
+    def rehearse(self, transaction: Transaction) -> None:
+        self._compute(transaction)
+
+    def _compute(self, transaction: Transaction) -> DeriverSwap:
+        """Compute the derived graphs, once for the rehearsal and the commit. No quad changes between the two."""
+        if self._swap is None:
+            is_start = self._transition.reason is Reason.START
+            unchanged = () if is_start else self._transition.changes.unchanged
+            self._swap = DeriverSwap(self._store, self._transition.config, self._sections, unchanged)
+            transaction.undo.callback(self._swap.discard)
+            self._swap.compute(is_start=is_start)
+            transaction.will_infer = self._swap.record_kind.is_recomputation
+        return self._swap
 
     def commit(self, transaction: Transaction) -> None:
-        config = self._transition.config
+        swap = self._compute(transaction)
         if self._transition.reason is Reason.START:  # what a start writes does not count as an update
-            start_derivers(self._store, config, self._sections)
-        else:
-            swap = DeriverSwap(self._store, config, self._sections, self._transition.changes.unchanged)
-            transaction.undo.callback(swap.discard)
-            swap.compute()
-            if not config.follow.url:
-                with contextlib.suppress(NotTheJournalWriter):  # this broker recomputes when it takes over
-                    transaction.outcome = self._context.engine.core.execute_write(swap.write)
-            swap.install()
+            swap.write_at_start()
+        elif not self._transition.config.follow.url:
+            with contextlib.suppress(NotTheJournalWriter):  # this broker recomputes when it takes over
+                transaction.outcome = self._context.engine.core.execute_write(swap.write)
+        swap.install()
         # The derived graphs are written, so the commits of the later `PARTS` must not fail.
         transaction.make_final()
+        for callback in transaction.after_inference:
+            callback()
 
     def adopt(self) -> None:
         for name, deriver in (

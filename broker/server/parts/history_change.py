@@ -17,10 +17,11 @@ from triplewire.broker.history.record.change import Change as FileChange
 from triplewire.broker.history.record.file import HistoryFile
 from triplewire.broker.history.reload.catch_up import RecordSource
 from triplewire.broker.history.reload.inspection import Findings, check_file, check_key_names, check_query, inspect_rows
-from triplewire.broker.history.reload.past_switches import Stage, find_switches, plan_stages
+from triplewire.broker.history.reload.past_switches import Stage, find_end_of_run, find_switches, plan_stages
 from triplewire.broker.history.reload.preparation import Preparation
 from triplewire.broker.history.reload.row_scan import limit_duration
 from triplewire.broker.history.switch import HistorySwitch
+from triplewire.broker.model.derived_graphs import DerivedKind
 from triplewire.broker.model.lifecycle import Change, Reason, Transaction
 from triplewire.broker.model.writer_definitions import WriterDefinitions
 from triplewire.broker.runtime.tasks import run_in_worker
@@ -193,13 +194,27 @@ class HistoryChange(Change):
         preparation = await engine.compute_on_core(
             lambda: self._switch.start_preparation(definition, self._create_source())
         )
-        needs_rows = await self._run(preparation, is_open=is_open)
+        needs_rows = await self._run(preparation)
         if self._is_writer and name in await engine.compute_on_core(self._list_redefined_names):
             return  # the file changes at the record of the redefinition
+        if (needs_rows or preparation.backlog.spans.may_grow) and await engine.compute_on_core(self._may_infer):
+            if file.position is None:
+                await engine.compute_on_core(self._recorder.wait_for_commits)
+                await asyncio.to_thread(preparation.start_new_file)
+            return  # the rows are known only when the commit has written the inferred triples
         # A refused reload must not leave the points of its query in an existing file.
         if self._is_start or file.position is None or not (is_open or needs_rows):
             await engine.compute_on_core(self._recorder.wait_for_commits)
             await asyncio.to_thread(preparation.write_early, self._transition.check_canceled)
+
+    def _may_infer(self) -> bool:
+        """Return whether the commit of these settings may change the inferred triples."""
+        if not self._is_writer or not self._is_start:
+            return self._is_writer and self._transition.changes.affect("inference")
+        with self._store.store_lock:
+            return bool(
+                self._transition.config.inference.rules or DerivedKind.INFERRED.list_graphs(self._store.dataset.store)
+            )
 
     def _list_redefined_names(self) -> list[str]:
         return [redefinition.history for redefinition in self._switch.list_redefinitions()]
@@ -230,7 +245,10 @@ class HistoryChange(Change):
         if file.was_interrupted and self._is_start and not source.is_shared:
             earlier = await run_in_worker(self._worker, partial(own.with_meaning, file.fingerprint))
             if earlier is not None and earlier is not own:
-                await self._run_stage(Stage(earlier, end), file)
+                find_end = partial(
+                    find_end_of_run, file.position or start, end, source, self._transition.check_canceled
+                )
+                await self._run_stage(Stage(earlier, await run_in_worker(self._worker, find_end)), file)
 
     async def _run_stage(self, stage: Stage, file: HistoryFile) -> None:
         engine = self._context.engine
@@ -244,19 +262,18 @@ class HistoryChange(Change):
             lambda: self._switch.start_preparation(stage.definition, self._create_source())
         )
         preparation.limit_replay(stage.end.sequence)
-        await self._run(preparation, is_open=False)
+        await self._run(preparation)
         await engine.compute_on_core(preparation.stop_following)
         await asyncio.to_thread(preparation.finish_at, stage.end)
         await asyncio.to_thread(preparation.write_early, self._transition.check_canceled)
 
-    async def _run(self, preparation: Preparation, *, is_open: bool) -> bool:
+    async def _run(self, preparation: Preparation) -> bool:
         create_scan_check = None if self._is_start else partial(self._create_abort_check, preparation.definition.name)
         return await run_preparation(
             preparation,
             self._context.engine,
             self._worker,
             self._transition.check_canceled,
-            is_open=is_open,
             create_scan_check=create_scan_check,
         )
 
@@ -273,14 +290,22 @@ class HistoryChange(Change):
         """Pass all further records to the new histories. A writer first tells the other brokers to do the same."""
         transaction.undo.callback(self._switch.undo)
         if not self._is_writer:
+            self._switch.announce()
             self._switch.commit()
             return
-        if redefinitions := self._switch.list_redefinitions():
-            transaction.rehearse()  # the records cannot be taken back
+        transaction.rehearse()  # the records cannot be taken back
         try:
-            self._switch.commit(redefinitions)
+            self._switch.announce(self._switch.list_redefinitions(), awaits_inference=transaction.will_infer)
         finally:
             self._committed_at_sequence = self._store.dataset.last_sequence_number
+        if transaction.will_infer:
+            transaction.after_inference.append(self._commit_after_inference)
+        else:
+            self._switch.commit()
+
+    def _commit_after_inference(self) -> None:
+        self._switch.commit_after_inference()
+        self._committed_at_sequence = self._store.dataset.last_sequence_number
 
     def adopt(self) -> None:
         """Allow the histories' writers to apply the new definitions to their files."""

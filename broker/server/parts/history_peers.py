@@ -95,7 +95,7 @@ class PeerTasks:
         while not preparation.backlog.is_next.is_set():  # noqa: ASYNC110 - the event belongs to a thread
             await asyncio.sleep(_QUEUE_POLL_INTERVAL_S)
         check = self._check_canceled
-        await run_preparation(preparation, engine, self._worker, check, is_open=True, create_scan_check=lambda: check)
+        await run_preparation(preparation, engine, self._worker, check, create_scan_check=lambda: check)
         await engine.compute_on_core(preparation.stop_following)
         await run_in_worker(self._worker, partial(preparation.finish_at, switch.position))
         preparation.backlog.is_decided.set()

@@ -17,7 +17,6 @@ async def run_preparation(
     worker: WorkerThreads,
     check_canceled: Callable[[], None],
     *,
-    is_open: bool,
     create_scan_check: Callable[[], Callable[[], None]] | None,
 ) -> bool:
     """Replay the records, and scan the rows if the file must be reconciled. Return whether it must.
@@ -25,7 +24,7 @@ async def run_preparation(
     `create_scan_check` returns the check that cancels the reader process of the scan. With None, as before the broker
     serves, the scan holds the store's lock instead.
     """
-    needs_rows = await run_in_worker(worker, partial(preparation.replay_records, check_canceled, is_open=is_open))
+    needs_rows = await run_in_worker(worker, partial(preparation.replay_records, check_canceled))
     if needs_rows:
         if create_scan_check is not None and engine.require_embedded_store().query_evaluator is not None:
             await engine.compute_on_core(partial(preparation.take_snapshot, create_scan_check()))

@@ -19,7 +19,7 @@ from .summaries import SummariesPart
 # otherwise before the connectors.
 PARTS: tuple[type[Part[Any]], ...] = (
     PrefixesPart,  # first, because the others may use a new prefix
-    HistoriesPart,  # before any write, so that the new queries record it
+    HistoriesPart,  # before any write, so that the new queries record it, and the old ones do not
     DeriversPart,  # its write cannot be undone
     AutomationPart,  # its triggers run on the new derived graphs
     NamedUpdatesPart,

@@ -160,7 +160,7 @@ class SettingsApplier:
     async def _commit(self, changes: Collection[Change]) -> None:
         def rehearse_all() -> None:
             for change in changes:
-                change.rehearse()
+                change.rehearse(transaction)
 
         transaction = Transaction(rehearse=rehearse_all)
         config_errors: list[ConfigError] = []  # the core thread passes on only a `BrokerError`

@@ -65,13 +65,14 @@ class Site:
                 source = RecordSource.from_own_journal(self._store.dataset.persistent_storage.journal)
                 preparation = switch.start_preparation(definitions[name], source)
                 write()
-                if preparation.replay_records(write, is_open=name in self._recorder.histories):
+                if preparation.replay_records(write):
                     preparation.take_snapshot(lambda: None)
                     write()
                     preparation.scan_rows(write)
                 if preparation.file.position is None:
                     preparation.write_early(write)
                 self.write(5 * write_count)
+            switch.announce()
             switch.commit()
             if is_refused:
                 switch.undo()
