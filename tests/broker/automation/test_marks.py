@@ -117,6 +117,7 @@ def test_daily_run_is_due_again_if_its_hours_have_returned_during_a_stop(tmp_pat
             assert broker.select(TICKETS) == ["always", *["day"] * (tickets if hours else 1)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("stopped_h", "tickets"), [(9, 1), (12, 1), (25, 2)])
 def test_run_at_opening_time_is_due_again_if_the_shop_has_closed_during_a_stop(tmp_path, stopped_h, tickets):
     daily = "INSERT { [] :for ?s } WHERE { ?s :from ?o ; :to ?c FILTER(?o <= NOW && NOW < ?c) }"

@@ -101,6 +101,13 @@ def test_query_of_the_calendar_is_not_held():
         assert [hour.value for (hour,) in output.bag] == ["9"]
 
 
+def test_comparison_with_the_time_of_day_is_not_held():
+    with AutomatedBroker() as broker:
+        broker.update("INSERT DATA { :shop :opens '08:30:00'^^xsd:time }")
+        take_over(broker)
+        assert subscribe_as_output(broker, "SELECT ?s { ?s :opens ?t FILTER(?t <= xsd:time(NOW())) }").bag
+
+
 def test_timer_from_before_the_stop_waits_for_the_end_of_the_hold():
     with AutomatedBroker(triggers=TIMER_TRIGGERS) as broker:
         broker.update(

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
+from itertools import cycle, islice
 from random import Random
 
 import pytest
 from pyoxigraph import Literal, NamedNode, RdfFormat, Triple, serialize
 from support.automation import triggers
 from support.clocked import PROLOGUE
-from support.examples import examples, slow_after
+from support.examples import examples
 from support.operands import NUMBERS, OTHERS, TERMS, TIMES
 from support.stepped import item
 from support.stores import EX, create_small_query_evaluator
@@ -54,6 +56,7 @@ ADDED_CALLS = [
     if function.implementation
     for arity in function.arities
 ]
+PLAIN_CALLS_PER_SEED = 4
 OPERANDS = "?s :a ?a OPTIONAL { ?s :b ?b }"
 OPERANDS_IN_RULE = "?s :a ?a { ?s :b ?b } UNION { ?s :lacks :b }"
 
@@ -168,13 +171,18 @@ def check_all_places(directory, expressions, rows):
     return results
 
 
-@pytest.mark.parametrize("seed", slow_after(0, range(examples(60))))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(examples(60)))
 @pytest.mark.hypothesis
 def test_random_expressions_have_the_same_values_in_all_places(seed, tmp_path):
     rng = Random(seed)
     terms, calls = FAMILIES[seed % len(FAMILIES)]
-    expressions = [draw_expression(rng, terms, calls, rng.randint(1, 3)) for _ in range(6)]
-    pools = [terms] * 9 + [TERMS] * 3
+    expressions = [draw_expression(rng, terms, calls, rng.randint(1, 3)) for _ in range(5)]
+    # Nested calls often fail, or leave Python. So the seeds also take turns at the plain calls.
+    first = seed // len(FAMILIES) * PLAIN_CALLS_PER_SEED
+    plain_calls = islice(cycle(calls.split(";")), first, first + PLAIN_CALLS_PER_SEED)
+    expressions += [re.sub("[#@]", "?b", call.strip().replace("#", "?a", 1)) for call in plain_calls]
+    pools = [terms] * 18 + [TERMS] * 4
     rows = [(rng.choice(list(filter(None, pool))), rng.choice([*pool, None])) for pool in pools]
     assert any(check_all_places(tmp_path, expressions, rows))
 
