@@ -69,12 +69,3 @@ def scale_duration(duration: XsdDuration, factor: Fraction) -> XsdDuration:
     return XsdDuration(
         math.floor(duration.months * factor + Fraction(1, 2)), duration.seconds * factor, duration.datatype
     )
-
-
-def divide_durations(dividend: XsdDuration, divisor: XsdDuration) -> Fraction:
-    """Return the ratio of two durations. Raise ArithmeticError for a zero divisor, or if months meet seconds."""
-    if not dividend.months and not divisor.months:
-        return dividend.seconds / divisor.seconds
-    if not dividend.seconds and not divisor.seconds:
-        return Fraction(dividend.months, divisor.months)
-    raise ArithmeticError("a month has no fixed length")

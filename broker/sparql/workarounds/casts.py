@@ -28,14 +28,10 @@ from triplewire.broker.sparql.oxigraph.markers import add_markers
 from triplewire.broker.sparql.tree import Expression, FunctionCall, TreeNode
 from triplewire.broker.values.long_numbers import is_long_number, round_long_number, round_to_decimal
 from triplewire.broker.values.namespaces import XSD, XSD_STRING
-from triplewire.broker.values.xsd import (
-    INTEGER_DATATYPES,
-    RANGE_BY_DATATYPE,
-    get_base_datatype,
-    is_well_formed,
-)
+from triplewire.broker.values.xsd import INTEGER_DATATYPES, RANGE_BY_DATATYPE, is_well_formed
 
 from .copies import OperandCopier
+from .products import read_number
 
 _INTEGER, _DECIMAL = NamedNode(f"{XSD}integer"), NamedNode(f"{XSD}decimal")
 _TO_INTEGER, _TO_ROUNDED_INTEGER, _TO_DECIMAL = (
@@ -92,13 +88,13 @@ def unescape_iri(iri: str) -> str:
 
 def _read_number(term: object, target: NamedNode) -> Decimal | None:
     """Return the exact value of an integer or a decimal, or of a string that spells a value of the target type."""
-    if not isinstance(term, Literal):
+    if isinstance(term, Literal) and term.datatype.value == XSD_STRING:
+        term = Literal(term.value.strip(" \t\r\n"), datatype=target)
+    try:
+        number = read_number(term).value
+    except ValueError:
         return None
-    text, datatype = term.value, get_base_datatype(term)
-    if datatype == XSD_STRING:
-        text, datatype = text.strip(" \t\r\n"), target.value
-    is_exact = datatype in {_INTEGER.value, _DECIMAL.value} and is_well_formed(text, datatype)
-    return Decimal(text) if is_exact else None
+    return number if isinstance(number, Decimal) else None
 
 
 def _cast_to_integer(term: object, datatype: NamedNode) -> Literal | None:

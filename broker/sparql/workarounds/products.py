@@ -26,13 +26,7 @@ from triplewire.broker.sparql.tree import BinaryOperationChain, Expression, Func
 from triplewire.broker.values.long_numbers import DECIMAL_BOUNDS, DECIMAL_PLACES, INTEGER_BOUNDS, SMALLEST_DECIMAL
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import get_base_datatype, is_well_formed
-from triplewire.broker.values.xsd_durations import (
-    XsdDuration,
-    divide_durations,
-    format_duration,
-    read_duration,
-    scale_duration,
-)
+from triplewire.broker.values.xsd_durations import XsdDuration, format_duration, read_duration, scale_duration
 
 from .copies import OperandCopier
 
@@ -149,7 +143,7 @@ def _apply_duration_operator(
     if isinstance(left, _Number) or (isinstance(right, XsdDuration) and operator == "*"):
         raise ArithmeticError("the operator is not defined for these types")
     if isinstance(right, XsdDuration):
-        ratio = divide_durations(left, right).as_integer_ratio()
+        ratio = _divide_durations(left, right).as_integer_ratio()
         dividend, divisor = (_Number(_NumericType.DECIMAL, Decimal(part)) for part in ratio)
         return _apply_operator(dividend, "/", divisor)
     # A double counts as its shortest text, so that a tenth of a second is not 0.100000000000000006 seconds.
@@ -161,6 +155,15 @@ def _apply_duration_operator(
     if result is None:
         raise OverflowError
     return result
+
+
+def _divide_durations(dividend: XsdDuration, divisor: XsdDuration) -> Fraction:
+    """Return the ratio of two durations. Raise ArithmeticError for a zero divisor, or if months meet seconds."""
+    if not dividend.months and not divisor.months:
+        return dividend.seconds / divisor.seconds
+    if not dividend.seconds and not divisor.seconds:
+        return Fraction(dividend.months, divisor.months)
+    raise ArithmeticError("a month has no fixed length")
 
 
 def convert_to_double(value: Decimal | float) -> float:
