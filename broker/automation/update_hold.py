@@ -6,7 +6,7 @@ An update could remove a solution before its run. So updates wait (`engine/held_
 |---|---|
 | has yet to get its first solutions | until it has them, or its subscription fails |
 | has solutions that an update has caused, also through other triggers | until it has run for all of them |
-| has solutions that it has caused itself, or that time has brought | for half a second at most |
+| has solutions that it has caused itself, or that time has brought | for at most half a second at a stretch |
 | has a slow query | within each request, in the core (`engine/awaited_queries.py`) |
 | has failed, or is stopped | not at all, because it may take an update to repair that |
 
