@@ -16,6 +16,7 @@ from pyoxigraph import NamedNode, Quad
 
 from triplewire.broker.errors import CannotRunInline, MalformedRequest, RequestError
 from triplewire.broker.model import QuadDelta, Term, Update
+from triplewire.broker.readers.dry_run import execute_dry_run
 from triplewire.broker.sparql.internal_graphs import add_graph_filters
 from triplewire.broker.sparql.joins.figures import FigureRequest, Figures
 from triplewire.broker.sparql.long_values import LargeValuesBlock
@@ -31,7 +32,7 @@ from .operations import (
     Operation,
     UpdateOperationParser,
 )
-from .plan import UpdateDeltaBuilder, WhereClauseSolvers
+from .plan import UpdateDeltaBuilder, WhereClauseSolvers, evaluate_select_query
 from .templates import QuadTemplate
 
 
@@ -125,8 +126,11 @@ class GeneralUpdatePlanner:
         ]
         resolved = [_hide_internal_graphs(self._convert_load_to_insert_data(operation)) for operation in authorized]
         figures = None if self._create_figure_reader is None else self._create_figure_reader()
-        solvers = None
-        if evaluator is not None:
+        if evaluator is None:
+            solvers = WhereClauseSolvers(
+                partial(evaluate_select_query, store), partial(execute_dry_run, store), None, long_values
+            )
+        else:
             solve = evaluator.make_where_clause_solver(update.sparql, figures)
             solvers = WhereClauseSolvers(
                 solve, partial(solve, is_dry_run=True), evaluator.release_store_lock_briefly, long_values
