@@ -20,7 +20,7 @@ COPY conf conf
 COPY gates gates
 COPY jsap jsap
 COPY spu spu
-RUN /opt/triplewire/bin/pip install --no-cache-dir --disable-pip-version-check --constraint requirements.lock '.[kafka,mqtt,regex]'
+RUN /opt/triplewire/bin/pip install --no-cache-dir --disable-pip-version-check --constraint requirements.lock '.[geo,kafka,mqtt,regex]'
 
 FROM docker.io/library/python:3.13-slim
 RUN groupadd --system --gid 10001 triplewire \

@@ -3,7 +3,8 @@
 Up to pyoxigraph 0.5.13, the `xsd:gMonthDay` of 29 February was stored as text, and later versions look for a value. A
 store can list a quad with the old encoding, but can neither find nor delete it. So its quads are copied into new files.
 
-Up to Triplewire 1.2.0, a store did not record whether it has long numbers. So it is scanned for them once.
+Up to Triplewire 1.2.0, a store did not record whether it has long numbers. So it is scanned for them once. Up to
+2.1.0, the same holds for the geometries whose spatial functions need a guard.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ from pathlib import Path
 from pyoxigraph import Quad
 
 from triplewire.broker.runtime.progress import log_progress
+from triplewire.broker.sparql.geometry.stored import find_geometry_kinds
 from triplewire.broker.sparql.oxigraph.results import Solutions
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.values.namespaces import XSD
@@ -36,6 +38,9 @@ def open_migrated_store(directory: Path) -> OxigraphStore:
     if position is None or not position.knows_long_numbers:
         with log_progress("checking the numbers of the store"):
             store.find_long_numbers()
+    if position is None or not position.knows_geometries:
+        with log_progress("checking the geometries of the store"):
+            find_geometry_kinds(store)
     if (position is not None and position.current_encoding) or not _has_outdated_literals(store):
         return store
     log.info("store at %s has literals in an outdated encoding; copying it", path)

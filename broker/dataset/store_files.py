@@ -141,7 +141,7 @@ class StoreJournalPosition:
     """The content of `store.json`: the store has every record up to `sequence`. The field names are the file's keys.
 
     `current_encoding` is missing up to 1.0.0, whose stores `store_encoding.py` must check once. So is
-    `knows_long_numbers` up to 1.2.0.
+    `knows_long_numbers` up to 1.2.0, and `knows_geometries` up to 2.1.0.
     """
 
     sequence: int
@@ -149,6 +149,7 @@ class StoreJournalPosition:
     ended_well: bool
     current_encoding: bool = False
     knows_long_numbers: bool = False
+    knows_geometries: bool = False
 
     @property
     def is_consistent_with_journal(self) -> bool:
@@ -179,7 +180,12 @@ def write_journal_position(directory: Path, sequence: int, *, is_clean_shutdown:
         OSError: The file can't be written.
     """
     position = StoreJournalPosition(
-        sequence, read_boot_id(), is_clean_shutdown, current_encoding=True, knows_long_numbers=True
+        sequence,
+        read_boot_id(),
+        is_clean_shutdown,
+        current_encoding=True,
+        knows_long_numbers=True,
+        knows_geometries=True,
     )
     _write_position(directory, position)
 

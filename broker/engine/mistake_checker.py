@@ -16,6 +16,7 @@ from functools import lru_cache
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import MalformedRequest, RequestError
+from triplewire.broker.sparql.geometry.calls import NAMES_BY_IRI
 from triplewire.broker.sparql.guard import check_query_limits, check_update_limits
 from triplewire.broker.sparql.long_texts import CHUNK_CHARS, contains_any, iter_chunks
 from triplewire.broker.sparql.long_values import remove_values_rows
@@ -55,7 +56,7 @@ class MistakeChecker:
 
         Raises:
             SparqlSyntaxError: The text has a misplaced aggregate.
-            MalformedRequest: It has a REGEX or a REPLACE that never has a value.
+            MalformedRequest: It has a REGEX, a REPLACE or a spatial measure that never has a value.
         """
         warning = self.try_check_inline(sparql, update=update)
         if warning is None:
@@ -108,6 +109,8 @@ class MistakeChecker:
     def _check(self, sparql: str, original: str, defaults: Prologue, update: bool, skeleton: str | None) -> str:
         """Check a text that has the same mistakes as the client's `original`, whose `skeleton` may be known."""
         shaped = split_into_shape_and_constants(sparql, defaults)
+        if shaped is not None and (spatial_iris := NAMES_BY_IRI.keys() & shaped[1]):
+            shaped = shaped[0].keep_constants(shaped[1], spatial_iris)
         shape, constants = shaped or (SparqlTextShape.from_fixed_text(sparql), ())
         inspect = self._inspect_cached if len(sparql) <= MAX_CACHEABLE_TEXT_CHARS else self._inspect
         findings = inspect(shape, defaults, update)
@@ -124,7 +127,7 @@ class MistakeChecker:
             self._check_limits(original, defaults, update=update)
             raise_if_aggregate_is_misplaced(original, defaults, update=update)
         for mistake in mistakes:
-            if mistake.kind is MistakeKind.INVALID_PATTERN:
+            if mistake.kind in {MistakeKind.INVALID_PATTERN, MistakeKind.UNKNOWN_UNIT}:
                 raise MalformedRequest(mistake.message)
         return join_warnings(mistake.message for mistake in mistakes)
 

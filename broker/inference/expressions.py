@@ -18,6 +18,8 @@ from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.expressions.certain import UncertainError
 from triplewire.broker.sparql.expressions.compiler import Slots, compile_condition, compile_value
 from triplewire.broker.sparql.expressions.rows import RowEvaluator
+from triplewire.broker.sparql.geometry.calls import UNSUPPORTED_REASON_FUNCTION
+from triplewire.broker.sparql.geometry.problem_patterns import format_reason
 from triplewire.broker.sparql.parser import parse_group_pattern, unused_variable_names
 from triplewire.broker.update.canonical import canonicalize_quads
 from triplewire.broker.update.templates import parse_template_term
@@ -56,21 +58,25 @@ class RuleExpression:
     def __init__(self, text: str, names: Sequence[str], base_declaration: str, *, is_condition: bool) -> None:
         self._names = list(names)
         self._constants: list[Term] = []
-        self._compute_in_python = self._compile(text, is_condition=is_condition)
         output = next(unused_variable_names("value", names))
         value = f"IF({text}, true, false)" if is_condition else text
         self._evaluator = RowEvaluator(f"BIND({value} AS ?{output})", names, [output], base_declaration)
         self._cached_values: dict[Arguments, str] = {}
-        self._last_failure = ""
-
-    def _compile(self, text: str, *, is_condition: bool) -> Callable[[Slots], str] | None:
-        (element,) = parse_group_pattern(f"{{ FILTER({text}) }}").syntax_tree.elements
+        parsed = parse_group_pattern(f"{{ FILTER({text}) }}")
+        (element,) = parsed.syntax_tree.elements
         assert isinstance(element, tree.Filter)
+        self._compute_in_python = self._compile(element.expression, is_condition=is_condition)
+        self._explainer = None
+        if reason := format_reason(parsed, element.expression, UNSUPPORTED_REASON_FUNCTION):
+            self._explainer = RowEvaluator(f"BIND({reason} AS ?{output})", names, [output], base_declaration)
+        self._last_reason: Term | None = None
+
+    def _compile(self, expression: tree.Expression, *, is_condition: bool) -> Callable[[Slots], str] | None:
         try:
             if is_condition:
-                test = compile_condition(element.expression, self._find_slot)
+                test = compile_condition(expression, self._find_slot)
                 return lambda slots: TRUE if test(slots) else FALSE
-            compute = compile_value(element.expression, self._find_slot)
+            compute = compile_value(expression, self._find_slot)
         except UncertainError:
             return None
         return lambda slots: UNBOUND if (term := compute(slots)) is None else format_term(term)
@@ -98,23 +104,7 @@ class RuleExpression:
                 remaining.append(row)
             else:
                 values[row] = value
-        return values | self._evaluate_despite_failures(remaining) if remaining else values
-
-    def _evaluate_despite_failures(self, rows: Sequence[Arguments]) -> dict[Arguments, str]:
-        """Give no value to the rows that would fail a query, as an unsupported geometry does.
-
-        The order of a join decides which rows an expression sees, so that order would decide which updates are refused.
-        """
-        try:
-            return self.evaluate_in_oxigraph(rows)
-        except RuntimeError as error:
-            reason = str(error)
-        if middle := len(rows) // 2:
-            return self._evaluate_despite_failures(rows[:middle]) | self._evaluate_despite_failures(rows[middle:])
-        if reason != self._last_failure:
-            self._last_failure = reason
-            _log.warning("an expression of an inference rule has no value: %s", reason)
-        return {rows[0]: UNBOUND}
+        return values | self.evaluate_in_oxigraph(remaining) if remaining else values
 
     def evaluate_in_oxigraph(self, rows: Sequence[Arguments]) -> dict[Arguments, str]:
         """Return the same as `evaluate`, by a query. Raise Oxigraph's errors, as for an unknown function."""
@@ -125,7 +115,15 @@ class RuleExpression:
             values[row] = value = UNBOUND if term is None else _format_canonically(term)
             if len(value) + sum(map(len, row)) <= _MAX_CACHED_CHARS:
                 self._cached_values[row] = value
+        if self._explainer is not None:
+            self._log_unsupported_geometries(self._explainer, [row for row in rows if values[row] == UNBOUND])
         return values
+
+    def _log_unsupported_geometries(self, explainer: RowEvaluator, rows: Sequence[Arguments]) -> None:
+        for (reason,) in explainer.evaluate(list(map(_parse_arguments, rows))):
+            if isinstance(reason, Literal) and reason != self._last_reason:
+                self._last_reason = reason
+                _log.warning("an expression of an inference rule has no value: %s", reason.value)
 
 
 def _parse_arguments(row: Arguments) -> list[Term | None]:

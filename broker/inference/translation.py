@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from triplewire.broker.runtime.extras import describe_missing_extra
 from triplewire.broker.sparql import tree
-from triplewire.broker.sparql.geometry.functions import NAMESPACE as GEOSPARQL_FUNCTIONS
+from triplewire.broker.sparql.geometry.engine import NAMESPACE as GEOSPARQL_FUNCTIONS
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, unused_variable_names
 
 from .clauses import Atom, Clause, Compute, Exists, Item, Same, can_unify, is_variable, list_variables

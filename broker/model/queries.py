@@ -81,6 +81,9 @@ class Query:
 
     A query that `is_download` reads graphs for the Graph Store. It may exceed `limits.query_s` while it makes
     progress, and the default of `limits.result_bytes`.
+
+    A query that `is_request` has come from a client, and fails if one of its rows has an unsupported geometry. The
+    broker's own queries go on without a value for that row.
     """
 
     sparql: str
@@ -94,6 +97,7 @@ class Query:
     is_unlimited: bool = field(default=False, repr=False)
     is_download: bool = field(default=False, repr=False, kw_only=True)
     is_awaited: bool = field(default=False, repr=False, kw_only=True)
+    is_request: bool = field(default=False, repr=False, kw_only=True)
     dump: QuadDump | None = field(default=None, repr=False)
     tables: QueryTables | None = field(default=None, compare=False, repr=False)
 

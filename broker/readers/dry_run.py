@@ -38,7 +38,7 @@ def execute_dry_run(store: OxigraphStore, sparql: str, options: Mapping[str, Any
         RECORD_SOLUTION_FUNCTION_IRI: record,
         NEW_BLANK_NODE_FUNCTION_IRI: lambda *_: BlankNode(),
     }
-    options = add_workaround_functions(sparql, {**options, "custom_functions": functions})
+    options = add_workaround_functions(store, sparql, {**options, "custom_functions": functions})
     try:
         store.run_failing_update(
             f"{sparql} ; CREATE GRAPH <{_ROLLBACK_TRIGGER_GRAPH_IRI}> ; CREATE GRAPH <{_ROLLBACK_TRIGGER_GRAPH_IRI}>",

@@ -9,8 +9,14 @@ from typing import Any, Protocol, TypeAlias
 from pyoxigraph import DefaultGraph, NamedNode
 
 from triplewire.broker.model import QuadDump, QueryForm, VariableValues
-from triplewire.broker.sparql.expressions.evaluation import EXPECTED_KEYS_OPTION, MARKED_TEXT_OPTION, TOP_ROWS_OPTION
+from triplewire.broker.sparql.expressions.evaluation import (
+    EXPECTED_KEYS_OPTION,
+    MARKED_TEXT_OPTION,
+    PROBLEM_SEARCH_OPTION,
+    TOP_ROWS_OPTION,
+)
 from triplewire.broker.sparql.graph_scans import MarkedText
+from triplewire.broker.sparql.problem_search import QueryProblemSearch
 from triplewire.broker.sparql.texts import query_form
 from triplewire.broker.sparql.top_rows.evaluation import TopRowsPlan
 from triplewire.broker.sparql.translation import TranslatedQuery
@@ -63,6 +69,7 @@ class ValidatedQuery:
     expected_keys: Mapping[str, set[str]] | None = None  # see `EXPECTED_KEYS_OPTION`
     marked_text: MarkedText | None = None  # `text` with its markers, if it has any
     top_rows: TopRowsPlan | None = None  # a quicker way to the results of `text`
+    problem_search: QueryProblemSearch | None = None  # see `PROBLEM_SEARCH_OPTION`
     fallback: ValidatedQuery | None = None  # the same query without the hash joins that need much memory
 
     def with_substitutions(self, given: VariableValues) -> ValidatedQuery:
@@ -113,6 +120,8 @@ class ValidatedQuery:
             options[MARKED_TEXT_OPTION] = self.marked_text
         if self.top_rows is not None:
             options[TOP_ROWS_OPTION] = self.top_rows._replace(now_ns=self.now_ns)
+        if self.problem_search is not None:
+            options[PROBLEM_SEARCH_OPTION] = self.problem_search._replace(now_ns=self.now_ns)
         return options
 
     def guess_query_form(self) -> QueryForm:

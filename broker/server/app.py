@@ -34,6 +34,7 @@ from .access.owner import publish_owner_files
 from .banner import format_startup_banner
 from .clock_keeping import resume_clock
 from .disk_monitor import DiskMonitor
+from .geometry_watch import GeometryWatch
 from .ports import ListeningAddresses, bind_http_sockets, open_http_ports, open_websocket_ports
 from .protection import ProtectionKeeper, check_protection
 from .settings.checking import CheckedSettings, check_settings
@@ -129,6 +130,9 @@ async def serve_broker(
         broker.status.add_source(lambda: Status(problems={"storage": file_guard.describe_problem()}))
         disk_monitor = DiskMonitor(lambda: broker.config)
         broker.status.add_source(disk_monitor.status)
+        has_logins = config.security.enabled or has_authorize_function
+        geometry_watch = GeometryWatch(broker.engine, lambda: broker.config, may_show_data=not has_logins)
+        broker.status.add_source(geometry_watch.status)
         broker.running_order.block_updates()
         supervisor, reloader = broker.supervisor, broker.reloader
         async with (
@@ -158,6 +162,7 @@ async def serve_broker(
                 supervisor.running(
                     "checking graph names", LiteralGraphWatcher(broker.applier, broker.engine.scheduler).run
                 ),
+                supervisor.running("checking geometries", geometry_watch.run),
                 _check_files_periodically(supervisor, file_guard),  # late, so that its last check finds all files open
                 contextlib.nullcontext() if reloader is None else reloader.running(),
             ):

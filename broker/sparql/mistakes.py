@@ -13,6 +13,7 @@ from triplewire.broker.values.zones import ZONE_DESCRIPTION
 
 from . import placeholders
 from .expressions.zones import find_zone_constant, read_zone_constant
+from .geometry.mistakes import SpatialConstant, list_spatial_constants
 from .misplaced_aggregates import find_misplaced_aggregates
 from .outer_variables import find_outer_variable_warnings
 from .pattern_mistakes import PatternCall, describe_invalid_calls, list_pattern_calls
@@ -31,6 +32,8 @@ class MistakeKind(StrEnum):
     UNBOUND_COLUMN = auto()
     UNKNOWN_ZONE = auto()
     INVALID_PATTERN = auto()  # likewise an error
+    UNKNOWN_UNIT = auto()  # likewise an error
+    UNSUPPORTED_GEOMETRY = auto()
 
 
 class Mistake(NamedTuple):
@@ -47,7 +50,9 @@ class Findings:
         messages: list[tuple[MistakeKind, str]] = []
         self._pattern_calls: list[PatternCall] = []
         self._zones: list[Constant] = []
+        self._spatial_constants: list[SpatialConstant] = []
         for root in roots:
+            self._spatial_constants += list_spatial_constants(root)
             self._zones += filter(None, map(find_zone_constant, walk(root, services=False)))
             messages += [(MistakeKind.MISPLACED_AGGREGATE, text) for _, text in find_misplaced_aggregates(root)]
             messages += [(MistakeKind.OUTER_VARIABLE, text) for text in find_outer_variable_warnings(root)]
@@ -58,7 +63,7 @@ class Findings:
     @property
     def is_empty(self) -> bool:
         """Whether the texts have no mistake, whatever their constants are."""
-        return not (self._templates or self._pattern_calls or self._zones)
+        return not (self._templates or self._pattern_calls or self._zones or self._spatial_constants)
 
     def list_mistakes(self, constants: Sequence[str] = ()) -> list[Mistake]:
         """List the mistakes. If the trees are those of a shape, `constants` are the constants of one of its texts."""
@@ -70,6 +75,10 @@ class Findings:
             if read_zone_constant(text) is None:
                 message = f"ADJUST has no value, because {' '.join(text.split()):.100} is not {ZONE_DESCRIPTION}."
                 mistakes.append(Mistake(MistakeKind.UNKNOWN_ZONE, message))
+        for spatial in self._spatial_constants:
+            if message := spatial.describe_mistake(spatial.constant.fill_in(constants)):
+                kind = MistakeKind.UNKNOWN_UNIT if spatial.is_unit else MistakeKind.UNSUPPORTED_GEOMETRY
+                mistakes.append(Mistake(kind, message))
         invalid_calls = describe_invalid_calls(self._pattern_calls, constants)
         return mistakes + [Mistake(MistakeKind.INVALID_PATTERN, text) for text in invalid_calls]
 

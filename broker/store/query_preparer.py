@@ -14,10 +14,12 @@ from triplewire.broker.model import Query, QueryTables, VariableValues
 from triplewire.broker.readers.query import ValidatedQuery
 from triplewire.broker.rights import DEFAULT_GRAPH, graph_name_to_term, resolve_readable_dataset
 from triplewire.broker.sparql.budget import query_fingerprint
+from triplewire.broker.sparql.geometry.calls import GEOMETRY_FUNCTION
 from triplewire.broker.sparql.guard import check_query_limits, reject_jena_extensions
 from triplewire.broker.sparql.internal_graphs import hide_internal_graphs
 from triplewire.broker.sparql.joins.figures import Storage
 from triplewire.broker.sparql.network_access import restrict_remote_access
+from triplewire.broker.sparql.problem_search import QueryProblemSearch
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.tables import fill_in_tables
 from triplewire.broker.sparql.texts import read_dataset_clauses
@@ -88,6 +90,7 @@ class QueryPreparer:
     def _prepare_with_tables(self, query: Query, tables: QueryTables, prober: Prober | None) -> ValidatedQuery:
         """Prepare a query with placeholders, and fill in its tables. No cache keeps their rows."""
         validated = self.prepare(query, prober=prober).with_clock(tables.now_ns).with_now_and_values_clause()
+        search = validated.problem_search
         expected_keys = {}
         for keys_query, terms in tables.keys.items():
             text = self.prepare(replace(query, sparql=keys_query), prober=prober).text
@@ -98,6 +101,7 @@ class QueryPreparer:
             oxigraph_translation=None,
             marked_text=None,
             top_rows=None,
+            problem_search=None if search is None else search._replace(tables=tables),
             fallback=None,
             original_text=query.original_sparql,
             expected_keys=expected_keys,
@@ -138,10 +142,11 @@ class QueryPreparer:
         find_figures = None
         if figure_reader is not None:
             find_figures = partial(figure_reader.read, validated.build_oxigraph_options())
+        merges_graphs = bool(requested[0]) and len(default_graphs or ()) > 1
         translate = partial(
             translate_query_for_oxigraph,
             defaults=self._default_prologue,
-            merges_graphs=bool(requested[0]) and len(default_graphs or ()) > 1,
+            merges_graphs=merges_graphs,
             given=given,
             find_figures=find_figures,
             storage=self._storage,
@@ -155,9 +160,13 @@ class QueryPreparer:
             raise
         text = translated.build_text()
         restrict_remote_access(text, config)
+        problem_search = None
+        if query.is_request and GEOMETRY_FUNCTION.value in text:
+            problem_search = QueryProblemSearch(rewritten.sparql, config.base_iri, config.prefixes, merges_graphs)
         validated = replace(
             validated,
             text=text,
+            problem_search=problem_search,
             query_fingerprint=query_fingerprint(text),
             oxigraph_translation=translated,
             marked_text=translated.build_marked_text(),

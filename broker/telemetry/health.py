@@ -41,6 +41,7 @@ HEALTH_COMPONENTS = (
     "trackers",
     "tasks",
     "monitoring",
+    "geometries",
 )
 # Only restarting the process recovers from a failure of this component.
 _COMPONENT_REQUIRING_RESTART = "core"

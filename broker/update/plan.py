@@ -35,12 +35,14 @@ from triplewire.broker.readers.dry_run import (
 from triplewire.broker.rights import ALL_RIGHTS, Rights
 from triplewire.broker.runtime.memory import check_memory_during
 from triplewire.broker.sparql import placeholders
-from triplewire.broker.sparql.expressions.evaluation import run_translated_query
+from triplewire.broker.sparql.expressions.evaluation import PROBLEM_SEARCH_OPTION, run_translated_query
+from triplewire.broker.sparql.geometry.calls import GEOMETRY_FUNCTION
 from triplewire.broker.sparql.joins.figures import FigureRequest, Figures
 from triplewire.broker.sparql.long_values import LargeValuesBlock
 from triplewire.broker.sparql.oxigraph.results import Solutions
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.pattern_mistakes import raise_if_replace_is_invalid
+from triplewire.broker.sparql.problem_search import QueryProblemSearch
 from triplewire.broker.sparql.translation import translate_pattern_for_oxigraph
 
 from .authorization import UNREADABLE_GRAPH_PLACEHOLDER, restrict_named_graphs
@@ -57,6 +59,7 @@ from .operations import (
     ModifyOperation,
     Operation,
 )
+from .problem_search import DryRunProblemSearch, WhereClause
 from .staged import PendingQuadChanges
 from .template_fragments import fill_template, serialize_insert_template
 from .templates import GraphRef, reject_quads_with_placeholders
@@ -178,8 +181,13 @@ class UpdateDeltaBuilder:
             ),
             "",
         )
+        text = f"{base} {' ; '.join(operation_texts)}"
+        options: dict[str, Any] = {"base_iri": self._base_iri}
+        if GEOMETRY_FUNCTION.value in text:
+            clauses = map(_find_where_clause, self._operations)
+            options[PROBLEM_SEARCH_OPTION] = DryRunProblemSearch(base, list(zip(clauses, operation_texts, strict=True)))
         try:
-            rows = self._dry_run_update(f"{base} {' ; '.join(operation_texts)}", {"base_iri": self._base_iri})
+            rows = self._dry_run_update(text, options)
         except RuntimeError as error:
             raise _make_update_error(f"{error!s:.300}") from error
         solutions_by_operation: dict[int, list[Solution]] = defaultdict(list)
@@ -255,6 +263,13 @@ class UpdateDeltaBuilder:
         projection = " ".join([f"?{name}" for name in operation.template_variables]) or "(1 AS ?solution)"
         options = {"base_iri": self._base_iri, **_build_dataset_options(operation)}
         translated = self._translate(operation, operation.where_text)
+        if GEOMETRY_FUNCTION.value in translated:
+            options[PROBLEM_SEARCH_OPTION] = QueryProblemSearch(
+                f"{operation.base_declaration} ASK {operation.where_text}",
+                self._base_iri,
+                merges_graphs=_merges_graphs(operation),
+                large_values=None if self._large_values_block is None else (self._prologue, self._large_values_block),
+            )
         for where in (
             [translated]
             if self._large_values_block is None
@@ -269,7 +284,7 @@ class UpdateDeltaBuilder:
         read = self._read_figures
         return translate_pattern_for_oxigraph(
             where,
-            merges_graphs=len(_list_dataset_graphs(operation)[0]) > 1,
+            merges_graphs=_merges_graphs(operation),
             find_figures=None if read is None else partial(read, _build_dataset_options(operation)),
         )
 
@@ -392,6 +407,18 @@ def _list_dataset_graphs(operation: ModifyOperation) -> tuple[list[GraphRef], li
         list(dict.fromkeys(operation.using_graphs if visible is None else visible.default_graphs)),
         list(dict.fromkeys(operation.using_named_graphs if visible is None else visible.named_graphs)),
     )
+
+
+def _merges_graphs(operation: ModifyOperation) -> bool:
+    return len(_list_dataset_graphs(operation)[0]) > 1
+
+
+def _find_where_clause(operation: Operation) -> WhereClause | None:
+    if not isinstance(operation, ModifyOperation):
+        return None
+    using, pattern = _build_using_clauses(operation)
+    with_clause = "" if operation.with_graph is None else f"WITH {operation.with_graph}"
+    return WhereClause(pattern, with_clause, " ".join(using), _merges_graphs(operation))
 
 
 def _build_dataset_options(operation: ModifyOperation) -> dict[str, Any]:

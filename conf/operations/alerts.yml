@@ -51,7 +51,7 @@ groups:
           description: "The disk is full, or the disk or Kafka is failing. Updates are rejected until it recovers; /health shows the cause."
 
       - alert: TriplewirePartFailing
-        expr: triplewire_problem{part=~"queries|endpoint|files|storage|disk|memory|trackers|outputs|inputs|inference|validation|alarms|triggers|retention|history|summaries|tasks|monitoring"} == 1
+        expr: triplewire_problem{part=~"queries|endpoint|files|storage|disk|memory|trackers|outputs|inputs|inference|validation|alarms|triggers|geometries|retention|history|summaries|tasks|monitoring"} == 1
         for: 1m
         labels: {severity: page}
         annotations:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
+from dataclasses import replace
 from functools import lru_cache, partial
 from typing import Any, Protocol, TypeVar
 
@@ -161,7 +162,7 @@ class QueryGate:
             await self._evaluate_and_send(
                 request,
                 response,
-                query,
+                replace(query, is_request=True),
                 choose_format=choose_format,
                 may_change_format=not format_names,
                 convert_tsv=convert_tsv,

@@ -12,6 +12,7 @@ import pyoxigraph
 import pytest
 from pyoxigraph import Literal, RdfFormat, parse
 from support.following import rows, update, wait_until_caught_up
+from support.geometries import GEO, wkt
 from support.requirements import ASHRAE_DATA
 from support.running import RunningBroker
 from support.stub_endpoint import StubEndpoint
@@ -83,6 +84,22 @@ def test_the_long_numbers_of_an_older_store_have_values(tmp_path):
     broker = RunningBroker.start(*arguments, memory=False)
     try:
         assert rows(broker, VALUES_ABOVE_FOUR) == [LATITUDE]
+    finally:
+        broker.kill()
+
+
+def test_the_geometries_of_an_older_store_have_right_values(tmp_path):
+    arguments = [f"--data={tmp_path}", "--set=store.engine=disk"]
+    assert RunningBroker.start(*arguments, memory=False).stop() == 0
+    collection = wkt("GEOMETRYCOLLECTION(LINESTRING(0 0, 1 0))")
+    pyoxigraph.Store(str(tmp_path / "store")).update(f"{GEO} INSERT DATA {{ <urn:c> <urn:shape> {collection} }}")
+    position = json.loads((tmp_path / "store.json").read_text())
+    del position["knows_geometries"]
+    (tmp_path / "store.json").write_text(json.dumps(position))
+    broker = RunningBroker.start(*arguments, memory=False)
+    try:
+        query = f"{GEO} SELECT (ROUND(geof:length(?shape, uom:kilometre)) AS ?x) {{ ?s <urn:shape> ?shape }}"
+        assert rows(broker, query) == ["111"]
     finally:
         broker.kill()
 

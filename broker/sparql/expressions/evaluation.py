@@ -5,11 +5,14 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from pyoxigraph import NamedNode
 
+from triplewire.broker.sparql.geometry.calls import GEOMETRY_FUNCTION, REASON_FUNCTIONS, GeometryFallback
 from triplewire.broker.sparql.internal_graphs import skip_needless_filters
+from triplewire.broker.sparql.oxigraph.geometries import IRREGULARITY_FUNCTION, check_irregularity
 from triplewire.broker.sparql.oxigraph.results import QueryResults, Solutions, check_results
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.sparql.sort_keys import SORT_KEY_FUNCTION, compute_key_component
@@ -21,7 +24,6 @@ from triplewire.broker.sparql.workarounds.functions import (
     DistinctCounter,
     compute_solution_key,
 )
-from triplewire.broker.sparql.workarounds.geometries import GEOMETRY_FUNCTION, GeometryFallback
 from triplewire.broker.sparql.workarounds.now_comparisons import CONVERSION_FUNCTION, convert_to_instant
 from triplewire.broker.sparql.workarounds.products import PRODUCT_FUNCTION, compute_product
 from triplewire.broker.sparql.workarounds.registers import STORE_FUNCTION, create_register_functions
@@ -37,6 +39,7 @@ _IMPLEMENTATIONS: dict[NamedNode, Callable[..., Any]] = {
     **CAST_FUNCTIONS,
     **CHOICE_FUNCTIONS,
     CONVERSION_FUNCTION: convert_to_instant,
+    **REASON_FUNCTIONS,
     PRODUCT_FUNCTION: compute_product,
     regex.REGEX_FUNCTION: regex.compute_regex,
     regex.REPLACE_FUNCTION: regex.compute_replace,
@@ -55,24 +58,30 @@ EXPECTED_KEYS_OPTION = "expected_keys"
 MARKED_TEXT_OPTION = "marked_text"
 # An option whose `TopRowsPlan` evaluates the query.
 TOP_ROWS_OPTION = "top_rows"
+# An option with a function of the store and the other options, which says why a row has an unsupported geometry, or
+# returns an empty string. With it, such a row fails the evaluation. Without it, the row's call only has no value.
+PROBLEM_SEARCH_OPTION = "problem_search"
 # This error is recognized by its message, because a reader process passes on only the message of an exception.
 KEYS_CHANGED_MESSAGE = "the query needs keys that its tables lack"
 _INTERNAL_IRI_PATTERN = re.compile("<urn:x-triplewire:[^<>]*+>")
 
 
-def add_workaround_functions(text: str, options: Mapping[str, Any] | None = None) -> dict[str, Any]:
+def add_workaround_functions(store: OxigraphStore, text: str, options: Mapping[str, Any] | None) -> dict[str, Any]:
     """Return the options of `Store.query` or `Store.update` with the functions for one evaluation of a translation.
 
     After the evaluation, the caller must call the result of `get_failure_check`.
     """
     options = dict(options or {})
+    search = options.pop(PROBLEM_SEARCH_OPTION, None)
+    find_problem = None if search is None else partial(search, store, dict(options))
     if iris := set(_INTERNAL_IRI_PATTERN.findall(text)):  # each function that Oxigraph is given costs time
         functions = dict(_IMPLEMENTATIONS_BY_TEXT[iri] for iri in iris if iri in _IMPLEMENTATIONS_BY_TEXT)
         registers = create_register_functions() if str(STORE_FUNCTION) in iris else {}
         options["custom_functions"] = functions | registers | options.get("custom_functions", {})
         options["custom_aggregate_functions"] = _AGGREGATES
         if GEOMETRY_FUNCTION.value in text:
-            options["custom_functions"][GEOMETRY_FUNCTION] = GeometryFallback()
+            options["custom_functions"][GEOMETRY_FUNCTION] = GeometryFallback(find_problem)
+            options["custom_functions"][IRREGULARITY_FUNCTION] = check_irregularity
     return options
 
 
@@ -105,7 +114,7 @@ def run_translated_query(store: OxigraphStore, text: str, options: Mapping[str, 
             if not _has_only_keys(store, keys_query, options, keys):
                 raise ValueError(KEYS_CHANGED_MESSAGE)
     text = skip_needless_filters(text, store)
-    options = add_workaround_functions(text, options)
+    options = add_workaround_functions(store, text, options)
     results = store.query(text, **options)
     check = get_failure_check(options)
     return results if check is None else check_results(results, check)

@@ -6,9 +6,9 @@ from collections.abc import Callable
 from enum import Enum, auto
 from typing import Any, NamedTuple
 
+from triplewire.broker.sparql.geometry.calls import NAMES_BY_IRI, rewrite_geometry_call
 from triplewire.broker.sparql.tree import VOLATILE_FUNCTIONS, Expression
 from triplewire.broker.sparql.workarounds.copies import OperandCopier
-from triplewire.broker.sparql.workarounds.geometries import GEOMETRY_IRIS, rewrite_geometry_call
 from triplewire.broker.sparql.workarounds.now_comparisons import INSTANT_FUNCTION
 from triplewire.broker.values.namespaces import XSD
 
@@ -92,7 +92,7 @@ _ROWS = [
     *(Function(f"<{_XPATH}/math#{name}>", function, (arity,)) for name, arity, function in MATH_FUNCTIONS),
     *(Function(f"<{namespace}localname>", compute_local_name, gives_string=True) for namespace in _JENA_NAMESPACES),
     *(Function(f"<{namespace}namespace>", compute_namespace, gives_string=True) for namespace in _JENA_NAMESPACES),
-    *(Function(iri, rewrite=rewrite_geometry_call, cost=Cost.SLOW) for iri in GEOMETRY_IRIS),
+    *(Function(iri, rewrite=rewrite_geometry_call, cost=Cost.SLOW) for iri in NAMES_BY_IRI),
     Function(INSTANT_FUNCTION),
 ]
 FUNCTIONS = {function.name: function for function in _ROWS}

@@ -1,109 +1,114 @@
-"""The calls of GeoSPARQL's functions for which Oxigraph has no value.
-
-Oxigraph still computes each value, but from other arguments: from geometries in CRS84, and for a distance from the two
-nearest points. So all geometries have the same parser, the same units and the same model of the Earth.
-"""
+"""The table of the spatial functions, and their computation in Python."""
 
 from __future__ import annotations
 
-from contextlib import suppress
-from functools import lru_cache
-from importlib import import_module
+from collections.abc import Callable
+from functools import lru_cache, partial
+from typing import NamedTuple
 
-from pyoxigraph import Literal, NamedNode
+from pyoxigraph import Literal
 
 from triplewire.broker.model import Term
-from triplewire.broker.runtime.extras import describe_missing_extra
-from triplewire.broker.sparql.oxigraph.results import Solutions
-from triplewire.broker.sparql.oxigraph.store import OxigraphStore
-from triplewire.broker.values.namespaces import XSD
+from triplewire.broker.sparql.oxigraph.expressions import Recipe
 
-from .literals import (
-    EPSG_4326,
-    WKT_LITERAL,
-    UnsupportedGeometryError,
-    convert_to_crs84,
-    convert_to_epsg_4326,
-    find_reference_system,
-    reject_unsupported_type,
-)
-
-NAMESPACE = "http://www.opengis.net/def/function/geosparql/"
-_UNARY_NAMES = """area asGeoJSON centroid convexHull coordinateDimension dimension envelope getSRID isEmpty isSimple
-    length perimeter spatialDimension"""
-_BINARY_NAMES = """difference distance intersection relate symDifference union
-    ehContains ehCoveredBy ehCovers ehDisjoint ehEquals ehInside ehMeet ehOverlap
-    rcc8dc rcc8ec rcc8eq rcc8ntpp rcc8ntppi rcc8po rcc8tpp rcc8tppi
-    sfContains sfCrosses sfDisjoint sfEquals sfIntersects sfOverlaps sfTouches sfWithin"""
-# Oxigraph's functions, and how many of their first arguments are geometries.
-GEOMETRY_COUNTS = dict.fromkeys(_UNARY_NAMES.split(), 1) | dict.fromkeys(_BINARY_NAMES.split(), 2)
-
-_EMPTY_STORE = OxigraphStore()
-_ORIGIN = Literal("POINT(0 0)", datatype=WKT_LITERAL)
+from . import measures, properties, relations
+from .constructions import compute_outline, compute_overlay
+from .literals import convert_to_crs84
+from .shapes import Shape, read_shape
 
 
-def compute_geometry_function(name: str, *arguments: Term) -> Literal | None:
-    """Compute a call for which Oxigraph has no value. Return None if a geometry is invalid, or empty and has none.
+class SpatialFunction(NamedTuple):
+    """One of GeoSPARQL's functions.
+
+    Attributes:
+        compute: The function that gives the value. It raises `GeometryError`.
+        geometry_count: How many of its first arguments are geometries.
+        arity: The number of all its arguments.
+        oxigraph_name: Oxigraph's function that is tried first, or an empty string if its values cannot be trusted.
+        pattern: The DE-9IM pattern that Oxigraph's function takes as a further argument, or an empty string.
+        guard: The recipe that keeps from Oxigraph's function the geometries for which it can be wrong.
+        takes_shapes: Whether `compute` takes shapes, and not the terms as they are written.
+        gives_any_geometry: Whether the value can be a geometry that needs a guard, although no argument does.
+    """
+
+    compute: Callable[..., Literal | Shape | None]
+    geometry_count: int = 1
+    arity: int = 1
+    oxigraph_name: str = ""
+    pattern: str = ""
+    guard: Recipe = Recipe.REGULAR_GEOMETRIES
+    takes_shapes: bool = True
+    gives_any_geometry: bool = False
+
+
+def _define_predicate(name: str) -> SpatialFunction:
+    guard = Recipe.REGULAR_GEOMETRIES if name in {"sfDisjoint", "sfIntersects"} else Recipe.AT_MOST_ONE_LINE
+    return SpatialFunction(partial(relations.compute_predicate, name), 2, 2, name, guard=guard)
+
+
+def _define_pattern(pattern: str) -> SpatialFunction:
+    compute = partial(relations.compute_relate, pattern=Literal(pattern))
+    return SpatialFunction(compute, 2, 2, "relate", pattern, Recipe.NO_LINE)
+
+
+FUNCTIONS = {
+    # Relations
+    **{name: _define_predicate(predicate) for name, predicate in relations.PREDICATES_BY_RELATION.items()},
+    **{name: _define_pattern(pattern) for name, pattern in relations.PATTERNS_BY_RELATION.items()},
+    "relate": SpatialFunction(relations.compute_relate, 2, 3, "relate", guard=Recipe.NO_LINE),
+    # Measures
+    "area": SpatialFunction(measures.compute_area, 1, 2),
+    "distance": SpatialFunction(measures.compute_distance, 2, 3, "distance"),
+    "length": SpatialFunction(measures.compute_length, 1, 2, "length"),
+    "perimeter": SpatialFunction(measures.compute_perimeter, 1, 2, "perimeter"),
+    # New geometries
+    "centroid": SpatialFunction(partial(compute_outline, "centroid"), oxigraph_name="centroid"),
+    **{
+        name: SpatialFunction(partial(compute_outline, name), gives_any_geometry=True)
+        for name in ("convexHull", "envelope")
+    },
+    **{
+        name: SpatialFunction(partial(compute_overlay, name), 2, 2, gives_any_geometry=True)
+        for name in ("difference", "intersection", "symDifference", "union")
+    },
+    # Properties and conversion
+    "dimension": SpatialFunction(properties.compute_dimension, oxigraph_name="dimension"),
+    "isEmpty": SpatialFunction(lambda shape: Literal(shape.is_empty), oxigraph_name="isEmpty"),
+    "isSimple": SpatialFunction(properties.compute_is_simple),
+    "coordinateDimension": SpatialFunction(partial(properties.count_axes, "XYZM"), takes_shapes=False),
+    "spatialDimension": SpatialFunction(partial(properties.count_axes, "XYZ"), takes_shapes=False),
+    "getSRID": SpatialFunction(properties.get_system, oxigraph_name="getSRID", takes_shapes=False),
+    "asGeoJSON": SpatialFunction(
+        properties.convert_to_geojson, oxigraph_name="asGeoJSON", takes_shapes=False, gives_any_geometry=True
+    ),
+}
+
+
+def compute_spatial_function(name: str, *arguments: Term) -> Literal | None:
+    """Compute one of the `FUNCTIONS`.
+
+    Return None if an argument is missing or is no geometry, or if an empty geometry has no such value.
 
     Raises:
+        InvalidGeometryError: A geometry is malformed, or is measured although it is not on the Earth.
         UnsupportedGeometryError: The function cannot be computed for these arguments, or needs a missing extra.
     """
-    system = find_reference_system(arguments[0])
-    if name == "getSRID" and system:
-        return Literal(system, datatype=NamedNode(f"{XSD}anyURI"))
-    count = GEOMETRY_COUNTS[name]
-    geometries = list(filter(None, map(convert_to_crs84, arguments[:count])))
-    if len(geometries) < count:
+    function = FUNCTIONS[name]
+    count = function.geometry_count
+    if len(arguments) != function.arity:
         return None
-    options = arguments[count:]
-    value = _call_oxigraph(name, *geometries, *options)
-    if value is None:
-        return _compute_missing_value(name, geometries, options)
-    if system == EPSG_4326 and value.datatype == WKT_LITERAL:  # a new geometry is in the system of the first argument
-        return convert_to_epsg_4326(value)
+    if function.takes_shapes:
+        shapes = list(filter(None, map(_read_term, arguments[:count])))
+        value = function.compute(*shapes, *arguments[count:]) if len(shapes) == count else None
+    else:
+        value = function.compute(*arguments)
+    if isinstance(value, Shape):
+        assert isinstance(arguments[0], Literal)
+        return value.format_like(arguments[0])
     return value
 
 
-def preload_libraries(name: str) -> None:
-    """Import what a function may need. Otherwise each reader process that is forked later would import it again."""
-    if name == "distance":
-        with suppress(ImportError):
-            import_module(".nearest", __package__)
-
-
-def _compute_missing_value(name: str, geometries: list[Literal], options: tuple[Term, ...]) -> Literal | None:
-    emptiness = [_call_oxigraph("isEmpty", geometry) for geometry in geometries]
-    for geometry, is_empty in zip(geometries, emptiness, strict=True):
-        if is_empty is None:
-            reject_unsupported_type(geometry)
-    if None in emptiness:
-        return None
-    if name in {"centroid", "distance", "envelope"} and Literal(True) in emptiness:
-        return None
-    if name == "distance" and _call_oxigraph(name, _ORIGIN, _ORIGIN, *options) is not None:
-        return _compute_distance(geometries, options)
-    other_cause = f", or the argument {options[-1]}" if options else ""
-    raise UnsupportedGeometryError(f"geof:{name} does not support this type of geometry{other_cause}")
-
-
-def _compute_distance(geometries: list[Literal], options: tuple[Term, ...]) -> Literal | None:
-    try:
-        from .nearest import find_nearest_points
-    except ImportError as error:
-        raise UnsupportedGeometryError(describe_missing_extra("a distance to a line or a polygon", "geo")) from error
-    first, second = (_call_oxigraph("asGeoJSON", geometry) for geometry in geometries)
-    if first is None or second is None or (points := find_nearest_points(first.value, second.value)) is None:
-        return None
-    literals = [Literal(f"POINT({longitude} {latitude})", datatype=WKT_LITERAL) for longitude, latitude in points]
-    return _call_oxigraph("distance", *literals, *options)
-
-
-@lru_cache(maxsize=64)  # a geofence asks the same about its area for each position
-def _call_oxigraph(name: str, *arguments: Term) -> Literal | None:
-    # As results of functions, long geometries need not be written and parsed as SPARQL.
-    functions = {NamedNode(f"urn:argument:{index}"): lambda term=term: term for index, term in enumerate(arguments)}
-    calls = ", ".join(f"{function}()" for function in functions)
-    solutions = _EMPTY_STORE.query(f"SELECT (<{NAMESPACE}{name}>({calls}) AS ?v) {{}}", custom_functions=functions)
-    assert isinstance(solutions, Solutions), "the query is a SELECT"
-    value: Literal | None = next(solutions)[0]
-    return value
+@lru_cache(maxsize=32)  # a geofence compares each position with the same area
+def _read_term(term: Term) -> Shape | None:
+    geometry = convert_to_crs84(term)
+    return None if geometry is None else read_shape(geometry)

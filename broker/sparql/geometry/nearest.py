@@ -1,16 +1,15 @@
 """The nearest points of two geometries on a sphere.
 
 Theory of operation. An edge is straight in longitude and latitude, as it is for relations such as `geof:sfWithin`.
-Shapely decides whether the geometries intersect, and cuts their edges into segments that are short enough to count as
-straight in space too. Shapely's own distances are planar, so the segments are compared as vectors of length one, which
-also holds at the poles and across the antimeridian. Of two segments that do not cross, one of the nearest points is an
-end. So it is enough to compare the vertices of each geometry with the segments of the other.
+Shapely cuts the edges into segments that are short enough to count as straight in space too. Its own distances are
+planar, so the segments are compared as vectors of length one, which also holds at the poles and across the
+antimeridian. Of two segments that do not cross, one of the nearest points is an end. So it is enough to compare the
+vertices of each geometry with the segments of the other.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
 from functools import lru_cache
 from typing import NamedTuple, TypeAlias
 
@@ -18,7 +17,9 @@ import numpy as np
 import shapely
 from numpy.typing import NDArray
 
-Position: TypeAlias = tuple[float, float]  # longitude and latitude
+from .planar import build_geometry
+from .shapes import Position, Shape
+
 _Vectors: TypeAlias = NDArray[np.float64]
 
 _SEGMENT_DEGREES = 0.01  # such a segment is within a few centimeters of its edge
@@ -26,9 +27,8 @@ _MAX_ADDED_VERTICES = 50_000  # longer outlines get longer segments
 
 
 class _Outline(NamedTuple):
-    """A geometry, its vertices, and the edge from each to the next. The last one of a line has an edge of zero."""
+    """A geometry's vertices, and the edge from each to the next. The last one of a line has an edge of zero."""
 
-    geometry: shapely.Geometry
     vertices: _Vectors
     edges: _Vectors
 
@@ -41,45 +41,20 @@ class _Pair(NamedTuple):
     end: _Vectors
 
 
-def find_nearest_points(first_geojson: str, second_geojson: str) -> tuple[Position, Position] | None:
-    """Return two points that are as far apart as two geometries, or None if a geometry is invalid."""
-    try:
-        first, second = _build_outline(first_geojson), _build_outline(second_geojson)
-        if first is None or second is None:
-            return None
-        if first.geometry.intersects(second.geometry):
-            return (0, 0), (0, 0)
-    except shapely.errors.GEOSException:
-        return None
-    smaller, larger = sorted((first, second), key=lambda outline: len(outline.vertices))
+def find_nearest_points(first: Shape, second: Shape) -> tuple[Position, Position]:
+    """Return two points that are as far apart as two shapes, which must be disjoint and not empty."""
+    smaller, larger = sorted(map(_build_outline, (first, second)), key=lambda outline: len(outline.vertices))
     pair = _find_nearest_pair(smaller.vertices, larger)
     if smaller.edges.any():
         pair = min(pair, _find_nearest_pair(larger.vertices, smaller), key=lambda pair: pair.chord)
     return _convert_to_position(pair.start), _convert_to_position(pair.end)
 
 
-def _is_on_earth(geometry: shapely.Geometry) -> bool:
-    """Check the range of the coordinates. Some data sets count longitudes from 0 to 360."""
-    return bool((np.abs(geometry.bounds) <= (360, 90, 360, 90)).all())
-
-
-def _iterate_lines_and_points(geometry: shapely.Geometry) -> Iterator[shapely.Geometry]:
-    if isinstance(geometry, shapely.Polygon):
-        yield from shapely.get_rings(geometry)
-    elif isinstance(geometry, shapely.Point | shapely.LineString):
-        yield geometry
-    else:
-        for part in geometry.geoms:
-            yield from _iterate_lines_and_points(part)
-
-
 @lru_cache(maxsize=32)
-def _build_outline(geojson: str) -> _Outline | None:
-    geometry = shapely.from_geojson(geojson)
-    if not _is_on_earth(geometry):
-        return None
-    parts = list(_iterate_lines_and_points(geometry))
-    segment_degrees = max(_SEGMENT_DEGREES, geometry.length / _MAX_ADDED_VERTICES)
+def _build_outline(shape: Shape) -> _Outline:
+    members = Shape(shape.points, shape.lines + shape.rings).list_members()
+    parts = list(map(build_geometry.__wrapped__, members))  # they would displace whole shapes from the cache
+    segment_degrees = max(_SEGMENT_DEGREES, sum(part.length for part in parts) / _MAX_ADDED_VERTICES)
     parts = [part.segmentize(segment_degrees) if part.length else part for part in parts]
     positions, part_indexes = shapely.get_coordinates(parts, return_index=True)
     longitudes, latitudes = np.radians(positions).T
@@ -88,7 +63,7 @@ def _build_outline(geojson: str) -> _Outline | None:
     edges = np.zeros_like(vertices)
     is_continued = part_indexes[1:] == part_indexes[:-1]
     edges[:-1] = (vertices[1:] - vertices[:-1]) * is_continued[:, np.newaxis]
-    return _Outline(geometry, vertices, edges)
+    return _Outline(vertices, edges)
 
 
 def _find_nearest_pair(vertices: _Vectors, outline: _Outline) -> _Pair:
@@ -105,7 +80,7 @@ def _find_nearest_pair(vertices: _Vectors, outline: _Outline) -> _Pair:
 
 
 def _find_nearest_point(point: _Vectors, outline: _Outline) -> _Pair:
-    _, vertices, edges = outline
+    vertices, edges = outline
     squared_lengths = np.maximum((edges * edges).sum(axis=1), np.finfo(float).tiny)
     fractions = (((point - vertices) * edges).sum(axis=1) / squared_lengths).clip(0, 1)
     candidates = vertices + fractions[:, np.newaxis] * edges

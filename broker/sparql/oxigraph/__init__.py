@@ -14,12 +14,14 @@ wrapped literal: the rest of the code, the journal and the clients see the liter
 begins with the reserved prefix is wrapped too, so nothing that a user writes can be taken for a wrapped literal.
 
 A store remembers which of the two kinds it has ever held, and a query is rewritten only for the kinds that the store or
-the query has. So other datasets cost what they do in Oxigraph.
+the query has. So other datasets cost what they do in Oxigraph. In the same way, it remembers two kinds of geometries
+for which Oxigraph's spatial functions can be wrong, so that only a dataset with those pays for testing each argument.
 
 | module        | job                                                              |
 |---------------|------------------------------------------------------------------|
 | `store`       | The store.                                                       |
 | `literals`    | Wrapping and unwrapping terms.                                   |
+| `geometries`  | Recognizing those geometries.                                    |
 | `texts`       | Wrapping the constants of SPARQL, and scanning RDF documents.    |
 | `markers`     | The markers that a translation puts around such operands.        |
 | `expressions` | The recipes that replace those markers.                          |

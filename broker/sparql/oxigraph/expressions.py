@@ -13,6 +13,7 @@ functions are rare, and are left to `functions`. MIN and MAX must return the ter
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Callable
 from enum import StrEnum, auto
 from functools import lru_cache, partial
@@ -23,7 +24,8 @@ from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import EXACT_NUMBER_DATATYPES, RANGE_BY_DATATYPE
 
 from . import functions
-from .literals import WRAPPER_PREFIX, LiteralKinds
+from .geometries import format_irregularity_test, format_line_test, format_test_of_new_geometry
+from .literals import GEOMETRY_KINDS, NUMBER_AND_TIME_KINDS, WRAPPER_PREFIX, LiteralKinds
 from .markers import apply_recipes, format_start_marker, split_at_markers
 from .texts import wrap_constants
 
@@ -31,6 +33,8 @@ from .texts import wrap_constants
 MARKER_GRAPHS = {
     LiteralKinds.WRAPPED: BlankNode("triplewire-has-wrapped-literals"),
     LiteralKinds.LONG: BlankNode("triplewire-has-long-numbers"),
+    LiteralKinds.IRREGULAR_GEOMETRY: BlankNode("triplewire-has-irregular-geometries"),
+    LiteralKinds.LINE: BlankNode("triplewire-has-lines"),
 }
 
 
@@ -52,10 +56,20 @@ class Recipe(StrEnum):
     LONG_RESULT = auto()  # `xsd:integer(?v)`, which may create a long number
     GRAPH = auto()  # no text; the name is followed by a variable, as in `graph:?g`
     SERVICE = auto()  # `SERVICE <iri> { … }`, whose constants must not be wrapped
+    REGULAR_GEOMETRIES = auto()  # `geof:distance(`, `?a`, `,`, `?b`, `, ?unit)`; it fails for an irregular geometry
+    AT_MOST_ONE_LINE = auto()  # the same, and it also fails for two lines
+    NO_LINE = auto()  # the same, and it also fails for any line
+    GEOMETRY_RESULT = auto()  # `geof:union(?a, ?b)`, which may create any geometry
 
 
 _WRAPPED, _LONG = LiteralKinds.WRAPPED, LiteralKinds.LONG
-_CREATED_KINDS = {Recipe.STRDT: _WRAPPED | _LONG, Recipe.LONG_RESULT: _LONG, Recipe.SERVICE: _WRAPPED | _LONG}
+_CREATED_KINDS = {
+    Recipe.STRDT: _WRAPPED | _LONG,
+    Recipe.LONG_RESULT: _LONG,
+    Recipe.SERVICE: _WRAPPED | _LONG | GEOMETRY_KINDS,
+}
+# For each guard, the operator that combines the tests of its operands for lines.
+_LINE_OPERATORS: dict[str, str] = {Recipe.REGULAR_GEOMETRIES: "", Recipe.AT_MOST_ONE_LINE: "&&", Recipe.NO_LINE: "||"}
 _SERVICE_MARKER = format_start_marker(Recipe.SERVICE)
 _MARKERS_TEXT = ", ".join(f'BNODE("{graph.value}")' for graph in MARKER_GRAPHS.values())
 
@@ -89,7 +103,7 @@ _LOSERS = {"MAX": "<urn:x>", "MIN": "TRIPLE(<urn:x>, <urn:x>, 0)"}
 def prepare_text(sparql: str, kinds: LiteralKinds) -> tuple[str, LiteralKinds]:
     """Wrap the constants of a query or an update, and apply its recipes for a store that has these kinds of literals.
 
-    Return the new text, and `kinds` with those that the text has, computes or fetches.
+    Return the new text, and the kinds of numbers and times that the store has, or the text has, computes or fetches.
     """
     if _SERVICE_MARKER in sparql:
         pieces = split_at_markers(sparql)
@@ -103,13 +117,18 @@ def prepare_text(sparql: str, kinds: LiteralKinds) -> tuple[str, LiteralKinds]:
             kinds |= text_kinds
     for recipe in _CREATED_KINDS.keys() & pieces[1::2]:
         kinds |= _CREATED_KINDS[Recipe(recipe)]
-    if not kinds:
+    has_guard = not _LINE_OPERATORS.keys().isdisjoint(pieces[1::2])
+    creating_text = sparql if has_guard and ("STRDT" in sparql or Recipe.GEOMETRY_RESULT in pieces) else ""
+    if not (kinds or creating_text):
         return "".join(pieces[::2]), kinds
-    return apply_recipes(pieces, partial(_apply_recipe, kinds)), kinds
+    return apply_recipes(pieces, partial(_apply_recipe, kinds, creating_text)), kinds & NUMBER_AND_TIME_KINDS
 
 
-def _apply_recipe(kinds: LiteralKinds, recipe: str, parts: list[str]) -> str:
+def _apply_recipe(kinds: LiteralKinds, creating_text: str, recipe: str, parts: list[str]) -> str:
+    """Apply one recipe. `creating_text` is the whole text if that can create geometries, and otherwise empty."""
     name, _, variable = recipe.partition(":")
+    if name in _LINE_OPERATORS:
+        return _guard_geometries(kinds, creating_text, _LINE_OPERATORS[name], parts)
     if name == Recipe.GRAPH:
         return f"FILTER(COALESCE({variable} NOT IN ({_MARKERS_TEXT}), true))"
     if name not in _RECIPES:
@@ -170,6 +189,28 @@ def _call_python(_: LiteralKinds, opening: str, arguments: str, closing: str) ->
 
 def _get_function_name(opening: str) -> str:
     return opening.partition("(")[0].strip()
+
+
+def _guard_geometries(kinds: LiteralKinds, creating_text: str, line_operator: str, parts: list[str]) -> str:
+    """Let a spatial function fail where its value can be wrong."""
+    operands = parts[1::2]
+    created = [operand for operand in operands if creating_text and _may_be_created(operand.strip(), creating_text)]
+    if LiteralKinds.IRREGULAR_GEOMETRY in kinds:
+        tests = list(map(format_irregularity_test, operands))
+    else:
+        tests = list(map(format_test_of_new_geometry, created))
+    possible_lines = operands if LiteralKinds.LINE in kinds else created
+    if (line_operator == "||" and possible_lines) or (line_operator == "&&" and possible_lines == operands):
+        tests.append(f" {line_operator} ".join(map(format_line_test, possible_lines)))
+    call = "".join(parts)
+    return f"IF({' || '.join(tests)}, COALESCE(), {call})" if tests else call
+
+
+def _may_be_created(operand: str, sparql: str) -> bool:
+    """Return False for a constant, and for a variable that no expression assigns."""
+    if re.fullmatch(r"[?$]\w+", operand):
+        return re.search(rf"\bAS [?$]{operand[1:]}\b", sparql) is not None
+    return not operand.startswith(('"', "'"))
 
 
 _ANY = _WRAPPED | _LONG

@@ -19,6 +19,8 @@ from triplewire.broker.values.xsd import (
     EXACT_NUMBER_DATATYPES,
 )
 
+from .geometries import GEOMETRY_DATATYPES, has_line, is_irregular
+
 WRAPPER_PREFIX = "urn:x-triplewire:wrapped:"  # on-disk stores have it, so it must not change
 _MAX_CACHED_CHARS = 100
 _ANY_IRI = NamedNode("urn:x")
@@ -37,6 +39,12 @@ class LiteralKinds(IntFlag):
     NONE = 0
     WRAPPED = 1
     LONG = 2
+    IRREGULAR_GEOMETRY = 4
+    LINE = 8
+
+
+NUMBER_AND_TIME_KINDS = LiteralKinds.WRAPPED | LiteralKinds.LONG
+GEOMETRY_KINDS = LiteralKinds.IRREGULAR_GEOMETRY | LiteralKinds.LINE
 
 
 def is_wrapped_datatype(iri: str) -> bool:
@@ -96,8 +104,16 @@ def find_literal_kinds(term: object) -> LiteralKinds | None:
             return None
         if datatype in EXACT_NUMBER_DATATYPES and len(term.value) >= MIN_LONG_NUMBER_CHARS and is_long_number(term):
             return LiteralKinds.LONG
+        if datatype in GEOMETRY_DATATYPES:
+            return _find_geometry_kind(term.value)
         return LiteralKinds.WRAPPED if is_wrapped_datatype(datatype) else None
     return find_literal_kinds(find_innermost_object(term)) if type(term) is Triple else None
+
+
+def _find_geometry_kind(text: str) -> LiteralKinds | None:
+    if is_irregular(text):
+        return GEOMETRY_KINDS if has_line(text) else LiteralKinds.IRREGULAR_GEOMETRY
+    return LiteralKinds.LINE if has_line(text) else None
 
 
 @lru_cache(maxsize=4096)

@@ -15,6 +15,7 @@ from triplewire.broker.values.long_numbers import MIN_LONG_NUMBER_CHARS
 from triplewire.broker.values.namespaces import XSD
 from triplewire.broker.values.xsd import BASE_BY_DERIVED_DATATYPE, XSD_DATATYPE_NAMES
 
+from .geometries import may_have_unusual_geometry
 from .literals import WRAPPER_PREFIX, LiteralKinds, find_literal_kinds, wrap_term
 
 # The formats in which each datatype follows `^^`.
@@ -42,22 +43,23 @@ _OVERLAP_BYTES = 64  # for a number in a very long line
 
 
 def may_need_care(data: bytes) -> bool:
-    """Check quickly whether SPARQL or a document in one of the `SCANNED_FORMATS` may have a derived or long literal."""
+    """Check quickly whether SPARQL or a document in one of the `SCANNED_FORMATS` may have one of the `LiteralKinds`."""
     return (
         _DOUBTFUL_DATATYPE_PATTERN.search(data) is not None
         or _LONG_RUN_OF_ZEROS in data.translate(_DIGITS_TO_ZEROS)
         or _WRAPPER_PREFIX_BYTES in data
+        or may_have_unusual_geometry(data)
     )
 
 
 def is_plain_document(open_document: Callable[[], AbstractContextManager[IO[bytes]]], format_: RdfFormat) -> bool:
-    """Return True if a quick scan proves that a document has no derived literal and no long number."""
+    """Return True if a quick scan proves that a document has none of the `LiteralKinds`."""
     if format_ not in SCANNED_FORMATS:
         return False
     with open_document() as source:
         block = b""
         while new_bytes := source.read(_BLOCK_BYTES) + source.readline(_BLOCK_BYTES):
-            block = block[-_OVERLAP_BYTES:] + new_bytes
+            block = (b"" if block.endswith(b".\n") else block[-_OVERLAP_BYTES:]) + new_bytes
             if may_need_care(block):
                 return False
     return True

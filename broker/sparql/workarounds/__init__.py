@@ -7,7 +7,6 @@
 | `columns`         | Sorts the columns of `SELECT *`. Refuses some names in queries with aggregates.              |
 | `datasets`        | Matches a triple once for each default graph that has it.                                    |
 | `functions`       | Fails on `IN ()`, errors in COUNT and non-strings in GROUP_CONCAT. Miscounts `DISTINCT *`.   |
-| `geometries`      | Has no value for EPSG:4326, distances to lines and polygons, and unsupported geometries.     |
 | `graphs`          | Does not evaluate a sub-SELECT or VALUES in each graph of `GRAPH ?g`.                        |
 | `long_lists`      | Compares each solution with every entry of an `IN`, however long the list is.                |
 | `minus`           | Counts the variables from outside EXISTS or `GRAPH ?g` as shared by both sides of a MINUS.   |

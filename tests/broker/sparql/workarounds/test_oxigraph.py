@@ -26,6 +26,7 @@ WKT = "<http://www.opengis.net/ont/geosparql#wktLiteral>"
 METRE = "<http://www.opengis.net/def/uom/OGC/1.0/metre>"
 EPSG_4326 = "<http://www.opengis.net/def/crs/EPSG/0/4326>"
 LINE = f"'LINESTRING(0 0, 2 0)'^^{WKT}"
+COLLECTION = f"'GEOMETRYCOLLECTION(LINESTRING(0 0, 2 0))'^^{WKT}"
 # A module, a query that Oxigraph gets wrong, and the right rows.
 FAULTS = [
     ("blank_nodes", "SELECT (COUNT(DISTINCT BNODE('x')) AS ?n) { VALUES ?v { 1 2 } }", ["2"]),
@@ -44,8 +45,10 @@ FAULTS = [
     ("functions", "SELECT (GROUP_CONCAT(DISTINCT ?v) AS ?text) { VALUES ?v { 1 1 } }", ["1"]),
     ("functions", "SELECT (LANG(GROUP_CONCAT('a'@en)) AS ?language) {}", [""]),
     ("functions", "SELECT (GROUP_CONCAT(1) AS ?text) {}", ["1"]),
-    ("geometries", f"SELECT (<{GEOF}sfWithin>('{EPSG_4326} POINT(0 1)'^^{WKT}, {LINE}) AS ?in) {{}}", ["true"]),
-    ("geometries", f"SELECT (<{GEOF}distance>('POINT(1 0)'^^{WKT}, {LINE}, {METRE}) AS ?n) {{}}", ["0"]),
+    ("geometry", f"SELECT (<{GEOF}sfWithin>('{EPSG_4326} POINT(0 1)'^^{WKT}, {LINE}) AS ?in) {{}}", ["true"]),
+    ("geometry", f"SELECT (<{GEOF}distance>('POINT(1 0)'^^{WKT}, {LINE}, {METRE}) AS ?n) {{}}", ["0"]),
+    ("geometry", f"SELECT (<{GEOF}length>({COLLECTION}, {METRE}) > 0 AS ?is_long) {{}}", ["true"]),
+    ("geometry", f"SELECT (<{GEOF}isSimple>('LINESTRING(0 0,1 1,1 0,0 1)'^^{WKT}) AS ?is) {{}}", ["false"]),
     ("graphs", "SELECT ?n { GRAPH ?g { SELECT (COUNT(*) AS ?n) { ?s :n ?o } } }", ["1", "2"]),
     ("graphs", "SELECT ?g { GRAPH ?g { VALUES ?n { 1 } } }", [f"{EX}g", f"{EX}h"]),
     ("minus", "SELECT ?n { GRAPH ?g { :b :n ?n MINUS { :a :n ?m } } }", ["2"]),
@@ -91,7 +94,7 @@ def ask_oxigraph(store, query):
 def test_every_workaround_is_listed_and_tested():
     modules = {module.name for module in pkgutil.iter_modules(workarounds.__path__)} - HELPER_MODULES
     assert modules == set(re.findall(r"^\| `(\w+)`", workarounds.__doc__, re.MULTILINE))
-    assert modules == {module for module, _, _ in FAULTS} | TESTED_SEPARATELY
+    assert modules == {module for module, _, _ in FAULTS} - {"geometry"} | TESTED_SEPARATELY  # a package of its own
 
 
 @pytest.mark.parametrize(("module", "query", "rows"), FAULTS)

@@ -1,42 +1,31 @@
-"""GeoSPARQL's functions, for the geometries that Oxigraph alone has no value for."""
+"""GeoSPARQL's functions, for the geometries for which Oxigraph alone has a wrong value or none."""
 
 from __future__ import annotations
 
 import math
 import random
-import sys
 from itertools import pairwise, product
 
 import httpx
 import pytest
 import shapely
 from geographiclib.geodesic import Geodesic
-from support.clocked import PROLOGUE, ManualClockCore
+from support.geometries import EPSG, GEO, PROJECTED, YARD, evaluate, evaluate_all, wkt
 from support.running import RunningBroker
 from support.waiting import wait_until
 
 from triplewire.broker.errors import RequestError
-from triplewire.broker.model import Query, Update
-from triplewire.broker.sparql.geometry.functions import GEOMETRY_COUNTS
+from triplewire.broker.sparql.geometry.functions import FUNCTIONS
 from triplewire.clients import connect
 
-GEO = """PREFIX geof: <http://www.opengis.net/def/function/geosparql/> PREFIX gsp: <http://www.opengis.net/ont/geosparql#>
-    PREFIX uom: <http://www.opengis.net/def/uom/OGC/1.0/> """
-EPSG = "http://www.opengis.net/def/crs/EPSG/0/"
 SPHERE = Geodesic(6_371_008.8, 0)
 METERS_PER_DEGREE = SPHERE.Inverse(0, 0, 1, 0)["s12"]
-
-
-def wkt(text, code=None):
-    return f'"<{EPSG}{code}> {text}"^^gsp:wktLiteral' if code else f'"{text}"^^gsp:wktLiteral'
 
 
 def swap_axes(text):
     return shapely.transform(shapely.from_wkt(text), lambda positions: positions[:, ::-1]).wkt
 
 
-YARD = wkt("POLYGON((10 59, 11 59, 11 60, 10 60, 10 59))")
-PROJECTED = wkt("POINT(597000 6643000)", 25832)
 SHAPES = [
     "POINT(10.5 59.5)",
     "POINT(59.5 10.5)",
@@ -45,11 +34,6 @@ SHAPES = [
     "POLYGON((10 59, 11 59, 11 60, 10 60, 10 59))",
     "MULTIPOLYGON(((10.5 58, 13 58, 13 61, 10.5 61, 10.5 58), (11 59, 12 59, 12 60, 11 59)))",
 ]
-
-
-def evaluate(expression):
-    ((value,),) = ManualClockCore().fresh(Query(f"{PROLOGUE} {GEO} SELECT ({expression} AS ?x) {{}}"))
-    return None if value is None else value.value
 
 
 def measure(first, second):
@@ -67,11 +51,11 @@ def test_relations_in_epsg_4326_equal_those_of_geos(name):
             assert value == str(expected).lower(), (first, second)
 
 
-@pytest.mark.parametrize("name", sorted(GEOMETRY_COUNTS.keys() - {"getSRID"}))
+@pytest.mark.parametrize("name", sorted(FUNCTIONS.keys() - {"getSRID"}))
 def test_each_function_has_the_same_value_in_both_systems(name):
     options = {"area": ["uom:square_metre"], "relate": ["'T********'"]}.get(name, [])
     options += ["uom:metre"] * (name in {"distance", "length", "perimeter"})
-    shapes = SHAPES[-GEOMETRY_COUNTS[name] :]
+    shapes = SHAPES[-FUNCTIONS[name].geometry_count :]
     expected = evaluate(f"geof:{name}({', '.join([*map(wkt, shapes), *options])})")
     value = evaluate(f"geof:{name}({', '.join([*(wkt(swap_axes(shape), 4326) for shape in shapes), *options])})")
     if expected.startswith("<"):
@@ -176,7 +160,9 @@ def test_distances_equal_those_of_geographiclib(seed):
         (f"geof:sfWithin({wkt('CIRCULARSTRING(0 0, 1 1, 2 0)')}, {YARD})", "CIRCULARSTRING"),
         (f"geof:sfWithin({wkt('TIN Z(((0 0 0, 1 0 0, 1 1 0, 0 0 0)))', 4326)}, {YARD})", "TIN"),
         (f"geof:sfWithin({wkt('MULTIPOINT((1 2), EMPTY)')}, {YARD})", "EMPTY"),
-        (f"geof:intersection({wkt('LINESTRING(0 0, 1 1)')}, {YARD})", "intersection"),
+        (f"geof:area({wkt('POLYGON((-170 0, 170 0, 170 1, -170 0))')}, unit:M2)", "180"),
+        (f"geof:area({YARD}, uom:metre)", "square_metre"),
+        (f"geof:relate({YARD}, {YARD}, 'within')", "DE-9IM"),
         (f"geof:distance({YARD}, {YARD}, uom:degree)", "degree"),
     ],
 )
@@ -185,12 +171,125 @@ def test_unsupported_geometry_fails_the_request(expression, cause):
         evaluate(expression)
 
 
-def test_only_distances_to_lines_and_polygons_need_the_extra(monkeypatch):
-    monkeypatch.setitem(sys.modules, "shapely", None)
-    monkeypatch.delitem(sys.modules, "triplewire.broker.sparql.geometry.nearest", raising=False)
-    assert measure(wkt("POINT(1 0)", 4326), wkt("POINT(0 0)")) == pytest.approx(METERS_PER_DEGREE)
+CLOCKWISE = "POLYGON((12.49 41.89, 12.49 41.891, 12.491 41.891, 12.491 41.89, 12.49 41.89))"
+WITH_HOLE = "POLYGON((0 0,4 0,4 4,0 4,0 0),(1 1,2 1,2 2,1 2,1 1))"
+SQUARE = wkt("POLYGON((0 0,4 0,4 4,0 4,0 0))")
+OVERLAPPING = wkt("GEOMETRYCOLLECTION(POLYGON((0 0,4 0,4 4,0 4,0 0)),POLYGON((3 1,6 1,6 3,3 3,3 1)))")
+APART = wkt("GEOMETRYCOLLECTION(POLYGON((0 0,4 0,4 4,0 4,0 0)),POLYGON((5 1,6 1,6 3,5 3,5 1)),POLYGON EMPTY)")
+FIJI = wkt("POLYGON((178 -5,182 -5,182 5,178 5,178 -5))")
+WORLD = wkt("POLYGON((-180 -90,180 -90,180 90,-180 90,-180 -90))")
+CRS84 = "<http://www.opengis.net/def/crs/OGC/1.3/CRS84>"
+
+
+def geojson(text):
+    return f"'{shapely.to_geojson(shapely.from_wkt(text))}'^^gsp:geoJSONLiteral"
+
+
+def round_area(geometry, unit="uom:square_metre"):
+    return f"ROUND(geof:area({geometry}, {unit}))"
+
+
+VALUES_WITHOUT_EXTRA = [
+    (round_area(wkt(CLOCKWISE)), "9218"),
+    (round_area(wkt(shapely.from_wkt(CLOCKWISE).reverse().wkt)), "9218"),
+    (round_area(wkt(swap_axes(CLOCKWISE), 4326)), "9218"),
+    (round_area(geojson(CLOCKWISE)), "9218"),
+    (round_area(wkt(WITH_HOLE)), "184564470320"),
+    (
+        round_area(
+            wkt("POLYGON((0 0,0 .001,.001 .001,.001 0,0 0),(2e-4 2e-4,2e-4 8e-4,8e-4 8e-4,8e-4 2e-4,2e-4 2e-4))")
+        ),
+        "7878",
+    ),
+    (
+        round_area(wkt("POLYGON((-170 -80,0 -80,170 -80,170 80,0 80,-170 80,-170 -80))"), "unit:KiloM2") + " > 4e8",
+        "true",
+    ),
+    (round_area(wkt("POLYGON((0 60,5 60.01,10 60,0 60))"), "unit:KiloM2") + " < 1e4", "true"),
+    (round_area(wkt(WITH_HOLE), "uom:hectare"), "18456447"),
+    (round_area(wkt(WITH_HOLE), "unit:HA"), "18456447"),
+    (round_area(wkt(CLOCKWISE), "unit:M2"), "9218"),
+    (f"ROUND(geof:length({wkt('GEOMETRYCOLLECTION(LINESTRING(0 0,1 0))')}, uom:metre))", "111195"),
+    (f"ROUND(geof:length({wkt('LINESTRING(0 0,1 0)')}, unit:M))", "111195"),
+    (f"ROUND(geof:distance({wkt('POINT(0 0)')}, {wkt('POINT(1 0)')}, unit:MI_N))", "60"),
+    (f"ROUND(geof:distance({wkt('POINT(359 0)')}, {wkt('POINT(1 0)', 4326)}, <urn:ogc:def:uom:EPSG::9036>))", "157"),
+    (f"geof:distance({wkt('POINT(500000 5000000)')}, {wkt('POINT(500010 5000000)')}, uom:metre)", None),
+    (f"geof:distance({wkt('POINT(5e5 0)')}, {wkt('POINT(0 0)')}, uom:metre)", None),
+    (f"geof:distance({geojson('POINT(35 139)')}, {wkt('POINT(0 0)')}, uom:metre)", None),
+    (f"geof:distance(STRDT(CONCAT('POINT(35 ', '139)'), gsp:wktLiteral), {wkt('POINT(0 0)')}, uom:metre)", None),
+    (f"geof:length({wkt('LINESTRING(0 0, 0 90.5)')}, uom:metre)", None),
+    (f"geof:area({wkt('POLYGON((0 0,400 0,400 1,0 0))')}, uom:square_metre)", None),
+    (f"geof:centroid({wkt('POINT(1e999 2)')})", None),
+    (
+        f"geof:sfWithin({wkt('POINT(500 500)')}, {wkt('POLYGON((0 0,900 0,900 900,0 900,0 0))')})",
+        "true",
+    ),  # a floor plan
+    (f"geof:sfWithin({wkt('POINT(-179.5 0)')}, {FIJI})", "true"),
+    (f"geof:sfEquals({wkt('POINT(350.1 0)')}, {wkt('POINT(-9.9 0)')})", "true"),
+    (f"geof:sfWithin({wkt('POINT(3 2)')}, {APART})", "true"),
+    (f"geof:sfWithin({wkt('POINT(9 2)')}, {OVERLAPPING})", "false"),
+    (f"geof:sfIntersects({wkt('POINT(3 2)')}, {OVERLAPPING})", "true"),
+    (f"geof:sfCrosses({wkt('LINESTRING(0 0,2 2)')}, {wkt('LINESTRING(0 2,2 0)')})", "true"),
+    (f"geof:ehCoveredBy({SQUARE}, {SQUARE})", "false"),
+    (f"geof:isSimple({wkt('MULTIPOINT(1 1, 1 1)')})", "false"),
+    (f"geof:isSimple({SQUARE})", "true"),
+    (f"geof:spatialDimension({wkt('POINT(1 2)')})", "2"),
+    (f"geof:spatialDimension({wkt('POINT M(1 2 3)')})", "2"),
+    (f"geof:coordinateDimension({wkt('POINT M(1 2 3)')})", "3"),
+    (f"geof:spatialDimension({wkt('POINT(1 2 3 4)')})", "3"),
+    (f"geof:coordinateDimension({geojson('LINESTRING Z(1 2 3, 4 5 6)')})", "3"),
+    (f"geof:convexHull({wkt('POINT(1 2)')})", f"{CRS84} POINT(1 2)"),
+    (f"geof:sfEquals(geof:union({SQUARE}, {APART}), {APART})", "true"),
+    (f"geof:isEmpty(geof:intersection({SQUARE}, {wkt('POLYGON EMPTY')}))", "true"),
+    (f"geof:sfWithin({wkt('<urn:ogc:def:crs:OGC:1.3:CRS84> POINT(10.5 59.5)')}, {YARD})", "true"),
+    (f"geof:sfWithin({wkt('<urn:ogc:def:crs:EPSG::4326> POINT(59.5 10.5)')}, {YARD})", "true"),
+    (f"geof:sfWithin({wkt('<urn:ogc:def:crs:EPSG:6.6:4326> POINT(10.5 59.5)')}, {YARD})", "false"),
+    (f"geof:sfWithin({YARD})", None),
+]
+VALUES_THAT_NEED_EXTRA = [
+    (f"geof:sfWithin({wkt('POINT(3 2)')}, {OVERLAPPING})", "true"),
+    (f"geof:isSimple({wkt('LINESTRING(0 0,1 1,1 0,0 1)')})", "false"),
+    (f"geof:distance({wkt('POINT(-179.5 0)')}, {FIJI}, uom:metre)", "0"),
+    (f"geof:distance({wkt('POINT(1 1)')}, {APART}, uom:metre)", "0"),
+    (f"geof:sfWithin({FIJI}, {WORLD})", "true"),
+    (f"geof:dimension(geof:intersection({SQUARE}, {wkt('POLYGON((4 0,5 0,4 4,4 0))')}))", "1"),
+    (f"geof:intersection({wkt('LINESTRING(1 1, 9 9)')}, {SQUARE})", f"{CRS84} LINESTRING(1 1,4 4)"),
+]
+
+
+@pytest.mark.parametrize(("expression", "value"), VALUES_WITHOUT_EXTRA + VALUES_THAT_NEED_EXTRA)
+def test_value_where_oxigraph_is_wrong(expression, value):
+    assert evaluate(expression) == value
+
+
+@pytest.mark.parametrize(("expression", "value"), VALUES_WITHOUT_EXTRA)
+def test_value_without_the_extra(without_extra, expression, value):
+    assert evaluate(expression) == value
+
+
+@pytest.mark.parametrize("expression", [expression for expression, _ in VALUES_THAT_NEED_EXTRA])
+def test_refusal_without_the_extra(without_extra, expression):
     with pytest.raises(RequestError, match=r"triplewire\[geo\]"):
-        measure(wkt("POINT(0 0)"), YARD)
+        evaluate(expression)
+
+
+@pytest.mark.parametrize(
+    "where",
+    [
+        "BIND(STRDT('POINT(35 139)', gsp:wktLiteral) AS ?p)",
+        "{ SELECT (STRDT('POINT(35 139)', gsp:wktLiteral) AS $q) {} } BIND(?q AS ?p)",
+        "{ SELECT ?p {} GROUP BY (strdt('POINT(35 139)', gsp:wktLiteral) as ?p) }",
+        "BIND(geof:asGeoJSON(STRDT('POINT(35 139)', gsp:wktLiteral)) AS ?p)",
+    ],
+)
+def test_geometry_that_the_query_creates_is_guarded(where):
+    distance = f"geof:distance(?p, {wkt('POINT(0 0)')}, uom:metre)"
+    assert evaluate_all("BOUND(?p)", distance, where=where) == ["true", None]
+
+
+def test_line_is_within_a_network_in_which_another_line_crosses_it():
+    network = wkt("MULTILINESTRING((6 4, 6 0, 5 4, 6 5, 1 0), (6 3, 0 5, 3 2))")
+    assert evaluate(f"geof:sfWithin({wkt('LINESTRING(6 0, 5 4)')}, {network})") == "true"
 
 
 @pytest.fixture(params=["memory", "disk"])
@@ -204,6 +303,7 @@ def start_broker(request, tmp_path):
     return start
 
 
+@pytest.mark.slow
 def test_geofences_follow_a_moving_point(start_broker):
     where = f"?s gsp:asWKT ?point FILTER(geof:distance(?point, {YARD}, uom:metre) < 100)"
     query = f"{GEO} SELECT ?inside {{ {where} BIND(geof:sfWithin(?point, {YARD}) AS ?inside) }}"
@@ -215,6 +315,7 @@ def test_geofences_follow_a_moving_point(start_broker):
             wait_until(lambda expected=expected: [row.inside for row in live.rows] == expected)
 
 
+@pytest.mark.slow
 def test_unsupported_geometry_in_the_data_fails_each_kind_of_request(start_broker):
     broker = start_broker()
     where = f"{{ ?s gsp:asWKT ?point FILTER(geof:sfWithin(?point, {YARD})) }}"
@@ -241,22 +342,7 @@ def test_unsupported_geometry_in_the_data_fails_each_kind_of_request(start_broke
             assert httpx.post(f"{broker.http}/{kind}", data={kind: GEO + text}, headers={"Accept": accept}).is_success
 
 
-@pytest.mark.parametrize("is_constant", [False, True])
-def test_unsupported_geometry_ends_only_the_subscription_that_meets_it(is_constant):
-    core = ManualClockCore()
-    text = GEO + "SELECT ?s {{ ?s :in {} ; gsp:asWKT ?point FILTER(geof:sfWithin(?point, {})) }}"
-    good = core.subscribe(text.format(":north", YARD))
-    bad = core.subscribe(text.format(":south", PROJECTED if is_constant else YARD))
-    point = wkt("POINT(59.5 10.5)", 4326)
-    data = f":a :in :north ; gsp:asWKT {point} . :b :in :south ; gsp:asWKT {point if is_constant else PROJECTED}"
-    outcome = core.core.execute_request(Update(f"{PROLOGUE} {GEO} INSERT DATA {{ {data} }}"))
-    messages = {message.spuid: message for _, message in outcome.subscriber_messages}
-    assert "25832" in str(messages[bad.first.spuid])
-    good.hear(messages[good.first.spuid])
-    core.update(f"{GEO} INSERT DATA {{ :c :in :north ; gsp:asWKT {point} }}")
-    assert len(good.bag) == 2
-
-
+@pytest.mark.slow
 def test_inference_rule_reads_epsg_4326_and_infers_nothing_from_an_unsupported_geometry(start_broker, tmp_path):
     where = f"?s gsp:asWKT ?point FILTER(geof:distance(?point, {YARD}, uom:metre) < 100)"
     (tmp_path / "near.rq").write_text(f"{GEO} CONSTRUCT {{ ?s a <urn:Near> }} WHERE {{ {where} }}")
