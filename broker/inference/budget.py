@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from typing import NoReturn
 
 from triplewire.broker.errors import RequestTooLarge
 from triplewire.broker.store.computation import STEPS_PER_CHECKPOINT
@@ -67,7 +68,16 @@ class Budget:
         if self.clause is not None and self.clause.computes_terms:
             self._triple_count += sum(sum(map(len, fact)) // _COMPUTED_CHARS_PER_TRIPLE for fact in facts)
         if self._triple_count > self._max_triples:
-            raise RequestTooLarge(
-                f"more than {self._max_triples} triples would be inferred (inference.max_triples), "
-                f"the last by the rule at {self._location}: nothing has changed"
-            )
+            self.refuse_triples()
+
+    @property
+    def remaining_triples(self) -> int:
+        """The number of triples that may still be inferred."""
+        return self._max_triples - self._triple_count
+
+    def refuse_triples(self) -> NoReturn:
+        """Raise the error for too many inferred triples."""
+        raise RequestTooLarge(
+            f"more than {self._max_triples} triples would be inferred (inference.max_triples), "
+            f"the last by the rule at {self._location}: nothing has changed"
+        )

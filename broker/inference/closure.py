@@ -38,14 +38,17 @@ from triplewire.broker.journal.line_sets import split_into_batches
 
 from .budget import Budget
 from .clauses import Atom, Clause, can_unify, is_variable
-from .facts import Fact, Lookup, group_by_predicate, is_auxiliary, is_legal
+from .facts import Fact, Lookup, group_by_predicate, is_auxiliary, is_legal, is_storable
 from .graphs import UNKNOWN_RANK, FactSource
 from .index import RANKS_PER_STRATUM, ClauseJoin, PendingIndex
 from .joins import Result, Row, Search
 from .pending_graph import PendingGraph
 from .strata import NegativeCycleError
+from .transitivity import count_connected_pairs, find_guards
 
 _MIN_FACTS_FOR_FULL_JOINS = 500
+_MIN_FACTS_TO_COUNT_PAIRS = 500
+_PAIR_COUNT_GROWTH_FACTOR = 8
 
 
 class FactChange(NamedTuple):
@@ -109,6 +112,7 @@ class ClosureComputation:
         self._agenda_heap: list[int] = []
         self._doubtful_ranks: set[int] = set()  # those whose tasks can remove a fact
         self._waiting_clauses: set[Clause] = set()  # those whose full join is still to come
+        self._next_pair_counts: dict[str, int] = {}  # for a predicate, at how many added facts to count again
         self._has_new_schema = False
 
     def apply_change(self, change: FactChange) -> InferredChange:
@@ -319,6 +323,8 @@ class ClosureComputation:
 
     def _follow_new_facts(self, groups: dict[str, list[Fact]], rank: int) -> None:
         for predicate, facts in groups.items():
+            if len(facts) >= _MIN_FACTS_TO_COUNT_PAIRS:
+                self._refuse_if_closure_is_too_large(predicate)
             # A new fact can have been removed again while it waited for its turn.
             group = [fact for fact in facts if fact not in self._missing] if self._missing else facts
             for join in self._index.find_joins(predicate).forward:
@@ -329,6 +335,30 @@ class ClosureComputation:
                     self._get_tasks(join.min_rank).starts.setdefault(join, []).extend(starts)
                 else:
                     self._add_results(join, starts, rank)
+
+    def _refuse_if_closure_is_too_large(self, predicate: str) -> None:
+        """Raise now if a predicate is transitive, and its facts so far imply more than the budget allows."""
+        added_count = len(self.graph.added.find((None, predicate, None)))
+        if self._doubtful_ranks or added_count < self._next_pair_counts.get(predicate, 0) or not is_storable(predicate):
+            return
+
+        def is_final(fact: Fact) -> bool:
+            return self._get_rank(fact) <= RANKS_PER_STRATUM  # no negation can take it back
+
+        for join in self._index.find_joins(predicate).forward:
+            guards = find_guards(join.clause, predicate)
+            if guards is not None and all(guard in self.graph and is_final(guard) for guard in guards):
+                self._budget.clause = join.clause
+                break
+        else:
+            return
+        # Both limits keep the counting cheap beside the inference itself.
+        max_fact_count = self._next_pair_counts[predicate] = added_count * _PAIR_COUNT_GROWTH_FACTOR
+        facts = self.graph.read_predicate(predicate, max_fact_count, self._budget.count_steps)
+        if facts is not None:
+            max_count = self._budget.remaining_triples + len(facts) + len(self._inferred_before)
+            if count_connected_pairs(filter(is_final, facts), max_count, self._budget.count_steps) > max_count:
+                self._budget.refuse_triples()
 
     def _add_results(self, join: ClauseJoin, starts: Iterable[tuple[str, ...]], current_rank: int) -> None:
         """Add the missing results of a join, or make them candidates if their premises may still be removed."""
