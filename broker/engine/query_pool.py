@@ -16,11 +16,13 @@ import math
 import threading
 import time
 from collections.abc import Callable
+from functools import partial
+from typing import TypeVar
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.errors import TooManyRequests
 from triplewire.broker.model import Bindings, Query
-from triplewire.broker.readers.query import ResultFormatChooser
+from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser
 from triplewire.broker.runtime.threads import WorkerThreads
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry import metrics
@@ -28,6 +30,8 @@ from triplewire.broker.telemetry import metrics
 from .counters import SchedulerStatistics
 from .result_stream import QueryResultStream
 from .small_queries import SmallQueryEvaluator
+
+_T = TypeVar("_T")
 
 
 class QueryThreadPool:
@@ -94,13 +98,20 @@ class QueryThreadPool:
             metrics.QUERY_DURATION_HISTOGRAM.observe(time.monotonic() - started_at)
         return results
 
+    async def run_as_query(self, read: Callable[[CancelCheck], _T]) -> _T:
+        """Call a function on a reader thread. Its argument raises after `limits.query_s`, or if the caller is gone."""
+        results: list[_T] = []
+        stream = QueryResultStream(self._limits.query_s, queue_timeout_s=self._config.timeout_s)
+        self._submit(stream, lambda: results.append(read(stream.sink.raise_if_canceled)))
+        try:
+            await stream.wait_finished()
+        finally:
+            stream.close()
+        return results[0]
+
     async def check_graph_exists(self, graph: str) -> bool:
         """Check on a reader thread whether a named graph exists."""
-        results: list[bool] = []
-        stream = QueryResultStream(self._limits.query_s, queue_timeout_s=self._config.timeout_s)
-        self._submit(stream, lambda: results.append(self._store.has_graph(graph, stream.sink.raise_if_canceled)))
-        await stream.wait_finished()
-        return results[0]
+        return await self.run_as_query(partial(self._store.has_graph, graph))
 
     def stop(self) -> None:
         """Cancel the pending queries and let the reader threads exit."""

@@ -31,6 +31,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import partial
+from typing import TypeVar
 
 from triplewire.broker.config import LimitsConfig, SchedulerConfig, SparqlConfig
 from triplewire.broker.engine.mistake_checker import MistakeChecker
@@ -51,7 +52,7 @@ from triplewire.broker.model import (
     Update,
     UpdateResult,
 )
-from triplewire.broker.readers.query import ResultFormatChooser
+from triplewire.broker.readers.query import CancelCheck, ResultFormatChooser
 from triplewire.broker.sparql.network_access import may_read_history
 from triplewire.broker.store.protocol import Store
 from triplewire.broker.telemetry.tracing import CURRENT_TRACE
@@ -70,6 +71,8 @@ from .send_queues import SendQueueRegistry
 from .small_queries import SmallQueryEvaluator
 from .write_admission import WriteAdmission
 from .write_queue import WriteQueue
+
+_T = TypeVar("_T")
 
 log = logging.getLogger("triplewire.broker.scheduler")
 
@@ -349,6 +352,11 @@ class Scheduler:
         """Check whether a named graph exists. Raises the same errors as `query`."""
         self._raise_if_closing()
         return await self._query_pool.check_graph_exists(graph)
+
+    async def run_as_query(self, read: Callable[[CancelCheck], _T]) -> _T:
+        """Run `QueryThreadPool.run_as_query`. Raises the same errors as `query`."""
+        self._raise_if_closing()
+        return await self._query_pool.run_as_query(read)
 
     # --- status and shutdown ------------------------------------------------------------------------------------
 

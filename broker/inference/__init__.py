@@ -17,7 +17,10 @@ Start reading at reasoner.py, which the store calls. A broker without rules does
 | `index` | Selects the joins that a changed triple concerns. |
 | `budget` | Counts the work and the results of an update against the limits. |
 | `closure` | The algorithm for one graph. |
+| `transitivity` | Refuses the closure of a transitive predicate early, if it would exceed the limit. |
 | `correction` | Combines the graphs, and corrects an update's delta. |
 | `graph_corrections` | Turns the result for each graph into quads. |
 | `proofs` | Explains why a triple is inferred. |
+| `fixed_graphs` | Shows a proof the graphs of one moment, while updates continue. |
+| `proof_pacing` | Lets updates pass during a proof. |
 """

@@ -179,9 +179,9 @@ class StoredGraphs:
         return graph
 
     def copy_without_cache(self) -> StoredGraphs:
-        """Return the same graphs with a cache of their own, for one search that changes nothing."""
+        """Return the same graphs with a cache of their own, for one search. They keep a state that is replaced."""
         graphs = StoredGraphs(self.get_store, self._selection, frozenset(), FactSet())
-        graphs.states = self.states
+        graphs.states = dict(self.states)
         graphs.has_all_ranks = self.has_all_ranks
         return graphs
 
@@ -293,7 +293,7 @@ class StoredGraph:
             if lookup[1] is not None and not is_storable(lookup[1]):
                 entry = self.state.unstored.find(lookup)
             else:
-                facts = self._read_page(lookup, 0, limit + 1)
+                facts = self.read_page(lookup, 0, limit + 1)
                 if lookup[1] is None:
                     facts += self.state.unstored.find(lookup)
                 entry = facts if len(facts) <= limit else limit
@@ -304,7 +304,7 @@ class StoredGraph:
         """Implement `FactSource`. A suspended generator must not hold one of pyoxigraph's iterators."""
         start, end = 0, FIRST_PAGE_FACTS * PAGE_GROWTH_FACTOR
         while lookup[1] is None or is_storable(lookup[1]):
-            facts = self._read_page(lookup, start, end)
+            facts = self.read_page(lookup, start, end)
             yield from split_into_batches(facts)
             if start + len(facts) < end:
                 break
@@ -335,7 +335,8 @@ class StoredGraph:
         for lookup in (fact, (subject, predicate, None), (None, predicate, object_), (None, predicate, None)):
             self._cache.pop(lookup + self._name_if_any, None)
 
-    def _read_page(self, lookup: Lookup, start: int, end: int) -> list[Fact]:
+    def read_page(self, lookup: Lookup, start: int, end: int) -> list[Fact]:
+        """Return a range of the stored triples that match a lookup."""
         if (terms := _parse_lookup(lookup)) is None:
             return []
         store = self._graphs.get_store()

@@ -5,32 +5,36 @@ a proof without cycles, and visits nothing else. Among facts whose ranks are unk
 breadth first, until the fact follows from what it has seen.
 
 The auxiliary facts of paths and of VALUES are no triples. A proof shows the triples along a path in their place.
+
+A proof can be as long as the dataset, so it is cut after `MAX_PROOF_TRIPLES`. The search reads the graphs of one moment
+(`fixed_graphs.py`).
 """
 
 from __future__ import annotations
 
 from collections import defaultdict, deque
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import cache
 from pathlib import PurePath
 from typing import NamedTuple
 
 from pyoxigraph import Quad
 
-from triplewire.broker.model.derived_graphs import SourceGraph
+from triplewire.broker.errors import Overloaded
 from triplewire.broker.model.proofs import Pattern, Proof, ProofStep, Statement
 
 from .clauses import Clause, Exists, select_atoms
 from .expressions import TRUE
 from .facts import UNBOUND, Fact, is_auxiliary, parse_term, to_fact
-from .graphs import UNKNOWN_RANK, FactSource, StoredGraph, StoredGraphs, UnionGraph
+from .fixed_graphs import FixedGraph, FixedGraphs
+from .graphs import UNKNOWN_RANK, FactSource, UnionGraph
 from .index import RuleIndex
 from .joins import Result, Row, Search
 from .pending_graph import PendingGraph
+from .proof_pacing import ProofPacer
 
-
-class ProofOutdatedError(Exception):
-    """The graph has changed during the search."""
+MAX_PROOF_TRIPLES = 10_000
+_CHARS_PER_TRIPLE = 1000  # a longer triple counts as several
 
 
 class _Derivation(NamedTuple):
@@ -44,32 +48,37 @@ class _Derivation(NamedTuple):
 
 
 class Prover:
-    """The search for one proof in a graph. `count_steps` is called as work is done, and may raise to abort."""
+    """The search for one proof in a graph. The `pacer` may raise to abort it."""
 
-    def __init__(
-        self, index: RuleIndex, graphs: StoredGraphs, name: SourceGraph, count_steps: Callable[[int], None]
-    ) -> None:
+    def __init__(self, index: RuleIndex, graphs: FixedGraphs, pacer: ProofPacer) -> None:
         self._select_joins = cache(index.select_joins)
         self._default = graphs.default
-        self._graph = graphs.get(name) or StoredGraph(name, graphs)
-        self._count_steps = count_steps
+        self._graph = graphs.graph
+        self._graphs = graphs
+        self._pacer = pacer
         self._chosen: dict[Fact, _Derivation] = {}
+        self._remaining_triples = MAX_PROOF_TRIPLES
 
     def prove(self, quad: Quad) -> Proof:
-        """Return why the graph has a triple. Raise `ProofOutdatedError` if the store and the ranks disagree."""
+        """Return why the graph has a triple."""
         goal = to_fact(quad)
         if goal not in self._graph:
             return Proof(is_present=False, steps=[])
         steps: dict[Fact, ProofStep] = {}
         unexplained = [goal]
-        while unexplained:
+        while unexplained and self._remaining_triples > 0:
             fact = unexplained.pop()
             if fact not in steps and self._get_rank(fact):
                 derivation = self._choose_derivation(fact)
-                premises = self._list_triples(derivation)
-                steps[fact] = self._build_step(fact, premises, derivation)
+                premises, is_cut = self._list_triples(derivation)
+                self._count_triple(fact)
+                steps[fact] = self._build_step(fact, premises, derivation)._replace(is_cut=is_cut)
                 unexplained += reversed(premises)
-        return Proof(is_present=True, steps=list(steps.values()))
+        omitted = [fact for fact in dict.fromkeys(reversed(unexplained)) if fact not in steps and self._get_rank(fact)]
+        return Proof(is_present=True, steps=list(steps.values()), omitted=tuple(map(self._to_statement, omitted)))
+
+    def _count_triple(self, fact: Fact) -> None:
+        self._remaining_triples -= 1 + sum(map(len, fact)) // _CHARS_PER_TRIPLE
 
     def _build_step(self, fact: Fact, premises: list[Fact], derivation: _Derivation) -> ProofStep:
         statements = list(map(self._to_statement, premises))
@@ -82,11 +91,11 @@ class Prover:
                 patterns.append(_fill_in(test, arguments))
         return step
 
-    def _view(self, graph: StoredGraph) -> FactSource:
+    def _view(self, graph: FixedGraph) -> FactSource:
         """Return what rules see in a graph."""
         return graph if graph is self._default else UnionGraph(graph, self._default)
 
-    def _find_graph(self, fact: Fact) -> StoredGraph:
+    def _find_graph(self, fact: Fact) -> FixedGraph:
         return self._graph if self._graph is self._default or fact in self._graph else self._default
 
     def _get_rank(self, fact: Fact) -> int:
@@ -96,19 +105,36 @@ class Prover:
         subject, predicate, object_ = map(parse_term, fact)
         return Statement(subject, predicate, object_, self._find_graph(fact).name)
 
-    def _list_triples(self, derivation: _Derivation) -> list[Fact]:
-        """Return the premises of a derivation, with the triples of a path in place of its auxiliary fact."""
+    def _list_triples(self, derivation: _Derivation) -> tuple[list[Fact], bool]:
+        """Return the premises of a derivation, with the triples of a path in place of its auxiliary fact.
+
+        The second result says whether a part of a path is left out.
+        """
         triples: dict[Fact, None] = {}
-        remaining = derivation.premises[::-1]
+        is_cut = False
+        remaining: list[Fact] = []
+
+        def add_premises(premises: list[Fact]) -> None:
+            # They count at once, because the triples of a path may all wait until its other end is reached.
+            for premise in reversed(premises):
+                remaining.append(premise)
+                if not is_auxiliary(premise[1]):
+                    self._count_triple(premise)
+
+        add_premises(derivation.premises)
         while remaining:
             fact = remaining.pop()
             if not is_auxiliary(fact[1]):
                 triples[fact] = None
-            elif self._get_rank(fact):  # otherwise it is a cell of VALUES
+            elif not self._get_rank(fact):  # a cell of VALUES
+                continue
+            elif self._remaining_triples <= 0:
+                is_cut = True
+            else:
                 step = self._choose_derivation(fact)
                 selection_size = len(select_atoms(step.clause.items[: step.clause.selection_size]))
-                remaining += reversed(step.premises[selection_size:])
-        return list(triples)
+                add_premises(step.premises[selection_size:])
+        return list(triples), is_cut
 
     def _choose_derivation(self, fact: Fact) -> _Derivation:
         if fact not in self._chosen:
@@ -122,13 +148,15 @@ class Prover:
                     if best.premise_rank < rank:
                         self._chosen[fact] = best
                         break
-        if fact not in self._chosen:
-            raise ProofOutdatedError
+        if fact not in self._chosen:  # a new writer on Kafka has yet to recompute the inferred triples
+            raise Overloaded("the inferred triples do not agree with the rules yet; ask again later")
         return self._chosen[fact]
 
-    def _iter_derivations(self, fact: Fact, graph: StoredGraph) -> Iterator[list[_Derivation]]:
+    def _iter_derivations(self, fact: Fact, graph: FixedGraph) -> Iterator[list[_Derivation]]:
         """Yield the derivations of a fact in batches. In a named graph, the default graph's facts have the rank 0."""
-        search = Search(PendingGraph(self._view(graph), self._count_steps), self._count_steps)
+        count_steps = self._pacer.count_steps
+        count_steps(1)
+        search = Search(PendingGraph(self._view(graph), count_steps), count_steps)
         for join in self._select_joins(fact[1]).backward:
             for result, rows in join.exact.solve([fact], search):
                 getters = [result.create_getter(atom) for atom in join.clause.atoms]
@@ -139,7 +167,7 @@ class Prover:
                     derivations.append(_Derivation(premise_rank, premises, join.clause, result, row))
                 yield derivations
 
-    def _search_backward(self, goal: Fact, graph: StoredGraph) -> None:
+    def _search_backward(self, goal: Fact, graph: FixedGraph) -> None:
         """Choose derivations for a fact of unknown rank, and for those of its premises whose ranks are unknown too."""
         # For each premise without a derivation: the derivations that wait for it, and all that each waits for.
         waiting: dict[Fact, list[tuple[Fact, _Derivation, set[Fact]]]] = defaultdict(list)
@@ -165,6 +193,7 @@ class Prover:
                 if not open_premises:
                     accept(fact, derivation)
                     break
+                self._graphs.count_entries(1 + len(open_premises))
                 for premise in open_premises:
                     waiting[premise].append((fact, derivation, open_premises))
                 queue.extend(open_premises - seen)

@@ -14,7 +14,6 @@ import json
 import math
 import time
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import chain, filterfalse
@@ -31,13 +30,13 @@ from triplewire.broker.errors import Conflict, DeadlineExceeded, RequestTooLarge
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import DerivedKind, SourceGraph, parse_derived_graph
 from triplewire.broker.model.proofs import Proof
-from triplewire.broker.readers.forking import acquire_lock_cancelably
 from triplewire.broker.readers.query import CancelCheck
 from triplewire.broker.rights import ALL_RIGHTS, NO_RIGHTS, Rights
 from triplewire.broker.runtime.progress import Progress, log_progress
 from triplewire.broker.sparql.oxigraph.results import Solutions
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.store.computation import STEPS_PER_CHECKPOINT, Computation, ComputationRunner
+from triplewire.broker.store.computation_watch import ComputationWatch
 from triplewire.broker.update.derived import add_graph_drops, compute_removal_delta
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 
@@ -45,17 +44,17 @@ from .budget import Budget
 from .clauses import Atom, is_variable
 from .correction import CorrectionBuilder
 from .facts import is_auxiliary, is_storable, parse_term
+from .fixed_graphs import FixedGraphs
 from .graph_corrections import CORRECTIONS_CODEC, GraphCorrection, correct_delta
 from .graphs import DEFAULT_GRAPH, StoredGraph
 from .index import RuleIndex
-from .proofs import ProofOutdatedError, Prover
+from .proof_pacing import ProofPacer
+from .proofs import Prover
 from .rules import RuleSet
 
 _QUADS_PER_PAUSE = 1024
 # About a tenth of a second. A fork of a large broker takes nearly as long, and must start the work again.
 _MAX_CORE_THREAD_STEPS = 50_000
-_PROOF_STEPS_PER_PAUSE = 10_000
-_PROOF_RETRY_DELAY_S = 0.01
 
 
 class _UnwrittenChange(NamedTuple):
@@ -92,10 +91,15 @@ class AssertedQuads:
 
 
 class RuleReasoner:
-    """The `Reasoner` for some rules. Except for `prove`, only the core uses it, with the store lock held."""
+    """The `Reasoner` for some rules. It needs the store lock, and except for `prove`, only the core uses it."""
 
     def __init__(
-        self, rules: RuleSet, dataset: Dataset, config: Config, evaluator: WhereClauseEvaluator | None
+        self,
+        rules: RuleSet,
+        dataset: Dataset,
+        config: Config,
+        evaluator: WhereClauseEvaluator | None,
+        watch: ComputationWatch,
     ) -> None:
         self._dataset = dataset
         self._rules = rules
@@ -106,11 +110,19 @@ class RuleReasoner:
         self._graphs = self._index.stored_graphs
         self._named_graphs: set[object] = set()  # those of the selection that exist
         self._runner = ComputationRunner(
-            dataset, evaluator, CORRECTIONS_CODEC, "the inference", "the rule at", max_core_steps=_MAX_CORE_THREAD_STEPS
+            dataset,
+            evaluator,
+            CORRECTIONS_CODEC,
+            "the inference",
+            "the rule at",
+            watch=watch,
+            max_core_steps=_MAX_CORE_THREAD_STEPS,
         )
         self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
-        self._triple_count = self._refused_count = self._commit_count = 0
+        self._triple_count = self._refused_count = 0
         self._busy_s = 0.0
+        self._max_proof_bytes = config.limits.query_bytes
+        self._fixed_graphs: tuple[FixedGraphs, ...] = ()  # of the proofs in progress
         self._unwritten: _UnwrittenChange | None = None
         storage = dataset.persistent_storage
         graphs = expand_selection(config.inference.graphs, config.sparql.prefixes)
@@ -196,7 +208,7 @@ class RuleReasoner:
         """Return the delta that makes the inferred triples agree with the settings, whichever have produced them.
 
         Raises:
-            BrokerError: As `ComputationRunner.run` does. There is no time limit.
+            BrokerError: As `ComputationRunner.run` does. There is no time limit, but the watch can cancel it.
         """
         store = self._dataset.store
         self._list_named_graphs()
@@ -225,35 +237,23 @@ class RuleReasoner:
         return self._create_builder(count_steps, ALL_RIGHTS).recompute(self._named_graphs)
 
     def prove(self, quad: Quad, check_canceled: CancelCheck) -> Proof:
-        """Return why a graph has a triple. Any thread but the core's may call this, without the store lock.
+        """Return why a graph has a triple now. The caller is not the core, and holds the store lock.
 
-        The search holds that lock, but lets the core have it at intervals. It begins again if an update has concerned
-        the rules meanwhile. `check_canceled` is called at those intervals, and raises to give up.
+        The search lets the core have that lock at short intervals, and does not see what the core writes.
+        `check_canceled` is called at those intervals, and raises to give up.
+
+        Raises:
+            RequestError: The search exceeds `limits.query_bytes`, or the free memory.
         """
-        while True:
-            with acquire_lock_cancelably(self._dataset.store_lock, check_canceled), suppress(ProofOutdatedError):
-                return self._try_prove(quad, check_canceled)
-            check_canceled()
-            # The lock is free here, so that a burst of updates can end before the next attempt.
-            time.sleep(_PROOF_RETRY_DELAY_S)
-
-    def _try_prove(self, quad: Quad, check_canceled: CancelCheck) -> Proof:
-        commit_count, step_count = self._commit_count, 0
-
-        def count_steps(count: int) -> None:
-            nonlocal step_count
-            step_count += count
-            if step_count >= _PROOF_STEPS_PER_PAUSE:
-                step_count = 0
-                with self._dataset.store_lock.pause():
-                    check_canceled()
-                # The core may have written during the pause. A proof must not mix two states of the graph.
-                if self._commit_count != commit_count:
-                    raise ProofOutdatedError
-
-        # The core may be in the middle of a computation, so its cache is not for this thread.
-        graphs = self._graphs.copy_without_cache()
-        return Prover(self._index, graphs, cast("SourceGraph", quad.graph_name), count_steps).prove(quad)
+        graphs = FixedGraphs(self._graphs, cast("SourceGraph", quad.graph_name), self._max_proof_bytes)
+        pacer = ProofPacer(graphs, self._dataset.store_lock, check_canceled)
+        self._fixed_graphs += (graphs,)
+        self._dataset.add_change_listener(graphs.record_write)
+        try:
+            return Prover(self._index, graphs, pacer).prove(quad)
+        finally:
+            self._dataset.remove_change_listener(graphs.record_write)
+            self._fixed_graphs = tuple(each for each in self._fixed_graphs if each is not graphs)
 
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""
@@ -348,11 +348,12 @@ class RuleReasoner:
         assert self._unwritten is not None
         corrections, growth, reset_graphs, is_complete = self._unwritten
         self._unwritten = None
-        self._commit_count += 1
         self._triple_count += growth
         for name in reset_graphs:
             self._graphs.reset_state(name)
         for correction in corrections:
+            for graphs in self._fixed_graphs:
+                graphs.remember_ranks(correction.graph, correction.reranked)
             self._graphs.set_ranks(correction.graph, correction.reranked, correction.ranks)
         self._graphs.has_all_ranks |= is_complete
 

@@ -104,6 +104,8 @@ class BrokerStatus:
         report = self._engine.store.health()
         if (store := self._engine.embedded_store) is not None:
             report["deletions"] = store.dataset.deletion_clock.health()
+            if computation := store.derivers.watch.describe():
+                report["computing"] = computation
         if (gate := self._context.replication.journal_gate) is not None and "journal" in report:
             report["journal"] |= {"followers": gate.follower_count, "followers_behind": gate.max_follower_lag_records}
         return Status(report)
@@ -148,7 +150,10 @@ class BrokerStatus:
         if (awaited_queries := self._engine.core.awaited_queries) is not None and awaited_queries.is_waiting:
             return Status()  # the trigger reports this wait, and a restart would not help
         if (busy_s := scheduler.current_request_seconds()) > timeout_s:
-            return Status(problems={"core": f"one request has occupied the core for {busy_s:.0f} s"})
+            store = self._engine.embedded_store
+            computation = "" if store is None else store.derivers.watch.describe()
+            cause = f", now with {computation}" if computation else ""
+            return Status(problems={"core": f"one request has occupied the core for {busy_s:.0f} s{cause}"})
         if (stalled_s := scheduler.write_queue_stalled_seconds()) > timeout_s:
             return Status(problems={"core": f"nothing has been answered for {stalled_s:.0f} s"})
         return Status()

@@ -9,6 +9,7 @@ core thread continues, and releases the lock at intervals.
 from __future__ import annotations
 
 import contextlib
+import math
 import pickle
 import time
 from collections.abc import Callable, Sequence
@@ -24,6 +25,8 @@ from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
 from triplewire.broker.readers.forking import run_job_in_forked_process
 from triplewire.broker.runtime.memory import require_memory
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
+
+from .computation_watch import ComputationWatch
 
 _ResultT = TypeVar("_ResultT")
 
@@ -50,7 +53,8 @@ class ComputationRunner(Generic[_ResultT]):
     """The choice of the thread or process for a computation. Without an `evaluator`, it is the calling thread.
 
     Errors call the computation `name`, and put `location_words` before its location. A computation leaves the core
-    thread after `max_core_steps`.
+    thread after `max_core_steps`. `watch` shows the location of a long computation, and can cancel one that has no time
+    limit.
     """
 
     def __init__(
@@ -61,6 +65,7 @@ class ComputationRunner(Generic[_ResultT]):
         name: str,
         location_words: str,
         *,
+        watch: ComputationWatch,
         max_core_steps: int = _MAX_CORE_THREAD_STEPS,
     ) -> None:
         self.fork_count = 0
@@ -68,6 +73,8 @@ class ComputationRunner(Generic[_ResultT]):
         self._max_core_steps = max_core_steps
         self._dataset = dataset
         self._evaluator = evaluator
+        self._watch = watch
+        self._is_described = False
         self._name = name
         self._location_words = location_words
 
@@ -80,7 +87,16 @@ class ComputationRunner(Generic[_ResultT]):
             RequestTooLarge: Its result is too large, or does not fit into memory.
             Conflict: The computation has raised that error.
             StoreError: The fork failed.
+            BrokerError: The watch has canceled it.
         """
+        try:
+            return self._run(compute, timeout_s)
+        finally:
+            if self._is_described:
+                self._is_described = False
+                self._watch.set_description("")
+
+    def _run(self, compute: Computation[_ResultT], timeout_s: float) -> _ResultT:
         evaluator = self._evaluator
         deadline = time.monotonic() + timeout_s
         step_counts = count(STEPS_PER_CHECKPOINT, STEPS_PER_CHECKPOINT)
@@ -90,28 +106,37 @@ class ComputationRunner(Generic[_ResultT]):
             self._check_deadline(deadline, timeout_s, location)
             if next(checked_step_counts) > _MAX_CORE_THREAD_STEPS:
                 require_memory()
+                self._describe(location)
+
+        def check_on_this_thread(location: str) -> None:
+            self._check_canceled(timeout_s)
+            check_limits(location)
 
         if evaluator is None:
-            return compute(check_limits)
+            return compute(check_on_this_thread)
 
         def checkpoint(location: str) -> None:
             if evaluator.is_on_event_loop:
                 raise CannotRunInline
             if next(step_counts) > self._max_core_steps and self._dataset.has_forked_reader_processes:
                 raise EvaluationTooSlow(f"{self._name} takes too long for the core thread")
-            check_limits(location)
+            check_on_this_thread(location)
             evaluator.release_store_lock_briefly()
 
         with contextlib.suppress(EvaluationTooSlow):
             return compute(checkpoint)
+        return self._run_in_fork(partial(self._compute_and_encode, compute, check_limits), deadline, timeout_s)
+
+    def _run_in_fork(self, job: Callable[[], bytes], deadline: float, timeout_s: float) -> _ResultT:
+        def check_while_waiting() -> None:
+            self._check_canceled(timeout_s)
+            self._check_deadline(deadline + _KILL_DELAY_S, timeout_s, "")
+
+        assert self._evaluator is not None
         self.fork_count += 1
-        with evaluator.release_store_lock():
-            data = run_job_in_forked_process(
-                self._dataset.store_lock,
-                partial(self._compute_and_encode, compute, check_limits),
-                partial(self._check_deadline, deadline + _KILL_DELAY_S, timeout_s, ""),
-                has_low_priority=False,
-            )
+        self._is_described = True  # by the fork
+        with self._evaluator.release_store_lock():
+            data = run_job_in_forked_process(self._dataset.store_lock, job, check_while_waiting, has_low_priority=False)
             result = pickle.loads(data)  # noqa: S301 - from our own fork
             if isinstance(result, Exception):
                 raise result
@@ -124,6 +149,14 @@ class ComputationRunner(Generic[_ResultT]):
         except (Conflict, RequestTooLarge, UpdateTimedOut) as error:
             return pickle.dumps(error)
         return pickle.dumps(self._codec.encode(result))
+
+    def _check_canceled(self, timeout_s: float) -> None:
+        if timeout_s == math.inf:  # an update that the broker has accepted may finish
+            self._watch.check_canceled()
+
+    def _describe(self, location: str) -> None:
+        self._is_described = True
+        self._watch.set_description(f"{self._name} of {self._location_words} {location}" if location else self._name)
 
     def _check_deadline(self, deadline: float, timeout_s: float, location: str) -> None:
         if time.monotonic() > deadline:

@@ -4,15 +4,24 @@ from __future__ import annotations
 
 from typing import cast
 
+from pyoxigraph import Quad
+
 from triplewire.broker.dataset.dataset import Dataset
+from triplewire.broker.errors import UnsupportedOperation
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import DerivedKind, refuse_derived_graphs
+from triplewire.broker.model.proofs import Proof
+from triplewire.broker.readers.forking import acquire_lock_cancelably
+from triplewire.broker.readers.query import CancelCheck
 from triplewire.broker.rights import Rights
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.derived import protect_derived_graphs
 
 from .cached_view import CachedStoreView, ProtectedStoreView
+from .computation_watch import ComputationWatch
 from .protocol import GraphDeriver, Reasoner, Validator
+
+NO_RULES = "this broker infers nothing, because it has no rules (inference.rules)"
 
 
 class Derivers:
@@ -25,10 +34,12 @@ class Derivers:
         reasoner: The reasoner, if inference is on.
         validator: The validator, if validation is on.
         by_kind: Those two, by what they derive.
+        watch: Their computations, and those of their successors.
     """
 
     def __init__(self, dataset: Dataset) -> None:
         self._dataset = dataset
+        self.watch = ComputationWatch()
         self.install(None, None)
 
     def install(self, reasoner: Reasoner | None, validator: Validator | None) -> None:
@@ -57,6 +68,17 @@ class Derivers:
         if self.validator is not None:
             for each in (delta, *delta.displaced):
                 self.validator.check_violations(each, rights)
+
+    def prove(self, quad: Quad, check_canceled: CancelCheck) -> Proof:
+        """Return why a graph has a triple, as `Reasoner.prove` does, on a thread that does not hold the store lock.
+
+        Raises:
+            UnsupportedOperation: Inference is off.
+        """
+        with acquire_lock_cancelably(self._dataset.store_lock, check_canceled):
+            if self.reasoner is None:
+                raise UnsupportedOperation(NO_RULES)
+            return self.reasoner.prove(quad, check_canceled)
 
     def view_asserted_quads(self) -> OxigraphStore:
         """Return a view of the Oxigraph store whose `in` operator ignores inferred quads and derived graphs."""

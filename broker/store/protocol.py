@@ -78,7 +78,7 @@ class Reasoner(GraphDeriver, Protocol):
         """Return the predicates in each rule's head, and those in its body. A string is the name of a variable."""
 
     def prove(self, quad: Quad, check_canceled: CancelCheck) -> Proof:
-        """Return why a graph has a triple. Any thread but the core's may call this, without the store lock."""
+        """Return why a graph has a triple. The caller is not the core, and holds the store lock, which this pauses."""
 
     def health(self) -> dict[str, Any]:
         """Return the `inference` section of the health report."""

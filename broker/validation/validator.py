@@ -42,6 +42,7 @@ from triplewire.broker.model.derived_graphs import (
 from triplewire.broker.rights import Rights
 from triplewire.broker.runtime.progress import log_progress
 from triplewire.broker.store.computation import QUAD_SETS_CODEC, ComputationRunner
+from triplewire.broker.store.computation_watch import ComputationWatch
 from triplewire.broker.update.derived import add_graph_drops
 from triplewire.broker.update.general_planner import WhereClauseEvaluator
 
@@ -64,7 +65,12 @@ class ShapeValidator:
     """The `Validator` for the shapes that the settings name. Only the core uses it, with the store lock held."""
 
     def __init__(
-        self, dataset: Dataset, config: Config, evaluator: WhereClauseEvaluator | None, loaded_shapes: LoadedShapes
+        self,
+        dataset: Dataset,
+        config: Config,
+        evaluator: WhereClauseEvaluator | None,
+        watch: ComputationWatch,
+        loaded_shapes: LoadedShapes,
     ) -> None:
         shapes, self._unsupported, self._queries, digest = loaded_shapes
         self.has_queries = bool(self._queries)
@@ -81,7 +87,9 @@ class ShapeValidator:
         if not self._queries and not any(shape.has_targets and shape.constraints for shape in shapes):
             caveats[CHECKS_NOTHING] = Literal(True)
         self._setup = ValidationSetup(dataset, self._index, self._selection, self._counts, caveats)
-        self._runner = ComputationRunner(dataset, evaluator, QUAD_SETS_CODEC, "the validation", "the shape")
+        self._runner = ComputationRunner(
+            dataset, evaluator, QUAD_SETS_CODEC, "the validation", "the shape", watch=watch
+        )
         self._pause = None if evaluator is None else evaluator.release_store_lock_briefly
         self._refused_count = self._over_limit_count = 0
         self._busy_s = 0.0

@@ -36,7 +36,9 @@ def parse_triple(text: str, base_iri: str, prefixes: Mapping[str, str]) -> Quad:
 
 def encode_proof(proof: Proof) -> bytes:
     """Return a proof as JSON."""
-    numbers = {step.conclusion: number for number, step in enumerate(proof.steps, 1)}
+    # An omitted step has a number too, because a premise without one is asserted.
+    conclusions = [*(step.conclusion for step in proof.steps), *proof.omitted]
+    numbers = {conclusion: number for number, conclusion in enumerate(conclusions, 1)}
     steps = [
         {
             "triple": _encode_statement(step.conclusion),
@@ -45,10 +47,16 @@ def encode_proof(proof: Proof) -> bytes:
             "absent": list(map(_encode_pattern, step.absent)),
             "present": list(map(_encode_pattern, step.present)),
         }
+        | _encode_cut(is_cut=step.is_cut)
         for step in proof.steps
     ]
     status = "inferred" if steps else "asserted" if proof.is_present else "missing"
-    return json.dumps({"status": status, "steps": steps}, ensure_ascii=False).encode()
+    document = {"status": status, **_encode_cut(is_cut=proof.is_cut), "steps": steps}
+    return json.dumps(document, ensure_ascii=False).encode()
+
+
+def _encode_cut(*, is_cut: bool) -> dict[str, Any]:
+    return {"cut": True} if is_cut else {}
 
 
 def decode_proof(data: bytes) -> Proof:
@@ -61,10 +69,14 @@ def decode_proof(data: bytes) -> Proof:
             [_decode_statement(premise["triple"]) for premise in step["from"]],
             list(map(_decode_pattern, step["absent"])),
             list(map(_decode_pattern, step["present"])),
+            step.get("cut", False),
         )
         for step in document["steps"]
     ]
-    return Proof(document["status"] != "missing", steps)
+    premises = (premise for step in document["steps"] for premise in step["from"])
+    omitted = {each["step"]: each["triple"] for each in premises if (each["step"] or 0) > len(steps)}
+    statements = tuple(_decode_statement(omitted[number]) for number in sorted(omitted))
+    return Proof(document["status"] != "missing", steps, statements)
 
 
 def _encode_statement(statement: Statement) -> dict[str, Any]:

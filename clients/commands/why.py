@@ -71,13 +71,18 @@ def _describe_proof(proof: Proof, formatter: TermFormatter) -> Iterator[str]:
 
     if not proof.steps:
         yield "the triple is asserted"
-    numbers = {step.conclusion: number for number, step in enumerate(proof.steps, 1)}
+    origins = {step.conclusion: f"step {number}" for number, step in enumerate(proof.steps, 1)}
+    origins |= dict.fromkeys(proof.omitted, "inferred")
     for number, step in enumerate(proof.steps, 1):
         yield f"{number}. {format_statement(step.conclusion)}  ({step.rule})"
         for premise in step.premises:
-            origin = f"step {numbers[premise]}" if premise in numbers else "asserted"
-            yield f"     {format_statement(premise)}  ({origin})"
+            yield f"     {format_statement(premise)}  ({origins.get(premise, 'asserted')})"
+        if step.is_cut:
+            yield "     and more triples along a path"
         for pattern in step.present:
             yield f"     a match for {format_pattern(pattern)}"
         for pattern in step.absent:
             yield f"     no match for {format_pattern(pattern)}"
+    if proof.is_cut:
+        advice = f"; to continue, ask why {format_statement(proof.omitted[0])}" if proof.omitted else ""
+        yield f"the proof is too long, and is cut{advice}"

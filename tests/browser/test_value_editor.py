@@ -186,6 +186,19 @@ def test_mark_of_an_inferred_value_opens_its_proof(open_with, axe, graph):
         click_button(page, "Close")
 
 
+def test_dialog_says_that_a_proof_is_cut(open_with):
+    page = open_with(":exact rdfs:subPropertyOf :value . :s :exact 5")
+    term = {"type": "uri", "value": f"{EX}s"}
+    triple = dict.fromkeys(["subject", "predicate", "object"], term)
+    step = {"triple": triple, "rule": "a.rq, line 1", "from": [{"triple": triple, "step": 2}], "cut": True}
+    proof = {"status": "inferred", "cut": True, "steps": [step | {"absent": [], "present": []}]}
+    page.route("**/explain/why*", lambda route: route.fulfill(json=proof))
+    page.get_by_role("table", name="Properties").get_by_role("button", name="inferred").click()
+    dialog = page.get_by_role("dialog")
+    expect(dialog).to_contain_text("too long")
+    expect(dialog.locator(".proof li li")).to_have_text(["s s s (inferred)", "and more triples along a path"])
+
+
 def test_asserted_facts_come_first_and_equal_names_get_their_prefixes(open_with):
     page = open_with(":Zone rdfs:subClassOf :Class, rdfs:Class, owl:Class . :s a :Zone ; :value 1")
     values = page.get_by_role("table", name="Properties").locator("tr:not(.gap) td:nth-child(2)")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
@@ -79,6 +80,27 @@ def test_proof_in_a_named_graph_names_the_graphs_of_its_triples(brokers):
     (row,) = httpx.get(f"{brokers[0].http}/query", params=query).json()["results"]["bindings"]
     lines = run_why(brokers[1], f"_:{row['b']['value']}", "ex:fedBy", "ex:s", "--graph", "ex:g").stdout.splitlines()
     assert lines[1:3] == ["     ex:a ex:fedBy ex:s  (step 2)", "     ex:l2 ex:ends ex:a in ex:g  (asserted)"]
+
+
+def test_long_proof_is_cut_and_arrives_beside_updates(tmp_path):
+    (tmp_path / "grid.rq").write_text("CONSTRUCT { ?b a ex:Fed } WHERE { ?a a ex:Fed ; ex:feeds ?b }")
+    broker = RunningBroker.start(f"--set=inference.rules={tmp_path / 'grid.rq'}", f"--set={PREFIX}")
+    try:
+        links = " . ".join(f":n{number} :feeds :n{number + 1}" for number in range(8000))
+        update(broker, f"INSERT DATA {{ :n0 a :Fed . :other a :Fed . {links} }}")
+        with ThreadPoolExecutor(1) as pool:
+            command = pool.submit(run_why, broker, "ex:n8000 a ex:Fed")
+            while not command.done():
+                for verb in ("INSERT", "DELETE"):
+                    update(broker, f"{verb} DATA {{ :other :feeds :lamp }}")
+        lines = command.result().stdout.splitlines()
+        assert lines[-3] == "     ex:n4666 rdf:type ex:Fed  (inferred)"
+        assert "cut" in lines[-1]
+        proof = ask_why(broker, triple="ex:n8000 a ex:Fed").json()
+        assert proof["cut"] is True
+        assert [premise["step"] for premise in proof["steps"][-1]["from"]] == [len(proof["steps"]) + 1, None]
+    finally:
+        broker.stop()
 
 
 def test_triple_that_is_not_inferred_has_no_steps(brokers):

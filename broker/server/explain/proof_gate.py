@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-import threading
-import time
-from functools import partial
 
 from pyoxigraph import DefaultGraph, Quad
 
-from triplewire.broker.errors import DeadlineExceeded, Forbidden, MalformedRequest, UnsupportedOperation
+from triplewire.broker.errors import Forbidden, MalformedRequest, UnsupportedOperation
 from triplewire.broker.journal.quad_lines import parse_quads, serialize_quads
 from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, parse_derived_graph
 from triplewire.broker.rights import DEFAULT_GRAPH, Rights, graph_name_for_rights
 from triplewire.broker.server.parts.part import PartContext
+from triplewire.broker.store.derivers import NO_RULES
 from triplewire.broker.update.canonical import canonicalize_quads
 from triplewire.broker.update.validation import parse_absolute_iri
 from triplewire.broker.wire.proofs import PROOF_SUBPATH, encode_proof, parse_triple
@@ -80,18 +78,7 @@ def _check_rights(rights: Rights, graph: str | None) -> None:
 async def _find_proof(context: PartContext, quad: Quad) -> bytes:
     if (leader := context.replication.leader_forwarder) is not None:
         return await leader.ask(PROOF_SUBPATH, serialize_quads([quad]), is_long=True)
-    store = context.engine.embedded_store
-    if store is None or (reasoner := store.derivers.reasoner) is None:
-        raise UnsupportedOperation("this broker infers nothing, because it has no rules (inference.rules)")
-    timeout_s = context.config.scheduler.timeout_s
-    is_abandoned = threading.Event()
-    check = partial(_check_deadline, time.monotonic() + timeout_s, timeout_s, is_abandoned)
-    try:
-        return await asyncio.to_thread(lambda: encode_proof(reasoner.prove(quad, check)))
-    finally:
-        is_abandoned.set()  # canceling this task does not stop its thread
-
-
-def _check_deadline(deadline: float, timeout_s: float, is_abandoned: threading.Event) -> None:
-    if is_abandoned.is_set() or time.monotonic() > deadline:
-        raise DeadlineExceeded(f"no proof was found within {timeout_s:g} s (scheduler.timeout_s)")
+    if (store := context.engine.embedded_store) is None:
+        raise UnsupportedOperation(NO_RULES)
+    derivers = store.derivers
+    return await context.engine.scheduler.run_as_query(lambda check: encode_proof(derivers.prove(quad, check)))

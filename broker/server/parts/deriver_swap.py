@@ -133,13 +133,15 @@ class DeriverSwap:
         return self._delta if is_start and self._reasoner.resume_from_stamp() else self._reasoner.recompute()
 
     def write(self, before_write: BeforeWriteCallback, *, is_start: bool = False) -> None:
-        """Write the computed change as one update. After a `BrokerError`, the dataset is as it was."""
+        """Write the computed change as one update, and `install`. After a `BrokerError`, the dataset is as it was."""
         for old, _ in self._list_replacements():
             if old is not None:
                 old.remove_stamp()
         if self._delta or not is_start:  # after a start on a full disk, the store may refuse even an empty change
             self._store.write_derived_graphs(self._delta, before_write, self.record_kind)
         self._is_written = True
+        # The store's lock is still held, so no proof can apply the old rules to the new triples.
+        self.install()
 
     def write_at_start(self) -> None:
         """Write the computed change to a store without subscriptions, if that is up to this broker."""
@@ -149,7 +151,7 @@ class DeriverSwap:
                 self.write(ignore_before_write, is_start=True)
 
     def install(self) -> None:
-        """Apply the new rules and shapes to all further updates."""
+        """Apply the new rules and shapes to all further updates, unless `write` has done that."""
         for old, new in self._list_replacements():
             if new is not None and self._is_written:
                 new.write_stamp()
@@ -175,7 +177,7 @@ def _create_reasoner(store: EmbeddedStore, config: Config, sections: DeriverSect
         return None
     from triplewire.broker.inference.reasoner import RuleReasoner
 
-    return RuleReasoner(sections.rules, store.dataset, config, store.query_evaluator)
+    return RuleReasoner(sections.rules, store.dataset, config, store.query_evaluator, store.derivers.watch)
 
 
 def _create_validator(store: EmbeddedStore, config: Config, sections: DeriverSections) -> Validator | None:
@@ -183,7 +185,7 @@ def _create_validator(store: EmbeddedStore, config: Config, sections: DeriverSec
         return None
     from triplewire.broker.validation.validator import ShapeValidator
 
-    return ShapeValidator(store.dataset, config, store.query_evaluator, sections.shapes)
+    return ShapeValidator(store.dataset, config, store.query_evaluator, store.derivers.watch, sections.shapes)
 
 
 @contextlib.contextmanager

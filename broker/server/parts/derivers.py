@@ -113,7 +113,8 @@ class _DeriversChange(Change):
             unchanged = () if is_start else self._transition.changes.unchanged
             self._swap = DeriverSwap(self._store, self._transition.config, self._sections, unchanged)
             transaction.undo.callback(self._swap.discard)
-            self._swap.compute(is_start=is_start)
+            with self._store.derivers.watch.canceled_by(self._transition.check_canceled):
+                self._swap.compute(is_start=is_start)
             transaction.will_infer = self._swap.record_kind.is_recomputation
         return self._swap
 

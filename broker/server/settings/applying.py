@@ -6,12 +6,14 @@ import asyncio
 import contextlib
 import logging
 from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass
 from typing import Any
 
-from triplewire.broker.errors import BrokerError, ConfigError, Overloaded, ShuttingDown
+from triplewire.broker.errors import BrokerError, ConfigError, Conflict, Overloaded, ShuttingDown
 from triplewire.broker.model import CoreRequestOutcome
 from triplewire.broker.model.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.runtime.disk_space import is_out_of_space
+from triplewire.broker.server.parts.derivers import DeriversPart
 from triplewire.broker.server.parts.part import Part, PartContext, Transition
 from triplewire.broker.server.parts.section_digests import SectionChanges
 from triplewire.broker.server.parts.table import PARTS
@@ -105,7 +107,7 @@ class SettingsApplier:
             if self._is_stopping:
                 raise ShuttingDown("the broker is stopping")
             settings = settings or self.settings
-            attempt = self._attempt = _Attempt()
+            attempt = self._attempt = _Attempt(reason, settings)
             is_confirmed |= not self._can_reload
             changes = SectionChanges.between(self.settings.digests, settings.digests)
             must_hold = reason is not Reason.RELOAD and not is_confirmed
@@ -194,6 +196,16 @@ class SettingsApplier:
         """End the slow work of a reload in progress, and refuse further ones."""
         self._is_stopping = True
         self._cancel_attempt(ShuttingDown("the broker is stopping"))
+        if (store := self._context.engine.embedded_store) is not None:  # a new writer on Kafka may be recomputing
+            store.derivers.watch.stop()
+
+    def supersede(self, newer: CheckedSettings) -> None:
+        """End a reload in progress if its rules or shapes are not those of `newer`, which are to follow."""
+        attempt = self._attempt
+        if attempt is None or attempt.reason is not Reason.RELOAD:
+            return
+        if SectionChanges.between(attempt.settings.digests, newer.digests).affect(*DeriversPart.config_fields):
+            attempt.cancellation = Conflict("a newer reload with other rules or shapes has canceled this one")
 
     def _cancel_attempt(self, error: BrokerError) -> None:
         if self._attempt is not None:
@@ -215,9 +227,12 @@ class SettingsApplier:
                 stack.callback(part.close)
 
 
+@dataclass(slots=True)
 class _Attempt:
     """The signal that ends the slow work of one call of `apply`."""
 
+    reason: Reason
+    settings: CheckedSettings
     cancellation: BrokerError | None = None
 
     def check_canceled(self) -> None:

@@ -3,7 +3,8 @@
 A thread reads and checks the files, as the start does. A setting that only a restart can apply keeps its value, and is
 reported until then. The rest goes to the `SettingsApplier`, which applies either all of it or nothing.
 
-Each reload runs in a task of its own, so that a client that disconnects does not cancel it.
+Each reload runs in a task of its own, so that a client that disconnects does not cancel it. Reloads wait for each
+other, but applying rules or shapes has no time limit. So a newer reload with other ones cancels the one in progress.
 """
 
 from __future__ import annotations
@@ -36,6 +37,8 @@ from .source import SettingsSource, looks_cut_off
 
 log = logging.getLogger("triplewire.broker.settings")
 
+_SUPERSEDE_INTERVAL_S = 0.1
+
 
 class SettingsReloader:
     """The executor of a broker's reloads, one at a time.
@@ -56,6 +59,8 @@ class SettingsReloader:
         self._lock = asyncio.Lock()
         self._tasks: set[asyncio.Task[ReloadReport]] = set()
         self._background_tasks: list[asyncio.Task[ReloadReport]] = []  # those from `reload_soon`
+        self._current_report: ReloadReport | None = None  # of the reload in progress
+        self._superseding_task: asyncio.Task[None] | None = None
         self._last_report: ReloadReport | None = None
         self._is_running = False
 
@@ -68,13 +73,14 @@ class SettingsReloader:
         finally:
             self._is_running = False
             self._applier.stop_applying()
-            await asyncio.gather(*self._tasks, return_exceptions=True)
+            await asyncio.gather(*self._tasks, *filter(None, [self._superseding_task]), return_exceptions=True)
 
     def reload_soon(self) -> None:
         """Start a reload in the background, as for SIGHUP, unless such a reload has yet to read the files.
 
         The reload is refused if it would delete data. Its result goes only to the log and the health report.
         """
+        self._start_superseding()
         self._background_tasks = [task for task in self._background_tasks if not task.done()]
         if len(self._background_tasks) < 2:  # of two, one is still waiting for the lock
             self._background_tasks.append(self._start_task(is_dry_run=False, is_confirmed=False))
@@ -91,6 +97,8 @@ class SettingsReloader:
         """
         if not self._is_running:
             raise ShuttingDown("the broker is starting or stopping")
+        if not is_dry_run:
+            self._start_superseding()
         report = await asyncio.shield(self._start_task(is_dry_run=is_dry_run, is_confirmed=is_confirmed))
         return report.to_json()
 
@@ -103,6 +111,22 @@ class SettingsReloader:
             else Status({"last_reload": report.to_json()}, {"settings": report.describe_problem()})
         )
 
+    def _start_superseding(self) -> None:
+        if self._current_report is not None:
+            if self._superseding_task is not None:
+                self._superseding_task.cancel()
+            self._superseding_task = asyncio.create_task(self._supersede(self._current_report))
+
+    async def _supersede(self, report: ReloadReport) -> None:
+        """Cancel the reload with this report, if the files now have other rules or shapes."""
+        try:
+            settings, _ = await asyncio.to_thread(self._load_settings, ReloadReport())
+        except (BrokerError, ConfigError, OSError):  # the newer reload reports that when its turn comes
+            return
+        while self._current_report is report:  # it may still be reading the earlier files
+            self._applier.supersede(settings)
+            await asyncio.sleep(_SUPERSEDE_INTERVAL_S)
+
     def _start_task(self, *, is_dry_run: bool, is_confirmed: bool) -> asyncio.Task[ReloadReport]:
         task = asyncio.create_task(self._reload_and_report(is_dry_run=is_dry_run, is_confirmed=is_confirmed))
         self._tasks.add(task)
@@ -111,7 +135,7 @@ class SettingsReloader:
 
     async def _reload_and_report(self, *, is_dry_run: bool, is_confirmed: bool) -> ReloadReport:
         async with self._lock:
-            report = ReloadReport(is_dry_run=is_dry_run)
+            report = self._current_report = ReloadReport(is_dry_run=is_dry_run)
             try:
                 await self._reload(report, is_confirmed=is_confirmed)
             except ConfigError as error:
@@ -121,6 +145,8 @@ class SettingsReloader:
             except Exception as error:  # the health report must not keep showing an earlier success
                 log.exception("the reload failed")
                 report.errors = [f"internal error: {error!r:.200}"]
+            finally:
+                self._current_report = None
             if not is_dry_run:
                 self._last_report = report
                 if not report.errors:

@@ -79,7 +79,7 @@ def draw_update(rng, asserted, *, schema_share, may_descend):
 
 def check_proof(broker, model, quads, goal):
     """Check each step with Oxigraph, and that all steps rest on asserted triples."""
-    proof = broker.store.derivers.reasoner.prove(goal, never_cancel)
+    proof = broker.store.derivers.prove(goal, never_cancel)
     steps = {Quad(*step.conclusion): step for step in proof.steps}
     assert next(iter(steps)) == goal
     for conclusion, step in steps.items():

@@ -7,6 +7,7 @@ import { showDialog } from "../ui/dialog.js";
 import { el, statusLine } from "../ui/dom.js";
 
 const NOTES_BY_STATUS = { asserted: "This triple is asserted now.", missing: "This triple no longer follows." };
+const CUT_NOTE = "This proof is too long, and only a part of it is shown.";
 
 /** Show the proof of a triple, which is three terms. `graph` is the IRI of its graph, unless that is the default one. */
 export async function showProof(terms, graph) {
@@ -18,16 +19,18 @@ export async function showProof(terms, graph) {
   status.show("Finding the proof…");
   try {
     const proof = await explainTriple(terms.map(serializeTerm).join(" "), graph, controller.signal);
-    status.show(NOTES_BY_STATUS[proof.status] ?? "");
-    list.append(...proof.steps.map(renderStep));
+    status.show(proof.cut ? CUT_NOTE : (NOTES_BY_STATUS[proof.status] ?? ""));
+    list.append(...proof.steps.map(step => renderStep(step, proof.steps.length)));
   } catch (error) {
     status.show(error.message, true);
   }
 }
 
-function renderStep({ triple, rule, from, present, absent }) {
+function renderStep({ triple, rule, from, present, absent, cut }, stepCount) {
+  const describeOrigin = step => (step > stepCount ? "inferred" : step ? `step ${step}` : "asserted");
   const reasons = [
-    ...from.map(({ triple, step }) => [...renderTriple(triple), renderNote(step ? `step ${step}` : "asserted")]),
+    ...from.map(({ triple, step }) => [...renderTriple(triple), renderNote(describeOrigin(step))]),
+    ...(cut ? [["and more triples along a path"]] : []),
     ...present.map(pattern => ["a match for ", ...renderTokens(pattern)]),
     ...absent.map(pattern => ["no match for ", ...renderTokens(pattern)]),
   ];
