@@ -119,8 +119,19 @@ class PeerHistories:
         history.differs_from_writer = differs
         history.compared_at_ms = now_ms
 
-    def take_over(self, previous_writer: WriterDefinitions | None) -> None:
+    def list_held_names(self) -> list[str]:
+        """Return the histories that record with the writer's definition, and not with their own."""
+        own_definitions = self._recorder.own_definitions
+        return [
+            name
+            for name, history in self._recorder.histories.items()
+            if not is_same_meaning(history.definition.fingerprint, own_definitions[name].fingerprint)
+        ]
+
+    def take_over(self, previous_writer: WriterDefinitions | None, *, awaits_inference: bool) -> None:
         """Put this broker's own definitions in force at all brokers, because it has become the writer on Kafka.
+
+        With `awaits_inference`, the caller then writes the recomputed triples, and calls `switch_after_inference`.
 
         Raises:
             BrokerError: A record cannot be written, or another broker has become the writer.
@@ -129,10 +140,24 @@ class PeerHistories:
             if previous_writer is not None and self._is_up_to_date(previous_writer, name):
                 self._note_difference(history, previous_writer.fingerprints)
             self._note_difference(history, {name: history.definition.fingerprint})
-            own = self._recorder.own_definitions[name]
-            if not is_same_meaning(history.definition.fingerprint, own.fingerprint):
-                position = self._recorder.announce(Redefinition(name, history.definition.fingerprint, own.fingerprint))
+        names = self.list_held_names()
+        for name in names:
+            history, own = self._recorder.histories[name], self._recorder.own_definitions[name]
+            old_fingerprint = history.definition.fingerprint
+            position = self._recorder.announce(
+                Redefinition(name, old_fingerprint, own.fingerprint, None, awaits_inference)
+            )
+            if not awaits_inference:
                 self._switch(history, own, position)
+        if awaits_inference:
+            self._recorder.withheld_names = names
+
+    def switch_after_inference(self) -> None:
+        """Complete `take_over`. Raise `BrokerError` if another broker has become the writer."""
+        names, self._recorder.withheld_names = self._recorder.withheld_names, ()
+        position = self._recorder.wait_for_last_record()
+        for name in names:
+            self._switch(self._recorder.histories[name], self._recorder.own_definitions[name], position)
 
     def _follow(self, redefinition: Redefinition, position: Position) -> bool:
         """Switch a history at another broker's record, and return whether that has happened."""

@@ -183,15 +183,19 @@ class HistoryRecorder:
         Raises:
             BrokerError: The record cannot be written, or another broker has become the writer.
         """
-        dataset = self._store.dataset
         with self._store.store_lock:
-            sequence = self._store.write_history_edit(redefinition.encode())
+            self._store.write_history_edit(redefinition.encode())
+        return self.wait_for_last_record()
+
+    def wait_for_last_record(self) -> Position:
+        """Call `wait_for_commits`, and return the position of the record that this broker has just written."""
+        dataset = self._store.dataset
         self.wait_for_commits()
         journal = (
             dataset.shared_journal_queue if dataset.persistent_storage is None else dataset.persistent_storage.journal
         )
         assert journal is not None
-        return Position(sequence, journal.last_record_time_ms)
+        return Position(dataset.last_sequence_number, journal.last_record_time_ms)
 
     def note_redefinition(self, name: str, sequence: int) -> None:
         """Enter a record into `redefined_at`."""

@@ -53,7 +53,7 @@ class Transaction:
         is_final: Whether the new settings stay in force whatever follows.
         rehearse: Calls `rehearse` of all changes. A change does that before a step that it can undo only in part.
         will_infer: Whether a change is about to write other inferred triples. This is known after `rehearse`.
-        after_inference: The callbacks of the changes that need the result of that write. They must not raise.
+        after_inference: The callbacks of the changes that need the result of that write, which is final.
     """
 
     undo: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)
@@ -67,6 +67,12 @@ class Transaction:
         """Drop the callbacks in `undo`, because a change has done what cannot be undone. No later one may fail."""
         self.undo.pop_all()
         self.is_final = True
+
+    def finish_inference(self) -> None:
+        """Call `make_final` and then `after_inference`, because the derived graphs are written."""
+        self.make_final()
+        for callback in self.after_inference:
+            callback()
 
 
 class Change:

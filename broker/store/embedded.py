@@ -306,11 +306,13 @@ class EmbeddedStore:
         This is one update. After a `BrokerError`, nothing has changed.
         """
         self.dataset.ensure_writable()
+        record_kind = RecordKind.INFERENCE if kind is DerivedKind.INFERRED else RecordKind.UPDATE
+        self.write_derived_graphs(self.compute_derived_delta(kind), before_write, record_kind)
+
+    def compute_derived_delta(self, kind: DerivedKind) -> QuadDelta:
+        """Return the change that `recompute_derived_graphs` would write."""
         deriver = self.derivers.by_kind.get(kind)
-        delta = compute_removal_delta(self.dataset.store, kind, self._pause) if deriver is None else deriver.recompute()
-        self.write_derived_graphs(
-            delta, before_write, RecordKind.INFERENCE if kind is DerivedKind.INFERRED else RecordKind.UPDATE
-        )
+        return compute_removal_delta(self.dataset.store, kind, self._pause) if deriver is None else deriver.recompute()
 
     def write_derived_graphs(
         self, delta: QuadDelta, before_write: BeforeWriteCallback, kind: RecordKind = RecordKind.UPDATE

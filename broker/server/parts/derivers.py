@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import contextlib
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.config.problems import ProblemCollector
-from triplewire.broker.errors import ConfigError, InvalidSetting, NotTheJournalWriter
+from triplewire.broker.errors import BrokerError, ConfigError, InvalidSetting, NotTheJournalWriter
+from triplewire.broker.journal.record_kinds import RecordKind
+from triplewire.broker.model import QuadDelta
+from triplewire.broker.model.derived_graphs import DerivedKind
 from triplewire.broker.model.lifecycle import Change, Reason, Status, Transaction
 from triplewire.broker.telemetry.section_totals import SectionTotals
 
@@ -72,6 +76,8 @@ class DeriversPart(Part[DeriverSections]):
 
     async def plan(self, sections: DeriverSections, transition: Transition) -> Change | None:
         """Plan the change. A start always has one, because the stored graphs may come from other settings."""
+        if transition.reason is Reason.TAKEOVER:
+            return _Takeover(self.context)
         is_needed = transition.reason is Reason.START or transition.changes.affect(*self.config_fields)
         if not is_needed or self.context.engine.embedded_store is None:
             return None
@@ -127,9 +133,7 @@ class _DeriversChange(Change):
                 transaction.outcome = self._context.engine.core.execute_write(swap.write)
         swap.install()
         # The derived graphs are written, so the commits of the later `PARTS` must not fail.
-        transaction.make_final()
-        for callback in transaction.after_inference:
-            callback()
+        transaction.finish_inference()
 
     def adopt(self) -> None:
         for name, deriver in (
@@ -141,6 +145,30 @@ class _DeriversChange(Change):
             elif name not in self._transition.changes.unchanged:
                 self._totals[name].add(name, deriver.health)
         self._context.access_control.set_source_graphs(select_source_graphs(self._transition.config))
+
+
+class _Takeover(Change):
+    """The recomputation of the inferred triples by a new writer on Kafka, if another change rehearses to learn of it.
+
+    Otherwise, and after a failure, that is left to the automation, which reports errors and retries.
+    """
+
+    def __init__(self, context: PartContext) -> None:
+        super().__init__()
+        self._core = context.engine.core
+        self._store = context.engine.require_embedded_store()
+        self._delta = QuadDelta(frozenset(), frozenset())
+
+    def rehearse(self, transaction: Transaction) -> None:
+        with contextlib.suppress(BrokerError), self._store.store_lock:
+            self._delta = self._store.compute_derived_delta(DerivedKind.INFERRED)
+        transaction.will_infer = bool(self._delta)
+
+    def commit(self, transaction: Transaction) -> None:
+        if self._delta:
+            write = partial(self._store.write_derived_graphs, self._delta, kind=RecordKind.INFERENCE)
+            transaction.outcome = self._core.execute_write(write)
+            transaction.finish_inference()
 
 
 def _load_rules(config: Config, digests: SectionDigests) -> RuleSet:

@@ -164,10 +164,20 @@ class _Takeover(Change):
         self._previous_writer = previous_writer
         self._definitions: WriterDefinitions
 
-    def commit(self, _transaction: Transaction) -> None:
+    def commit(self, transaction: Transaction) -> None:
+        if self._service is not None and self._service.peers is not None:
+            histories = self._service.peers.histories
+            if histories.list_held_names():
+                transaction.rehearse()  # the new queries may be for new rules
+            transaction.undo.callback(setattr, self._service.recorder, "withheld_names", ())
+            histories.take_over(self._previous_writer, awaits_inference=transaction.will_infer)
+            if transaction.will_infer:
+                transaction.after_inference += [histories.switch_after_inference, self._list_definitions]
+        self._list_definitions()
+
+    def _list_definitions(self) -> None:
         fingerprints = {}
         if self._service is not None and self._service.peers is not None:
-            self._service.peers.histories.take_over(self._previous_writer)
             fingerprints = self._service.recorder.list_fingerprints()
         self._definitions = WriterDefinitions(self._dataset.last_sequence_number, fingerprints)
 

@@ -9,7 +9,7 @@ from support.following import PREFIX, following, journal
 from support.reloading import ReloadableBroker
 from support.running import RunningBroker, free_port
 from support.subscriber import Subscriber
-from support.value_histories import get_history, parse_rows, read_points, read_values, update
+from support.value_histories import HTTP, get_history, parse_rows, read_points, read_values, update
 from support.waiting import wait_until
 
 from triplewire.clients import cli
@@ -213,14 +213,22 @@ def test_inference_that_changes_too_many_rows_is_followed_by_an_evaluation(site)
 
 
 @pytest.mark.interop
-def test_replica_on_kafka_changes_its_history_together_with_the_rules(site, kafka):
+@pytest.mark.parametrize("is_takeover", [False, True])
+def test_brokers_on_kafka_change_their_histories_together_with_the_rules(site, kafka, is_takeover):
     topic = f"--set=journal.kafka={kafka.address}", f"--set=journal.topic=rules-{time.time_ns()}"
     writer, replica = (
         site.start(name, *topic, f"--set=store.history_directory={site.folder / name}", **site.build_settings())
         for name in ("writer", "replica")
     )
-    update(writer, f"INSERT DATA {{ {TOWN} }}")
-    writer.reload(**site.build_settings(":supplies"))
-    update(replica, "INSERT DATA { :main :shut true }")
-    for broker in (writer, replica):
+    update(replica, f"INSERT DATA {{ {TOWN} }}")
+    if is_takeover:
+        replica.reload(**site.build_settings(":supplies"))
+        writer.running.stop()
+        wait_until(lambda: HTTP.post(f"{replica.http}/update", data={"update": "INSERT DATA {}"}).is_success)
+        writer.write(**site.build_settings(":supplies"))
+        writer.start()
+    else:
+        writer.reload(**site.build_settings(":supplies"))
+    for broker in (replica, writer):
+        update(broker, "INSERT DATA { :main :shut true }")
         assert [row[2] for row in parse_rows(get_history(broker, "outage"))] == ["false", "true"]
