@@ -145,6 +145,10 @@ class TriggerChain:
             return TriggerChain(self._links, None)
         return TriggerChain(self._links, self._awaited_ids | {subscriber_id})
 
+    def await_like(self, replaced: TriggerChain) -> TriggerChain:
+        """Return this chain for solutions that take the place of those which the chain `replaced` has brought."""
+        return TriggerChain(self._links, replaced._awaited_ids)
+
     def record_results(self, inserted: Iterable[Quad]) -> None:
         """Count the validation results that this chain has caused, and their messages, among its made-up terms."""
         if cycles := [link.cycle for link in self._links.values() if link.cycle is not None]:

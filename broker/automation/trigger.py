@@ -18,8 +18,10 @@ Only which solutions are done is stored (`marks.py`). After a restart or a takeo
 
 from __future__ import annotations
 
+import operator
 from collections import Counter, OrderedDict, deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import reduce
 from itertools import chain, compress, islice, takewhile
 from typing import Any, NamedTuple
 
@@ -118,20 +120,34 @@ class Trigger:
             new_rows = self._drop_replacements_of_done_rows(new_rows, delta.removed)
         if self.summed_columns and delta.removed:
             new_rows = self._drop_rows_close_to_done_rows(new_rows, delta.removed)
-        if new_rows:
-            causes = dict.fromkeys(new_rows, cause)
-            self._pending.update(causes)
-            if cause.chain.is_awaited_for(self.subscriber_id):
-                self._awaited.update(causes)
         delta.apply_in_place(self._rows)
+        replaced_chains = []
         for row in delta.removed:
             if row not in self._rows:
+                if row in self._awaited:
+                    replaced_chains.append(self._awaited[row].chain)
                 self._cancel_run(row)
                 self._handled_roundings.pop(row, None)
+        if new_rows:
+            self._add_pending_rows(new_rows, cause, replaced_chains)
         self._clear_error_if_recovered()
         if self.marks is not None:
             self.marks.must_read |= not notification.sequence
             self.marks.follow(chain(delta.added, delta.removed))
+
+    def _add_pending_rows(self, rows: list[Row], cause: Cause, replaced_chains: list[TriggerChain]) -> None:
+        """Make new solutions pending. `replaced_chains` has the chain of each awaited one that has just disappeared."""
+        causes = dict.fromkeys(rows, cause)
+        self._pending.update(causes)
+        if cause.chain.is_awaited_for(self.subscriber_id):
+            self._awaited.update(causes)
+        elif replaced_chains:
+            # A run that changes a counter replaces all waiting solutions, but an update has still caused them.
+            replaced_chain = reduce(operator.or_, set(replaced_chains))
+            inherited_cause = cause._replace(chain=cause.chain.await_like(replaced_chain))
+            causes = dict.fromkeys(rows[-len(replaced_chains) :], inherited_cause)
+            self._pending.update(causes)
+            self._awaited.update(causes)
 
     def _drop_replacements_of_done_rows(self, new_rows: list[Row], removed_rows: Iterable[Row]) -> list[Row]:
         """Leave out the solutions that differ from done ones only by a value with which a run has replaced another."""

@@ -11,6 +11,8 @@ An update could remove a solution before its run. So updates wait (`engine/held_
 | has failed, or is stopped | not at all, because it may take an update to repair that |
 
 An update causes finitely many solutions of the first kind, because no trigger is twice in their chains (`loops.py`).
+If a run replaces some of those, as by changing a counter that they read, as many new ones count as that kind.
+
 The second kind may never end, as with a timer. If updates have waited for half a second in which only such solutions
 have run, the triggers that ran are *lagging* until all triggers have caught up. Their solutions of that kind then hold
 up no update, and run only when no others are pending.

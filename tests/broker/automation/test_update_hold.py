@@ -214,6 +214,31 @@ def test_updates_wait_for_solutions_that_an_update_has_caused_through_another_tr
         assert len(broker.select(TICKETS)) == 4 * MACHINE_COUNT
 
 
+@pytest.mark.slow
+def test_updates_wait_for_solutions_that_a_counter_replaces_and_for_their_effects():
+    number = """DELETE { :counter :value ?old } INSERT { :counter :value ?new . ?m :number ?new }
+        WHERE { ?m :state 'broken' . :counter :value ?old FILTER NOT EXISTS { ?m :number ?n }
+            BIND(?old + 1 AS ?new) }"""
+    ticket = "INSERT { [] :for ?m } WHERE { ?m :state 'broken' ; :number ?n }"
+    machines = " ".join(f":m{number} :state 'broken' ." for number in range(500))
+    with AutomatedBroker(triggers=triggers(number=number, ticket=ticket)) as broker:
+        broker.update(f"INSERT DATA {{ :counter :value 0 . {machines} }}")
+        tick_until_updates_pass(broker)
+        broker.update(REPAIR_ALL)
+        assert broker.select("SELECT ?value { :counter :value ?value }") == ["500"]
+        assert len(broker.select(TICKETS)) == 500
+
+
+def test_endless_runs_that_change_a_counter_hold_updates_briefly():
+    step = """DELETE { ?s :due ?t . :counter :value ?old } INSERT { ?s :due ?next . :counter :value ?new }
+        WHERE { ?s :due ?t . :counter :value ?old FILTER(?t < NOW())
+            BIND(?t + "PT1S"^^xsd:dayTimeDuration AS ?next) BIND(?old + 1 AS ?new) }"""
+    jobs = " ".join(f":j{number} :due {time_literal(-1e6)} ." for number in range(120))
+    with AutomatedBroker(triggers=triggers(step=step)) as broker:
+        broker.update(f"INSERT DATA {{ :counter :value 0 . {jobs} }}")
+        tick_until_updates_pass(broker)
+
+
 def test_updates_wait_briefly_for_due_solutions_also_beside_a_lagging_trigger():
     late = "INSERT { [] :for ?m } WHERE { ?m :deadline ?t FILTER(?t < NOW()) }"
     deadlines = " ".join(f":m{number} :deadline {time_literal(60)} ." for number in range(MACHINE_COUNT))
