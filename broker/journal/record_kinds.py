@@ -26,7 +26,7 @@ class RecordKind(enum.Enum):
     LOAD = "load"  # into a stopped broker
     INFERENCE = "inference\N{NO-BREAK SPACE}"  # a start, a reload or a takeover has recomputed the inferred triples
     FIRST_INFERENCE = "first\N{NO-BREAK SPACE}inference"  # likewise, and the dataset had none before
-    # Settings with neither rules nor histories have removed the inferred triples, so no history has seen what follows.
+    # A start with neither rules nor histories has removed the inferred triples, so no history has seen what follows.
     END_OF_INFERENCE = "end\N{NO-BREAK SPACE}of\N{NO-BREAK SPACE}inference"
 
     @classmethod

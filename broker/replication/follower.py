@@ -395,7 +395,7 @@ class Follower:
         if isinstance(message, JournalHeartbeat):
             state.leader_sequence_number = max(state.leader_sequence_number, message.last_sequence_number)
             state.leader_time_ms = message.sent_at_ms
-            return held.release_if_complete(message.last_sequence_number)
+            return held.release_at_heartbeat(message)
         state.leader_sequence_number = max(state.leader_sequence_number, message.sequence_number)
         state.leader_time_ms = max(state.leader_time_ms, message.time_ms)
         state.note_received(message.sequence_number, message.time_ms)

@@ -6,6 +6,9 @@ correction before the first heartbeat. It holds them back, and merges them, so t
 histories never see a state between. If a heartbeat or an ordinary update comes instead, the leader has served the
 state as it is, and the follower applies the records one by one.
 
+A follower that connects while the leader runs without its rules cannot know whether that is intended. So it keeps the
+inferred triples for a while, as long as the leader takes no update and they still follow from the data.
+
 The records stay compressed while they are held, and a merge keeps only their deleted lines in memory.
 """
 
@@ -16,13 +19,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from triplewire.broker.history.reload.redefinition import Redefinition
-from triplewire.broker.journal.feed import decode_and_normalize_record
+from triplewire.broker.journal.feed import JournalHeartbeat, decode_and_normalize_record
 from triplewire.broker.journal.long_nquads import iter_blocks, iter_lines, make_nquads
 from triplewire.broker.journal.quad_lines import parse_graph_name
 from triplewire.broker.journal.record import JournalRecord, RecordFrame, read_receipt_and_client
 from triplewire.broker.journal.record_kinds import RecordKind
 from triplewire.broker.model import JournalReplayRequest
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
+
+MAX_WAIT_FOR_RULES_S = 60
 
 
 class HeldRecords:
@@ -66,9 +71,14 @@ class HeldRecords:
         self._is_without_rules = False
         return groups
 
-    def release_if_complete(self, leader_sequence: int) -> list[list[RecordFrame]]:
-        """Return all groups if they end with the leader's last record, and otherwise none."""
-        return self.release() if self._groups and self._groups[-1][-1].sequence_number >= leader_sequence else []
+    def release_at_heartbeat(self, heartbeat: JournalHeartbeat) -> list[list[RecordFrame]]:
+        """Return all groups if they end with the leader's last record and no correction is expected, and else none."""
+        if not self._groups or (last := self._groups[-1][-1]).sequence_number < heartbeat.last_sequence_number:
+            return []
+        is_removal = RecordKind.from_origin(read_receipt_and_client(last)) is RecordKind.END_OF_INFERENCE
+        if is_removal and abs(heartbeat.sent_at_ms - last.time_ms) < MAX_WAIT_FOR_RULES_S * 1000:
+            return []
+        return self.release()
 
     def _merge_groups(self) -> None:
         self._groups = [[frame for group in self._groups for frame in group]]

@@ -157,5 +157,6 @@ if __name__ == "__main__":
     with (
         mock.patch("uvicorn.server.asyncio", _IMPATIENT_ASYNCIO),
         mock.patch("triplewire.broker.replication.follower.MAX_RETRY_DELAY_S", 0.03),
+        mock.patch("triplewire.broker.replication.held_records.MAX_WAIT_FOR_RULES_S", 0),
     ):
         uvloop.run(_serve_commands())

@@ -99,7 +99,7 @@ class DeriverSwap:
                 with _explain_limit(DerivedKind.INFERRED):
                     self._delta = self._compute_inferred_triples(is_start=is_start)
                 if self._delta:
-                    self.record_kind = self._choose_record_kind()
+                    self.record_kind = self._choose_record_kind(is_start=is_start)
             if self._is_follower or (is_start and self._is_on_kafka):
                 if self._validator is not None:
                     self._validator.count_stored_results()
@@ -110,9 +110,9 @@ class DeriverSwap:
                 with _explain_limit(DerivedKind.REPORT):
                     self._delta = self._add_reports(self._validator, is_start=is_start)
 
-    def _choose_record_kind(self) -> RecordKind:
+    def _choose_record_kind(self, *, is_start: bool) -> RecordKind:
         if self._reasoner is None:
-            return RecordKind.INFERENCE if self._has_histories else RecordKind.END_OF_INFERENCE
+            return RecordKind.END_OF_INFERENCE if is_start and not self._has_histories else RecordKind.INFERENCE
         store = self._store.dataset.store
         for graph in DerivedKind.INFERRED.list_graphs(store).values():
             if next(store.quads_for_pattern(None, None, None, graph), None) is not None:

@@ -9,7 +9,7 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.journal.authors import encode_author
-from triplewire.broker.journal.feed import JournalFeedParser
+from triplewire.broker.journal.feed import JournalFeedParser, JournalHeartbeat
 from triplewire.broker.journal.quad_lines import WRITER_VERSION
 from triplewire.broker.journal.record import JournalRecord, encode_record
 from triplewire.broker.journal.record_kinds import RecordKind
@@ -18,6 +18,7 @@ from triplewire.broker.replication.held_records import HeldRecords, merge_record
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 KINDS = {"u": RecordKind.UPDATE, "l": RecordKind.LOAD, "i": RecordKind.INFERENCE, "e": RecordKind.END_OF_INFERENCE}
+LATE_MS = 3_600_000
 GRAPHS = [NamedNode("urn:g1"), NamedNode("urn:g2")]
 QUADS = [Quad(GRAPHS[0], GRAPHS[1], Literal(n), graph) for n in range(3) for graph in (DefaultGraph(), *GRAPHS)]
 
@@ -41,8 +42,10 @@ def test_records_without_rules_wait_for_the_inference_or_a_heartbeat(changes, re
 
     held = HeldRecords()
     assert describe(group for frame in frames for group in held.add(frame)) == changes
-    assert held.release_if_complete(len(frames)) == []
-    assert describe(held.release_if_complete(len(frames) - 1)) == released_by_heartbeat
+    assert held.release_at_heartbeat(JournalHeartbeat(len(frames), LATE_MS)) == []
+    if letters.endswith("e"):  # the leader may be restarted with its rules at any moment
+        assert held.release_at_heartbeat(JournalHeartbeat(len(frames) - 1, 1000)) == []
+    assert describe(held.release_at_heartbeat(JournalHeartbeat(len(frames) - 1, LATE_MS))) == released_by_heartbeat
 
 
 @pytest.mark.parametrize("seed", range(50))

@@ -127,12 +127,20 @@ def test_load_into_a_stopped_broker_is_one_change_with_its_inference(site, stop)
     assert parse_rows(get_history(follower, "complaints")) == []
 
 
-def test_start_without_the_settings_leaves_no_trace(site):
+@pytest.mark.parametrize("is_followed", [False, True])
+def test_start_without_the_settings_leaves_no_trace(site, is_followed):
     site.leader.reload(**site.build_settings())
     follower = site.follow()
     with watch_outages(follower) as subscriber:
         site.leader.running.stop()
-        site.run_without_settings()
+        if is_followed:
+            site.leader.write()
+            site.leader.start()
+            wait_until(lambda: following(follower)["leader_sequence"] == journal(site.leader)["last_sequence"])
+            site.leader.running.stop()
+            site.leader.write(**site.build_settings())
+        else:
+            site.run_without_settings()
         site.leader.start()
         site.wait_for(follower)
         assert subscriber.all_so_far() == []
