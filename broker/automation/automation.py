@@ -87,6 +87,7 @@ class Automation:
         self._rule_watch: RuleWatch | None = None
         self._constraints: ConstraintRunner | None = None
         self._chain_of_results = NO_CHAIN  # the runs whose effect on the SPARQL constraints is not written yet
+        self._chain_of_leftovers: TriggerChain | None = None  # of the results that did not fit into the last turn
         self._policies = PolicySet(store, core.clock_hold)
         self._trigger_totals = SectionTotals(
             counters=("runs", "solutions", "failures"), gauges=("waiting", "remaining", "stopped")
@@ -166,6 +167,8 @@ class Automation:
             self._do_scheduled_work()
         elif isinstance(request, Update) and request.elements is not None:
             self._postpone_silence(request.elements)
+        if isinstance(request, Update | GraphStoreWrite):
+            self._chain_of_leftovers = None  # The results of this update cannot be told from the older ones.
         self._run_constraints(may_subscribe=isinstance(request, ClockTick))
         self._runner.run_triggers(includes_backlog=isinstance(request, ClockTick))
         if isinstance(request, ClockTick):
@@ -204,7 +207,12 @@ class Automation:
 
     def _run_constraints(self, *, may_subscribe: bool) -> None:
         if self._constraints is not None and not self._list_stale_kinds() and not self._runner.is_starting:
+            # Updates wait for the effects of all results that an update has caused, although triggers run in between.
+            # Runs that may never end are the exception, because they could add results forever.
+            if self._chain_of_leftovers is not None and not self._chain_of_results.may_be_endless:
+                self._chain_of_results = self._chain_of_results.await_like(self._chain_of_leftovers)
             self._constraints.run(may_subscribe=may_subscribe)
+            self._chain_of_leftovers = self._chain_of_results if self._constraints.has_leftovers else None
             self._chain_of_results = NO_CHAIN
             self._runner.save_marks()
 

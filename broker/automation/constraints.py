@@ -94,6 +94,11 @@ class ConstraintRunner:
             return 0
         return find_earliest(subscription.retry.retry_at_ns for subscription in self._failed)
 
+    @property
+    def has_leftovers(self) -> bool:
+        """Whether `run` has used up its time before it had written all results."""
+        return self._results is not None and self._results.has_work()
+
     def reset(self) -> None:
         """End the subscriptions. The next `run` starts again, and compares all results with the reports."""
         results, self._results = self._results, None

@@ -93,6 +93,11 @@ class TriggerChain:
     # The subscriber IDs of the triggers that have run since an update. None after time or a cycle has had a part.
     _awaited_ids: frozenset[str] | None = frozenset()
 
+    @property
+    def may_be_endless(self) -> bool:
+        """Whether time or a cycle has had a part in this chain."""
+        return self._awaited_ids is None
+
     def is_awaited_for(self, subscriber_id: str) -> bool:
         """Check whether updates wait for the solutions that this chain brings a trigger, however many there are."""
         return self._awaited_ids is not None and subscriber_id not in self._awaited_ids
@@ -145,9 +150,9 @@ class TriggerChain:
             return TriggerChain(self._links, None)
         return TriggerChain(self._links, self._awaited_ids | {subscriber_id})
 
-    def await_like(self, replaced: TriggerChain) -> TriggerChain:
-        """Return this chain for solutions that take the place of those which the chain `replaced` has brought."""
-        return TriggerChain(self._links, replaced._awaited_ids)
+    def await_like(self, origin: TriggerChain) -> TriggerChain:
+        """Return a chain with the same runs, whose solutions updates wait for as if `origin` had brought them."""
+        return TriggerChain(self._links, origin._awaited_ids)
 
     def record_results(self, inserted: Iterable[Quad]) -> None:
         """Count the validation results that this chain has caused, and their messages, among its made-up terms."""

@@ -10,15 +10,17 @@ import pytest
 from support.automation import READER_PROCESSES, AutomatedBroker, triggers
 from support.clocked import SECOND, time_literal
 from support.scheduling import Inbox
+from support.stores import EX
 from support.waiting import until
 
-from triplewire.broker.automation import runner, update_hold
+from triplewire.broker.automation import constraints, runner, update_hold
 from triplewire.broker.config import LimitsConfig, SchedulerConfig
 from triplewire.broker.engine.background.tasks import FullEvaluationTask
 from triplewire.broker.engine.pipeline import UpdatePipeline
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import BackgroundPreferred, ShuttingDown, WaitTimedOut
 from triplewire.broker.model import ClockTick, Query, SubscribeRequest, Update
+from triplewire.broker.values.namespaces import SHACL
 
 TICKET = "INSERT { [] :for ?m } WHERE { ?m :state 'broken' }"
 TICKETS = "SELECT ?m { ?ticket :for ?m }"
@@ -237,6 +239,20 @@ def test_endless_runs_that_change_a_counter_hold_updates_briefly():
     with AutomatedBroker(triggers=triggers(step=step)) as broker:
         broker.update(f"INSERT DATA {{ :counter :value 0 . {jobs} }}")
         tick_until_updates_pass(broker)
+
+
+def test_updates_wait_for_the_runs_on_validation_results_that_take_several_turns(tmp_path, monkeypatch):
+    shapes = tmp_path / "shapes.ttl"
+    shapes.write_text(f"""@prefix sh: <{SHACL}> .
+        [] sh:targetSubjectsOf <{EX}state> ; sh:sparql [ sh:select "SELECT $this {{ $this ?p 'broken' }}" ] .""")
+    ticket = f"INSERT {{ [] :for ?m }} WHERE {{ GRAPH ?report {{ ?result <{SHACL}focusNode> ?m }} }}"
+    monkeypatch.setattr("triplewire.broker.validation.query_results._NODES_PER_WRITE", 4)
+    with AutomatedBroker(triggers=triggers(ticket=ticket), validation={"shapes": [str(shapes)]}) as broker:
+        broker.advance()
+        monkeypatch.setattr(constraints, "_MAX_TURN_S", -1)
+        broker.update(" ; ".join(f"INSERT DATA {{ :m{number} :state 'broken' }}" for number in range(40)))
+        tick_until_updates_pass(broker)
+        assert len(broker.select(TICKETS)) == 40
 
 
 def test_updates_wait_briefly_for_due_solutions_also_beside_a_lagging_trigger():
