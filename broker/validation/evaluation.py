@@ -15,7 +15,7 @@ from triplewire.broker.rights import DEFAULT_GRAPH, graph_name_for_rights
 from .data_graph import DataGraph
 from .interpreter import Result
 from .prebinding import THIS
-from .shape_queries import ShapeQuery, Solution
+from .shape_queries import GeometrySearch, ShapeQuery, Solution
 
 _TRUE = Literal(True)
 
@@ -88,6 +88,9 @@ class Evaluation:
         """Why the results of the query are incomplete, or "" if they are complete or merely late."""
         if self.error:
             return self.error
+        if isinstance(self.query, GeometrySearch) and self.rows_by_focus:
+            reasons = (row[1] for rows in self.rows_by_focus.values() for row in rows)
+            return min(reason.value for reason in reasons if isinstance(reason, Literal))
         if self._failure_count:
             return "a solution binds ?failure to true"
         return "the SPARQL queries have reached validation.max_results" if self.withheld_nodes else ""

@@ -13,7 +13,9 @@ from pyoxigraph import BlankNode, Literal, NamedNode
 from triplewire.broker.config import LimitsConfig
 from triplewire.broker.errors import TermTooLong
 from triplewire.broker.model import Term
-from triplewire.broker.sparql.parser import ParsedSparql
+from triplewire.broker.sparql.geometry.calls import UNSUPPORTED_REASON_FUNCTION
+from triplewire.broker.sparql.geometry.problem_patterns import PROBLEM_VARIABLE, list_problem_patterns
+from triplewire.broker.sparql.parser import ParsedSparql, parse_query
 from triplewire.broker.sparql.prologue import Prologue
 from triplewire.broker.sparql.tree import Select
 from triplewire.broker.values.namespaces import OWL
@@ -32,7 +34,7 @@ from .prebinding import (
 )
 from .reachability import find_reachable
 from .recursion import MAX_SHAPE_DEPTH, list_references
-from .shape_queries import ConstraintQuery, ShapeQuery, TargetQuery
+from .shape_queries import ConstraintQuery, GeometrySearch, ShapeQuery, TargetQuery
 from .shapes import Shape
 from .shapes_graph import MalformedValue, ShapesGraph
 from .vocabulary import SUBCLASS_OF, sh
@@ -156,7 +158,13 @@ class QueryReader:
                     text = f"SELECT ?this {_unite(patterns)}"
                     check_evaluation(text, self._limits)
                     queries.append(TargetQuery(text, shape, self._make_key(f"{shape.name} target")))
-        return queries
+        return [*queries, *(search for query in queries for search in self._build_geometry_searches(query))]
+
+    def _build_geometry_searches(self, query: ShapeQuery) -> Iterator[ShapeQuery]:
+        """Yield queries for the rows that `query` cannot evaluate, which would otherwise seem to conform."""
+        for pattern in list_problem_patterns(parse_query(query.text), UNSUPPORTED_REASON_FUNCTION):
+            text = f"SELECT ?this ?{PROBLEM_VARIABLE} {{ {pattern} FILTER BOUND(?this) }}"
+            yield GeometrySearch(text, replace(query.constraint, key=self._make_key(query.constraint.key)), [])
 
     def _build_constraint_query(self, sparql: _SparqlConstraint, focus_pattern: str) -> ConstraintQuery:
         text = bind_focus_nodes(sparql.query, focus_pattern)

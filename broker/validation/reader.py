@@ -36,7 +36,7 @@ from .paths import Hop, PropertyPath
 from .pattern_warning import warn_of_patterns_on_rewritten_literals
 from .query_reader import QueryReader
 from .recursion import MAX_SHAPE_DEPTH, find_negated_recursion, find_too_deep_references, mark_cycles
-from .shape_queries import ShapeQuery
+from .shape_queries import GeometrySearch, ShapeQuery
 from .shapes import Constraint, Shape
 from .shapes_graph import SHAPES_SETTING, MalformedValue, ShapesGraph
 from .vocabulary import DESCRIPTIVE_PROPERTIES, sh
@@ -97,7 +97,7 @@ def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
         log.warning(
             "validation.refuse does not cover the SPARQL constraints and targets of the shapes (%d): "
             "their violations only enter the report",
-            len(reader.queries),
+            sum(not isinstance(query, GeometrySearch) for query in reader.queries),
         )
     if not (reader.queries or any(shape.has_targets for shape in shapes)):
         problem = f"no shape in {', '.join(config.shapes)} has a target, so nothing is validated"

@@ -100,6 +100,16 @@ class ConstraintQuery(ShapeQuery):
         )
 
 
+class GeometrySearch(ShapeQuery):
+    """The search for the unsupported geometries of another query. Each solution is a failure, and none is a result."""
+
+    def find_results(
+        self, solutions_by_focus: Mapping[Term, Iterable[Solution]], data: DataGraph, limit: int
+    ) -> dict[Term, list[Result]]:
+        """Return no results."""
+        return {}
+
+
 def _canonicalize(term: Term) -> Term:
     """Return a computed term as the store would have it. Raise `TermTooLong` if it cannot be stored."""
     return canonicalize_quads([Quad(TYPE, TYPE, term)])[0].object

@@ -8,6 +8,7 @@ import pytest
 from pyoxigraph import Literal, NamedNode, RdfFormat, serialize
 from support.automation import READER_PROCESSES, retention, triggers
 from support.clocked import time_literal
+from support.geometries import GEO, INSIDE, OUTSIDE, PROJECTED, YARD
 from support.stores import EX
 from support.validation import ValidatingBroker, parse_turtle
 
@@ -414,3 +415,26 @@ def test_trigger_reacts_to_a_result_and_a_loop_through_the_report_is_stopped(tmp
     with Broker(tmp_path, HOT_SHAPE, triggers=triggers(heat=update.replace("STEP", "1"))) as broker:
         broker.change(f"INSERT DATA {{ {HOT_SENSOR} }}")
         assert broker.core.status().report["triggers"]["stopped"] == 1
+
+
+OUTSIDE_YARD = select(f"{GEO} SELECT $this {{ $this a :Van ; :at ?p FILTER(!geof:sfWithin(?p, {YARD})) }}")
+
+
+@pytest.mark.parametrize(
+    "shape",
+    [
+        f":Shape sh:targetClass :Van ; sh:sparql {OUTSIDE_YARD} .",
+        f":Shape sh:target {OUTSIDE_YARD} ; sh:property [ sh:path :permit ; sh:minCount 1 ] .",
+    ],
+    ids=["constraint", "target"],
+)
+def test_unsupported_geometry_is_a_failure_and_other_nodes_are_checked(tmp_path, shape):
+    with Broker(tmp_path, shape) as broker:
+        broker.change(f"{GEO} INSERT DATA {{ :oak :at {PROJECTED} . :a a :Van ; :at {INSIDE} }}")
+        assert not broker.read_values(FAILURE)
+        broker.change(f"{GEO} INSERT DATA {{ :b a :Van ; :at {PROJECTED} . :c a :Van ; :at {OUTSIDE} }}")
+        (failure,) = broker.read_values(FAILURE)
+        assert "25832" in failure.value and "25832" in broker.problem
+        assert broker.health["violations"] == 1
+        broker.change("DELETE WHERE { :b :at ?p }")
+        assert not broker.read_values(FAILURE) and not broker.problem
