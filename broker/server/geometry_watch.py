@@ -2,18 +2,21 @@
 
 Subscriptions, triggers, alarm rules, histories and summaries go on without a value for such a row. Their evaluations
 cannot report it, because they also meet rows that a later join excludes. So a background task runs their problem
-queries (`sparql/geometry/problem_patterns.py`) after the dataset has changed. It pauses between rounds, so that the
-search takes a small share of one processor, and no update waits for it.
+queries (`sparql/geometry/problem_patterns.py`) after the dataset has changed. It pauses, so that the search takes a
+small share of one processor, and no update waits for it. The queries of the settings have a loop of their own, because
+a client's subscription can be slow to search, and must not delay the report for an alarm rule.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
+import math
 import re
 import time
 from collections import defaultdict, deque
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 from functools import lru_cache, partial
 from typing import NamedTuple
@@ -24,7 +27,7 @@ from pyoxigraph import NamedNode, QueryResultsFormat, QuerySolutions, parse_quer
 from triplewire.broker.config import Config
 from triplewire.broker.engine.query_group import QueryGroup
 from triplewire.broker.errors import BrokerError
-from triplewire.broker.model import Query
+from triplewire.broker.model import Query, SubscriberId
 from triplewire.broker.model.lifecycle import Status
 from triplewire.broker.sparql.geometry.calls import ANY_REASON_FUNCTION
 from triplewire.broker.sparql.geometry.functions import FUNCTIONS
@@ -39,7 +42,7 @@ log = logging.getLogger("triplewire.broker.geometries")
 
 _MIN_PAUSE_S = 2.0
 _PAUSE_TO_WORK_RATIO = 50
-_MEASURED_ROUNDS = 2
+_MAX_BURST_S = 3.0  # of searching without pauses, since a search can wait for a new process or a busy core
 _MAX_UNCHANGED_S = 60.0  # time alone can change the rows of a query
 _SUBSCRIPTIONS_PER_ROUND = 20
 _MAX_NAMED_PROBLEMS = 5
@@ -76,16 +79,13 @@ class GeometryWatch:
         self._may_show_data = may_show_data
         self._is_spatial_by_group: WeakKeyDictionary[QueryGroup, bool] = WeakKeyDictionary()
         self._waiting_subscriptions: deque[_LiveQuery] = deque()
-        self._problems: dict[_LiveQuery, _Problem] = {}
-        self._unchanged: set[Query] = set()  # the queries that have been searched since the last write
-        self._is_listening = False
-        self._has_changed = False
-        self._changed_at = 0.0
+        self._settings_searcher = _Searcher(engine, get_config, self._list_queries_of_settings)
+        self._subscriptions_searcher = _Searcher(engine, get_config, self._list_due_subscriptions)
 
     def status(self) -> Status:
         """Report the rows that the latest searches have found."""
         owners_by_row: dict[str, dict[str, None]] = defaultdict(dict)
-        for live, problem in self._problems.items():
+        for live, problem in (self._settings_searcher.problems | self._subscriptions_searcher.problems).items():
             owners_by_row[_describe(problem) if self._may_show_data else "a row that the log names"][live.owner] = None
         texts = [f"{', '.join(owners)} cannot evaluate {row}" for row, owners in owners_by_row.items()]
         if len(texts) > _MAX_NAMED_PROBLEMS:
@@ -94,21 +94,69 @@ class GeometryWatch:
 
     async def run(self) -> None:
         """Search until the task is canceled."""
-        # The quickest of the latest rounds counts, because one round can wait for a new process or for a busy core.
-        durations_s = deque([0.0], maxlen=_MEASURED_ROUNDS)
-        while self._engine.embedded_store is not None:
-            await asyncio.sleep(max(_MIN_PAUSE_S, _PAUSE_TO_WORK_RATIO * min(durations_s)))
-            started_at = time.monotonic()
-            await self._search_once()
-            durations_s.append(time.monotonic() - started_at)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(self._settings_searcher.run())
+            tasks.create_task(self._subscriptions_searcher.run())
 
-    async def _search_once(self) -> None:
-        """Search the queries of the settings, the subscriptions that have a problem, and some other subscriptions."""
-        try:
-            queries = dict.fromkeys(await self._list_due_queries())
-        except BrokerError:  # the core is busy or closing, and the next round asks again
-            return
-        self._problems = {live: problem for live, problem in self._problems.items() if live in queries}
+    async def _list_queries_of_settings(self) -> list[_LiveQuery]:
+        queries = _list_configured_queries(self._get_config())
+        for group in await self._list_spatial_groups(is_awaited=True):
+            queries += await self._engine.compute_on_core(partial(_list_members, group))
+        return queries
+
+    async def _list_due_subscriptions(self) -> list[_LiveQuery]:
+        """Return the subscriptions that have a problem, and the next few of all spatial subscriptions."""
+        waiting = self._waiting_subscriptions
+        if not waiting:
+            for group in await self._list_spatial_groups(is_awaited=False):
+                waiting += await self._engine.compute_on_core(partial(_list_members, group))
+        queries = list(self._subscriptions_searcher.problems)
+        queries += (waiting.popleft() for _ in range(min(_SUBSCRIPTIONS_PER_ROUND, len(waiting))))
+        return [live for live in queries if self._engine.subscriptions.has_subscription(live.spuid)]
+
+    async def _list_spatial_groups(self, *, is_awaited: bool) -> list[QueryGroup]:
+        groups = self._engine.subscriptions.find_affected_query_groups(None)
+        groups = [group for group in groups if group.is_awaited == is_awaited]
+        if any(group not in self._is_spatial_by_group for group in groups):
+            await asyncio.to_thread(self._classify_groups, groups, self._get_config())
+        return [group for group in groups if self._is_spatial_by_group.get(group)]
+
+    def _classify_groups(self, groups: list[QueryGroup], config: Config) -> None:
+        """Note which new groups have a spatial function. All queries of a group call the same functions."""
+        for group in groups:
+            if group not in self._is_spatial_by_group and (query := group.example_query) is not None:
+                self._is_spatial_by_group[group] = bool(_list_searches(query.sparql, config))
+
+
+class _Searcher:
+    """A loop that searches the queries which `list_queries` returns for each round.
+
+    Attributes:
+        problems: The row that the latest search of each query has found.
+    """
+
+    def __init__(
+        self, engine: Engine, get_config: Callable[[], Config], list_queries: Callable[[], Awaitable[list[_LiveQuery]]]
+    ) -> None:
+        self.problems: dict[_LiveQuery, _Problem] = {}
+        self._engine = engine
+        self._get_config = get_config
+        self._list_queries = list_queries
+        self._unchanged: set[Query] = set()  # the queries that have been searched since the last write
+        self._is_listening = False
+        self._has_changed = False
+        self._changed_at = 0.0
+        self._rested_at = -math.inf  # when the pauses will have made up for all searches so far
+
+    async def run(self) -> None:
+        """Search until the task is canceled."""
+        while self._engine.embedded_store is not None:
+            await asyncio.sleep(_MIN_PAUSE_S)
+            with contextlib.suppress(BrokerError):  # the core is busy or closing, and the next round asks again
+                await self._search_all(dict.fromkeys(await self._list_queries()))
+
+    async def _search_all(self, queries: Collection[_LiveQuery]) -> None:
+        self.problems = {live: problem for live, problem in self.problems.items() if live in queries}
         if queries and not self._is_listening:
             self._is_listening = True
             self._engine.require_embedded_store().dataset.add_change_listener(self._note_change)
@@ -118,35 +166,18 @@ class GeometryWatch:
             self._unchanged.clear()
         for live in queries:
             if live.query not in self._unchanged:
+                started_at = time.monotonic()
                 await self._search(live)
+                await self._rest(time.monotonic() - started_at)
+
+    async def _rest(self, work_s: float) -> None:
+        """Pause after a search, unless the searches have taken less than their share of the time so far."""
+        now = time.monotonic()
+        self._rested_at = max(self._rested_at, now) + _PAUSE_TO_WORK_RATIO * work_s
+        await asyncio.sleep(self._rested_at - now - _PAUSE_TO_WORK_RATIO * _MAX_BURST_S)
 
     def _note_change(self, _delta: object) -> None:
         self._has_changed = True
-
-    async def _list_due_queries(self) -> list[_LiveQuery]:
-        config = self._get_config()
-        subscriptions = self._engine.subscriptions
-        queries = _list_configured_queries(config)
-        groups = subscriptions.find_affected_query_groups(None)
-        if any(group not in self._is_spatial_by_group for group in groups):
-            await asyncio.to_thread(self._classify_groups, groups, config)
-        refills = not self._waiting_subscriptions
-        for group in groups:
-            if self._is_spatial_by_group.get(group) and (group.is_awaited or refills):
-                members = await self._engine.compute_on_core(partial(_list_members, group))
-                (queries if group.is_awaited else self._waiting_subscriptions).extend(members)
-        queries += (live for live in self._problems if live.spuid and subscriptions.has_subscription(live.spuid))
-        for _ in range(min(_SUBSCRIPTIONS_PER_ROUND, len(self._waiting_subscriptions))):
-            live = self._waiting_subscriptions.popleft()
-            if subscriptions.has_subscription(live.spuid):
-                queries.append(live)
-        return queries
-
-    def _classify_groups(self, groups: list[QueryGroup], config: Config) -> None:
-        """Note which new groups have a spatial function. All queries of a group call the same functions."""
-        for group in groups:
-            if group not in self._is_spatial_by_group and (query := group.example_query) is not None:
-                self._is_spatial_by_group[group] = bool(_list_searches(query.sparql, config))
 
     async def _search(self, live: _LiveQuery) -> None:
         try:
@@ -156,11 +187,11 @@ class GeometryWatch:
             return
         if problem is None:
             self._unchanged.add(live.query)
-            self._problems.pop(live, None)
+            self.problems.pop(live, None)
             return
-        if all(other.owner != live.owner for other in self._problems):
+        if not any(other.owner == live.owner and known == problem for other, known in self.problems.items()):
             log.warning("%s cannot evaluate %s", live.owner, _describe(problem))
-        self._problems[live] = problem
+        self.problems[live] = problem
 
     async def _find_problem(self, query: Query) -> _Problem | None:
         for sparql in await asyncio.to_thread(_list_searches, query.sparql, self._get_config()):
@@ -185,9 +216,14 @@ def _describe(problem: _Problem) -> str:
 def _list_members(group: QueryGroup) -> list[_LiveQuery]:
     """Return each different query of a group once. Call this on the core thread."""
     members = {subscription.query: subscription for subscription in group.subscriptions}
-    if group.is_awaited:  # the subscriber is a trigger, whose ID begins with the name of its section
-        return [_LiveQuery(query, str(member.subscriber).partition(" ")[0]) for query, member in members.items()]
-    return [_LiveQuery(query, "a subscription", member.spuid) for query, member in members.items()]
+    if group.is_awaited:
+        return [_LiveQuery(query, _name_owner(member.subscriber)) for query, member in members.items()]
+    return [_LiveQuery(query, _name_owner(member.subscriber), member.spuid) for query, member in members.items()]
+
+
+def _name_owner(subscriber: SubscriberId) -> str:
+    """Name a subscriber. The ID of a trigger begins with its section, and that of a shape's query with `sh:select`."""
+    return subscriber.partition(" ")[0] if isinstance(subscriber, str) else "a subscription"
 
 
 def _list_configured_queries(config: Config) -> list[_LiveQuery]:
@@ -198,7 +234,7 @@ def _list_configured_queries(config: Config) -> list[_LiveQuery]:
 
 def _list_searches(sparql: str, config: Config) -> list[str]:
     """Return the problem queries of a query. One that reads another endpoint is not searched."""
-    if not _CALL_PATTERN.search(sparql):
+    if not _CALL_PATTERN.search(sparql) or PROBLEM_VARIABLE in sparql:  # the shapes have problem queries of their own
         return []
     return _list_cached_searches(sparql, Prologue.get_cached(config.sparql.base_iri, config.sparql.prefixes))
 

@@ -95,6 +95,26 @@ def test_only_the_log_names_the_row_if_the_broker_has_logins(tmp_path):
         wait_until(lambda: "geometries" in broker.http.get("/health", headers=headers).json().get("problems", {}))
         assert "urn:x:secret" not in broker.http.get("/health", headers=headers).text
         assert "<urn:x:secret>, because" in broker.running.log
+        move = f"DELETE WHERE {{ x:secret x:at ?p }} ; INSERT DATA {{ x:other a x:Van ; x:at {PROJECTED} }}"
+        broker.update(f"{GEO} {move}").raise_for_status()
+        wait_until(lambda: "<urn:x:other>, because" in broker.running.log)
+
+
+def test_subscription_that_is_slow_to_search_does_not_delay_the_report_for_a_trigger(tmp_path, request):
+    (tmp_path / "broker.toml").write_text(SETTINGS.partition("[history")[0])
+    broker = RunningBroker.start(f"--config={tmp_path}/broker.toml", "--set=limits.query_s=600")
+    request.addfinalizer(broker.kill)
+
+    def read_health():
+        return httpx.get(f"{broker.http}/health").json()
+
+    triples = "?a x:near ?p . ?b x:near ?q . ?c x:near ?r FILTER(geof:sfEquals(?p, ?q) && geof:sfEquals(?q, ?r))"
+    with connect(broker.http) as client:
+        client.update(f"{GEO} INSERT DATA {{ {' '.join(f'x:p{n} x:near {INSIDE} .' for n in range(1000))} }}")
+        with client.live(f"SELECT ?a {{ {triples} }} LIMIT 1"):
+            wait_until(lambda: read_health()["reading"])
+            client.update(f"{GEO} INSERT DATA {{ x:yard x:shape {YARD} . x:b a x:Van ; x:at {PROJECTED} }}")
+            wait_until(lambda: "triggers.enter" in str(read_health()["problems"]))
 
 
 def test_query_with_a_history_clause_fails_only_for_its_own_rows(broker):
