@@ -2,7 +2,7 @@
 
 Theory of operation. Oxigraph computes the frequent calls by itself, such as a point in a polygon. Python gets a call if
 Oxigraph has no value, if a guard finds a geometry for which that value can be wrong (`oxigraph.geometries`), or if it
-can be wrong for any geometry, as an area can. Python then asks Oxigraph about simpler geometries, or asks Shapely.
+can be wrong for any geometry, as a union can. Python then asks Oxigraph about simpler geometries, or asks Shapely.
 
 A call that cannot be computed has no value, wherever it is written. The geometry is *invalid* if it is malformed or not
 on the Earth, and otherwise *unsupported*. A client's request fails if a row of its patterns has an unsupported one

@@ -57,7 +57,8 @@ def _format_guarded_call(function: SpatialFunction, fields: list[str]) -> str:
     parts = [f"<{NAMESPACE}{function.oxigraph_name}> (", first]
     for field in other_geometries:
         parts += (",", field)
-    return add_markers(function.guard, *parts, "".join(f", {option} " for option in options) + ")")
+    call = add_markers(function.guard, *parts, "".join(f", {option} " for option in options) + ")")
+    return f"IF( {function.condition} , {call} , COALESCE( ) )" if function.condition else call
 
 
 def _create_explainer(error_class: type[GeometryError]) -> Callable[..., Literal | None]:

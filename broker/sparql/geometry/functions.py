@@ -27,6 +27,7 @@ class SpatialFunction(NamedTuple):
         oxigraph_name: Oxigraph's function that is tried first, or an empty string if its values cannot be trusted.
         pattern: The DE-9IM pattern that Oxigraph's function takes as a further argument, or an empty string.
         guard: The recipe that keeps from Oxigraph's function the geometries for which it can be wrong.
+        condition: A further test that the first argument, `{0}`, must pass for Oxigraph's function, or an empty string.
         takes_shapes: Whether `compute` takes shapes, and not the terms as they are written.
         gives_any_geometry: Whether the value can be a geometry that needs a guard, although no argument does.
     """
@@ -37,6 +38,7 @@ class SpatialFunction(NamedTuple):
     oxigraph_name: str = ""
     pattern: str = ""
     guard: Recipe = Recipe.REGULAR_GEOMETRIES
+    condition: str = ""
     takes_shapes: bool = True
     gives_any_geometry: bool = False
 
@@ -57,7 +59,7 @@ FUNCTIONS = {
     **{name: _define_pattern(pattern) for name, pattern in relations.PATTERNS_BY_RELATION.items()},
     "relate": SpatialFunction(relations.compute_relate, 2, 3, "relate", guard=Recipe.NO_LINE),
     # Measures
-    "area": SpatialFunction(measures.compute_area, 1, 2),
+    "area": SpatialFunction(measures.compute_area, 1, 2, "area", condition=measures.PLAIN_AREA_CONDITION),
     "distance": SpatialFunction(measures.compute_distance, 2, 3, "distance"),
     "length": SpatialFunction(measures.compute_length, 1, 2, "length"),
     "perimeter": SpatialFunction(measures.compute_perimeter, 1, 2, "perimeter"),

@@ -11,8 +11,9 @@ from itertools import pairwise
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
+from triplewire.broker.sparql.oxigraph.geometries import WKT_LITERAL
 
-from .engine import call_oxigraph
+from .engine import NAMESPACE, call_oxigraph
 from .errors import InvalidGeometryError, UnsupportedGeometryError
 from .extra import use_shapely
 from .relations import check_intersection
@@ -20,6 +21,15 @@ from .shapes import Path, Shape
 from .units import METER, METERS_BY_UNIT, SQUARE_METER, SQUARE_METERS_BY_UNIT, find_unit_size
 
 _HEMISPHERE_SQUARE_METERS = 2.55e14
+
+# Each edge of a regular geometry that spans 180 degrees meets this. A line would make other calls need their guards.
+_PRIME_MERIDIAN = Literal("POLYGON((0 -90,0.001 0,0 90,0 -90))", datatype=WKT_LITERAL)
+# Oxigraph's area is right for a single ring without such an edge. If the ring is clockwise, it exceeds a hemisphere.
+PLAIN_AREA_CONDITION = (
+    'STRAFTER( STR( {0} ) , ")" ) IN ( ")" , "))" ) '
+    f"&& <{NAMESPACE}area> ( {{0}} , {SQUARE_METER} ) < {_HEMISPHERE_SQUARE_METERS:e} "
+    f"&& <{NAMESPACE}sfDisjoint> ( {{0}} , {_PRIME_MERIDIAN} )"
+)
 
 
 def compute_distance(first: Shape, second: Shape, unit: Term) -> Literal | None:

@@ -161,6 +161,7 @@ def test_distances_equal_those_of_geographiclib(seed):
         (f"geof:sfWithin({wkt('TIN Z(((0 0 0, 1 0 0, 1 1 0, 0 0 0)))', 4326)}, {YARD})", "TIN"),
         (f"geof:sfWithin({wkt('MULTIPOINT((1 2), EMPTY)')}, {YARD})", "EMPTY"),
         (f"geof:area({wkt('POLYGON((-170 0, 170 0, 170 1, -170 0))')}, unit:M2)", "180"),
+        (f"geof:area({wkt('POLYGON((170 0, -170 0, -170 1, 170 0))')}, uom:square_metre)", "180"),
         (f"geof:area({YARD}, uom:metre)", "square_metre"),
         (f"geof:relate({YARD}, {YARD}, 'within')", "DE-9IM"),
         (f"geof:distance({YARD}, {YARD}, uom:degree)", "degree"),
@@ -206,6 +207,13 @@ VALUES_WITHOUT_EXTRA = [
         "true",
     ),
     (round_area(wkt("POLYGON((0 60,5 60.01,10 60,0 60))"), "unit:KiloM2") + " < 1e4", "true"),
+    (round_area(wkt("POLYGON((1 0,1.001 0,1.001 .001,1 .001,1 0))")), "12309"),
+    (round_area(wkt("MULTIPOLYGON(((1 0,1 .001,1.001 .001,1.001 0,1 0)))")), "12309"),
+    # Oxigraph's errors for the hole and for the second shell cancel each other.
+    (
+        round_area(wkt("MULTIPOLYGON(((1 0,5 0,5 4,1 4,1 0),(2 1,3 1,3 2,2 2,2 1)),((7 1,7 2,8 2,8 1,7 1)))")),
+        "196869599071",
+    ),
     (round_area(wkt(WITH_HOLE), "uom:hectare"), "18456447"),
     (round_area(wkt(WITH_HOLE), "unit:HA"), "18456447"),
     (round_area(wkt(CLOCKWISE), "unit:M2"), "9218"),
