@@ -15,6 +15,7 @@ on the Earth, and otherwise *unsupported*. A client's request fails if a row of 
 | `relations`, `measures`, `constructions`, `properties` | Compute them.                                              |
 | `literals`, `shapes`, `longitudes`, `units`, `errors`  | Read and align their arguments.                            |
 | `engine`                                               | Calls Oxigraph.                                            |
+| `contacts`                                             | Finds the cases that only Shapely computes rightly.        |
 | `extra`, `planar`, `nearest`                           | Call Shapely, which is in the extra `geo`.                 |
 | `problem_patterns`                                     | Writes the patterns that find the rows without a value.    |
 | `mistakes`                                             | Finds the constants for which a call never has a value.    |

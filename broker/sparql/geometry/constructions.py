@@ -6,6 +6,7 @@ from pyoxigraph import Literal
 
 from triplewire.broker.sparql.oxigraph.geometries import WKT_LITERAL
 
+from .contacts import may_touch_outside
 from .engine import call_oxigraph
 from .extra import has_extra, use_shapely
 from .longitudes import align_longitudes
@@ -44,8 +45,9 @@ def _compute_overlay_of_polygons(name: str, first: Shape, second: Shape) -> Shap
     first, second = merge_polygons(first), merge_polygons(second)
     if any(shape.points or shape.lines or shape.may_overlap for shape in (first, second)):
         return None
-    if name == "intersection" and call_oxigraph("sfTouches", first.literal, second.literal) == Literal(True):
-        return None
     operands = (shape.literal if shape.polygons else _EMPTY_POLYGON for shape in (first, second))
     geometry = call_oxigraph(name, *operands)
-    return None if geometry is None else read_shape(geometry)
+    if geometry is None:
+        return None
+    result = read_shape(geometry)
+    return None if name == "intersection" and may_touch_outside(first, second, result) else result

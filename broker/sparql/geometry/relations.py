@@ -12,6 +12,7 @@ from pyoxigraph import Literal
 
 from triplewire.broker.model import Term
 
+from .contacts import may_cross_itself_on_edge
 from .engine import call_oxigraph
 from .errors import UnsupportedGeometryError
 from .extra import has_extra, use_shapely
@@ -44,6 +45,7 @@ PATTERNS_BY_RELATION = {
 }
 
 _TRUE = Literal(True)
+_HARD_RELATION = "a relation of a geometry collection, or of a line that crosses itself on an edge"
 
 
 def compute_predicate(name: str, first: Shape, second: Shape) -> Literal | None:
@@ -53,9 +55,10 @@ def compute_predicate(name: str, first: Shape, second: Shape) -> Literal | None:
     if (first.is_collection or second.is_collection) and not has_extra() and not check_intersection(first, second):
         return Literal(False)
     first, second = align_longitudes(first, second)
-    if (shapes := _prepare_for_oxigraph(first, second)) is not None:
+    needs_shapely = bool(first.lines and second.lines) and _may_mislead_oxigraph(first, second)
+    if not needs_shapely and (shapes := _prepare_for_oxigraph(first, second)) is not None:
         return call_oxigraph(name, *shapes)
-    with use_shapely("a relation of a geometry collection"):
+    with use_shapely(_HARD_RELATION):
         from .planar import check_predicate
 
         return Literal(check_predicate(name.removeprefix("sf").lower(), first, second))
@@ -66,9 +69,10 @@ def compute_relate(first: Shape, second: Shape, pattern: Term) -> Literal | None
     if not isinstance(pattern, Literal) or call_oxigraph("relate", Shape().literal, Shape().literal, pattern) is None:
         raise UnsupportedGeometryError(f"geof:relate needs a DE-9IM pattern, but has {pattern!s:.100}")
     first, second = align_longitudes(first, second)
-    if (shapes := _prepare_for_oxigraph(first, second)) is not None:
+    needs_shapely = _may_mislead_oxigraph(first, second, counts_points=not {"0", "1"}.isdisjoint(pattern.value))
+    if not needs_shapely and (shapes := _prepare_for_oxigraph(first, second)) is not None:
         return call_oxigraph("relate", *shapes, pattern)
-    with use_shapely("a relation of a geometry collection"):
+    with use_shapely(_HARD_RELATION):
         from .planar import match_pattern
 
         return Literal(match_pattern(pattern.value, first, second))
@@ -103,6 +107,14 @@ def merge_polygons(shape: Shape) -> Shape:
 
 def _split_collection(shape: Shape) -> list[Shape]:
     return shape.list_members() if shape.is_collection else [shape]
+
+
+def _may_mislead_oxigraph(first: Shape, second: Shape, *, counts_points: bool = False) -> bool:
+    """Check the lines, unless the extra is installed. Shapely then gets all lines anyway."""
+    if has_extra():
+        return False
+    pairs = ((first, second), (second, first))
+    return any(may_cross_itself_on_edge(*pair, counts_points=counts_points) for pair in pairs)
 
 
 def _prepare_for_oxigraph(first: Shape, second: Shape) -> tuple[Literal, Literal] | None:

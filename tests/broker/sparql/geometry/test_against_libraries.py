@@ -177,14 +177,11 @@ def draw_pairs(seed, count):
 @pytest.mark.parametrize("seed", SEEDS)
 def test_relations_equal_those_of_geos(seed, has_extra):
     for rng, first, second in draw_pairs(seed, 8):
-        if not has_extra and not all(
-            shapely.MultiLineString(list_members(each, "LineString")).is_simple for each in (first, second)
-        ):
-            continue  # the manual names this limit
+        is_simple = all(shapely.MultiLineString(list_members(each, "LineString")).is_simple for each in (first, second))
         calls = {name: f"geof:{name}(?a, ?b)" for name in RELATIONS}
         calls["relate"] = f"geof:relate(?a, ?b, '{dissolve(first).relate(dissolve(second))}')"
         values = compute(rng, calls, first, second)
-        if has_extra or "GeometryCollection" not in {first.geom_type, second.geom_type}:
+        if has_extra or (is_simple and "GeometryCollection" not in {first.geom_type, second.geom_type}):
             assert values.keys() == calls.keys()
         for name, value in values.items():
             expected = name == "relate" or RELATIONS[name](dissolve(first), dissolve(second))
@@ -198,10 +195,7 @@ def test_overlays_equal_those_of_geos(seed, has_extra):
         assert not has_extra or values.keys() == OVERLAYS.keys()
         for name, value in values.items():
             result, expected = read_geojson(value), OVERLAYS[name](first, second)
-            if not has_extra:  # the result then has only areas
-                expected = shapely.MultiPolygon(list_members(expected, "Polygon"))
-            else:
-                check_probes(name, first, second, result)
+            check_probes(name, first, second, result)
             assert result.area == pytest.approx(expected.area, abs=1e-6), (name, first.wkt, second.wkt)
             for one, other in ((result, expected), (expected, result)):
                 assert one.is_empty or other.buffer(1e-6).covers(one), (name, first.wkt, second.wkt)

@@ -177,6 +177,8 @@ WITH_HOLE = "POLYGON((0 0,4 0,4 4,0 4,0 0),(1 1,2 1,2 2,1 2,1 1))"
 SQUARE = wkt("POLYGON((0 0,4 0,4 4,0 4,0 0))")
 OVERLAPPING = wkt("GEOMETRYCOLLECTION(POLYGON((0 0,4 0,4 4,0 4,0 0)),POLYGON((3 1,6 1,6 3,3 3,3 1)))")
 APART = wkt("GEOMETRYCOLLECTION(POLYGON((0 0,4 0,4 4,0 4,0 0)),POLYGON((5 1,6 1,6 3,5 3,5 1)),POLYGON EMPTY)")
+LOOP = wkt("LINESTRING(4 0,6 3,4 4,6 1)")
+HOOK = wkt("POLYGON((3 1,6 0,6 4,4 3,5 2,3 1))")  # it overlaps SQUARE, and also touches it in a point
 FIJI = wkt("POLYGON((178 -5,182 -5,182 5,178 5,178 -5))")
 WORLD = wkt("POLYGON((-180 -90,180 -90,180 90,-180 90,-180 -90))")
 CRS84 = "<http://www.opengis.net/def/crs/OGC/1.3/CRS84>"
@@ -238,6 +240,10 @@ VALUES_WITHOUT_EXTRA = [
     (f"geof:sfWithin({wkt('POINT(9 2)')}, {OVERLAPPING})", "false"),
     (f"geof:sfIntersects({wkt('POINT(3 2)')}, {OVERLAPPING})", "true"),
     (f"geof:sfCrosses({wkt('LINESTRING(0 0,2 2)')}, {wkt('LINESTRING(0 2,2 0)')})", "true"),
+    (f"geof:sfCrosses({LOOP}, {wkt('LINESTRING(5 0,5 6)')})", "true"),
+    (f"geof:ehOverlap({LOOP}, {wkt('POLYGON((5 0,9 0,9 6,5 6,5 0))')})", "true"),
+    (f"geof:sfWithin({wkt('LINESTRING(0 0,1 1)')}, {wkt('MULTILINESTRING((0 0,1 1,2 2),(2 0,1 1,0 2))')})", "true"),
+    (f"geof:dimension(geof:intersection({YARD}, {wkt('POLYGON((10.1 59,11.3 59,11.3 60,10.1 60,10.1 59))')}))", "2"),
     (f"geof:ehCoveredBy({SQUARE}, {SQUARE})", "false"),
     (f"geof:isSimple({wkt('MULTIPOINT(1 1, 1 1)')})", "false"),
     (f"geof:isSimple({SQUARE})", "true"),
@@ -260,6 +266,9 @@ VALUES_THAT_NEED_EXTRA = [
     (f"geof:distance({wkt('POINT(-179.5 0)')}, {FIJI}, uom:metre)", "0"),
     (f"geof:distance({wkt('POINT(1 1)')}, {APART}, uom:metre)", "0"),
     (f"geof:sfWithin({FIJI}, {WORLD})", "true"),
+    (f"geof:sfContains({LOOP}, {wkt('LINESTRING(4 0,6 3)')})", "true"),
+    (f"geof:relate({wkt('LINESTRING(3 3,2 0,4 0,2 2)')}, {wkt('POLYGON((1 0,6 1,6 5,1 0))')}, '101FF0212')", "true"),
+    (f"geof:sfIntersects({wkt('POINT(4 3)')}, geof:intersection({SQUARE}, {HOOK}))", "true"),
     (f"geof:dimension(geof:intersection({SQUARE}, {wkt('POLYGON((4 0,5 0,4 4,4 0))')}))", "1"),
     (f"geof:intersection({wkt('LINESTRING(1 1, 9 9)')}, {SQUARE})", f"{CRS84} LINESTRING(1 1,4 4)"),
 ]
