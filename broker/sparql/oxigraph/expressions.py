@@ -196,7 +196,7 @@ def _guard_geometries(kinds: LiteralKinds, creating_text: str, line_operator: st
     operands = parts[1::2]
     created = [operand for operand in operands if creating_text and _may_be_created(operand.strip(), creating_text)]
     if LiteralKinds.IRREGULAR_GEOMETRY in kinds:
-        tests = list(map(format_irregularity_test, operands))
+        tests = [format_irregularity_test(*operands)]
     else:
         tests = list(map(format_test_of_new_geometry, created))
     possible_lines = operands if LiteralKinds.LINE in kinds else created

@@ -59,9 +59,10 @@ def may_have_unusual_geometry(data: bytes) -> bool:
     return False
 
 
-def format_irregularity_test(operand: str) -> str:
-    """Return SPARQL that does the same as `is_irregular`."""
-    return f"REGEX(STR({operand}), {Literal(_IRREGULAR_REGEX)})"
+def format_irregularity_test(*operands: str) -> str:
+    """Return SPARQL that checks whether any operand `is_irregular`. It has one REGEX, which is slow to compile."""
+    texts = ", ".join(f"STR({operand})" for operand in operands)
+    return f"REGEX(CONCAT({texts}), {Literal(_IRREGULAR_REGEX)})"
 
 
 def format_test_of_new_geometry(operand: str) -> str:
