@@ -6,7 +6,7 @@ Both tests ask Oxigraph only what it always answers rightly: whether two shapes 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import chain, pairwise
+from itertools import chain, pairwise, product
 
 from pyoxigraph import Literal
 
@@ -25,21 +25,22 @@ def may_cross_itself_on_edge(shape: Shape, other: Shape, *, counts_points: bool)
     """
     if sum(map(len, shape.lines)) <= 2:
         return False
-    edges, other_edges = _list_edges(shape.lines), _list_edges(other.lines + other.rings)
-    contacts: dict[Path, list[Path]] = {}
-    for edge, other_edge in _find_meeting_edges(edges, other_edges):
+    contacts: dict[Shape, list[Shape]] = {}
+    for edge, other_edge in _find_near_pairs(_list_edges(shape.lines), _list_edges(other.lines + other.rings)):
         contacts.setdefault(edge, []).append(other_edge)
-    meeting = tuple(edge for edge in edges if edge in contacts)
-    if len(meeting) > len(contacts):  # an edge is repeated
-        return True
-    for first, second in _find_meeting_edges(meeting, meeting):
-        if first == second or not _relate_edges(first, second, _INTERIORS_MEET):
+    for first, second in _find_near_pairs(list(contacts), list(contacts)):
+        if first is second or not _holds("relate", first, second, _INTERIORS_MEET):
             continue
-        if counts_points and not set(contacts[first]).isdisjoint(contacts[second]):
-            return True
-        if any(_relate_edges(first, edge, _INTERIORS_OVERLAP) for edge in (second, *contacts[first])):
-            return True
+        for edge in contacts[first]:
+            if edge not in contacts[second] or not _holds("sfIntersects", first, edge):
+                continue
+            if _holds("sfIntersects", second, edge) and (counts_points or _overlaps_any(first, second, edge)):
+                return True
     return False
+
+
+def _overlaps_any(edge: Shape, *others: Shape) -> bool:
+    return any(_holds("relate", edge, other, _INTERIORS_OVERLAP) for other in others)
 
 
 def may_touch_outside(first: Shape, second: Shape, common: Shape) -> bool:
@@ -56,35 +57,32 @@ def may_touch_outside(first: Shape, second: Shape, common: Shape) -> bool:
 
 
 def _find_vertices_on_edges(shape: Shape, other: Shape) -> set[Position]:
-    vertices = tuple((vertex,) for vertex in dict.fromkeys(chain(*shape.rings)))
-    return {vertex for (vertex,), _ in _find_meeting_edges(vertices, _list_edges(other.rings))}
+    vertices = [Shape(points=(vertex,)) for vertex in dict.fromkeys(chain(*shape.rings))]
+    pairs = _find_near_pairs(vertices, _list_edges(other.rings))
+    return {vertex.points[0] for vertex, edge in pairs if _holds("sfIntersects", vertex, edge)}
 
 
-def _list_edges(paths: tuple[Path, ...]) -> tuple[Path, ...]:
-    return tuple((start, end) for path in paths for start, end in pairwise(path) if start != end)
+def _list_edges(paths: tuple[Path, ...]) -> list[Shape]:
+    return [Shape(lines=((start, end),)) for path in paths for start, end in pairwise(path) if start != end]
 
 
-def _find_meeting_edges(edges: tuple[Path, ...], others: tuple[Path, ...]) -> Iterator[tuple[Path, Path]]:
-    """Yield the pairs that intersect, by bisection. The first members may all be single positions instead."""
-    if not (edges and others):
+def _find_near_pairs(shapes: list[Shape], others: list[Shape]) -> Iterator[tuple[Shape, Shape]]:
+    """Yield the pairs whose bounds meet. Neighbors in `shapes` should be close to each other."""
+    if not shapes:
         return
-    shape = Shape(lines=edges) if len(edges[0]) > 1 else Shape(points=tuple(chain(*edges)))
-    if not _holds("sfIntersects", shape, Shape(lines=others)):
-        return
-    if len(edges) == len(others) == 1:
-        yield edges[0], others[0]
-    elif len(edges) >= len(others):
-        middle = len(edges) // 2
-        yield from _find_meeting_edges(edges[:middle], others)
-        yield from _find_meeting_edges(edges[middle:], others)
-    else:
-        middle = len(others) // 2
-        yield from _find_meeting_edges(edges, others[:middle])
-        yield from _find_meeting_edges(edges, others[middle:])
-
-
-def _relate_edges(first: Path, second: Path, pattern: Literal) -> bool:
-    return _holds("relate", Shape(lines=(first,)), Shape(lines=(second,)), pattern)
+    wests, souths, easts, norths = zip(*(shape.bounds for shape in shapes), strict=True)
+    west, south, east, north = min(wests), min(souths), max(easts), max(norths)
+    near = []
+    for other in others:
+        other_west, other_south, other_east, other_north = other.bounds
+        if other_west <= east and west <= other_east and other_south <= north and south <= other_north:
+            near.append(other)
+    if len(shapes) == 1:
+        yield from product(shapes, near)
+    elif near:
+        middle = len(shapes) // 2
+        yield from _find_near_pairs(shapes[:middle], near)
+        yield from _find_near_pairs(shapes[middle:], near)
 
 
 def _holds(relation: str, first: Shape, second: Shape, *pattern: Literal) -> bool:
