@@ -397,7 +397,10 @@ class TriggerRunner:
     def _find_clock_chain(self, trigger: Trigger) -> TriggerChain:
         """Return the chain for solutions that the passage of time has brought."""
         chain, valid_until_ns = trigger.imminent_chain
-        return chain.add_tick() if self._core.clock() <= valid_until_ns else CLOCK_CHAIN
+        if self._core.clock() <= valid_until_ns:
+            return chain.add_tick()
+        # An alarm rule is no timer: each of its delays has begun with an update, and ends once.
+        return NO_CHAIN if trigger.transition else CLOCK_CHAIN
 
     def _deliver(self, trigger: Trigger, message: CoreOutputMessage | BrokerError, cause: Cause) -> None:
         if not trigger.is_subscribed:

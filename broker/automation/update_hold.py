@@ -12,6 +12,7 @@ An update could remove a solution before its run. So updates wait (`engine/held_
 
 An update causes finitely many solutions of the first kind, because no trigger is twice in their chains (`loops.py`).
 If a run replaces some of those, as by changing a counter that they read, as many new ones count as that kind.
+So does the end of an alarm's delay.
 
 The second kind may never end, as with a timer. If updates have waited for half a second in which only such solutions
 have run, the triggers that ran are *lagging* until all triggers have caught up. Their solutions of that kind then hold

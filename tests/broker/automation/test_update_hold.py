@@ -269,6 +269,19 @@ def test_updates_wait_briefly_for_due_solutions_also_beside_a_lagging_trigger():
         assert len(broker.select(TICKETS)) == MACHINE_COUNT
 
 
+def test_updates_wait_for_all_alarms_whose_delays_have_ended():
+    rule = {"query": "SELECT * { ?sensor :value ?value }", "key": "sensor", "when": "?value > 5", "for": "PT10S"}
+    readings = " ".join(f":s{number} :value 9 ." for number in range(3 * MACHINE_COUNT))
+    with AutomatedBroker(alarms={"high": rule}) as broker:
+        broker.update(f"INSERT DATA {{ {readings} }}")
+        while broker.core.holds_updates:
+            broker.execute(ClockTick())
+        broker.now += 11 * SECOND
+        broker.execute(ClockTick())
+        tick_until_updates_pass(broker)
+        assert len(broker.select("SELECT ?key { ?key <urn:triplewire:openAlarm> ?alarm }")) == 3 * MACHINE_COUNT
+
+
 def test_queries_can_start_while_the_core_follows_a_slow_trigger(monkeypatch):
     join = "INSERT { ?a :near ?b } WHERE { :gate :opens ?g . ?g :has ?a, ?b FILTER(STR(?a) = CONCAT(STR(?b), 'x')) }"
     with AutomatedBroker(scheduler=READER_PROCESSES, triggers=triggers(join=join)) as broker:
