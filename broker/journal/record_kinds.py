@@ -23,7 +23,7 @@ class RecordKind(enum.Enum):
 
     UPDATE = ""
     HISTORY_EDIT = HISTORY_EDIT_PREFIX
-    LOAD = "load"  # into a stopped broker
+    LOAD = "load\N{NO-BREAK SPACE}"  # into a stopped broker
     INFERENCE = "inference\N{NO-BREAK SPACE}"  # a start, a reload or a takeover has recomputed the inferred triples
     FIRST_INFERENCE = "first\N{NO-BREAK SPACE}inference"  # likewise, and the dataset had none before
     # A start with neither rules nor histories has removed the inferred triples, so no history has seen what follows.

@@ -48,6 +48,14 @@ def test_records_without_rules_wait_for_the_inference_or_a_heartbeat(changes, re
     assert describe(held.release_at_heartbeat(JournalHeartbeat(len(frames) - 1, LATE_MS))) == released_by_heartbeat
 
 
+@pytest.mark.parametrize("name", ["load", "inference", "first inference", "end of inference"])
+def test_update_of_a_client_with_the_name_of_a_kind_is_not_held(name):
+    record = JournalRecord.from_delta(QuadDelta(set(), set()), 1, 1, encode_author(name))
+    (frame,) = JournalFeedParser(10**6).feed(encode_record(record))
+    assert RecordKind.from_origin(record.receipt_and_client) is RecordKind.UPDATE
+    assert HeldRecords().add(frame) == [[frame]]
+
+
 @pytest.mark.parametrize("seed", range(50))
 def test_merged_records_are_the_exact_difference_of_the_two_states(seed):
     rng = Random(seed)
