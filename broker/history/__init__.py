@@ -30,7 +30,8 @@ the dataset (`views`), and then runs them through the dataflow in order. That co
 backup, and the time for which a follower was down.
 
 **Records without their inference.** An offline load, or a broker without its settings, leaves the inferred triples out
-of date until a start corrects them. Those records and the correction count as one change (`outdated_spans`).
+of date until a start corrects them. Those records and the correction count as one change (`outdated_spans`), in a
+history that depends on the correction. A follower applies them at once, and `merged_records` separates them again.
 
 **A new definition.** `inspection` first looks for signs of a typo. The replay and the evaluation of the query then run
 beside the updates (`preparation`), and the history changes between two records (`switch`). A changed query also gets

@@ -30,6 +30,7 @@ from .history import History, locate_history_file
 from .points import Period, Position
 from .record.change import Change, find_start_of_loss
 from .record.file import HistoryFile
+from .record.merged_records import compute_separate_changes
 from .record.views import PresentView
 from .reload.preparation import Preparation
 from .reload.redefinition import Redefinition, RedefinitionReader
@@ -238,6 +239,9 @@ class HistoryRecorder:
             self._redefinition_reader = RedefinitionReader()
             self.redefined_at = {name: min(each, request.sequence_number) for name, each in self.redefined_at.items()}
             return
+        if request.merged_records:
+            self._record_merged_records(request)
+            return
         changes = self._compute_changes(request.delta, request.origin_client_id, time_ms)
         with self._commit_lock:
             self._uncommitted_records.clear()
@@ -245,7 +249,6 @@ class HistoryRecorder:
             self._committed_sequence = request.sequence_number
         position = Position(request.sequence_number, request.time_ms)
         self._follow_redefinition(request, position, changes)
-        self._note_merged_updates(request, changes)
         if request.allows_sequence_gap:
             if is_unchanged and not request.follows_lost_records:
                 return
@@ -268,8 +271,8 @@ class HistoryRecorder:
     def _follow_redefinition(self, request: JournalReplayRequest, position: Position, changes: _Changes) -> None:
         if request.follows_lost_records:  # the sequence numbers may be used again
             self.redefined_at = {}
-        for origin, _ in request.merged_records:
-            self._redefinition_reader.read(origin)
+        for record in request.merged_records[:-1]:
+            self._redefinition_reader.read(record.origin)
         if (announced := Redefinition.decode(request.origin_client_id)) is not None and announced.awaits_inference:
             self.note_redefinition(announced.history, position.sequence)
             self._withhold_record(changes, announced.history)
@@ -278,15 +281,32 @@ class HistoryRecorder:
             if self.on_redefinition(redefinition, position):
                 self._withhold_record(changes, redefinition.history)
 
-    @staticmethod
-    def _note_merged_updates(request: JournalReplayRequest, changes: _Changes) -> None:
-        """Mark the period as missing in which the leader has taken updates without its rules."""
-        for origin, first_ms in request.merged_records:
-            if RecordKind.from_origin(origin) is RecordKind.UPDATE:
-                for history in changes:
-                    change = changes[history] = changes[history] or Change(request.time_ms)
-                    change.missing_period = Period.between_records(min(first_ms, request.time_ms), request.time_ms)
-                return
+    def _record_merged_records(self, request: JournalReplayRequest) -> None:
+        """Record what the leader has written without its rules, as one change only where the rules matter."""
+        changes: _Changes = dict.fromkeys(self.histories.values())
+        separate_changes: dict[History, list[Change] | None] = {}
+        for history in self.histories.values():
+            separate_changes[history] = compute_separate_changes(request.merged_records, history.tracker, self._store)
+            if separate_changes[history] is None:
+                changes[history] = self._compute_merged_change(history, request)
+        with self._commit_lock:
+            self._committed_sequence = request.sequence_number
+        position = Position(request.sequence_number, request.time_ms)
+        self._follow_redefinition(request, position, changes)
+        for history in changes:
+            for change in separate_changes[history] or ():
+                history.writer.add(change, change.position)
+        self._add_changes(position, changes)
+
+    def _compute_merged_change(self, history: History, request: JournalReplayRequest) -> Change | None:
+        """Return one change for merged records. The period in which the leader has taken updates is missing."""
+        change = self._compute_change(history, request.delta, request.time_ms)
+        for record in request.merged_records:
+            if RecordKind.from_origin(record.origin) is RecordKind.UPDATE:
+                change = change or Change(request.time_ms)
+                change.missing_period = Period.between_records(min(record.time_ms, request.time_ms), request.time_ms)
+                break
+        return change
 
     @staticmethod
     def _withhold_record(changes: _Changes, name: str) -> None:

@@ -238,6 +238,15 @@ class GraphStoreWrite:
     early_plan: EarlyPlan | None = field(default=None, compare=False, repr=False)
 
 
+class MergedRecord(NamedTuple):
+    """One of several journal records that a follower applies as one change. `read_delta` decodes its own delta."""
+
+    sequence_number: int
+    time_ms: int
+    origin: str
+    read_delta: Callable[[], QuadDelta]
+
+
 @dataclass(frozen=True, slots=True)
 class JournalReplayRequest:
     """A request to apply the exact delta of another broker's journal record, whose number is `sequence_number`.
@@ -246,7 +255,7 @@ class JournalReplayRequest:
     `allows_sequence_gap` says that the delta leads from any state to that record. `origin_client_id` is the origin of
     the update. With `is_rollback`, the delta takes back the change of that record. `time_ms` is the record's time, or 0
     if that is unknown. With `follows_lost_records`, the journal has lost records that this broker has applied.
-    `merged_records` has the origin and the time of each directly preceding record that the delta includes.
+    If the delta includes directly preceding records, `merged_records` lists those, and then the record itself.
     """
 
     delta: QuadDelta
@@ -256,7 +265,7 @@ class JournalReplayRequest:
     is_rollback: bool = False
     time_ms: int = 0
     follows_lost_records: bool = False
-    merged_records: tuple[tuple[str, int], ...] = ()
+    merged_records: tuple[MergedRecord, ...] = ()
 
 
 HISTORY_EDIT_PREFIX = "history-edit "  # starts the origin of a record that has no quads, but an edit of a history

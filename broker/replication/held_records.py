@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 
 from triplewire.broker.history.reload.redefinition import Redefinition
 from triplewire.broker.journal.feed import JournalHeartbeat, decode_and_normalize_record
@@ -24,7 +25,7 @@ from triplewire.broker.journal.long_nquads import iter_blocks, iter_lines, make_
 from triplewire.broker.journal.quad_lines import parse_graph_name
 from triplewire.broker.journal.record import JournalRecord, RecordFrame, read_receipt_and_client
 from triplewire.broker.journal.record_kinds import RecordKind
-from triplewire.broker.model import JournalReplayRequest
+from triplewire.broker.model import JournalReplayRequest, MergedRecord, QuadDelta
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 MAX_WAIT_FOR_RULES_S = 60
@@ -134,5 +135,12 @@ def merge_records(frames: Sequence[RecordFrame], writer_version: str, store: Oxi
         tuple(graph for graph, exists in changed_graphs.items() if exists),
         tuple(graph for graph, exists in changed_graphs.items() if not exists),
     )
-    earlier_records = tuple((read_receipt_and_client(frame), frame.time_ms) for frame in frames[:-1])
-    return replace(build_replay_request(merged), merged_records=earlier_records)
+
+    def read_delta(frame: RecordFrame) -> QuadDelta:
+        return decode_and_normalize_record(frame, writer_version).to_quad_delta()
+
+    records = tuple(
+        MergedRecord(frame.sequence_number, frame.time_ms, read_receipt_and_client(frame), partial(read_delta, frame))
+        for frame in frames
+    )
+    return replace(build_replay_request(merged), merged_records=records)

@@ -374,7 +374,8 @@ class EmbeddedStore:
         if listener is not None and has_content and not change.is_rollback:
             listener.wait_for_room()
         before_write(delta)
-        is_next = change.sequence_number - len(change.merged_records) == self.dataset.last_sequence_number + 1
+        first = change.merged_records[0] if change.merged_records else change
+        is_next = first.sequence_number == self.dataset.last_sequence_number + 1
         self.dataset.apply_replicated_delta(
             delta, change.sequence_number, allow_gap=change.allows_sequence_gap or is_next
         )

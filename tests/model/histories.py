@@ -1,7 +1,8 @@
 """Naive histories: each query is evaluated before and after each record that `triplewire journal dump` prints.
 
 The model cannot predict the points by itself, because the broker chooses the order of its own updates. The records
-that a program has written without the rules count as one change, together with the inference that follows them.
+that a program has written without the rules count as one change, together with the inference that follows them, if that
+changes a predicate of the query.
 """
 
 from __future__ import annotations
@@ -33,6 +34,11 @@ class History(NamedTuple):
     @property
     def has_time(self):
         return "?time" in self.pattern
+
+    def reads_change(self, before, after):
+        """Return whether two moments differ in a predicate of the pattern."""
+        words = self.pattern.replace(" a ", f" {TYPE} ").replace("COPY", after.copy_property).split()
+        return any(quad[1] in words for quad in before.quads ^ after.quads)
 
 
 def _find_readings(view):
@@ -189,14 +195,21 @@ class Histories:
         self._snapshot_count = snapshot_count
 
 
-def _omit_outdated(moments):
-    """Leave out each state that was written without the rules, if only such states lie before the next inference."""
-    remaining, is_corrected = [], False
-    for moment in reversed([moment for moment in moments if not moment.author.startswith("history")]):
-        if is_corrected and moment.author in {"load", "end of inference"}:
-            continue
-        remaining.insert(0, moment)
-        is_corrected = "inference" in moment.author
+def _omit_outdated(moments, history):
+    """Leave out the states that were written without the rules, directly before an inference that a history reads."""
+    moments = [moment for moment in moments if not moment.author.startswith("history")]
+    remaining, outdated_count, is_relevant = moments[:1], 0, False
+    for before, moment in pairwise(moments):
+        if "inference" in moment.author:
+            is_relevant |= history.reads_change(before, moment)
+            if is_relevant:
+                del remaining[len(remaining) - outdated_count :]
+                outdated_count = 0
+        remaining.append(moment)
+        if moment.author in {"load", "end of inference"}:
+            outdated_count += 1
+        else:
+            outdated_count, is_relevant = 0, False
     return remaining
 
 
@@ -204,7 +217,7 @@ def _list_points(moments, earlier_points=()):
     """Return the points for a series of states of the dataset, in their order."""
     points = []
     for name, history in HISTORIES.items():
-        for before, after in pairwise(moments if history.has_time else _omit_outdated(moments)):
+        for before, after in pairwise(moments if history.has_time else _omit_outdated(moments, history)):
             time_ms = after.time_ms
             old_rows, new_rows = Counter(history.find_rows(before)), Counter(history.find_rows(after))
             values = {}

@@ -4,7 +4,7 @@ Theory of operation. A history that catches up computes the changed rows of ever
 written without its rules (`broker/journal/record_kinds.py`). A *span* is a series of such records, together with the
 recomputation that ends it. There are three kinds:
 
-- **Loads** into the stopped broker.
+- **Loads** into the stopped broker, if the recomputation changes a predicate that the query reads.
 - **A run without the rules**, if removing or restoring the inferred triples changes the history's rows. Otherwise the
   history does not depend on the rules, and gets a point for each update as usual.
 - **Everything before** a recomputation of predicates that a *new query* reads, because that query is for the new rules.
@@ -36,6 +36,7 @@ class _Opening:
     sequence: int
     first_update_ms: int | None = None
     has_lost_rows: bool = False
+    has_relevant_recomputation: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,17 +142,15 @@ class OutdatedSpans:
                 continue
             if run is None and kind is RecordKind.FIRST_INFERENCE:
                 run = closed_period
+            loads.has_relevant_recomputation |= record.is_relevant
             start = loads
             if self.has_new_query and record.is_relevant:
                 start = beginning
             elif run is not None and (run.has_lost_rows or record.changes_rows):
                 start = run
-            spans = [span for span in spans if span.first_sequence < start.sequence]
-            period = None if start.first_update_ms is None else Period.between_records(start.first_update_ms, time_ms)
-            is_left_to_reconciliation = start is beginning or record.removed_points is None
-            spans.append(
-                _Span(start.sequence, record.position, period, record.removed_points, is_left_to_reconciliation)
-            )
+            if start is not loads or loads.has_relevant_recomputation:
+                spans = [span for span in spans if span.first_sequence < start.sequence]
+                spans.append(_create_span(start, record, is_for_new_query=start is beginning))
             closed_period = closed_period and _Opening(loads.sequence, has_lost_rows=record.changes_rows)
             if kind is RecordKind.END_OF_INFERENCE:
                 run = run or _Opening(loads.sequence)
@@ -159,6 +158,13 @@ class OutdatedSpans:
             else:
                 loads = run = None
         return spans
+
+
+def _create_span(start: _Opening, recomputation: _Record, *, is_for_new_query: bool) -> _Span:
+    end = recomputation.position
+    period = None if start.first_update_ms is None else Period.between_records(start.first_update_ms, end.time_ms)
+    is_left_to_reconciliation = is_for_new_query or recomputation.removed_points is None
+    return _Span(start.sequence, end, period, recomputation.removed_points, is_left_to_reconciliation)
 
 
 def _omit_withdrawn_points(changes: Iterable[Change], span: _Span) -> Iterator[Change]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sqlite3
 from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import nullcontext
 
 from pyoxigraph import BlankNode, NamedNode, Quad
 
@@ -130,15 +131,16 @@ class LaterWrites:
 class PastView(PresentView):
     """The store with some deltas applied on top, which leave the store itself unchanged.
 
-    The view is for another thread than the core's. It holds the store's lock only for single lookups, and reverts the
-    `later_writes`, so that those do not show.
+    For another thread than the core's, the view holds the store's lock only for single lookups, and reverts the
+    `later_writes`, so that those do not show. The core thread passes None instead, because it has that lock already.
 
     The quads of a large load can outgrow the memory, so those that the view hides are in a temporary SQLite database.
     """
 
-    def __init__(self, store: EmbeddedStore, later_writes: LaterWrites) -> None:
+    def __init__(self, store: EmbeddedStore, later_writes: LaterWrites | None) -> None:
         super().__init__(store)
-        self._later_writes = later_writes
+        self._later_writes = later_writes or LaterWrites()
+        self._lock = nullcontext() if later_writes is None else store.store_lock
         self._hidden = sqlite3.connect("")  # in one transaction, which is never committed
         self._hidden.execute("CREATE TABLE quads (line TEXT PRIMARY KEY) WITHOUT ROWID")
         self._added: set[Quad] = set()
@@ -164,7 +166,7 @@ class PastView(PresentView):
 
     def evaluate(self, query: Query, given: Sequence[VariableValues] | None = None) -> Bindings:
         """Evaluate an expression, while no reader process can be forked."""
-        with self._store.store_lock:
+        with self._lock:
             return super().evaluate(query, given)
 
     def _remove_added(self, quad: Quad) -> None:
@@ -186,7 +188,7 @@ class PastView(PresentView):
         object_: Term | None,
         graph: GraphName | None,
     ) -> Iterator[Quad]:
-        with self._store.store_lock:
+        with self._lock:
             stored_quads = list(self._store.match_quads(subject, predicate, object_, graph))
             later_deltas = self._later_writes.take()
         for delta in later_deltas:

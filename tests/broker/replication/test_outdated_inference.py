@@ -127,6 +127,19 @@ def test_load_into_a_stopped_broker_is_one_change_with_its_inference(site, stop)
     assert parse_rows(get_history(follower, "complaints")) == []
 
 
+def test_history_that_reads_nothing_inferred_gets_the_points_of_each_load(site):
+    site.leader.reload(**site.build_settings())
+    follower = site.follow()
+    site.leader.running.stop()
+    site.load(f"{STREET} . :bakery :meter 2")
+    site.load(":bakery :meter 3")
+    site.leader.start()
+    update(site.leader, "DELETE WHERE { :bakery :meter ?v } ; INSERT DATA { :bakery :meter 4 }")
+    site.wait_for(follower)
+    assert read_values(site.leader, "meters") == [("bakery", value) for value in "1234"]
+    assert parse_rows(get_history(follower, "meters"))[1:] == read_points(site.leader, "meters")[1:]
+
+
 @pytest.mark.parametrize("is_followed", [False, True])
 def test_start_without_the_settings_leaves_no_trace(site, is_followed):
     site.leader.reload(**site.build_settings())
@@ -164,6 +177,7 @@ def test_updates_without_the_rules_are_a_missing_period_only_where_the_rules_mat
         assert "Triplewire-Missing" in response.headers
         assert parse_rows(get_history(broker, "complaints")) == []
     assert read_values(site.leader, "meters") == [("bakery", "1"), ("bakery", "2"), ("bakery", "3")]
+    assert parse_rows(get_history(follower, "meters"))[1:] == read_points(site.leader, "meters")[1:]
 
 
 def test_first_data_that_arrives_without_the_settings_records_no_outage(site):
