@@ -23,8 +23,7 @@ from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.errors import Forbidden
-from triplewire.broker.journal.authors import encode_author
-from triplewire.broker.journal.record_kinds import RecordKind
+from triplewire.broker.journal.authors import LOAD_ORIGIN
 from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, DerivedKind, is_derived_graph
@@ -199,7 +198,7 @@ class OfflineRdfLoader:
             self._discard_first_snapshot()
             write_delta(self._dataset.store, delta)
         elif delta:
-            self._dataset.write_delta(delta, encode_author(RecordKind.LOAD.value))
+            self._dataset.write_delta(delta, LOAD_ORIGIN)
 
     @contextmanager
     def _open_temporary_store(self) -> Iterator[OxigraphStore]:

@@ -21,6 +21,7 @@ from triplewire.broker.rights import strip_issuer
 from .receipts import decode_receipt_from_record, read_author_of_receipt
 from .record import JournalRecord
 
+LOAD_ORIGIN = "load"  # of the records of a load into a stopped broker
 _UNDO_SEPARATOR = "\N{NO-BREAK SPACE}undoes\N{NO-BREAK SPACE}"  # no client can register a name with these spaces
 
 
@@ -51,6 +52,8 @@ class Author(NamedTuple):
 @lru_cache(maxsize=1024)
 def encode_author(author: str) -> str:
     """Return the origin of a record that has no idempotency key."""
+    if author == LOAD_ORIGIN:  # A client can have this name, and its updates must not look like such a load.
+        return "%6Coad"
     return quote(author, safe="")
 
 

@@ -15,7 +15,7 @@ import enum
 
 from triplewire.broker.model import HISTORY_EDIT_PREFIX
 
-from .authors import encode_author
+from .authors import LOAD_ORIGIN, encode_author
 
 
 class RecordKind(enum.Enum):
@@ -23,7 +23,7 @@ class RecordKind(enum.Enum):
 
     UPDATE = ""
     HISTORY_EDIT = HISTORY_EDIT_PREFIX
-    LOAD = "load\N{NO-BREAK SPACE}"  # into a stopped broker
+    LOAD = LOAD_ORIGIN  # into a stopped broker
     INFERENCE = "inference\N{NO-BREAK SPACE}"  # a start, a reload or a takeover has recomputed the inferred triples
     FIRST_INFERENCE = "first\N{NO-BREAK SPACE}inference"  # likewise, and the dataset had none before
     # A start with neither rules nor histories has removed the inferred triples, so no history has seen what follows.
@@ -42,4 +42,5 @@ class RecordKind(enum.Enum):
         return self in {RecordKind.INFERENCE, RecordKind.FIRST_INFERENCE, RecordKind.END_OF_INFERENCE}
 
 
-_KINDS_BY_ORIGIN = {encode_author(kind.value): kind for kind in RecordKind if kind is not RecordKind.HISTORY_EDIT}
+_KINDS_BY_ORIGIN = {encode_author(kind.value): kind for kind in RecordKind if kind.is_recomputation}
+_KINDS_BY_ORIGIN[LOAD_ORIGIN] = RecordKind.LOAD

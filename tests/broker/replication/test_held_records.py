@@ -8,7 +8,7 @@ import pytest
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
 from triplewire.broker.dataset.delta_writer import write_delta
-from triplewire.broker.journal.authors import encode_author
+from triplewire.broker.journal.authors import LOAD_ORIGIN, encode_author, read_author
 from triplewire.broker.journal.feed import JournalFeedParser, JournalHeartbeat
 from triplewire.broker.journal.quad_lines import WRITER_VERSION
 from triplewire.broker.journal.record import JournalRecord, encode_record
@@ -24,7 +24,8 @@ QUADS = [Quad(GRAPHS[0], GRAPHS[1], Literal(n), graph) for n in range(3) for gra
 
 
 def build_frame(sequence, kind, delta):
-    record = JournalRecord.from_delta(delta, sequence, sequence, encode_author(kind.value))
+    origin = LOAD_ORIGIN if kind is RecordKind.LOAD else encode_author(kind.value)
+    record = JournalRecord.from_delta(delta, sequence, sequence, origin)
     (frame,) = JournalFeedParser(10**6).feed(encode_record(record))
     return frame
 
@@ -53,6 +54,7 @@ def test_update_of_a_client_with_the_name_of_a_kind_is_not_held(name):
     record = JournalRecord.from_delta(QuadDelta(set(), set()), 1, 1, encode_author(name))
     (frame,) = JournalFeedParser(10**6).feed(encode_record(record))
     assert RecordKind.from_origin(record.receipt_and_client) is RecordKind.UPDATE
+    assert read_author(record).client_id == name
     assert HeldRecords().add(frame) == [[frame]]
 
 
