@@ -19,7 +19,7 @@ from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from .child import ReaderProcessLoop
 from .forking import detach_child_from_parent
 from .memory import AddressSpaceLimit
-from .store_copies import get_checkpoint_path, lock_store_folder
+from .store_copies import get_checkpoint_path, lock_store_folder, read_manifest_version
 from .wire import FrameChannel
 
 # RocksDB writes a new file at most every few seconds, and opening takes 10 ms.
@@ -40,9 +40,9 @@ def open_broker_store_read_only(path: Path) -> OxigraphStore:
     """
     for _ in range(_MAX_OPEN_ATTEMPTS):
         with lock_store_folder(path, fcntl.LOCK_SH | fcntl.LOCK_NB):
-            manifest_version = _read_rocksdb_manifest_version(path)
+            manifest_version = read_manifest_version(path)
             store = OxigraphStore.read_only(str(path))
-        if _read_rocksdb_manifest_version(path) == manifest_version:
+        if read_manifest_version(path) == manifest_version:
             return store
     raise OSError(f"the files in {path} change too often to be opened")
 
@@ -55,12 +55,6 @@ def open_store_or_checkpoint(path: Path) -> OxigraphStore:
         with suppress(OSError, RuntimeError):  # the write has just ended
             return OxigraphStore.read_only(str(get_checkpoint_path(path)))
         time.sleep(_LOCK_POLL_INTERVAL_S)
-
-
-def _read_rocksdb_manifest_version(path: Path) -> tuple[str, int]:
-    """Return the name and size of RocksDB's manifest, which identify its content because it is only appended to."""
-    name = (path / "CURRENT").read_text(encoding="ascii").strip()
-    return name, (path / name).stat().st_size
 
 
 def main(socket_fd: str, parent_pid: str, memory_bytes: str, private_path: str, shared_path: str) -> None:

@@ -26,7 +26,7 @@ from pathlib import Path
 
 from triplewire.broker.errors import StoreError
 from triplewire.broker.model import QuadDelta
-from triplewire.broker.runtime.files import fsync_folder, write_and_fsync
+from triplewire.broker.runtime.files import fsync_folder, fsync_folder_recursively, write_and_fsync
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .query import CancelCheck
@@ -36,6 +36,7 @@ from .wire import CANCEL_CHECK_INTERVAL_S
 READER_STORE_COPIES_FOLDER = "readers"
 # An empty file in the checkpoint, which gets the second name if the write fails. Renaming works on a full disk.
 _WRITING_MARKER, KEPT_MARKER = "WRITING", "KEPT"
+_FAILED_LINK_MESSAGE = "while link file"  # Oxigraph has no class for this status of RocksDB
 
 
 def get_checkpoint_path(store_path: Path) -> Path:
@@ -149,7 +150,7 @@ class StoreCopier:
         try:
             store.flush()
             draft.parent.mkdir(exist_ok=True)
-            store.backup(str(draft))
+            _back_up_or_copy(store, self.store_path, draft)
             for log in draft.glob("*.log"):  # RocksDB reuses its logs, so one can be large although it has no write
                 log.unlink()
             write_and_fsync(draft / "IDENTITY", (self.store_path / "IDENTITY").read_bytes())
@@ -200,6 +201,34 @@ def lock_store_folder(path: Path, operation: int) -> Iterator[None]:
     finally:
         if descriptor >= 0:
             os.close(descriptor)
+
+
+def read_manifest_version(path: Path) -> tuple[str, int]:
+    """Return the name and size of RocksDB's manifest, which identify its content because it is only appended to."""
+    name = (path / "CURRENT").read_text(encoding="ascii").strip()
+    return name, (path / name).stat().st_size
+
+
+def _back_up_or_copy(store: OxigraphStore, store_path: Path, folder: Path) -> None:
+    """Give a new folder the files of a flushed store that takes no write meanwhile."""
+    try:
+        store.backup(str(folder))
+    except OSError as error:
+        if _FAILED_LINK_MESSAGE not in str(error):
+            raise
+    else:
+        return
+    # RocksDB copies by itself after some errors of `link`, but not after that of FAT and exFAT.
+    copied_version = None
+    while (version := read_manifest_version(store_path)) != copied_version:  # A compaction can end meanwhile.
+        shutil.rmtree(folder, ignore_errors=True)
+        folder.mkdir()
+        for file in store_path.iterdir():
+            if file.is_file() and file.name != "LOCK" and file.suffix != ".log":
+                with suppress(FileNotFoundError):
+                    shutil.copyfile(file, folder / file.name)
+        copied_version = version
+    fsync_folder_recursively(folder)
 
 
 def _try_link_files(source: Path, folder: Path) -> bool:

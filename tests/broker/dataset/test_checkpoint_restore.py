@@ -18,6 +18,7 @@ from triplewire.broker.errors import StoreError
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers.disk_reader import open_store_or_checkpoint
 from triplewire.broker.readers.store_copies import StoreCopier, get_checkpoint_path
+from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 
 def make_quads(numbers):
@@ -98,13 +99,16 @@ def test_start_restores_a_kept_checkpoint_instead_of_rebuilding(tmp_path, fail_h
 @pytest.mark.parametrize("obstacle", ["no links", pytest.param("bind mount", marks=pytest.mark.slow)])
 def test_checkpoint_is_restored_where_it_cannot_be_linked(tmp_path, monkeypatch, fail_halfway, obstacle, is_restarted):
     def refuse_link(*_):
-        raise OSError(errno.EOPNOTSUPP, "Operation not supported")
+        raise OSError(errno.EPERM, "IO error: while link file to a.sst: b.sst: Operation not permitted")  # as RocksDB
 
     with contextlib.ExitStack() as stack:
         if obstacle == "bind mount":
             stack.enter_context(bind_mount(tmp_path / "volume", tmp_path / "data/store"))
         else:
             monkeypatch.setattr(os, "link", refuse_link)
+            monkeypatch.setattr(
+                OxigraphStore, "backup", property(lambda _: refuse_link, lambda *_: None), raising=False
+            )
         with open_directory(tmp_path / "data") as dataset:
             dataset.write_delta(QuadDelta(OLD, frozenset()))
             fail_halfway(dataset)
