@@ -132,7 +132,9 @@ class BrokerFileCopier:
         if not (out / PROTECTION_FILE_NAME).exists():
             self._record_protections(out)
         elif self._directory is not None:  # A backup without secrets lacks the evidence that overrules the file.
+            mode = (out / PROTECTION_FILE_NAME).stat().st_mode
             write_protections(out, read_protections(self._directory))
+            (out / PROTECTION_FILE_NAME).chmod(mode)
 
     def _record_protections(self, out: Path) -> None:
         """Record what is known about a site without that file, which a backup without secrets would not show."""
