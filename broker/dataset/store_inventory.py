@@ -13,6 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from triplewire.broker.readers.store_copies import read_manifest_version
+
 _READ_CHUNK_BYTES = 1024 * 1024
 _TABLE_MAGIC = (0x88E241B785F4CFF7).to_bytes(8, "little")
 
@@ -48,7 +50,7 @@ class StoreInventory:
         Raises:
             OSError, ValueError: The files cannot be read.
         """
-        identity, manifest = read_store_identity(path), _read_manifest_version(path)
+        identity, manifest = read_store_identity(path), _read_manifest_position(path)
         known_tables = self.tables if identity == self.identity else {}
         tables = {}
         for file in path.glob("*.sst"):
@@ -67,7 +69,7 @@ class StoreInventory:
         """
         if not self.identity:
             return ""
-        if read_store_identity(path) != self.identity or _read_manifest_version(path) < self.manifest:
+        if read_store_identity(path) != self.identity or _read_manifest_position(path) < self.manifest:
             return f"{path} has another store, or an older state"
         for name, table in self.tables.items():
             file = path / name
@@ -82,9 +84,9 @@ def read_store_identity(path: Path) -> str:
     return (path / "IDENTITY").read_text(encoding="ascii").strip()
 
 
-def _read_manifest_version(path: Path) -> tuple[int, int]:
-    name = (path / "CURRENT").read_text(encoding="ascii").strip()
-    return int(name.removeprefix("MANIFEST-")), (path / name).stat().st_size
+def _read_manifest_position(path: Path) -> tuple[int, int]:
+    name, size = read_manifest_version(path)
+    return int(name.removeprefix("MANIFEST-")), size
 
 
 def _read_complete_table(file: Path) -> _Table | None:
