@@ -114,9 +114,8 @@ class HistorySwitch:
             self._preparations[redefinition.history].switch_at(position)
             self._announced_names.add(redefinition.history)
         if awaits_inference:  # the removed histories do not get that record either
-            self._recorder.withheld_names = self._earlier.keys() - (
-                self._definitions.keys() - self._preparations.keys()
-            )
+            unchanged_names = self._definitions.keys() - self._preparations.keys()
+            self._recorder.withheld_names = self._earlier.keys() - unchanged_names
 
     def commit_after_inference(self) -> None:
         """Do the `commit` with the rows that follow from the new rules. This does not raise."""

@@ -361,14 +361,14 @@ class Follower:
         parser = JournalFeedParser(self._config.record_bytes)
         writer_version = response.headers[WRITER_VERSION_HEADER]
         pending: deque[tuple[RecordFrame, asyncio.Future[UpdateResult | None]]] = deque()
-        held = HeldRecords()
+        record_buffer = HeldRecords()
         try:
             async for data in response.aiter_raw():
                 messages = parser.feed(data)
                 has_heartbeat = False  # the leader sends one after all records that it has
                 for message in messages:
                     has_heartbeat |= isinstance(message, JournalHeartbeat)
-                    for frames in self._receive_message(message, held):
+                    for frames in self._receive_message(message, record_buffer):
                         if len(frames) == 1:
                             change = build_replay_request(decode_and_normalize_record(frames[0], writer_version))
                         else:
@@ -389,18 +389,18 @@ class Follower:
                 if future.done() and not future.cancelled() and future.exception() is None:
                     self._mark_record_applied(frame.sequence_number, frame.time_ms, future.result())
 
-    def _receive_message(self, message: FeedMessage, held: HeldRecords) -> list[list[RecordFrame]]:
+    def _receive_message(self, message: FeedMessage, record_buffer: HeldRecords) -> list[list[RecordFrame]]:
         """Note the leader's progress, and return the groups of records that can be applied now."""
         state = self.replication_state
         if isinstance(message, JournalHeartbeat):
             state.leader_sequence_number = max(state.leader_sequence_number, message.last_sequence_number)
             state.leader_time_ms = message.sent_at_ms
-            return held.release_at_heartbeat(message)
+            return record_buffer.release_at_heartbeat(message)
         state.leader_sequence_number = max(state.leader_sequence_number, message.sequence_number)
         state.leader_time_ms = max(state.leader_time_ms, message.time_ms)
         state.note_received(message.sequence_number, message.time_ms)
-        groups = held.add(message)
-        if held.size_bytes > self._config.record_bytes:
+        groups = record_buffer.add(message)
+        if record_buffer.size_bytes > self._config.record_bytes:
             raise ResyncRequired("the records that the leader has written without rules exceed follow.record_bytes")
         return groups
 

@@ -41,12 +41,15 @@ def test_records_without_rules_wait_for_the_inference_or_a_heartbeat(changes, re
     def describe(groups):
         return " ".join("".join(letters[frame.sequence_number] for frame in group) for group in groups)
 
-    held = HeldRecords()
-    assert describe(group for frame in frames for group in held.add(frame)) == changes
-    assert held.release_at_heartbeat(JournalHeartbeat(len(frames), LATE_MS)) == []
+    record_buffer = HeldRecords()
+    assert describe(group for frame in frames for group in record_buffer.add(frame)) == changes
+    assert record_buffer.release_at_heartbeat(JournalHeartbeat(len(frames), LATE_MS)) == []
     if letters.endswith("e"):  # the leader may be restarted with its rules at any moment
-        assert held.release_at_heartbeat(JournalHeartbeat(len(frames) - 1, 1000)) == []
-    assert describe(held.release_at_heartbeat(JournalHeartbeat(len(frames) - 1, LATE_MS))) == released_by_heartbeat
+        assert record_buffer.release_at_heartbeat(JournalHeartbeat(len(frames) - 1, 1000)) == []
+    assert (
+        describe(record_buffer.release_at_heartbeat(JournalHeartbeat(len(frames) - 1, LATE_MS)))
+        == released_by_heartbeat
+    )
 
 
 @pytest.mark.parametrize("name", ["load", "inference", "first inference", "end of inference"])
