@@ -252,11 +252,6 @@ class Trigger:
         return self.has_new_solutions and (not self.is_lagging or bool(self._awaited))
 
     @property
-    def pending_count(self) -> int:
-        """The number of pending solutions."""
-        return len(self._pending)
-
-    @property
     def next_work_at_ns(self) -> int | None:
         """The time at which the trigger has something to do, or None if it waits for new solutions."""
         if self.marks is not None and self.marks.needs_write:

@@ -110,7 +110,7 @@ class UpdateHold:
                 "updates wait for its slow query; simplify that query with the help of `triplewire explain`, "
                 "or let a summary evaluate it"
             )
-        if trigger.is_lagging and trigger not in self._holding_since_ns and trigger.pending_count:
+        if trigger.is_lagging and trigger not in self._holding_since_ns:
             return (
                 "it is behind with solutions that it has caused itself or that time has brought, and an update can "
                 "remove those before their runs; look for a time that is far in the past, or for too many timers"

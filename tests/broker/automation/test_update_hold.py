@@ -196,6 +196,22 @@ def test_endless_runs_hold_updates_briefly_and_miss_no_peak(cause):
         assert not broker.core.status().problems["triggers"]
 
 
+def test_lagging_trigger_is_reported_also_in_the_middle_of_a_run(monkeypatch):
+    with AutomatedBroker(triggers=triggers(step=STEP)) as broker:
+        broker.update(f"INSERT DATA {{ {OLD_JOB} }}")
+        tick_until_updates_pass(broker)
+        write_quads, problems = broker.store.write_quads, []
+
+        def write_after_status(*arguments, **options):
+            problems.append(broker.core.status().problems["triggers"])
+            return write_quads(*arguments, **options)
+
+        monkeypatch.setattr(broker.store, "write_quads", write_after_status)
+        broker.execute(ClockTick())
+        assert problems
+        assert all("step" in problem for problem in problems)
+
+
 def test_lagging_trigger_runs_for_all_solutions_of_an_update_before_the_next():
     step = STEP.replace("INSERT {", "INSERT { ?s :seen true .")
     jobs = " ".join(f":j{number} :due {time_literal(-1e6)} ." for number in range(MACHINE_COUNT))
