@@ -27,6 +27,7 @@ from triplewire.broker.dataset.protection_file import (
     PROTECTION_FILE_NAME,
     decode_protections,
 )
+from triplewire.broker.dataset.rank_file import RANK_FILE_PATH
 from triplewire.broker.history.storage.schema import FILE_SUFFIX, HISTORY_FOLDER, connect_for_reading
 from triplewire.broker.journal.copy_folder import COPY_FOLDER
 from triplewire.broker.journal.directory_format import FORMAT_FILE_NAME
@@ -51,7 +52,7 @@ _JOURNAL_PATHS = ("journal/*.twj", "snapshots")
 _UNNEEDED_PATHS = (
     # These describe one opening of the journal, or the disk engine's copy of it. A restored broker must not trust them.
     *("store", "store.json", "count.json", "dead-terms.json", "epochs.json"),
-    *("journal/inference.json", "journal/validation.json"),
+    *("journal/inference.json", "journal/validation.json", RANK_FILE_PATH),
     COPY_FOLDER,  # The backup of brokers on Kafka reads the topics.
     GIVEN_UP_LOGINS_FILE_NAME,  # The copy of a database has another digest.
     DATASET_ID_FILE,  # A restored dataset may lack the later imports.

@@ -18,6 +18,7 @@ from triplewire.broker.runtime.files import fsync_file, fsync_folder
 
 from .engine_file import ENGINE_FILE_NAME
 from .protection_file import GIVEN_UP_LOGINS_FILE_NAME, PROTECTION_FILE_NAME
+from .rank_file import RANK_FILE_PATH
 
 LOADING_FOLDER: Final = "loading"  # a store that is being filled, before it replaces the directory's store
 
@@ -41,6 +42,7 @@ _STORE_FILE_REGEX: Final = re.compile(
 _TEMPORARY_GLOBS: Final = (
     *(f"{name}.draft" for name in (*_STATE_FILES, "clients.db", "dataset-id", FORMAT_FILE_NAME)),
     *(f"{SEGMENTS_FOLDER}/{feature}.json.draft" for feature in ("inference", "validation")),
+    f"{RANK_FILE_PATH}.*.draft",
     f"{SNAPSHOTS_FOLDER}/{SNAPSHOT_DRAFT_GLOB}",
     "history/*.sqlite.draft",
     "streams/*.items*.draft",

@@ -6,9 +6,8 @@ next opening, and a program that writes without these rules or shapes invalidate
 because a record has an update together with its consequences. The files are in the journal's folder so that they leave
 with the records when a backup replaces them.
 
-The stamp of inference also has the number of inferred triples after its record, and a stop renews both. So only a start
-after a kill has to count them. Generalized triples exist only in memory, and only a recomputation finds them. A dataset
-with any has no such stamp, and neither has one whose rules need the ranks of their triples.
+A start needs the stamp of inference only if it cannot use the stored ranks (`rank_file.py`). Generalized triples exist
+only there and in memory. So a dataset with any has no such stamp, and neither has one whose rules need the ranks.
 """
 
 from __future__ import annotations
@@ -18,7 +17,6 @@ import hashlib
 import json
 from collections.abc import Iterable
 from importlib.metadata import version
-from typing import NamedTuple
 
 import pyoxigraph
 
@@ -29,10 +27,10 @@ from triplewire.broker.runtime.files import fsync_folder, write_atomically
 from .persistence import PersistentStorage
 
 
-class ValidStamp(NamedTuple):
-    """A stamp that holds. `triple_count` is None if it has none, or if the dataset has changed since it was written."""
-
-    triple_count: int | None
+def digest_settings(settings: Iterable[str]) -> str:
+    """Return a digest of some texts and of the software's versions, which may derive other triples."""
+    parts = [version("triplewire"), pyoxigraph.__version__, *settings]
+    return hashlib.sha256("\n".join(parts).encode(errors="surrogatepass")).hexdigest()
 
 
 class DerivationStamp:
@@ -47,38 +45,27 @@ class DerivationStamp:
     def __init__(self, storage: PersistentStorage, feature: str, settings: Iterable[str]) -> None:
         self._storage = storage
         self._path = storage.directory / SEGMENTS_FOLDER / f"{feature}.json"
-        # Another version may derive other triples from the same settings.
-        parts = [version("triplewire"), pyoxigraph.__version__, *settings]
-        self._digest = hashlib.sha256("\n".join(parts).encode(errors="surrogatepass")).hexdigest()
+        self._digest = digest_settings(settings)
         self._is_written = False
 
-    def read(self) -> ValidStamp | None:
-        """Return the stamp if the derived graphs of the newly opened dataset are known to agree with the settings."""
-        last_sequence = self._storage.journal.last_sequence_number
+    def holds(self) -> bool:
+        """Return whether the derived graphs of the newly opened dataset are known to agree with the settings."""
         with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
             stamp = json.loads(self._path.read_bytes())
             is_own = stamp["epoch"] == self._storage.continued_epoch_id and stamp["rules"] == self._digest
-            if is_own and stamp["sequence"] <= last_sequence:
-                has_count = stamp["sequence"] == last_sequence and stamp["triples"] is not None
-                return ValidStamp(int(stamp["triples"]) if has_count else None)
-        return None
+            return bool(is_own and stamp["sequence"] <= self._storage.journal.last_sequence_number)
+        return False
 
-    def write(self, triple_count: int | None = None) -> None:
+    def write(self) -> None:
         """Record that the derived graphs agree with the settings. After a failure, the next start recomputes them."""
         stamp = {
             "epoch": self._storage.journal_epochs.current_epoch_id,
             "sequence": self._storage.journal.last_sequence_number,
             "rules": self._digest,
-            "triples": triple_count,
         }
         self._is_written = True
         with contextlib.suppress(OSError):
             write_atomically(self._path, json.dumps(stamp).encode())
-
-    def renew(self, triple_count: int) -> None:
-        """Write the current number of derived triples, if this start's stamp still holds."""
-        if self._is_written:
-            self.write(triple_count)
 
     def remove(self) -> None:
         """Durably make the next start recompute the derived graphs.

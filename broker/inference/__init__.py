@@ -20,6 +20,8 @@ Start reading at reasoner.py, which the store calls. A broker without rules does
 | `transitivity` | Refuses the closure of a transitive predicate early, if it would exceed the limit. |
 | `correction` | Combines the graphs, and corrects an update's delta. |
 | `graph_corrections` | Turns the result for each graph into quads. |
+| `rank_cache` | Keeps the ranks on disk, so that a start need not infer again. |
+| `rank_frames` | Encodes their changes for that file. |
 | `proofs` | Explains why a triple is inferred. |
 | `fixed_graphs` | Shows a proof the graphs of one moment, while updates continue. |
 | `proof_pacing` | Lets updates pass during a proof. |

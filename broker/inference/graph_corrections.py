@@ -18,11 +18,10 @@ from triplewire.broker.model.derived_graphs import DerivedKind, SourceGraph
 from triplewire.broker.runtime.memory import require_memory
 from triplewire.broker.store.computation import ResultCodec
 
-from .facts import Fact, parse_term
-from .graphs import DEFAULT_GRAPH
+from .facts import Fact
+from .graphs import parse_graph_name
 
 _MAX_FACTS_AS_QUADS = 2500  # more stay lines of text
-_DEFAULT_GRAPH_TEXT = str(DEFAULT_GRAPH)
 
 
 class GraphCorrection(NamedTuple):
@@ -46,11 +45,7 @@ class GraphCorrection(NamedTuple):
     @property
     def graph(self) -> SourceGraph:
         """The graph that `graph_name` names."""
-        if self.graph_name == _DEFAULT_GRAPH_TEXT:
-            return DEFAULT_GRAPH
-        graph = parse_term(self.graph_name)
-        assert isinstance(graph, NamedNode)
-        return graph
+        return parse_graph_name(self.graph_name)
 
 
 def correct_delta(delta: QuadDelta, corrections: Sequence[GraphCorrection]) -> QuadDelta:

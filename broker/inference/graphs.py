@@ -38,6 +38,16 @@ PAGE_GROWTH_FACTOR = 8
 UNKNOWN_RANK = 1 << 62
 _MAX_CACHED_FACTS = 30_000
 _MAX_CACHED_GRAPHS = 10_000
+_DEFAULT_GRAPH_TEXT = str(DEFAULT_GRAPH)
+
+
+def parse_graph_name(text: str) -> SourceGraph:
+    """Return the graph whose name `str` has written."""
+    if text == _DEFAULT_GRAPH_TEXT:
+        return DEFAULT_GRAPH
+    graph = parse_term(text)
+    assert isinstance(graph, NamedNode)
+    return graph
 
 
 class FactSource(Protocol):
@@ -80,7 +90,7 @@ class MemoryGraph:
 
 
 class InferredState:
-    """The in-memory state of inference for one graph. A recomputation rebuilds it.
+    """The in-memory state of inference for one graph. A start loads it (`rank_cache.py`), or recomputes it.
 
     Attributes:
         ranks: The rank of each inferred fact (`closure.py`), unless that is `UNKNOWN_RANK`.

@@ -50,6 +50,8 @@ from .graphs import DEFAULT_GRAPH, StoredGraph
 from .index import RuleIndex
 from .proof_pacing import ProofPacer
 from .proofs import Prover
+from .rank_cache import RankCache
+from .rank_frames import RankChange
 from .rules import RuleSet
 
 _QUADS_PER_PAUSE = 1024
@@ -124,12 +126,14 @@ class RuleReasoner:
         self._max_proof_bytes = config.limits.query_bytes
         self._fixed_graphs: tuple[FixedGraphs, ...] = ()  # of the proofs in progress
         self._unwritten: _UnwrittenChange | None = None
-        storage = dataset.persistent_storage
-        graphs = expand_selection(config.inference.graphs, config.sparql.prefixes)
-        settings = [json.dumps(rules.signatures), *sorted(set(graphs))]
-        self._stamp = None
-        if storage is not None and rules.clauses and not rules.needs_memory_state:
-            self._stamp = DerivationStamp(storage, "inference", settings)
+        self._stamp: DerivationStamp | None = None
+        self._rank_cache: RankCache | None = None
+        if (storage := dataset.persistent_storage) is not None and rules.clauses:
+            graphs = expand_selection(config.inference.graphs, config.sparql.prefixes)
+            settings = [json.dumps(rules.signatures), config.sparql.base_iri, *sorted(set(graphs))]
+            self._rank_cache = RankCache(storage, self._graphs, [_describe_clauses(rules), *settings])
+            if not rules.needs_memory_state:
+                self._stamp = DerivationStamp(storage, "inference", settings)
         dataset.add_change_listener(self._record_write)
 
     def list_rule_predicates(self) -> list[tuple[set[object], set[object]]]:
@@ -149,30 +153,47 @@ class RuleReasoner:
 
     def resume_from_stamp(self) -> bool:
         """Return whether the inferred triples of a newly opened dataset are known to agree with the rules."""
-        stamp = None if self._stamp is None else self._stamp.read()
-        if stamp is not None:
-            self._list_named_graphs()
-            self._triple_count = self._count_inferred_triples() if stamp.triple_count is None else stamp.triple_count
-        return stamp is not None
+        self._list_named_graphs()
+        if self._rank_cache is not None and (summary := self._rank_cache.load()) is not None:
+            self._triple_count = summary.triple_count
+            self._graphs.has_all_ranks = summary.has_all_ranks
+            return True
+        if self._stamp is not None and self._stamp.holds():
+            self._triple_count = self._count_inferred_triples()
+            return True
+        return False
 
     def write_stamp(self) -> None:
         """Let the next start skip the recomputation, because the inferred triples now agree with the rules."""
         if self._stamp is not None and not self._graphs.has_unstored_inferences:
-            self._stamp.write(self._triple_count)
+            self._stamp.write()
+        if self._rank_cache is not None:
+            self._rank_cache.activate(self._triple_count)
 
     def remove_stamp(self) -> None:
         """Make the next start recompute, because other rules are about to write. Raise `StoreError` if that fails."""
         if self._stamp is not None:
             self._stamp.remove()
+        self.close()  # the ranks hold only until the next record
 
     def detach(self) -> None:
         """Stop following the dataset."""
         self._dataset.remove_change_listener(self._record_write)
+        self.close()
+
+    def is_maintenance_due(self) -> bool:
+        """Return whether `run_maintenance` may have work. This does not block, and any thread may call it."""
+        return self._rank_cache is not None and self._rank_cache.is_rewrite_due()
+
+    def run_maintenance(self) -> None:
+        """Rewrite the stored ranks if that is due. The caller does not hold the store lock."""
+        if self._rank_cache is not None:
+            self._rank_cache.rewrite_if_due(self._dataset.store_lock)
 
     def close(self) -> None:
-        """Leave the number of inferred triples for the next start. No write may follow."""
-        if self._stamp is not None:
-            self._stamp.renew(self._triple_count)
+        """Stop storing the ranks."""
+        if self._rank_cache is not None:
+            self._rank_cache.close()
 
     def view_asserted_quads(self) -> OxigraphStore:
         """Return the store as the planners must see it."""
@@ -226,7 +247,7 @@ class RuleReasoner:
         assert self._unwritten is not None
         self._unwritten = self._unwritten._replace(reset_graphs=list(self._graphs.states), is_complete=True)
         if not delta:  # it will not be written
-            self._commit_state()
+            self._store_ranks(self._commit_state())
         return delta
 
     def _recompute_closure(self, progress: Progress, checkpoint: Callable[[str], None]) -> list[GraphCorrection]:
@@ -335,6 +356,7 @@ class RuleReasoner:
 
     def _record_write(self, delta: QuadDelta) -> None:
         if not delta:  # such as an edit of a history; what is still unwritten belongs to a refused update
+            self._store_ranks(())
             return
         self._index.invalidate(delta)
         if delta.created_graphs or delta.implicitly_created_graphs or delta.dropped_graphs:
@@ -342,9 +364,16 @@ class RuleReasoner:
             self._named_graphs.update(filter(self._graphs.get, delta.created_graphs | delta.implicitly_created_graphs))
         # Validation writes the results of its queries without asking the reasoner, so those are not the last delta.
         if self._unwritten is not None and (self._unwritten.is_complete or not _changes_only_reports(delta)):
-            self._commit_state()
+            self._store_ranks(self._commit_state())
+        else:
+            self._store_ranks(())
 
-    def _commit_state(self) -> None:
+    def _store_ranks(self, changes: Sequence[RankChange]) -> None:
+        if self._rank_cache is not None:
+            self._rank_cache.record(changes, self._triple_count)
+
+    def _commit_state(self) -> list[RankChange]:
+        """Apply the unwritten change to the reasoner's state, and return how the ranks have changed."""
         assert self._unwritten is not None
         corrections, growth, reset_graphs, is_complete = self._unwritten
         self._unwritten = None
@@ -356,6 +385,14 @@ class RuleReasoner:
                 graphs.remember_ranks(correction.graph, correction.reranked)
             self._graphs.set_ranks(correction.graph, correction.reranked, correction.ranks)
         self._graphs.has_all_ranks |= is_complete
+        resets = [RankChange(str(name), is_reset=True) for name in reset_graphs]
+        return resets + [RankChange(each.graph_name, each.reranked, each.ranks) for each in corrections]
+
+
+def _describe_clauses(rules: RuleSet) -> str:
+    """Describe what the ranks depend on, besides the rules' meaning: the auxiliary predicates, and the strata."""
+    clauses = [[each.head, each.atoms, each.negated_atoms, rules.strata.get(each)] for each in rules.clauses]
+    return json.dumps([clauses, [rule.signature for rule in rules.rules]])
 
 
 def _changes_only_reports(delta: QuadDelta) -> bool:

@@ -466,19 +466,23 @@ class EmbeddedStore:
         return self.dataset.is_sync_due()
 
     def is_maintenance_due(self) -> bool:
-        """Return whether the reader processes, the dataset or the idempotency keys may need maintenance."""
+        """Return whether the readers, the dataset, the reasoner or the idempotency keys may need maintenance."""
+        reasoner = self.derivers.reasoner
         return (
             any(pool.needs_maintenance for pool in self._reader_process_pools)
             or self.dataset.is_maintenance_due()
             or self.idempotency_tracker.is_checkpoint_due()
+            or (reasoner is not None and reasoner.is_maintenance_due())
         )
 
     def run_maintenance(self) -> None:
-        """Stop idle reader processes, save the idempotency keys to disk, and run the dataset's background tasks."""
+        """Stop idle reader processes, save the idempotency keys, and run the other background tasks."""
         for pool in self._reader_process_pools:
             pool.run_maintenance(time.monotonic())
         self.idempotency_tracker.checkpoint_if_due()
         self.dataset.run_maintenance()
+        if (reasoner := self.derivers.reasoner) is not None:
+            reasoner.run_maintenance()
 
     def close(self) -> None:
         """Stop the reader processes and close the dataset. Raise `StoreError` if the disk fails."""

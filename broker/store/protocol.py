@@ -86,8 +86,14 @@ class Reasoner(GraphDeriver, Protocol):
     def resume_from_stamp(self) -> bool:
         """Return whether the inferred triples of a newly opened dataset are known to agree with the rules."""
 
+    def is_maintenance_due(self) -> bool:
+        """Return whether `run_maintenance` may have work. This does not block, and any thread may call it."""
+
+    def run_maintenance(self) -> None:
+        """Tidy what the reasoner stores for the next start. The caller does not hold the store lock."""
+
     def close(self) -> None:
-        """Store what saves the next start work. No write may follow."""
+        """Close the reasoner's files. No write may follow."""
 
 
 class Validator(GraphDeriver, Protocol):

@@ -101,7 +101,7 @@ class ShapeValidator:
 
     def resume_from_stamp(self) -> QuadDelta | None:
         """Return the start's change of the reports if a newly opened dataset needs no validation, and else None."""
-        if self._stamp is None or self._stamp.read() is None:
+        if self._stamp is None or not self._stamp.holds():
             return None
         self._counts.recount()
         # Corrections of the data can have made room for omitted results. The total includes the results of queries.

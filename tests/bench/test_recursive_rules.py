@@ -104,6 +104,23 @@ def test_switching(tmp_path_factory, rules, query):
     print(f"one customer costs {first_costs_ms[1] / first_costs_ms[0]:.2f} times as much in the larger network")
 
 
+def test_restart(tmp_path_factory):
+    document = (PROLOGUE + Grid(10).write_turtle()).encode()
+    folder = tmp_path_factory.mktemp("rules")
+    with start(folder, SUPPLY_RULES) as broker:
+        broker.load_turtle(document)
+        all_triples = broker.query("CONSTRUCT WHERE { ?s ?p ?o }")
+    with start(folder, SUPPLY_RULES) as broker:
+        rules_ms = broker.read_cpu_ms_when_idle()
+    for label, triples in (("the asserted triples", document), ("also the inferred ones", all_triples)):
+        folder = tmp_path_factory.mktemp("plain")
+        with start(folder, "") as broker:
+            broker.load_turtle(triples)
+        with start(folder, "") as broker:
+            plain_ms = broker.read_cpu_ms_when_idle()
+        print(f"\na restart takes {rules_ms:,.0f} ms, {rules_ms / plain_ms:.2f} times one without rules on {label}")
+
+
 def test_first_inference(tmp_path_factory):
     document = (PROLOGUE + write_packages()).encode()
     for name, executable in list_executables().items():

@@ -9,6 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
+from triplewire.broker.dataset.rank_file import delete_rank_file
 from triplewire.broker.errors import Conflict, InvalidSetting, RequestTooLarge
 from triplewire.broker.journal.record_kinds import RecordKind
 from triplewire.broker.model import QuadDelta
@@ -140,6 +141,8 @@ class DeriverSwap:
         if self._delta or not is_start:  # after a start on a full disk, the store may refuse even an empty change
             self._store.write_derived_graphs(self._delta, before_write, self.record_kind)
         self._is_written = True
+        if self._reasoner is None and (storage := self._store.dataset.persistent_storage) is not None:
+            delete_rank_file(storage.directory)
         # The store's lock is still held, so no proof can apply the old rules to the new triples.
         self.install()
 

@@ -198,6 +198,7 @@ NOT_NEEDED = (
     "count.json",
     "dead-terms.json",
     "journal/inference.json",
+    "journal/inference.ranks",
     "journal/validation.json",
 )
 STORE_FOLDERS = ("store", "store.json", "readers")

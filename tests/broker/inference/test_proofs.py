@@ -13,6 +13,7 @@ from support.examples import examples, slow_after
 from support.stores import EX
 
 from triplewire.broker.config import LimitsConfig
+from triplewire.broker.dataset.rank_file import RANK_FILE_PATH
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.model.proofs import Proof
@@ -82,7 +83,7 @@ def test_proof_ends_although_an_update_comes_between_all_its_steps(tmp_path):
 def test_proof_beside_random_updates_equals_the_one_at_rest(seed, tmp_path):
     """The links form a tree, so that each triple has only one proof. The updates then add any links."""
     rng = Random(seed)
-    has_stamp = seed % 2 == 1  # a start then leaves the ranks unknown
+    has_stamp = seed % 2 == 1  # a start without the stored ranks then leaves them unknown
     (tmp_path / "site.rq").write_text("CONSTRUCT { ?a :near ?b } WHERE { ?a :link ?b }" if has_stamp else NETWORK_RULES)
     settings = {
         "store": {"data": str(tmp_path / "data"), "engine": rng.choice(["memory", "disk"])},
@@ -100,6 +101,7 @@ def test_proof_beside_random_updates_equals_the_one_at_rest(seed, tmp_path):
 
     with AutomatedBroker(**settings) as broker:
         broker.update(f"INSERT DATA {{ {schema} . {' . '.join(links[:4])} GRAPH :g {{ {' . '.join(links[4:])} }} }}")
+    (tmp_path / "data" / RANK_FILE_PATH).unlink()
     with AutomatedBroker(**settings) as broker:
         markers = sorted((quad for quad in broker.quads if str(INFERRED_GRAPH)[:-1] in str(quad.graph_name)), key=str)
         marker = rng.choice(markers)

@@ -16,6 +16,7 @@ from support.stores import EX
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.dataset.rank_file import RANK_FILE_PATH
 from triplewire.broker.inference.reasoner import RuleReasoner
 from triplewire.broker.journal.backup import back_up
 from triplewire.broker.model import QuadDelta
@@ -63,6 +64,8 @@ def test_each_start_gives_the_naive_closure_and_the_exact_counts(seed, engine, t
                 shutil.copytree(directory, tmp_path / f"killed{number}")
         if is_killed:
             directory = tmp_path / f"killed{number}"
+        if rng.random() < 0.5:  # only the stamp is left, as after a power loss
+            (directory / RANK_FILE_PATH).unlink(missing_ok=True)
         if rng.random() < 0.3:
             triple = f"<{EX}s{number}> <{EX}p> <{EX}a> .".encode()
             asserted.load(triple, RdfFormat.N_TRIPLES)
@@ -73,6 +76,7 @@ def test_each_start_gives_the_naive_closure_and_the_exact_counts(seed, engine, t
 @pytest.mark.slow
 def test_only_the_first_start_with_the_same_rules_recomputes(engine, tmp_path, recompute):
     for _ in range(3):
+        (tmp_path / RANK_FILE_PATH).unlink(missing_ok=True)
         with start(tmp_path, engine) as broker:
             broker.update(SCHEMA)
             assert broker.select("SELECT ?s { ?s a :D }") == ["a"]
