@@ -14,6 +14,7 @@ and give the other rows to a `RowEvaluator`, or to the store if the `table` says
 | `compiler`                            | Composes those operations for a syntax tree.                              |
 | `numbers`, `times`, `comparison_keys` | Read and write values as Oxigraph does.                                   |
 | `mathematics`, `texts`, `zones`       | Implement the functions that the broker adds to SPARQL.                   |
+| `sums`                                | Adds up the values of SUM and AVG, whatever their order.                  |
 | `durations`, `string_sums`            | Extend SUM and AVG to durations, and `+` to strings.                      |
 | `choices`                             | Makes SAMPLE and GROUP_CONCAT repeatable for subscriptions.               |
 """

@@ -16,11 +16,11 @@ from collections.abc import Mapping
 from operator import itemgetter
 
 from triplewire.broker.model import Row
+from triplewire.broker.sparql.expressions.sums import StoreEvaluationRequired, is_floating_point
 
 from .group_reader import GroupReader, Groups
 from .groups import AggregatePlan, StoredAggregateGroup
-from .operator import Operator, OperatorInputs, RowWeights, StoreEvaluationRequired, add_weight, name_cause
-from .sums import is_floating_point
+from .operator import Operator, OperatorInputs, RowWeights, add_weight, name_cause
 
 _BY_WEIGHT = itemgetter(1)
 

@@ -17,13 +17,18 @@ from pyoxigraph import Variable
 from triplewire.broker.errors import RequestTooLarge
 from triplewire.broker.model import DatasetView, Query, Row, Term
 from triplewire.broker.sparql.expressions.numbers import parse_count
+from triplewire.broker.sparql.expressions.sums import (
+    MAX_FLOATS_SUMMED_BY_STORE,
+    RunningSum,
+    StoreEvaluationRequired,
+    needs_general_query,
+)
 from triplewire.broker.sparql.parser import unused_variable_names
 from triplewire.spu.analysis.analysis import QueryAnalyzer
 
 from .groups import AggregatePlan, StoredAggregateGroup
-from .operator import OperatorInputs, StoreEvaluationRequired
+from .operator import OperatorInputs
 from .sources import GroupedSource, format_variables
-from .sums import MAX_FLOATS_SUMMED_BY_STORE, RunningSum, needs_general_query
 from .totals import RunningTotals, count_successors
 
 Groups: TypeAlias = dict[Row, StoredAggregateGroup]  # by their keys

@@ -10,10 +10,11 @@ from pyoxigraph import Literal
 
 from triplewire.broker.model import Row, Term
 from triplewire.broker.sparql.expressions.numbers import parse_count
+from triplewire.broker.sparql.expressions.sums import StoreEvaluationRequired
 from triplewire.spu.mistakes import InconsistentState
 
 from .choices import Concatenations, Samples, concatenate, list_distinct_texts
-from .operator import Spend, StoreEvaluationRequired
+from .operator import Spend
 from .sources import GROUP_CONCAT, SAMPLE
 from .totals import DISTINCT_GROUP_CONCAT, FUNCTIONS_OF_VALUES, RunningTotals, running_totals_expressions
 

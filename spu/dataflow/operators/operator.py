@@ -40,10 +40,6 @@ def add_weight(counts: dict[Row, int], row: Row, weight: int) -> int:
     return count
 
 
-class StoreEvaluationRequired(Exception):
-    """A result cannot be computed exactly or cheaply in Python, so the caller must query the store."""
-
-
 class RowBag:
     """Rows with their counts, and the indexes that lookups have needed."""
 

@@ -1,6 +1,6 @@
 """Running totals of a group's values, from which aggregates are computed without reading the group again.
 
-Counts, sums (`sums.py`), and the minimum and maximum (`ranked_window.py`) are updated from the added and removed
+Counts, sums (`RunningSum`), and the minimum and maximum (`ranked_window.py`) are updated from the added and removed
 solutions. If that cannot be exact, as for a sum with a text, the aggregate is computed from the group's stored
 values. If those are not stored, `StoreEvaluationRequired` is raised, and the store evaluates the group.
 
@@ -19,13 +19,19 @@ from pyoxigraph import Literal
 from triplewire.broker.model import Term
 from triplewire.broker.sparql.expressions.numbers import parse_count
 from triplewire.broker.sparql.expressions.rows import aggregate_values
+from triplewire.broker.sparql.expressions.sums import (
+    MAX_FLOATS_SUMMED_BY_STORE,
+    RunningSum,
+    StoreEvaluationRequired,
+    add_doubles_in_order,
+    is_floating_point,
+)
 from triplewire.broker.sparql.tree import FunctionCall
 from triplewire.spu.mistakes import InconsistentState
 
-from .operator import Spend, StoreEvaluationRequired, spend_for_each
+from .operator import Spend, spend_for_each
 from .ranked_window import RankedWindow, WindowSpec
 from .sources import GROUP_CONCAT, SAMPLE
-from .sums import MAX_FLOATS_SUMMED_BY_STORE, RunningSum, add_doubles_in_order, is_floating_point
 
 _SUM_FUNCTIONS, _MIN_MAX_FUNCTIONS = frozenset({"SUM", "AVG"}), frozenset({"MIN", "MAX"})
 _EXTREME_WINDOWS = {name: WindowSpec((name == "MAX",), 0, 1, is_distinct=True) for name in _MIN_MAX_FUNCTIONS}

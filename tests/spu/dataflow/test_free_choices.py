@@ -17,7 +17,8 @@ from support.limited_core import LimitedCore
 from support.tiny_limits import set_tiny_limits
 
 from triplewire.broker.model import Query, Update
-from triplewire.spu.dataflow.operators import sums, totals
+from triplewire.broker.sparql.expressions import sums
+from triplewire.spu.dataflow.operators import totals
 
 pytestmark = [pytest.mark.timeout(0)] if "TRIPLEWIRE_EXAMPLES" in os.environ else []
 FORMS = ["SELECT {player} {number}", "SELECT {player} {number}", "CONSTRUCT {{ {player} :has {number} }}"]

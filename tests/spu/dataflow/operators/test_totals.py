@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from pyoxigraph import Literal, NamedNode, Quad, Store
 from support.examples import examples
 
+from triplewire.broker.sparql.expressions.sums import StoreEvaluationRequired
 from triplewire.broker.sparql.sort_keys import encode_term
 from triplewire.broker.values.namespaces import XSD
-from triplewire.spu.dataflow.operators.operator import StoreEvaluationRequired
 from triplewire.spu.dataflow.operators.totals import _MIN_MAX_FUNCTIONS, RunningTotals, running_totals_expressions
 
 FUNCTIONS = ("COUNT", "SUM", "AVG", "MIN", "MAX")

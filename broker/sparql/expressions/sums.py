@@ -13,6 +13,7 @@ from __future__ import annotations
 import math
 import struct
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from fractions import Fraction
 from functools import lru_cache
@@ -20,8 +21,11 @@ from functools import lru_cache
 from pyoxigraph import Literal, NamedNode
 
 from triplewire.broker.model import Term
-from triplewire.broker.sparql.expressions.durations import DurationSum
-from triplewire.broker.sparql.expressions.numbers import (
+from triplewire.broker.values.long_numbers import is_long_number, round_long_number
+from triplewire.broker.values.xsd_durations import read_duration
+
+from .durations import DurationSum
+from .numbers import (
     DECIMAL,
     DECIMAL_SCALE,
     DOUBLE,
@@ -32,10 +36,7 @@ from triplewire.broker.sparql.expressions.numbers import (
     parse_number,
     scale_decimal,
 )
-from triplewire.broker.values.long_numbers import is_long_number, round_long_number
-from triplewire.broker.values.xsd_durations import read_duration
-
-from .operator import StoreEvaluationRequired
+from .rows import aggregate_values
 
 MAX_FLOATS_SUMMED_BY_STORE = 32
 # Oxigraph stores a decimal as a 128-bit multiple of 10^-18. Values anywhere near that limit are left to Oxigraph.
@@ -45,6 +46,10 @@ _MAX_INT128 = 2**127 - 1
 # again when those have shrunk by this factor, as they do when a huge outlier is removed.
 _MAX_MAGNITUDE_LOSS = 16
 _ZERO = Fraction()
+
+
+class StoreEvaluationRequired(Exception):
+    """A result cannot be computed exactly or cheaply in Python, so the caller must query the store."""
 
 
 @dataclass(slots=True)
@@ -128,6 +133,20 @@ class RunningSum:
         if self.decimal_count:
             return format_scaled_decimal(self.scaled_exact_sum)
         return Literal(self.scaled_exact_sum // DECIMAL_SCALE)
+
+
+def compute_sum(function: str, terms: Sequence[Term]) -> Term | None:
+    """Return the SUM or the AVG of some terms, or None if that is an error. Their order does not affect the result."""
+    total = RunningSum()
+    with suppress(StoreEvaluationRequired):
+        for term in terms:
+            total.add(term, 1)
+        return total.compute(function, len(terms))
+    terms = sorted(terms, key=str)
+    try:
+        return add_doubles_in_order(function, terms)
+    except StoreEvaluationRequired:
+        return aggregate_values(function, terms)
 
 
 def add_doubles_in_order(function: str, terms: Sequence[Term]) -> Term:
