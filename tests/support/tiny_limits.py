@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from triplewire.broker.model import deltas
+from triplewire.broker.sparql.expressions import sums
 from triplewire.spu.dataflow import codegen, detours, functions, network, path_state, paths, plan_paths, tables, unit
-from triplewire.spu.dataflow.operators import group_reader, ranking, slicing, sums, totals
+from triplewire.spu.dataflow.operators import group_reader, ranking, slicing, totals
 from triplewire.spu.lookups import neighbors
 
 
