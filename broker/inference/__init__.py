@@ -9,7 +9,13 @@ Start reading at reasoner.py, which the store calls. A broker without rules does
 | `translation` | Turns a rule's syntax tree into clauses. |
 | `paths` | Turns property paths into the items of clauses. |
 | `expressions` | Evaluates the expressions of FILTER and BIND. |
-| `strata` | Orders the negations, and finds cycles through them. |
+| `defaults` | Gives guards and defaults their meaning. |
+| `new_nodes` | Labels the blank nodes of a template. |
+| `totals` | Represents the groups of a sub-SELECT, and computes their values. |
+| `possible_results` | Follows the results of negations and totals through the rules and the schema. |
+| `strata` | Orders the negations and totals, and finds cycles through negations. |
+| `recursions` | Derives the links that order totals which rest on totals. |
+| `components` | Finds the cycles of a directed graph. |
 | `facts` | Triples as tuples of texts, and sets of them. |
 | `graphs` | Finds triples in the store. |
 | `pending_graph` | Finds them in a graph whose changes are not written yet. |
@@ -17,6 +23,7 @@ Start reading at reasoner.py, which the store calls. A broker without rules does
 | `index` | Selects the joins that a changed triple concerns. |
 | `budget` | Counts the work and the results of an update against the limits. |
 | `closure` | The algorithm for one graph. |
+| `pending_groups` | Orders the groups that it must evaluate, and finds a total that rests on itself. |
 | `transitivity` | Refuses the closure of a transitive predicate early, if it would exceed the limit. |
 | `correction` | Combines the graphs, and corrects an update's delta. |
 | `graph_corrections` | Turns the result for each graph into quads. |

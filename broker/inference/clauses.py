@@ -6,12 +6,12 @@ its variables a value, so no item depends on its place among the others.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple, TypeAlias
 
-from .expressions import RuleExpression
+from .expressions import Function, unpack_terms
 from .facts import Fact, Lookup, is_auxiliary
 
 
@@ -49,7 +49,7 @@ class Same:
 class Compute:
     """An expression whose value is `target`. If the expression fails and `may_fail`, that value is `UNBOUND`."""
 
-    expression: RuleExpression
+    expression: Function
     arguments: tuple[str, ...]
     target: str
     may_fail: bool
@@ -66,7 +66,8 @@ class Exists:
 
     Attributes:
         arguments: The variables that the branches share with the enclosing items.
-        tokens: The pattern as it was written, with the variables in `arguments` under those names.
+        tokens: The pattern as it was written, with the variables in `arguments` under those names. It is empty
+            for a test that the translation has added.
     """
 
     branches: tuple[tuple[Item, ...], ...]
@@ -80,7 +81,62 @@ class Exists:
         return *self.arguments, self.target
 
 
-Item: TypeAlias = Atom | Same | Compute | Exists
+@dataclass(frozen=True, slots=True)
+class Asserted:
+    """A test that the fact of a triple pattern, which stands beside it, is asserted and not only inferred."""
+
+    terms: Atom
+
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        """The terms of the pattern."""
+        return self.terms
+
+
+Item: TypeAlias = Atom | Same | Compute | Exists | Asserted
+
+
+class Aggregate(NamedTuple):
+    """An aggregate function such as SUM, and the auxiliary predicate that links a group to its value."""
+
+    function: str
+    is_distinct: bool
+    predicate: str
+
+
+@dataclass(frozen=True, eq=False)
+class Total:
+    """The groups of a sub-SELECT (`totals.py`).
+
+    Attributes:
+        key_predicates: If the groups have several keys, the auxiliary predicates that link a group to those.
+    """
+
+    aggregates: tuple[Aggregate, ...]
+    key_predicates: tuple[str, ...]
+
+    @cached_property
+    def predicates(self) -> tuple[str, ...]:
+        """The predicates of the aggregates and of the keys."""
+        return *(aggregate.predicate for aggregate in self.aggregates), *self.key_predicates
+
+    def get_anchor(self, group: str) -> str:
+        """Return the resource that a group is about, which is its first key."""
+        return unpack_terms(group)[0] if self.key_predicates else group
+
+
+class Membership(NamedTuple):
+    """The terms with which each solution of a clause is a member of a group.
+
+    Attributes:
+        identity: Solutions with the same values for these terms are one member, also those of different clauses.
+        arguments: The member's value for each aggregate.
+    """
+
+    total: Total
+    keys: tuple[str, ...]
+    identity: tuple[str, ...]
+    arguments: tuple[str, ...]
 
 
 @dataclass(frozen=True, eq=False)
@@ -90,12 +146,16 @@ class Clause:
     Attributes:
         location: The rule's file and line.
         selection_size: How many items at the beginning only select where a path starts, and so belong into no proof.
+        membership: If it is set, the solutions imply nothing by themselves, and `head` has the patterns of their group.
+        breaks_cycles: Whether its negations and totals on a cycle read only asserted triples (`defaults.py`).
     """
 
     location: str
     head: tuple[Atom, ...]
     items: tuple[Item, ...]
     selection_size: int = 0
+    membership: Membership | None = None
+    breaks_cycles: bool = False
 
     @cached_property
     def atoms(self) -> list[Atom]:
@@ -136,6 +196,14 @@ def list_variables(items: Iterable[Item]) -> set[str]:
     return {term for item in items for term in item.terms if is_variable(term)}
 
 
+def iter_nested_items(items: Iterable[Item]) -> Iterator[Item]:
+    """Yield some items, and all those inside their `Exists`."""
+    for item in items:
+        yield item
+        for branch in item.branches if isinstance(item, Exists) else ():
+            yield from iter_nested_items(branch)
+
+
 def iter_negated_atoms(items: Iterable[Item]) -> Iterator[tuple[Atom, list[Atom]]]:
     """Yield each triple pattern inside an `Exists`, with all those of its branch and of the branches around that."""
     for item in items:
@@ -156,6 +224,25 @@ def select_connected(items: Iterable[Item], variables: set[str], barrier: str = 
         if reached <= variables:
             return selected
         variables = variables | reached
+
+
+def select_evaluable(items: Sequence[Item]) -> list[Item]:
+    """Return the items that need no values from elsewhere, each after those that give its variables their values."""
+    selected: list[Item] = []
+    known: set[str] = set()
+    while ready := [item for item in items if _can_evaluate(item, known)]:
+        selected += ready
+        known.update(term for item in ready for term in item.terms)
+        items = [item for item in items if item not in ready]
+    return selected
+
+
+def _can_evaluate(item: Item, known: set[str]) -> bool:
+    if isinstance(item, Atom):
+        return True
+    if isinstance(item, Same):
+        return any(term in known or not is_variable(term) for term in item.terms)
+    return all(term in known or not is_variable(term) for term in item.arguments)
 
 
 def can_unify(first: Lookup, second: Lookup) -> bool:

@@ -13,6 +13,8 @@ The work waits in an agenda, and is done in the order of rank. When a rank's tur
 - A new fact is joined with the graph, and its consequences are added.
 - A new or removed fact that matches a negated pattern yields *keys* (`NegationWatch`). The solutions for those keys may
   have ended, so their results become suspects. Others may have begun, so their results are added.
+- A change among the members of a total lets their group wait (`pending_groups.py`). When its turn comes, the group is
+  evaluated again, and its facts are replaced.
 
 So a change costs as much as the facts that it adds, and those that depended on what it removes. The order only saves
 work: if a schema lets a result reach a negation that has had its turn, the agenda goes back. It ends when each fact has
@@ -25,8 +27,9 @@ the ranks. There is therefore nothing to repair after a failed write, a crash, o
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from functools import partial
 from heapq import heappop, heappush
@@ -37,13 +40,16 @@ from triplewire.broker.errors import Conflict
 from triplewire.broker.journal.line_sets import split_into_batches
 
 from .budget import Budget
-from .clauses import Atom, Clause, can_unify, is_variable
+from .clauses import Atom, Clause, Total, can_unify, is_variable
+from .expressions import pack_terms
 from .facts import Fact, Lookup, group_by_predicate, is_auxiliary, is_legal, is_storable
-from .graphs import UNKNOWN_RANK, FactSource
+from .graphs import FIRST_PAGE_FACTS, UNKNOWN_RANK, FactSource
 from .index import RANKS_PER_STRATUM, ClauseJoin, PendingIndex
 from .joins import Result, Row, Search
 from .pending_graph import PendingGraph
-from .strata import NegativeCycleError
+from .pending_groups import PendingGroups
+from .possible_results import omit_instances
+from .recursions import CycleError
 from .transitivity import count_connected_pairs, find_guards
 
 _MIN_FACTS_FOR_FULL_JOINS = 500
@@ -79,6 +85,11 @@ class _Tasks:
         self.candidates: list[tuple[Fact, list[Fact]]] = []  # with the premises without which no check is needed
 
 
+def _get_rank(new_ranks: dict[Fact, int], get_stored_rank: Callable[[Fact], int], fact: Fact) -> int:
+    rank = new_ranks.get(fact)
+    return get_stored_rank(fact) if rank is None else rank
+
+
 class ClosureComputation:
     """One computation on the facts in `base`. Call one of its methods, once.
 
@@ -92,7 +103,7 @@ class ClosureComputation:
         graph: The asserted and the inferred facts after the computation.
 
     Raises:
-        Conflict: The graph's schema closes a cycle through a negation.
+        Conflict: The graph's schema closes a cycle through a negation, or a total rests on itself.
         BrokerError, CannotRunInline: The budget has ended the computation.
     """
 
@@ -104,8 +115,14 @@ class ClosureComputation:
         self._index = index
         self._dependencies = index.stored.rules.dependencies
         self._budget = budget
-        self._search = Search(self.graph, budget.count_steps)
         self._ranks: dict[Fact, int] = {}  # those that have changed
+        # A bound method would be a reference cycle, and the facts would stay in memory until the next collection.
+        self._get_rank = partial(_get_rank, self._ranks, get_stored_rank)
+        self._search = Search(self.graph, self._get_rank, budget.count_steps)
+        self._totals_by_predicate = index.stored.totals_by_predicate
+        self._groups = None
+        if index.stored.totals:
+            self._groups = PendingGroups(index.stored.totals, self._dependencies.recursions, self._search)
         self._inferred_before: set[Fact] = set()  # as far as they are in `_ranks`, or are to be replaced
         self._missing: set[Fact] = set()  # the facts that were removed, and have not returned
         self._agenda: dict[int, _Tasks] = {}
@@ -117,20 +134,13 @@ class ClosureComputation:
 
     def apply_change(self, change: FactChange) -> InferredChange:
         """Compute the consequences of a change of the asserted facts. `base` has all earlier consequences."""
-        new_facts = []
-        for predicate, facts in group_by_predicate(change.inserted).items():
-            if not self._index.stored.find_joins(predicate).backward:  # no rule has inferred any of them
-                new_facts += facts
-                continue
-            for fact in facts:
-                self._budget.count_steps(1)
-                if self._get_stored_rank(fact):
-                    self._set_rank(fact, 0)
-                else:
-                    new_facts.append(fact)
         # The insertions come first, so that a replaced value keeps whatever follows from both the old and the new one.
-        self._add_asserted(new_facts)
+        self._insert(change.inserted)
         self._remove(change.deleted, 0)
+        if self._groups is not None:  # a named graph may have to mask or replace the default graph's totals
+            for group, predicate, _ in chain(*change):
+                if total := self._totals_by_predicate.get(predicate):
+                    self._groups.add(total, [group])
         for fact in change.deleted:
             self._budget.count_steps(1)
             if self._index.find_joins(fact[1]).backward:  # it may follow from what is left
@@ -174,19 +184,37 @@ class ClosureComputation:
         self._get_tasks(join.min_rank).starts[join] = [()]
 
     def _finish(self) -> InferredChange:
-        while self._agenda_heap:
-            rank = heappop(self._agenda_heap)
-            if rank > RANKS_PER_STRATUM:  # with a cycle through a negation, the work from here on might never end
-                self._check_schema()
-            self._doubtful_ranks.discard(rank)
-            self._do_tasks(self._agenda.pop(rank), rank)
-        self._check_schema()
+        while self._take_turn():
+            pass
         ranks, inferred_before = self._ranks, self._inferred_before
         inserted = [fact for fact, rank in ranks.items() if rank and fact not in inferred_before]
         # A fact is gone if its rank is 0, or if it was to be replaced and no derivation has given it a rank.
         deleted = list(filterfalse(ranks.get, inferred_before))
         ranks.update(dict.fromkeys(deleted, 0))
         return InferredChange(inserted, deleted, ranks)
+
+    def _take_turn(self) -> bool:
+        """Do the work of the lowest rank. Return False if none is left."""
+        groups, heap = self._groups, self._agenda_heap
+        if heap and (groups is None or heap[0] <= groups.next_rank):
+            rank = heappop(heap)
+            if rank > RANKS_PER_STRATUM:  # with a cycle through a negation, the work from here on might never end
+                self._check_schema()
+            self._doubtful_ranks.discard(rank)
+            self._do_tasks(self._agenda.pop(rank), rank)
+            return True
+        self._check_schema()
+        if groups is None:
+            return False
+        if groups.next_rank < math.inf:
+            rank, groups_by_total = groups.take_next()
+            for total, due_groups in groups_by_total.items():
+                self._evaluate_groups(total, due_groups, rank)
+            return True
+        try:
+            return groups.release_held_groups()
+        except CycleError as error:
+            raise Conflict(f"{error}{self._budget.graph_location}: nothing has changed") from None
 
     def _do_tasks(self, tasks: _Tasks, rank: int) -> None:
         for join, keys in tasks.keys.items():
@@ -205,27 +233,31 @@ class ClosureComputation:
             self._check_candidates(tasks.candidates, rank)
 
     def _check_schema(self) -> None:
-        if not (self._has_new_schema and self._dependencies.schema_patterns):
+        if not (self._has_new_schema and self._dependencies.schema_atoms):
             return
         self._has_new_schema = False
         try:
-            self._dependencies.assign_strata(self._find_all)
-        except NegativeCycleError as error:
+            self._dependencies.check_schema(self._iter_matches)
+        except CycleError as error:
             raise Conflict(
                 f"with this schema{self._budget.graph_location}, the rules would have no meaning: {error}; "
                 "leave out the triple of the schema that links them: nothing has changed"
             ) from None
 
-    def _find_all(self, lookup: Lookup) -> list[Fact]:
-        facts = list(chain.from_iterable(self.graph.iter_pages(lookup)))
-        self._budget.count_steps(len(facts) + 1)
-        return facts
+    def _iter_matches(self, lookup: Lookup) -> Iterator[Fact]:
+        self._budget.count_steps(1)
+        facts = self.graph.find(lookup, FIRST_PAGE_FACTS)
+        for page in self.graph.iter_pages(lookup) if facts is None else [facts]:
+            self._budget.count_steps(len(page))
+            yield from page
+
+    def _extends_schema(self, atom: Atom, facts: list[Fact]) -> bool:
+        """Check whether facts that the graph is about to gain tell a pattern of the schema anything new."""
+        pattern = atom.to_lookup()
+        lookups = {omit_instances(atom, fact) for fact in facts if can_unify(pattern, fact)}
+        return any(None not in lookup or self._has_no_match(lookup) for lookup in lookups)
 
     # --- ranks and derivations --------------------------------------------------------------------------------------
-
-    def _get_rank(self, fact: Fact) -> int:
-        rank = self._ranks.get(fact)
-        return self._get_stored_rank(fact) if rank is None else rank
 
     def _set_rank(self, fact: Fact, rank: int) -> None:
         """Change the rank of a fact that is inferred now."""
@@ -274,6 +306,26 @@ class ClosureComputation:
 
     # --- additions --------------------------------------------------------------------------------------------------
 
+    def _insert(self, inserted: Iterable[Fact]) -> None:
+        """Make facts asserted, of which some may have been inferred."""
+        new_facts, confirmed_facts = [], []
+        for predicate, facts in group_by_predicate(inserted).items():
+            if not self._index.stored.find_joins(predicate).backward and predicate not in self._totals_by_predicate:
+                new_facts += facts  # no rule has inferred any of them
+                continue
+            for fact in facts:
+                self._budget.count_steps(1)
+                if self._get_stored_rank(fact):
+                    self._set_rank(fact, 0)
+                    confirmed_facts.append(fact)
+                else:
+                    new_facts.append(fact)
+        self._add_asserted(new_facts)
+        if confirmed_facts and self._index.stored.has_asserted_tests:  # to those, such facts are new
+            self._watch_negations(confirmed_facts, are_asserted=True)
+            for predicate, facts in group_by_predicate(confirmed_facts).items():
+                self._get_tasks(1).new_facts.setdefault(predicate, []).extend(facts)
+
     def _add_asserted(self, facts: list[Fact]) -> None:
         if len(facts) >= _MIN_FACTS_FOR_FULL_JOINS:
             # If a pattern has had no match, all solutions of its clause are new. One join then finds each only once.
@@ -284,7 +336,7 @@ class ClosureComputation:
             for batch in split_into_batches(group):
                 self._budget.count_steps(len(batch))
                 self._add(predicate, batch, 0)
-        self._watch_negations(facts)
+        self._watch_negations(facts, are_asserted=True)
 
     def _has_no_match(self, lookup: Lookup) -> bool:
         facts = self.graph.find(lookup, 1)
@@ -299,25 +351,28 @@ class ClosureComputation:
         self._ranks.update(ranks)
         if self._missing:
             self._missing.difference_update(ranks)
-        self._watch_negations(ranks)
+        self._watch_negations(ranks, are_asserted=False)
 
     def _add(self, predicate: str, facts: list[Fact], rank: int) -> None:
+        if not self._has_new_schema and (atoms := self._dependencies.schema_atoms.get(predicate)):
+            self._has_new_schema = any(self._extends_schema(atom, facts) for atom in atoms)
         self.graph.add(predicate, facts)
         self._index.add(predicate, facts)
         if self._index.find_joins(predicate).forward:  # a schema that comes later finds these facts in the graph
             self._get_tasks(rank + 1).new_facts.setdefault(predicate, []).extend(facts)
-        for pattern in self._dependencies.schema_patterns:
-            if pattern[1] == predicate and any(can_unify(pattern, fact) for fact in facts):
-                self._has_new_schema = True
+        if self._groups is not None and (recursion := self._index.stored.recursions_by_link.get(predicate)):
+            self._groups.add_links(recursion, facts)
 
-    def _watch_negations(self, changed: Iterable[Fact]) -> None:
+    def _watch_negations(self, changed: Iterable[Fact], *, are_asserted: bool) -> None:
         """Schedule the keys for facts that have just been added or are about to be removed."""
-        if not self._dependencies.negating_clauses:
+        if not self._dependencies.strata:
             return
         for predicate, facts in group_by_predicate(changed).items():
             for watch in self._index.find_joins(predicate).watches:
                 join = watch.join
-                if join.clause not in self._waiting_clauses and (keys := set(watch.find_keys(facts, self._search))):
+                if join.clause in self._waiting_clauses or (watch.reads_asserted and not are_asserted):
+                    continue
+                if keys := set(watch.find_keys(facts, self._search)):
                     self._get_tasks(join.min_rank).keys.setdefault(join, set()).update(keys)
                     self._doubtful_ranks.add(join.min_rank)
 
@@ -363,6 +418,9 @@ class ClosureComputation:
     def _add_results(self, join: ClauseJoin, starts: Iterable[tuple[str, ...]], current_rank: int) -> None:
         """Add the missing results of a join, or make them candidates if their premises may still be removed."""
         self._budget.clause = join.clause
+        if join.clause.membership:
+            self._schedule_groups(join.clause.membership.total, join, starts)
+            return
         ranks: dict[Fact, int] = {}
         for result, rows in join.exact.solve(starts, self._search):
             for atom, get_fact in zip(join.clause.head, result.output_getters, strict=True):
@@ -403,11 +461,37 @@ class ClosureComputation:
         else:
             self._budget.count_triples([fact for fact in facts if fact not in self._inferred_before])
 
+    # --- totals -----------------------------------------------------------------------------------------------------
+
+    def _schedule_groups(self, total: Total, join: ClauseJoin, starts: Iterable[tuple[str, ...]]) -> None:
+        """Let the groups wait that have a solution of a join as a member, or may have had one."""
+        assert self._groups is not None
+        for result, rows in join.relaxed.solve(starts, self._search):
+            self._groups.add(total, map(pack_terms, set(map(result.output_getters[0], rows))))
+
+    def _evaluate_groups(self, total: Total, groups: list[str], rank: int) -> None:
+        """Replace the facts of some groups with those that their members give them now."""
+        joins = self._index.stored.totals[total]
+        self._budget.clause = joins.clauses[0]
+        old_facts, new_facts = joins.compare_facts(groups, self._search)
+        for fact in old_facts & new_facts:
+            if self._get_rank(fact) != rank:
+                self._set_rank(fact, rank)
+        # What follows from a total may have a lower rank than the total, which therefore comes and goes with rank 1.
+        self._remove(old_facts - new_facts, 1)
+        added_facts = new_facts - old_facts
+        self._budget.count_pairs(len(added_facts))
+        self._add_inferred(dict.fromkeys(added_facts, 1))
+        self._ranks.update(dict.fromkeys(added_facts, rank))
+
     # --- removals ---------------------------------------------------------------------------------------------------
 
     def _suspect_results(self, join: ClauseJoin, starts: Iterable[tuple[str, ...]], min_rank: int) -> None:
         """Make suspects of a join's results from `min_rank` on. Those below it rest on other derivations."""
         self._budget.clause = join.clause
+        if join.clause.membership:
+            self._schedule_groups(join.clause.membership.total, join, starts)
+            return
         for result, rows in join.relaxed.solve(starts, self._search):
             for get_fact in result.output_getters:
                 for fact in filter(is_legal, set(map(get_fact, rows))):
@@ -436,7 +520,7 @@ class ClosureComputation:
                     self._suspect_results(join, starts, rank if rank == UNKNOWN_RANK else rank + 1)
             if is_auxiliary(predicate):
                 self._budget.pair_count -= len(group)
-        self._watch_negations(facts)
+        self._watch_negations(facts, are_asserted=not rank)
         # Only now, because a derivation can have several of these facts as its premises.
         for predicate, group in groups.items():
             self.graph.remove(predicate, group)

@@ -7,6 +7,7 @@ mention costs one dictionary lookup. All graphs share the index, so a guard coun
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
@@ -18,29 +19,38 @@ from triplewire.broker.model.derived_graphs import GraphSelection
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 from .clauses import (
+    Asserted,
     Atom,
     Clause,
+    Compute,
     Exists,
     Item,
-    can_unify,
+    Total,
     is_variable,
     iter_negated_atoms,
+    iter_nested_items,
     list_variables,
     select_connected,
 )
 from .facts import Fact, format_term, is_auxiliary, is_storable, parse_term, to_fact
 from .graphs import StoredGraphs
 from .joins import Join, Search
+from .new_nodes import split_at_new_nodes
+from .possible_results import LookupSet
 from .rules import RuleSet
+from .totals import TotalJoins
 
 # The ranks of one stratum. No chain of derivations that fits into memory is this long.
 RANKS_PER_STRATUM = 1 << 32
+_FIRST_RANK_OF_GROUPS = RANKS_PER_STRATUM // 2  # within a stratum
 _MAX_CACHED_PREDICATES = 10_000
 _MAX_QUADS_INVALIDATED_ONE_BY_ONE = 5000
 
 
 class ClauseJoin:
     """The solutions of a clause's `items` for given values of the terms in `start`, as facts of the clause's head.
+
+    For the members of a total, the only output is the keys of their group.
 
     Attributes:
         min_rank: The lowest rank of a fact that the clause derives.
@@ -52,7 +62,10 @@ class ClauseJoin:
     def __init__(self, clause: _PreparedClause, start: Sequence[str], items: Sequence[Item]) -> None:
         self.clause = clause.clause
         self.min_rank = clause.min_rank
-        head = self.clause.head
+        head: Sequence[Sequence[str]] = self.clause.head
+        if membership := self.clause.membership:
+            head = [membership.keys]
+            items = _drop_unused_values(items, {*start, *membership.keys})
         self.exact = Join(start, items, head, clause.inferable_atoms)
         has_tests = any(isinstance(item, Exists) for item in items)
         self.relaxed = Join(start, items, head, is_relaxed=True) if has_tests else self.exact
@@ -63,6 +76,16 @@ class ClauseJoin:
         return facts if self.start_object is None else [fact for fact in facts if fact[2] == self.start_object]
 
 
+def _drop_unused_values(items: Sequence[Item], needed: set[str]) -> list[Item]:
+    """Leave out the expressions that rule out no solution, and whose values nothing else uses."""
+    counts = Counter([*needed, *(term for item in items for term in item.terms)])
+    return [
+        item
+        for item in items
+        if not (isinstance(item, Compute) and item.may_fail and is_variable(item.target) and counts[item.target] == 1)
+    ]
+
+
 class NegationWatch:
     """The way from a changed fact that matches a negated pattern to the solutions that the change can concern.
 
@@ -71,6 +94,7 @@ class NegationWatch:
     Attributes:
         join: The solutions of the clause for given keys.
         start_object: The object of the negated pattern, or None for a variable.
+        reads_asserted: Whether the pattern matches only asserted facts.
     """
 
     def __init__(self, clause: _PreparedClause, atom: Atom, neighbors: Sequence[Atom]) -> None:
@@ -81,6 +105,9 @@ class NegationWatch:
         self._key_join = Join(atom, () if set(key) <= set(atom) else others, [key])
         self.join = ClauseJoin(clause, key, clause.clause.items)
         self.start_object = None if is_variable(atom.object_) else atom.object_
+        tests = [item for item in iter_nested_items(clause.clause.items) if isinstance(item, Exists)]
+        branches = [branch for test in tests for branch in test.branches if atom in branch]
+        self.reads_asserted = all(Asserted(atom) in branch for branch in branches)
 
     def find_keys(self, facts: Iterable[Fact], search: Search) -> Iterator[tuple[str, ...]]:
         """Yield the keys for some facts, which the graph must contain."""
@@ -97,7 +124,7 @@ class PredicateJoins(NamedTuple):
 
 
 class _PreparedClause(NamedTuple):
-    """A clause, its lowest rank, and those of its patterns that can match an inferred fact."""
+    """A clause, its lowest rank, and the patterns whose facts can raise the rank of a result."""
 
     clause: Clause
     min_rank: int
@@ -119,6 +146,10 @@ class RuleIndex:
         stored_graphs: The graphs in `selection`.
         guard_predicates: The predicates of all guards.
         full_joins: For each clause, the join that finds all its solutions.
+        totals: The evaluation of each total.
+        totals_by_predicate: The total for the predicate of each of its facts.
+        recursions_by_link: The recursion for the predicate of each of its links.
+        has_asserted_tests: Whether it can matter to a rule that an inferred triple becomes asserted.
     """
 
     def __init__(self, rules: RuleSet, get_store: Callable[[], OxigraphStore], selection: GraphSelection) -> None:
@@ -129,11 +160,24 @@ class RuleIndex:
         self.stored_graphs = StoredGraphs(get_store, selection, watched_predicates, rules.cells)
         self.full_joins: list[ClauseJoin] = []
         self._entries: list[_Entry] = []
-        results = {atom.to_lookup() for clause in rules.clauses for atom in clause.head}
-        for clause in rules.clauses:
-            inferable = [atom for atom in clause.atoms if any(can_unify(atom.to_lookup(), each) for each in results)]
-            min_rank = rules.strata.get(clause, 0) * RANKS_PER_STRATUM + 1
-            self._add_joins(_PreparedClause(clause, min_rank, inferable))
+        parts = {part: rules.strata.get(clause, 0) for clause in rules.clauses for part in split_at_new_nodes(clause)}
+        # The rank of a total only orders the groups. Its results need no higher one, because they cannot support it.
+        results = LookupSet(atom.to_lookup() for clause in parts if not clause.membership for atom in clause.head)
+        member_clauses = defaultdict(list)
+        for clause, stratum in parts.items():
+            inferable = [atom for atom in clause.atoms if results.overlaps(atom.to_lookup())]
+            self._add_joins(_PreparedClause(clause, stratum * RANKS_PER_STRATUM + 1, inferable))
+            if clause.membership:
+                member_clauses[clause.membership.total].append(clause)
+        self.totals: dict[Total, TotalJoins] = {}
+        for total, clauses in member_clauses.items():
+            stratum = max(parts[clause] for clause in clauses)
+            self.totals[total] = TotalJoins(total, clauses, stratum * RANKS_PER_STRATUM + _FIRST_RANK_OF_GROUPS)
+        self.totals_by_predicate = {predicate: total for total in self.totals for predicate in total.predicates}
+        recursions = rules.dependencies.recursions
+        self.recursions_by_link = {predicate: each for each in recursions for predicate in each.link_targets}
+        items = (item for clause in rules.clauses for item in iter_nested_items(clause.items))
+        self.has_asserted_tests = any(isinstance(item, Asserted) for item in items)
         self.guard_predicates = frozenset(guard.predicate for entry in self._entries for guard in entry.guards)
         self._joins_by_predicate: dict[str, PredicateJoins] = {}
 
@@ -144,7 +188,7 @@ class RuleIndex:
             if isinstance(atom, Atom):
                 join = ClauseJoin(prepared, atom, clause.items[:number] + clause.items[number + 1 :])
                 self._add_entry(PredicateJoins([join], [], []), atom, clause.atoms)
-        for atom in clause.head:
+        for atom in () if clause.membership else clause.head:
             self._add_entry(PredicateJoins([], [ClauseJoin(prepared, atom, clause.items)], []), atom, clause.atoms)
         for atom, neighbors in iter_negated_atoms(clause.items):
             self._add_entry(PredicateJoins([], [], [NegationWatch(prepared, atom, neighbors)]), atom, neighbors)

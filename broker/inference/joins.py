@@ -21,7 +21,7 @@ from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from triplewire.broker.journal.line_sets import split_into_batches
 
-from .clauses import Atom, Compute, Exists, Item, Same, is_variable
+from .clauses import Asserted, Atom, Compute, Exists, Item, Same, is_variable
 from .expressions import FALSE, TRUE
 from .facts import UNBOUND, Fact
 from .graphs import FIRST_PAGE_FACTS, PAGE_GROWTH_FACTOR
@@ -38,9 +38,15 @@ _STEPS_PER_EXPRESSION = 3
 
 
 class Search(NamedTuple):
-    """The graph that a join reads, and the function that it tells how much work it has done, which may raise."""
+    """What a join reads.
+
+    Attributes:
+        get_rank: Returns the rank of a fact of the graph, which is 0 if the fact is asserted.
+        count_steps: Is told how much work the join has done, and may raise.
+    """
 
     graph: PendingGraph
+    get_rank: Callable[[Fact], int]
     count_steps: Callable[[int], None]
 
 
@@ -199,7 +205,7 @@ class Join:
             if all(term in known for term in atom):
                 return _Match(atom, layout, self)
         for item in layout.remaining:
-            if isinstance(item, Compute | Exists) and all(term in known for term in item.arguments):
+            if isinstance(item, Compute | Exists | Asserted) and all(term in known for term in item.arguments):
                 return self._build_test(item, layout.finish(item))
         if not atoms:
             assert not layout.remaining, "the translation gives each variable a value"
@@ -215,7 +221,9 @@ class Join:
         aliases = dict.fromkeys(item.terms, positions[0])
         return self.build_operator(layout._replace(positions={**layout.positions, **aliases}))
 
-    def _build_test(self, item: Compute | Exists, layout: _Layout) -> _Operator:
+    def _build_test(self, item: Compute | Exists | Asserted, layout: _Layout) -> _Operator:
+        if isinstance(item, Asserted):
+            return _Assertion(layout.create_getter(item.terms), self.build_operator(layout))
         next_operator = self.build_operator(layout.append([item.target], unchecked=[item.target]))
         if isinstance(item, Compute):
             return _Computation(item, layout.create_getter(item.arguments), next_operator)
@@ -323,6 +331,17 @@ class _Equality:
     def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
         first, second = self._first, self._second
         return _continue(self._next_operator, [row for row in rows if row[first] == row[second]], search)
+
+
+class _Assertion:
+    """An operator that keeps the rows in which a fact is asserted."""
+
+    def __init__(self, get_fact: Callable[[Row], Any], next_operator: _Operator) -> None:
+        self._get_fact = get_fact
+        self._next_operator = next_operator
+
+    def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
+        return _continue(self._next_operator, [row for row in rows if not search.get_rank(self._get_fact(row))], search)
 
 
 class _Computation:

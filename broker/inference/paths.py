@@ -20,7 +20,19 @@ from typing import TypeAlias
 
 from triplewire.broker.sparql import tree
 
-from .clauses import Atom, Clause, Compute, Exists, Item, Same, is_variable, select_atoms, select_connected
+from .clauses import (
+    Atom,
+    Clause,
+    Compute,
+    Exists,
+    Item,
+    Same,
+    is_variable,
+    list_variables,
+    select_atoms,
+    select_connected,
+    select_evaluable,
+)
 from .expressions import TRUE, RuleExpression, read_constant
 from .facts import is_auxiliary
 
@@ -47,8 +59,18 @@ class _Node:
     variable: str
 
 
+@dataclass(frozen=True, slots=True)
+class Multiplicity:
+    """Terms that tell apart solutions with the same values, which an aggregate counts separately.
+
+    Those are the variables that a solution does not show, and constants for the alternatives that it has taken.
+    """
+
+    terms: tuple[str, ...]
+
+
 # An item, or what `PathTranslator.complete` turns into items once the whole branch is known.
-DraftItem: TypeAlias = Item | _Repetition | _Node
+DraftItem: TypeAlias = Item | _Repetition | _Node | Multiplicity
 Draft: TypeAlias = tuple[DraftItem, ...]
 
 
@@ -84,7 +106,11 @@ class PathTranslator:
     def translate(self, subject: str, path: tree.PropertyPath, object_: str) -> list[Draft]:
         """Return the alternatives of a path without variables (SPARQL 1.1 Query, 18.2.2.3 and 18.5)."""
         if alternatives := tree.list_alternatives(path):
-            return [draft for each in alternatives for draft in self.translate(subject, each, object_)]
+            return [
+                (Multiplicity((str(number),)), *draft)
+                for number, alternative in enumerate(alternatives)
+                for draft in self.translate(subject, alternative, object_)
+            ]
         match path:
             case tree.PredicatePath(tree.Constant() as predicate):
                 return [(Atom(subject, read_constant(predicate), object_),)]
@@ -93,17 +119,19 @@ class PathTranslator:
             case tree.SequencePath(hops):
                 nodes = [subject, *(next(self._new_variables) for _ in hops[1:]), object_]
                 pairs = zip(hops, pairwise(nodes), strict=True)
-                return combine([self.translate(first, hop, last) for hop, (first, last) in pairs])
+                drafts = combine([self.translate(first, hop, last) for hop, (first, last) in pairs])
+                return [(Multiplicity(tuple(nodes[1:-1])), *draft) for draft in drafts]
             case tree.NegatedPropertySet(predicates):
                 variable = next(self._new_variables)
                 text = " && ".join(f"?p != {predicate.text}" for predicate in predicates) or "true"
                 test = Compute(RuleExpression(text, ["p"], "", is_condition=True), (variable,), TRUE, may_fail=False)
-                return [(Atom(subject, variable, object_), test)]
+                return [(Multiplicity((variable,)), Atom(subject, variable, object_), test)]
         assert isinstance(path, tree.RepeatedPath)
         return self._translate_repeated_path(subject, path, object_)
 
     def _translate_repeated_path(self, subject: str, path: tree.RepeatedPath, object_: str) -> list[Draft]:
-        drafts = self.translate(subject, path.path, object_)
+        # Such a path matches each pair only once (SPARQL 1.1 Query, 18.5).
+        drafts = list(map(drop_multiplicities, self.translate(subject, path.path, object_)))
         if path.is_transitive:
             zero_length = [draft for draft in drafts if all(isinstance(item, Same | _Node) for item in draft)]
             drafts = [(_Repetition(subject, path.path, object_),), *zero_length]
@@ -114,6 +142,8 @@ class PathTranslator:
 
     def complete(self, draft: Draft, context: Sequence[DraftItem] = ()) -> list[tuple[Item, ...]]:
         """Turn a whole branch into items. `context` has items that hold wherever the branch is evaluated."""
+        draft = drop_multiplicities(draft)
+        context = drop_multiplicities(context)
         choices = [
             self._require_node(item, draft, (*context, *draft[:index])) if isinstance(item, _Node) else [(item,)]
             for index, item in enumerate(draft)
@@ -182,6 +212,11 @@ class PathTranslator:
                 self.clauses.append(Clause(self._location, head, branch, selection_size))
 
 
+def drop_multiplicities(draft: Sequence[DraftItem]) -> Draft:
+    """Return a draft without its `Multiplicity` items."""
+    return tuple(item for item in draft if not isinstance(item, Multiplicity))
+
+
 def combine(choices: Sequence[Sequence[Draft]]) -> list[Draft]:
     """Return each way to join one alternative of each choice. Raise `TooManyBranchesError` if there are too many."""
     drafts: list[Draft] = [()]
@@ -201,20 +236,6 @@ def _select_roots(root: str, far_end: str, items: Sequence[DraftItem]) -> tuple[
     """Return those of `items` that restrict the values of `root` without knowing the far end of its path."""
     if not is_variable(root):
         return ()
-    positive = [item for item in items if not isinstance(item, Exists | _Repetition | _Node)]
-    remaining = select_connected(positive, {root}, barrier=far_end)
-    selection: list[Item] = []
-    known: set[str] = set()
-    while ready := [item for item in remaining if _can_evaluate(item, known)]:
-        selection += ready
-        known.update(term for item in ready for term in item.terms)
-        remaining = [item for item in remaining if item not in ready]
-    return tuple(selection) if root in known else ()
-
-
-def _can_evaluate(item: Item, known: set[str]) -> bool:
-    if isinstance(item, Atom):
-        return True
-    if isinstance(item, Same):
-        return any(term in known or not is_variable(term) for term in item.terms)
-    return all(term in known or not is_variable(term) for term in item.arguments)
+    positive = [item for item in items if not isinstance(item, Exists | _Repetition | _Node | Multiplicity)]
+    selection = select_evaluable(select_connected(positive, {root}, barrier=far_end))
+    return tuple(selection) if root in list_variables(selection) else ()

@@ -4,7 +4,7 @@ Theory of operation. Each inferred fact has a derivation from facts of lower ran
 a proof without cycles, and visits nothing else. Among facts whose ranks are unknown, the prover searches backward,
 breadth first, until the fact follows from what it has seen.
 
-The auxiliary facts of paths and of VALUES are no triples. A proof shows the triples along a path in their place.
+Auxiliary facts are no triples. In their place, a proof shows the triples along a path, or those of a total's members.
 
 A proof can be as long as the dataset, so it is cut after `MAX_PROOF_TRIPLES`. The search reads the graphs of one moment
 (`fixed_graphs.py`).
@@ -52,6 +52,7 @@ class Prover:
 
     def __init__(self, index: RuleIndex, graphs: FixedGraphs, pacer: ProofPacer) -> None:
         self._select_joins = cache(index.select_joins)
+        self._totals = {predicate: joins for joins in index.totals.values() for predicate in joins.total.predicates}
         self._default = graphs.default
         self._graph = graphs.graph
         self._graphs = graphs
@@ -69,10 +70,9 @@ class Prover:
         while unexplained and self._remaining_triples > 0:
             fact = unexplained.pop()
             if fact not in steps and self._get_rank(fact):
-                derivation = self._choose_derivation(fact)
-                premises, is_cut = self._list_triples(derivation)
+                premises, derivations, is_cut = self._list_triples(fact)
                 self._count_triple(fact)
-                steps[fact] = self._build_step(fact, premises, derivation)._replace(is_cut=is_cut)
+                steps[fact] = self._build_step(fact, premises, derivations)._replace(is_cut=is_cut)
                 unexplained += reversed(premises)
         omitted = [fact for fact in dict.fromkeys(reversed(unexplained)) if fact not in steps and self._get_rank(fact)]
         return Proof(is_present=True, steps=list(steps.values()), omitted=tuple(map(self._to_statement, omitted)))
@@ -80,15 +80,19 @@ class Prover:
     def _count_triple(self, fact: Fact) -> None:
         self._remaining_triples -= 1 + sum(map(len, fact)) // _CHARS_PER_TRIPLE
 
-    def _build_step(self, fact: Fact, premises: list[Fact], derivation: _Derivation) -> ProofStep:
+    def _build_step(self, fact: Fact, premises: list[Fact], derivations: list[_Derivation]) -> ProofStep:
         statements = list(map(self._to_statement, premises))
-        location = PurePath(derivation.clause.location).name  # the broker's folders are not for its clients
+        location = PurePath(derivations[0].clause.location).name  # the broker's folders are not for its clients
         step = ProofStep(self._to_statement(fact), location, statements, absent=[], present=[])
-        for test in derivation.clause.items:
-            if isinstance(test, Exists):
-                *arguments, truth = derivation.result.create_getter(test.terms)(derivation.row)
-                patterns = step.present if truth == TRUE else step.absent
-                patterns.append(_fill_in(test, arguments))
+        tests = {
+            (id(test), derivation.result.create_getter(test.terms)(derivation.row)): test
+            for derivation in derivations
+            for test in derivation.clause.items
+            if isinstance(test, Exists) and test.tokens
+        }
+        for (_, (*arguments, truth)), test in tests.items():
+            patterns = step.present if truth == TRUE else step.absent
+            patterns.append(_fill_in(test, arguments))
         return step
 
     def _view(self, graph: FixedGraph) -> FactSource:
@@ -105,36 +109,57 @@ class Prover:
         subject, predicate, object_ = map(parse_term, fact)
         return Statement(subject, predicate, object_, self._find_graph(fact).name)
 
-    def _list_triples(self, derivation: _Derivation) -> tuple[list[Fact], bool]:
-        """Return the premises of a derivation, with the triples of a path in place of its auxiliary fact.
+    def _list_triples(self, conclusion: Fact) -> tuple[list[Fact], list[_Derivation], bool]:
+        """Return the premises of a fact, with the triples that an auxiliary fact rests on in its place.
 
-        The second result says whether a part of a path is left out.
+        The second result has the derivations of all those facts. The third says whether any triples are left out.
         """
         triples: dict[Fact, None] = {}
+        derivations = [self._choose_derivation(conclusion)]
         is_cut = False
-        remaining: list[Fact] = []
+        remaining: list[tuple[Fact, FixedGraph]] = []  # each with the graph in which it was matched
+        expanded: set[object] = set()
 
-        def add_premises(premises: list[Fact]) -> None:
+        def count_premises(derivation: _Derivation) -> list[Fact]:
             # They count at once, because the triples of a path may all wait until its other end is reached.
-            for premise in reversed(premises):
-                remaining.append(premise)
+            selection_size = len(select_atoms(derivation.clause.items[: derivation.clause.selection_size]))
+            for premise in derivation.premises[selection_size:]:
                 if not is_auxiliary(premise[1]):
                     self._count_triple(premise)
+            return derivation.premises[selection_size:]
 
-        add_premises(derivation.premises)
+        remaining += [(premise, self._find_graph(conclusion)) for premise in count_premises(derivations[0])[::-1]]
         while remaining:
-            fact = remaining.pop()
+            fact, graph = remaining.pop()
+            total = self._totals.get(fact[1])
+            key = fact if total is None else (total, fact[0], graph)  # all facts of a group have the same members
             if not is_auxiliary(fact[1]):
                 triples[fact] = None
-            elif not self._get_rank(fact):  # a cell of VALUES
-                continue
-            elif self._remaining_triples <= 0:
-                is_cut = True
-            else:
-                step = self._choose_derivation(fact)
-                selection_size = len(select_atoms(step.clause.items[: step.clause.selection_size]))
-                add_premises(step.premises[selection_size:])
-        return list(triples), is_cut
+            elif key not in expanded and self._get_rank(fact):  # a cell of VALUES has no rank
+                expanded.add(key)
+                graph = self._find_graph(fact) if total is None else graph
+                premises = []
+                for derivation in self._iter_reasons(fact, graph):
+                    if self._remaining_triples <= 0:
+                        is_cut = True
+                        break
+                    derivations.append(derivation)
+                    premises += count_premises(derivation)
+                remaining += [(premise, graph) for premise in reversed(premises)]
+        return list(triples), derivations, is_cut
+
+    def _iter_reasons(self, fact: Fact, graph: FixedGraph) -> Iterator[_Derivation]:
+        """Yield one derivation of an auxiliary fact, or each member of a total's group."""
+        if (total := self._totals.get(fact[1])) is None:
+            yield self._choose_derivation(fact)
+            return
+        for clause, result, row in total.iter_members(fact[0], self._create_search(graph)):
+            yield _Derivation(0, result.list_premises(row), clause, result, row)
+
+    def _create_search(self, graph: FixedGraph) -> Search:
+        count_steps = self._pacer.count_steps
+        count_steps(1)
+        return Search(PendingGraph(self._view(graph), count_steps), graph.get_rank, count_steps)
 
     def _choose_derivation(self, fact: Fact) -> _Derivation:
         if fact not in self._chosen:
@@ -154,16 +179,14 @@ class Prover:
 
     def _iter_derivations(self, fact: Fact, graph: FixedGraph) -> Iterator[list[_Derivation]]:
         """Yield the derivations of a fact in batches. In a named graph, the default graph's facts have the rank 0."""
-        count_steps = self._pacer.count_steps
-        count_steps(1)
-        search = Search(PendingGraph(self._view(graph), count_steps), count_steps)
+        search = self._create_search(graph)
         for join in self._select_joins(fact[1]).backward:
             for result, rows in join.exact.solve([fact], search):
                 getters = [result.create_getter(atom) for atom in join.clause.atoms]
                 derivations = []
                 for row in rows:
                     premises = [get_premise(row) for get_premise in getters]
-                    premise_rank = max(map(graph.get_rank, premises), default=0)
+                    premise_rank = max(map(graph.get_rank, result.list_premises(row)), default=0)
                     derivations.append(_Derivation(premise_rank, premises, join.clause, result, row))
                 yield derivations
 

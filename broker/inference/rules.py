@@ -23,19 +23,20 @@ from triplewire.broker.sparql.validation import check_syntax
 from .clauses import Atom, Clause, Rule, is_variable
 from .facts import AUXILIARY_PREFIX, FactSet, is_auxiliary, parse_term
 from .paths import MAX_BRANCHES, TooManyBranchesError
-from .strata import Dependencies, NegativeCycleError
+from .recursions import CycleError
+from .strata import Dependencies
 from .translation import InvalidRuleError, RuleTranslator
 
 _BUILT_IN_RULE_SET = "rdfs-plus"
-_USE_SUBSCRIPTION = "use a subscription, a trigger or a summary"
 _REMEDY_BY_UNSUPPORTED_KEYWORD = {
-    "OPTIONAL": "write a UNION of the pattern and of its FILTER NOT EXISTS, or write two rules",
     **dict.fromkeys(("GRAPH", "FROM"), "a rule applies to the default graph, and to each graph in inference.graphs"),
-    **dict.fromkeys(("SERVICE", "LATERAL", "SELECT", "GROUP", "HAVING", "ORDER", "LIMIT", "OFFSET"), _USE_SUBSCRIPTION),
+    **dict.fromkeys(("SERVICE", "LATERAL"), "use a subscription"),
+    **dict.fromkeys(("ORDER", "LIMIT", "OFFSET", "SAMPLE"), "choose with MIN or MAX in a sub-SELECT"),
+    "GROUP_CONCAT": "infer a triple for each value, and concatenate them in a query",
 }
 _REMEDY_BY_UNREPEATABLE_FUNCTION = {
     **dict.fromkeys(("NOW", "RAND"), "use a subscription or a trigger"),
-    **dict.fromkeys(("UUID", "STRUUID", "BNODE"), "build an IRI from the values, as with IRI(CONCAT(...))"),
+    **dict.fromkeys(("UUID", "STRUUID", "BNODE"), "write a blank node in the template, or build an IRI"),
 }
 
 
@@ -45,26 +46,23 @@ class RuleSet:
     Attributes:
         clauses: The clauses of all rules.
         cells: The facts of their VALUES blocks.
-        strata: For each clause with a negation, its place in their order, from 1.
+        strata: For each clause with a negation or a total, its place in their order.
         needs_memory_state: Whether a start must apply the rules again, even if the stored triples agree with them.
             Recursion is only cheap with the ranks of its triples, and negations are only ordered by them.
 
     Raises:
-        ConfigError: The rules have a cycle through a negation.
+        ConfigError: The rules have a cycle that has no meaning.
     """
 
     def __init__(self, rules_by_source: Mapping[str, Sequence[Rule]]) -> None:
         self.rules = [rule for rules in rules_by_source.values() for rule in rules]
-        self.clauses = [clause for rule in self.rules for clause in rule.clauses]
         self.cells = FactSet(cell for rule in self.rules for cell in rule.cells)
-        self.dependencies = Dependencies(self.clauses, self.cells)
         try:
-            self.strata = self.dependencies.assign_strata(self.cells.find)
-        except NegativeCycleError as error:
-            raise ConfigError(
-                f"{error}, so the rules have no meaning; give the results another predicate or class than the negated "
-                "pattern has, name those in each template, or use a trigger"
-            ) from None
+            self.dependencies = Dependencies([clause for rule in self.rules for clause in rule.clauses], self.cells)
+        except CycleError as error:
+            raise ConfigError(str(error)) from None
+        self.clauses = self.dependencies.clauses
+        self.strata = self.dependencies.strata
         built_in = {clause for rule in rules_by_source.get(_BUILT_IN_RULE_SET, ()) for clause in rule.clauses}
         own_clauses = [clause for clause in self.clauses if clause not in built_in]
         self.needs_memory_state = bool(self.strata) or any(map(self.dependencies.is_recursive, own_clauses))
@@ -172,8 +170,6 @@ def _check_keywords(query: str) -> None:
         name = token.text.upper()
         if token.is_keyword(*_REMEDY_BY_UNSUPPORTED_KEYWORD):
             reason = f"a rule cannot have {name}; {_REMEDY_BY_UNSUPPORTED_KEYWORD[name]}"
-        elif token.is_keyword(*tree.AGGREGATES):
-            reason = f"a rule cannot have an aggregate such as {name}; {_USE_SUBSCRIPTION}"
         elif token.is_keyword(*_REMEDY_BY_UNREPEATABLE_FUNCTION):
             remedy = _REMEDY_BY_UNREPEATABLE_FUNCTION[name]
             reason = f"a rule cannot call {name}(), whose value does not follow from the data; {remedy}"
@@ -190,12 +186,16 @@ def _check_meaning(parsed: ParsedSparql[tree.Select]) -> None:
         raise InvalidRuleError(offset, "a rule cannot look inside a triple term; use a trigger")
     if not (query.construct_template.elements and query.where.elements):
         raise InvalidRuleError(offset, "expected one or more triple patterns in the template and in the WHERE clause")
+    if query.is_aggregate:
+        reason = "write the groups as a sub-SELECT, such as { SELECT ?x (SUM(?n) AS ?sum) { ... } GROUP BY ?x }"
+        raise InvalidRuleError(query.where_end_offset, reason)
+    for select in tree.walk(query.where):
+        if isinstance(select, tree.Select) and select.has_trailing_values and select.has_grouping:
+            raise InvalidRuleError(select.where_end_offset, "move the VALUES into the WHERE clause of its sub-SELECT")
     bound_names = tree.variables_in_scope(query.where)
     for name in sorted(tree.variables_in_scope(query.construct_template)):
-        if name.startswith("_:"):
-            raise InvalidRuleError(offset, "a rule cannot create blank nodes; BIND an IRI, or use a trigger")
         # `describe_unbound_variables` would accept a variable that BOUND tests, but a template needs its value.
-        if name not in bound_names:
+        if name not in bound_names and not name.startswith("_:"):
             raise InvalidRuleError(offset, f"?{name} has no value; use it in the WHERE clause, or remove it")
     mistakes = [mistake.message for mistake in Findings([query]).list_mistakes()]
     for message in mistakes + describe_unbound_variables(query):

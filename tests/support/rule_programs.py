@@ -1,7 +1,8 @@
 """Random stratified rules, each written twice: in SPARQL for the broker, and in the language of clingo.
 
 The predicates `:p0` to `:p3` and the classes `:C0` to `:C3` have their digit as their level. A rule reads its own level
-and those below it, and negates only those below it. Nothing here imports the broker.
+and those below it, and negates or totals only those below it, except for its guard or default.
+Nothing here imports the broker.
 """
 
 from __future__ import annotations
@@ -29,6 +30,7 @@ _COMMON_CLAUSES = f"""
     term(X) :- number(X).
     term({";".join(f'"{name}"' for name in [*NODES, *(f"{kind}{level}" for kind in "pC" for level in LEVELS)])}).
     term("SymmetricProperty";"TransitiveProperty").
+    t(S,P,O) :- asserted(S,P,O).
     #show t/3.
 """
 RDFS_PLUS_CLAUSES = """
@@ -65,7 +67,7 @@ def _write_atom(predicate, names):
 def find_models(clauses, triples):
     """Return up to two stable models of some clauses and triples. A model is a set of triples of names."""
     control = clingo.Control(["--models=2", "--warn=none"])
-    control.add(_COMMON_CLAUSES + clauses + "".join(f"{_write_atom('t', triple)}." for triple in triples))
+    control.add(_COMMON_CLAUSES + clauses + "".join(f"{_write_atom('asserted', triple)}." for triple in triples))
     control.ground()
     with control.solve(yield_=True) as models:
         return [
@@ -83,6 +85,7 @@ class _Group:
     literals: list = field(default_factory=list)
     variables: list = field(default_factory=list)
     negation_count: int = 0
+    has_optional: bool = False
 
     def add(self, sparql, literal, variables=(), *, is_negation=False):
         self.sparql.append(sparql)
@@ -94,11 +97,11 @@ class _Group:
 
 @dataclass
 class DrawnRule:
-    """A rule in SPARQL, the same without its negations, and how many those are."""
+    """A rule in SPARQL, the same without its negations, and how many those are, unless that varies."""
 
     sparql: str
     positive_sparql: str
-    negation_count: int
+    negation_count: int | None
 
 
 class RandomProgram:
@@ -115,10 +118,21 @@ class RandomProgram:
         group = self._draw_group(level, [], depth=0)
         subject, object_ = rng.choices(group.variables, k=2)
         head = (subject, f"p{level}", object_) if rng.random() < 0.75 else (subject, "type", f"C{level}")
+        if rng.random() < 0.3:
+            self._add_own_negation(group, head)
         self.clauses += f"{_write_atom('inferred', head)} :- {', '.join(group.literals)}.\n"
         start = f"CONSTRUCT {{ {' '.join(map(_write_sparql, head))} }} WHERE"
         texts = [f"{start} {{ {' '.join(parts)} }}" for parts in (group.sparql, group.positive_sparql)]
-        return DrawnRule(*texts, group.negation_count)
+        return DrawnRule(*texts, None if group.has_optional else group.negation_count)
+
+    def _add_own_negation(self, group, head):
+        """Add a guard, which changes nothing, or a default, which reads only asserted triples."""
+        subject, predicate, _ = head
+        if predicate == "type" or self._rng.random() < 0.3:
+            group.sparql.append(f"FILTER NOT EXISTS {{ {' '.join(map(_write_sparql, head))} }}")
+        else:
+            sparql = f"FILTER NOT EXISTS {{ {subject} {_write_sparql(predicate)} ?any }}"
+            group.add(sparql, f'not asserted({_write_clingo(subject)},"{predicate}",_)', is_negation=True)
 
     def _new_variable(self):
         return f"?v{next(self._numbers)}"
@@ -136,6 +150,7 @@ class RandomProgram:
         self._add_triple(group, level, rng.choice(outer) if outer else self._new_variable(), outer)
         kinds = ["triple", "triple", "path", "path", "filter", "bind", "values", "union", "exists"]
         kinds += ["not exists", "not exists", "not exists", "minus", "either"] * (level > 0 and depth < 2)
+        kinds += ["optional", "optional", "total", "total", "total"] * (level > 0 and depth == 0)
         for kind in rng.choices(kinds, k=rng.randint(0, 3 - min(depth, 2))):
             known, new = rng.choice(group.variables), self._new_variable()
             if kind == "triple":
@@ -161,9 +176,41 @@ class RandomProgram:
                 sides = [(known, f"p{rng.randint(0, level)}", new), (new, f"p{rng.randint(0, level)}", known)]
                 sparql = " UNION ".join(f"{{ {' '.join(map(_write_sparql, side))} }}" for side in sides)
                 group.add(sparql, self._define([known, new], *([_write_atom("t", side)] for side in sides)), [new])
+            elif kind in {"optional", "total"}:
+                add = self._add_optional if kind == "optional" else self._add_total
+                add(group, level, known, new)
             elif depth < 2:
                 self._add_test(group, kind, level, outer, depth)
         return group
+
+    def _add_optional(self, group, level, known, new):
+        inner = self._new_variable()
+        triple = (known, f"p{self._rng.randrange(level)}", inner)
+        missing = [f"not {self._define([known], [_write_atom('t', triple)])}", f'{_write_clingo(new)} = "a"']
+        literal = self._define([known, new], [_write_atom("t", (*triple[:2], new))], missing)
+        group.add(
+            f"OPTIONAL {{ {' '.join(map(_write_sparql, triple))} }} BIND(COALESCE({inner}, :a) AS {new})",
+            literal,
+            [new],
+        )
+        group.has_optional = True
+
+    def _add_total(self, group, level, known, new):
+        """Add an aggregate over two hops from `known`, as far as its value is one of `NUMBERS`."""
+        rng = self._rng
+        first, second = (f"p{rng.randrange(level)}" for _ in range(2))
+        function, distinct = rng.choice(["COUNT", "COUNT", "SUM", "MIN", "MAX"]), rng.choice(["", "DISTINCT "])
+        members = f"{known} :{first} ?hop . ?hop (:{second})? ?end"
+        key = _write_clingo(known)
+        hop = self._define(["?hop", "?end"], ["HOP = END"], [f't(HOP,"{second}",END)'])
+        condition = f't({key},"{first}",HOP), {hop}'
+        if function != "COUNT":
+            members += " FILTER isNumeric(?end)"
+            condition += ", number(END)"
+        value = f"{_write_clingo(new)} = #{function.lower()} {{ END{'' if distinct else ',HOP'} : {condition} }}"
+        call = f"{function}({distinct}?end)"
+        sparql = f"{{ SELECT {known} ({call} AS {new}) {{ {members} }} GROUP BY {known} HAVING({call} < 4) }}"
+        group.add(sparql, self._define([known, new], [value, f"number({_write_clingo(new)})"]), [new])
 
     def _add_triple(self, group, level, known, others):
         rng = self._rng

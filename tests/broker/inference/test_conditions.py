@@ -30,6 +30,13 @@ VALUES = [
     "true",
     "'2020-01-01T00:00:00Z'^^xsd:dateTime",
 ]
+
+
+def omit_ties(variable):
+    """Return a filter for the values that equal others, among which MIN and MAX may choose any."""
+    return f"FILTER(!sameTerm({variable}, true) && !sameTerm({variable}, 2.5))"
+
+
 # Each binds ?x and, mostly, ?y.
 WHERE_CLAUSES = [
     "?x :p ?y FILTER(?y > 1)",
@@ -79,6 +86,42 @@ WHERE_CLAUSES = [
     "?x :q ?y FILTER NOT EXISTS { ?x :p+ ?y }",
     "?x :q ?y MINUS { ?x :p* ?y }",
     "?x :p ?v . ?v :q+ ?w . ?w :p* ?y FILTER(isIRI(?y))",
+    "?x :p ?v OPTIONAL { ?v :q ?y }",
+    "?x :p ?v OPTIONAL { ?x :q ?w FILTER(?w != ?v) } BIND(COALESCE(?w, 'none') AS ?y)",
+    "?x :p ?v OPTIONAL { ?v :q ?y } OPTIONAL { ?x :q ?y }",
+    "?x :p ?v OPTIONAL { ?v :q+ ?w OPTIONAL { ?w :p ?y } } ?x :q ?y",
+    "?x :p ?y FILTER NOT EXISTS { ?x :q ?v OPTIONAL { ?v :p ?w } FILTER(!BOUND(?w)) }",
+    *(
+        f"SELECT ?x ({aggregate} AS ?y) "
+        f"{{ ?x :p ?v OPTIONAL {{ ?v :q ?w {omit_ties('?w')} }} {omit_ties('?v')} }} GROUP BY ?x"
+        for function in ("COUNT", "SUM", "AVG", "MIN", "MAX")
+        for aggregate in (f"{function}(?v)", f"{function}(DISTINCT ?w)", f"{function}(?v * 2)")
+    ),
+    *(
+        f"SELECT ?x (COUNT(*) * 100 + COUNT(DISTINCT *) AS ?y) {{ {members} }} GROUP BY ?x"
+        for members in (
+            "?x :p/:q ?v",
+            "?x :p|:q|:p ?v",
+            "?x (:p|:q)* ?v ; :q []",
+            "?x (:p/:q)? ?v ; :p ?w",
+            "{ ?x :p ?v } UNION { ?x :q ?v } UNION { ?x :q ?w }",
+            "?x :p ?v FILTER EXISTS { ?x :q ?w }",
+            "?x :p ?v MINUS { ?x :q ?v } VALUES ?n { 1 1 2 }",
+            "SELECT ?x { ?x :p ?v }",
+            "SELECT DISTINCT ?x { ?x :p|:q ?v }",
+            "SELECT ?x { ?x :p ?v ; :q ?w } GROUP BY ?x ?w",
+        )
+    ),
+    "SELECT ?x (SUM(?v) AS ?y) { ?x :p ?v FILTER isNumeric(?v) } GROUP BY ?x HAVING(COUNT(*) > 1 || AVG(?v) < 2)",
+    "SELECT ?x ?y { ?x :p ?v OPTIONAL { ?v :q ?y } } GROUP BY ?y ?x HAVING(COUNT(?v) = 1)",
+    "SELECT ?x (COUNT(*) AS ?y) { ?x :p ?v } GROUP BY ?x isIRI(?v)",
+    "SELECT ?x (COUNT(*) AS ?y) { ?s :p ?v } GROUP BY (IRI(STR(?v)) AS ?x)",
+    "SELECT ?x (SUM(IF(EXISTS { ?x :q ?v }, 10, 1)) AS ?y) { ?x :p ?v } GROUP BY ?x",
+    "?x :p ?y { SELECT ?x (MAX(?v) AS ?y) { ?x :p ?v FILTER isIRI(?v) } GROUP BY ?x }",
+    "{ SELECT ?x (SUM(?v) AS ?y) { ?x :p ?v } GROUP BY ?x } ?x :q ?y",
+    "?x :q [] OPTIONAL { SELECT ?x (COUNT(*) AS ?n) { [] :p ?x } GROUP BY ?x } BIND(COALESCE(?n, 0) AS ?y)",
+    "?x :q ?y FILTER NOT EXISTS { SELECT ?x { ?x :p ?v } GROUP BY ?x HAVING(COUNT(*) > 1) }",
+    "SELECT (:a AS ?x) (COUNT(*) + SUM(?v) + AVG(?v) + COALESCE(MIN(?v), 7) AS ?y) { :a :p ?v FILTER(?v IN (1, 7)) }",
     "?x !(:p|:result|^:p|^:result) ?y",
 ]
 
@@ -234,6 +277,36 @@ def test_negation_is_possible_beside_own_rules_that_read_a_schema(tmp_path):
         assert broker.select("SELECT ?x { ?x :color :red }") == ["a", "b"]
         with pytest.raises(Conflict):
             broker.update("INSERT DATA { :Dark :gives [ :property :fedBy ; :value :battery ] }")
+
+
+@pytest.mark.parametrize(
+    ("rule", "harmless", "closing"),
+    [
+        (
+            "CONSTRUCT { ?a owl:sameAs ?b } WHERE { ?p a owl:InverseFunctionalProperty . ?a ?p ?v . ?b ?p ?v } "
+            "CONSTRUCT { ?alias ?p ?o } WHERE { ?name owl:sameAs ?alias ; ?p ?o }",
+            ":serial a owl:InverseFunctionalProperty . :a :serial 1 . :b :serial 1",
+            "rdf:type a owl:InverseFunctionalProperty",
+        ),
+        (
+            "CONSTRUCT { ?x :fedBy ?c } WHERE { ?c :feeds ?l . ?l rdf:first ?m . ?x a ?m }",
+            ":c :feeds (:Home) . :d :lists (:Dark)",
+            ":c :feeds (:Dark)",
+        ),
+        (
+            "CONSTRUCT { ?x a ?c } WHERE { ?x :kind ?c MINUS { ?x a :Retired } }",
+            ":a :kind :Home",
+            ":b :kind :Retired",
+        ),
+    ],
+    ids=["same as", "lists", "class from the data"],
+)
+def test_cycle_that_only_a_schema_could_close_is_refused_when_it_does(tmp_path, rule, harmless, closing):
+    with start(tmp_path, f"{DARK_AND_FINE[0]} {rule}", schema=True) as broker:
+        broker.update(f"INSERT DATA {{ {harmless} . :a a :Customer }}")
+        assert "a" in broker.select("SELECT * { ?x a :Dark }")
+        with pytest.raises(Conflict):
+            broker.update(f"INSERT DATA {{ {closing} }}")
 
 
 def test_negation_in_a_named_graph_sees_that_graph_and_the_default_graph(tmp_path):

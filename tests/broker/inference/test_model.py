@@ -1,4 +1,4 @@
-"""Rules with conditions, paths and negation against clingo, over seeded random programs and updates."""
+"""Rules with paths, negations, defaults and totals against clingo, over seeded random programs and updates."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pytest
 from pyoxigraph import DefaultGraph, NamedNode, Quad, Store
 from support.automation import PREFIXES, RDFS_PLUS, READER_PROCESSES, AutomatedBroker
 from support.examples import examples, slow_after
+from support.roll_up_programs import RollUpProgram, draw_part, has_cycle
 from support.rule_programs import (
     RDFS_PLUS_CLAUSES,
     RandomProgram,
@@ -30,21 +31,27 @@ DEFAULT, G1, G2 = DefaultGraph(), NamedNode(f"{EX}g1"), NamedNode(f"{EX}g2")
 class Model:
     """The asserted triples of each graph, and what clingo infers from them."""
 
-    def __init__(self, program, *, has_rdfs_plus):
-        self.program = program
+    def __init__(self, programs, *, has_rdfs_plus):
+        self.rules = [rule for program in programs for rule in program.rules]
         self.asserted = {DEFAULT: frozenset(), G1: frozenset(), G2: frozenset()}
-        self._clauses = program.clauses + RDFS_PLUS_CLAUSES * has_rdfs_plus
+        self._clauses = "".join(program.clauses for program in programs) + RDFS_PLUS_CLAUSES * has_rdfs_plus
 
-    def compute_quads(self):
-        (default,) = find_models(self._clauses, self.asserted[DEFAULT])
-        triples = {DEFAULT: default}
+    def compute_quads(self, asserted):
+        """Return the dataset for some asserted triples, or None if a total would depend on itself."""
+        default, default_links = self._infer(asserted[DEFAULT])
+        triples, links = {DEFAULT: default}, {DEFAULT: default_links}
         for graph in (G1, G2):
-            (both,) = find_models(self._clauses, default | self.asserted[graph]) if self.asserted[graph] else (set(),)
-            triples[graph] = (both - default) | self.asserted[graph]
+            both, links[graph] = self._infer(default | asserted[graph]) if asserted[graph] else (set(), set())
+            triples[graph] = (both - default) | asserted[graph]
         quads = set()
         for graph, own in triples.items():
-            quads |= to_quads(own, graph) | to_quads(own - self.asserted[graph], DerivedKind.INFERRED.name_graph(graph))
-        return quads
+            quads |= to_quads(own, graph) | to_quads(own - asserted[graph], DerivedKind.INFERRED.name_graph(graph))
+        return None if any(has_cycle(default_links | own) for own in links.values()) else quads
+
+    def _infer(self, asserted):
+        (triples,) = find_models(self._clauses, asserted)
+        links = {triple for triple in triples if triple[1] == "link"}
+        return triples - links, links
 
 
 def to_quads(triples, graph):
@@ -69,6 +76,7 @@ def draw_update(rng, asserted, *, schema_share, may_descend):
             draw_schema_triple(rng, may_descend=may_descend) if rng.random() < schema_share else draw_triple(rng)
             for _ in range(rng.choice([0, 1, 2, 4]))
         }
+        inserted.update(draw_part(rng) for _ in range(rng.choice([0, 1, 2])))
         operations += [
             f"DELETE DATA {{ {write_data(deleted, graph)} }}",
             f"INSERT DATA {{ {write_data(inserted, graph)} }}",
@@ -87,20 +95,25 @@ def check_proof(broker, model, quads, goal):
         if source == "rdfs-plus":
             rule_text, negation_count = RDFS_PLUS.splitlines()[int(line) - 1], 0
         else:
-            rule = model.program.rules[int(line) - 1]
+            rule = model.rules[int(line) - 1]
             rule_text, negation_count = rule.positive_sparql, rule.negation_count
         premises = Store()
         premises.extend(Quad(*premise[:3]) for premise in step.premises)
         assert conclusion.triple in set(premises.query(rule_text, prefixes=PREFIXES)), step
-        assert len(step.absent) + len(step.present) == negation_count
+        assert negation_count in {None, len(step.absent) + len(step.present)}
         visible = Store()
         visible.extend(Quad(*quad.triple) for quad in quads if quad.graph_name in {DEFAULT, conclusion.graph_name})
+        # For a named graph, all triples of the default graph count as asserted.
+        asserted = Store()
+        asserted.extend(to_quads(model.asserted[conclusion.graph_name], DEFAULT))
+        asserted.extend(quad for quad in quads if quad.graph_name == DEFAULT != conclusion.graph_name)
         for patterns, expected in ((step.absent, False), (step.present, True)):
             for pattern in patterns:
                 text = " ".join(map(str, pattern))
-                # A value in the place of a variable is no valid SPARQL in VALUES, and changes what MINUS shares.
-                if "VALUES" not in text and "MINUS" not in text:
-                    assert bool(visible.query(f"ASK {text}")) is expected, step
+                # A value in the place of a variable is invalid in VALUES and SELECT, and changes what MINUS shares.
+                if not any(keyword in text for keyword in ("VALUES", "SELECT", "MINUS")):
+                    store = asserted if str(pattern[-1]).startswith("#") else visible
+                    assert bool(store.query(f"ASK {text}")) is expected, step
     proven = set().union(*(to_quads(triples, graph) for graph, triples in model.asserted.items()))
     while ready := [each for each, step in steps.items() if all(Quad(*premise) in proven for premise in step.premises)]:
         for conclusion in ready:
@@ -121,13 +134,22 @@ def check_some_proofs(rng, broker, model, quads):
         check_proof(broker, model, quads, goal)
 
 
+def try_update(broker, update):
+    try:
+        broker.update(update)
+    except Conflict:
+        return False
+    return True
+
+
 @pytest.mark.parametrize("seed", slow_after(2, range(examples(150))))
 @pytest.mark.hypothesis
 def test_inferred_triples_equal_the_stable_model_and_have_valid_proofs(seed, tmp_path, monkeypatch):
     rng, path = Random(seed), tmp_path / "rules.rq"
     has_rdfs_plus, may_descend = seed % 3 > 0, seed % 3 == 2
-    model = Model(RandomProgram(rng, rng.randint(1, 6)), has_rdfs_plus=has_rdfs_plus)
-    path.write_text("".join(f"{rule.sparql}\n" for rule in model.program.rules))
+    programs = [RandomProgram(rng, rng.randint(1, 6)), *[RollUpProgram(rng)] * (seed % 4 != 3)]
+    model = Model(programs, has_rdfs_plus=has_rdfs_plus)
+    path.write_text("".join(f"{rule.sparql}\n" for rule in model.rules))
     monkeypatch.setattr("triplewire.broker.inference.correction._STEPS_PER_RECOMPUTED_TRIPLE", rng.choice([1, 10**9]))
     if seed % 2:  # small changes then take the ways of large ones
         monkeypatch.setattr("triplewire.broker.inference.pending_graph._MIN_LOOKUPS_TO_READ_PREDICATE", 3)
@@ -144,7 +166,7 @@ def test_inferred_triples_equal_the_stable_model_and_have_valid_proofs(seed, tmp
     for _ in range(2):
         with AutomatedBroker(**settings) as broker, AutomatedBroker() as follower:
             follower.core.end_term()
-            quads = model.compute_quads()
+            quads = model.compute_quads(model.asserted)
             assert broker.quads == quads
             follower.store.dataset.store.extend(quads)
             broker.store.dataset.add_change_listener(
@@ -161,11 +183,11 @@ def test_inferred_triples_equal_the_stable_model_and_have_valid_proofs(seed, tmp
                 if rng.random() < 0.1:
                     with broker.failing_writes(), contextlib.suppress(Conflict, StoreError):
                         broker.update(update)
+                elif try_update(broker, update):
+                    model.asserted = asserted
+                    quads = model.compute_quads(asserted)
                 else:
-                    with contextlib.suppress(*[Conflict] * may_descend):
-                        broker.update(update)
-                        model.asserted = asserted
-                quads = model.compute_quads()
+                    assert may_descend or model.compute_quads(asserted) is None, update
                 assert broker.quads == quads, update
                 assert follower.quads == quads
                 broker.check_subscriptions()

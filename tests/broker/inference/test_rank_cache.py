@@ -166,8 +166,8 @@ def test_inferred_triples_equal_the_stable_model_whatever_happens_between_starts
     rng = Random(seed)
     monkeypatch.setattr(rank_cache, "_MIN_WASTED_COST", rng.choice([1, 10**6]))
     built_in = ["rdfs-plus"] * (seed % 2)
-    model = Model(RandomProgram(rng, rng.randint(1, 6)), has_rdfs_plus=bool(built_in))
-    rules = [rule.sparql for rule in model.program.rules]
+    model = Model([RandomProgram(rng, rng.randint(1, 6))], has_rdfs_plus=bool(built_in))
+    rules = [rule.sparql for rule in model.rules]
     settings = {"engine": "disk" if seed % 10 == 7 else "memory", "graphs": [f"{EX}g*"], "built_in": built_in}
     data, is_intact, earlier_files = "data", False, []
 
@@ -184,8 +184,8 @@ def test_inferred_triples_equal_the_stable_model_whatever_happens_between_starts
                 earlier_files.append(path.read_bytes())
                 write_randomly(broker)
                 broker.store.run_maintenance()
-                assert broker.quads == model.compute_quads()
-            quads = model.compute_quads()
+                assert broker.quads == model.compute_quads(model.asserted)
+            quads = model.compute_quads(model.asserted)
             assert broker.quads == quads
             marker_count = sum("urn:triplewire:inferred" in str(quad.graph_name) for quad in quads)
             assert broker.store.derivers.reasoner.health()["triples"] == marker_count

@@ -1,0 +1,71 @@
+"""The blank nodes of a rule's template.
+
+Theory of operation. A node's label is a hash of the rule and of the solution, so it is the same after any sequence of
+updates, and on any broker. A hash cannot be inverted, but the check of a suspect starts from its triple. So the clause
+is evaluated in two halves: the first infers an auxiliary fact that links the solution to the node, and the second
+infers the triples from that fact.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass, replace
+from hashlib import sha256
+
+from .clauses import Atom, Clause, Compute, Item, list_variables
+from .expressions import Arguments, PackedTerm, Packing
+from .facts import AUXILIARY_PREFIX
+
+_SOLUTION = "?/solution"
+
+
+@dataclass(frozen=True, slots=True)
+class _Labeling:
+    """The function from a packed solution to a blank node. `seed` stands for the rule, the node and the variables."""
+
+    seed: str
+
+    def evaluate(self, rows: Collection[Arguments]) -> dict[Arguments, str]:
+        return {row: f"_:r{_hash(self.seed, *row)}" for row in rows}
+
+
+def _hash(*texts: str) -> str:
+    return sha256("\n".join(texts).encode()).hexdigest()[:32]
+
+
+def build_node_items(rule_text: str, nodes: Mapping[str, int], variables: Collection[str]) -> tuple[Item, ...]:
+    """Return items that bind new nodes for each solution of `variables`. `nodes` has each one's number in the rule."""
+    arguments = tuple(sorted(variables))
+    items: list[Item] = [Compute(Packing(), arguments, _SOLUTION, may_fail=True)]
+    for node, number in nodes.items():
+        items.append(Compute(_Labeling(_hash(rule_text, str(number), *arguments)), (_SOLUTION,), node, may_fail=False))
+    return tuple(items)
+
+
+def list_new_nodes(clause: Clause) -> dict[str, str]:
+    """Return the variables of a clause's new nodes, with the auxiliary predicate for each."""
+    return {
+        item.target: f"{AUXILIARY_PREFIX}node-{item.expression.seed}"
+        for item in clause.items
+        if isinstance(item, Compute) and isinstance(item.expression, _Labeling)
+    }
+
+
+def split_at_new_nodes(clause: Clause) -> list[Clause]:
+    """Return the two halves of a clause with new nodes, or else the clause itself."""
+    nodes = list_new_nodes(clause)
+    if not nodes:
+        return [clause]
+    (packing,) = [item for item in clause.items if isinstance(item, Compute) and item.target == _SOLUTION]
+    parts = [
+        Compute(PackedTerm(position), (_SOLUTION,), variable, may_fail=True)
+        for position, variable in enumerate(packing.arguments)
+    ]
+    links = [Atom(_SOLUTION, predicate, node) for node, predicate in nodes.items()]
+    later_head = tuple(atom for atom in clause.head if not nodes.keys().isdisjoint(atom))
+    first_head = (*links, *(atom for atom in clause.head if atom not in later_head))
+    needed_parts = [part for part in parts if part.target in list_variables(later_head)]
+    return [
+        replace(clause, head=first_head, items=(*clause.items, *parts)),
+        Clause(clause.location, later_head, (*links, *needed_parts)),
+    ]
