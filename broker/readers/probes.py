@@ -1,4 +1,4 @@
-"""Probes: short reads of the store that measure the statistics of a triple pattern for the planner of joins.
+"""Probes: short reads of the store that measure the statistics of a pattern or a path for the planner of joins.
 
 A probe reads a bounded number of quads. That does not bound its duration, because Oxigraph also skips each deleted quad
 of the predicate. So probes run in a reader process, which can be killed, if the broker has any.
@@ -9,9 +9,11 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Sequence
+from functools import cache, partial
+from statistics import geometric_mean
 from typing import Any, NamedTuple
 
-from pyoxigraph import Variable
+from pyoxigraph import BlankNode, Triple, Variable
 
 from triplewire.broker.model import GraphName
 from triplewire.broker.sparql.graph_scans import GraphScan
@@ -21,9 +23,11 @@ from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
 # The number of quads at which a probe stops counting. Much smaller limits give plans that are worse than guesses.
 MAX_TERM_COUNT = 2048  # for one subject or object; also the number of quads from which a sample is drawn
-MAX_COUNTED_SIZE = 32_768  # for a whole predicate, which Oxigraph counts quickly
-_ASSUMED_SIZE = 8 * MAX_COUNTED_SIZE  # of a predicate that reaches that limit
+MAX_COUNTED_SIZE = 131_072  # for a whole predicate, which Oxigraph counts quickly
+_ASSUMED_SIZE = 4 * MAX_COUNTED_SIZE  # of a predicate that reaches that limit
 _SAMPLE_SIZE = 8
+_SAMPLE_SIZE_OF_PATH = 4  # each member of the sample takes three searches
+_MAX_QUERIES_PER_SEARCH = 200  # one for each level, and one for each blank node
 # The fractional parts of this number's multiples spread evenly, so a sample does not follow a period in the data.
 _GOLDEN_RATIO = 0.618
 _SUBJECT, _OBJECT, _GRAPH = map(Variable, "sog")
@@ -44,7 +48,8 @@ class GraphSet(NamedTuple):
 class Probe(NamedTuple):
     """A pattern to measure, with its terms in SPARQL syntax, and the store's engine. None stands for a variable.
 
-    With a `count_limit`, the probe only counts the matches, up to that limit.
+    With a `count_limit`, the probe only counts the matches, up to that limit. With `hop_predicates`, the pattern is a
+    repeated path, and `predicate` is one of its hops.
     """
 
     graphs: GraphSet
@@ -53,6 +58,7 @@ class Probe(NamedTuple):
     object: str | None
     is_on_disk: bool = False
     count_limit: int = 0
+    hop_predicates: tuple[str | None, ...] = ()
 
 
 class Measurement(NamedTuple):
@@ -78,6 +84,9 @@ def run_probes(store: OxigraphStore, probes: Sequence[Probe]) -> list[Measuremen
                 measurements.append(Measurement(Figures(_count_matches(store, probe, {}, probe.count_limit))))
             elif probe.subject is None and probe.object is None:
                 measurements.append(_measure_predicate(store, probe))
+            elif probe.hop_predicates:
+                search = _search(store, probe, probe.subject or probe.object, is_forward=probe.subject is not None)
+                measurements.append(Measurement(Figures(search.node_count)))
             else:
                 measurements.append(Measurement(Figures(_count_matches(store, probe, {}))))
         except SyntaxError:  # an invalid term, which the evaluation of the query will report
@@ -85,10 +94,12 @@ def run_probes(store: OxigraphStore, probes: Sequence[Probe]) -> list[Measuremen
     return measurements
 
 
-def extrapolate_count(count: float, size: float) -> float:
+def extrapolate_count(count: float, size: float, probe: Probe) -> float:
     """Estimate how many quads have a term, from the `count` of a probe and the `size` of the predicate."""
     if count < MAX_TERM_COUNT:
         return count
+    if probe.hop_predicates:  # the search may have been near its end, or far from it, and the root bounds either error
+        return max(count, math.sqrt(count * size))
     return max(count, size / 2)  # the probe stopped counting, so assume that half of the quads have the term
 
 
@@ -104,14 +115,17 @@ def _measure_predicate(store: OxigraphStore, probe: Probe) -> Measurement:
         size = _count_matches(store, probe, {}, MAX_COUNTED_SIZE)
     if size >= MAX_COUNTED_SIZE:
         size = _ASSUMED_SIZE
+    if probe.hop_predicates:
+        return _measure_path(store, probe, subjects, size)
 
     def measure(variable: Variable, terms: Sequence[Any]) -> tuple[float, float]:
         """Return the typical and the largest number of quads that share a value of `variable`."""
         quads_by_count = _count_for_sample(store, probe, variable, terms)
         # Plans for the largest count are much slower on real data than those for the geometric mean.
-        logarithms = [math.log(extrapolate_count(count, size)) * quads for count, quads in quads_by_count.items()]
-        geometric_mean = math.exp(sum(logarithms) / quads_by_count.total())
-        return geometric_mean, max(quads_by_count)
+        logarithms = [
+            math.log(extrapolate_count(count, size, probe)) * quads for count, quads in quads_by_count.items()
+        ]
+        return math.exp(sum(logarithms) / quads_by_count.total()), max(quads_by_count)
 
     per_subject, max_per_subject = measure(_SUBJECT, subjects)
     per_object, max_per_object = measure(_OBJECT, objects)
@@ -130,11 +144,73 @@ def _count_for_sample(store: OxigraphStore, probe: Probe, variable: Variable, te
         for count in Counter(terms).values():
             quads_by_count[count] += count
         return quads_by_count
-    sample = [terms[int(len(terms) * (number * _GOLDEN_RATIO % 1))] for number in range(1, _SAMPLE_SIZE + 1)]
+    sample = [_pick(terms, number) for number in range(1, _SAMPLE_SIZE + 1)]
     for term, quad_count in Counter(sample).items():
         count = _count_matches(store, probe, {variable: term})
         quads_by_count[max(count, 1)] += quad_count  # the caller takes the logarithm
     return quads_by_count
+
+
+def _pick(terms: Sequence[Any], number: int) -> Any:
+    """Return the member of a sample of `terms` that has this number."""
+    return terms[int(len(terms) * (number * _GOLDEN_RATIO % 1))]
+
+
+class _Search(NamedTuple):
+    """The nodes that a search has reached, and their number, which is `MAX_TERM_COUNT` if it was cut short."""
+
+    nodes: list[Any]
+    node_count: int
+
+
+def _measure_path(store: OxigraphStore, probe: Probe, subjects: Sequence[Any], size: int) -> Measurement:
+    """Measure how far a repeated path leads in each direction. It has `size` hops, of which some start at `subjects`.
+
+    Like the figures of a predicate, these are typical of a match, and not of a node. Most nodes of a hierarchy have few
+    descendants, but most matches have a higher end. So each search that counts starts at a node that another has found.
+    """
+    search = cache(partial(_search, store, probe))
+    forward_counts, backward_counts = [], []
+    for number in range(1, _SAMPLE_SIZE_OF_PATH + 1):
+        node = _pick(subjects, number)
+        counts = []
+        for turn, is_forward in enumerate((True, False, True)):
+            nodes, count = search(node, is_forward=is_forward)
+            counts.append(max(count, 1))
+            node = _pick(nodes or [node], number + turn)
+        backward_counts.append(counts[1])
+        forward_counts.append(counts[2])
+    per_subject = geometric_mean(extrapolate_count(count, size, probe) for count in forward_counts)
+    per_object = geometric_mean(extrapolate_count(count, size, probe) for count in backward_counts)
+    return Measurement(Figures(size, per_subject, per_object, size), max(forward_counts), max(backward_counts))
+
+
+def _search(store: OxigraphStore, probe: Probe, start: Any, *, is_forward: bool) -> _Search:
+    """Search a repeated path breadth first, from a term or its text. Oxigraph's own search cannot be bounded."""
+    hop = f"?s {probe.predicate} ?o" if is_forward else f"?o {probe.predicate} ?s"
+    if probe.graphs.is_named:
+        hop = f"GRAPH ?g {{ {hop} }}"
+    reached: dict[Any, None] = {}  # an ordered set
+    pending = [start]
+    for _ in range(_MAX_QUERIES_PER_SEARCH):
+        if isinstance(pending[0], BlankNode | Triple):  # which a query cannot name
+            pattern, substitutions = hop, {_SUBJECT: pending.pop(0)}
+        else:
+            terms = " ".join(str(node) for node in pending if not isinstance(node, BlankNode | Triple))
+            pending = [node for node in pending if isinstance(node, BlankNode | Triple)]
+            pattern, substitutions = f"VALUES ?s {{ {terms} }} LATERAL {{ {hop} }}", {}
+        columns = "?o ?s" if substitutions else "DISTINCT ?o"
+        for node, *_ in _select(
+            store, probe, f"SELECT {columns} {{ {pattern} }} LIMIT {MAX_TERM_COUNT}", substitutions
+        ):
+            if node not in reached:
+                reached[node] = None
+                pending.append(node)
+        if len(reached) >= MAX_TERM_COUNT:
+            break
+        if not pending:
+            return _Search(list(reached), len(reached))
+    return _Search(list(reached), MAX_TERM_COUNT)
 
 
 def _count_matches(

@@ -9,6 +9,7 @@ The result may call Python functions, so evaluate it with `expressions.evaluatio
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache, partial
@@ -85,6 +86,13 @@ class _Options(NamedTuple):
     merges_graphs: bool
     given: frozenset[str]
     storage: Storage | None
+    wanted_rows: float = math.inf  # from the query's LIMIT and OFFSET
+
+    def apply_limit(self, needed: NeededFigures | None, constants: Sequence[str]) -> _Options:
+        """Return the options for a query with these constants, which may include the number after its LIMIT."""
+        if needed is None or not needed.limit_and_offset:
+            return self
+        return self._replace(wanted_rows=needed.count_wanted_rows(constants))
 
     @property
     def lists_rankings_and_scan_chains(self) -> bool:
@@ -136,6 +144,7 @@ def translate_query_for_oxigraph(
         translated = translate_pattern_constants(translation.patterns, constants) if translation.patterns else constants
         if translated is not None:
             if figures := _read_figures(translation.needed_figures, constants, find_figures):
+                options = options.apply_limit(translation.needed_figures, constants)
                 translation = _translate_shape(shape, options, figures) or translation
                 if hash_join_bytes and translation.example.scan_chains:
                     count = partial(_count_matches, translation.needed_figures, constants, find_figures)
@@ -159,7 +168,7 @@ def translate_query_for_oxigraph(
         parsed,
         joins,
         figures_by_key,
-        options,
+        options.apply_limit(needed, ()),
         lambda chains: choose_hash_joins(chains, count, hash_join_bytes) if hash_join_bytes else (),
     )
 
@@ -168,10 +177,11 @@ def translate_pattern_for_oxigraph(
     pattern: str, *, merges_graphs: bool = False, find_figures: FigureSource | None = None
 ) -> str:
     """Rewrite a group graph pattern with full IRIs, such as an update's WHERE clause, like a query."""
+    form = "CONSTRUCT { } "  # which, unlike ASK, is planned for all solutions
     translated = translate_query_for_oxigraph(
-        f"ASK {pattern}", Prologue.get_cached(), merges_graphs=merges_graphs, find_figures=find_figures
+        form + pattern, Prologue.get_cached(), merges_graphs=merges_graphs, find_figures=find_figures
     )
-    return translated.build_text().removeprefix("ASK ")
+    return translated.build_text().removeprefix(form)
 
 
 def _affects_translation(constant: str) -> bool:
@@ -263,7 +273,7 @@ def _rewrite(
     # With FROM or FROM NAMED, Oxigraph goes through the listed graphs anyway.
     marks_scans = any(isinstance(name, str) for name in parsed.graph_names) and not parsed.syntax_tree.dataset_clauses
     scanned_storage = options.storage if marks_scans else None
-    group_plans = joins.plan(figures, marks_scans=scanned_storage is not None)
+    group_plans = joins.plan(figures, options.wanted_rows, marks_scans=scanned_storage is not None)
     large_rankings, chains = _list_rankings_and_scan_chains(parsed.syntax_tree, joins, group_plans, figures, options)
     hash_joins = {chain.group_offset: count for chain, count in zip(chains, choose_joins(chains), strict=False)}
     plans = PlanWriter(

@@ -721,4 +721,7 @@ def list_required_variables(node: TreeNode) -> set[str]:
             return set[str]().union(*map(list_required_variables, children_of(node)))
         case UnionPattern(branches):
             return set.intersection(*map(list_required_variables, branches))
+        case SubSelect(select):
+            computed = {column.variable for column in select.columns_and_named_group_keys if column.expression}
+            return (list_required_variables(select.where) & variables_in_scope(select)) - computed
     return set()

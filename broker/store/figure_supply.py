@@ -230,7 +230,7 @@ def _list_probes(options: Mapping[str, Any], request: FigureRequest, *, is_on_di
     """Convert the patterns of a request to probes, each restricted to the graphs that the query reads for it."""
     default_graphs, named_graphs = _resolve_graph_sets(options, request)
     probes = []
-    for graph, subject, predicate, object_ in request.patterns:
+    for graph, subject, predicate, object_, hop_predicates in request.patterns:
         if graph is UnnamedGraph.DEFAULT:
             graphs = default_graphs
         elif graph is UnnamedGraph.ANY_NAMED:
@@ -240,7 +240,7 @@ def _list_probes(options: Mapping[str, Any], request: FigureRequest, *, is_on_di
             if named_graphs.names is not None:
                 names &= named_graphs.names  # a graph outside the query's dataset must count as empty
             graphs = GraphSet(names)
-        probes.append(Probe(graphs, subject, predicate, object_, is_on_disk, request.count_limit))
+        probes.append(Probe(graphs, subject, predicate, object_, is_on_disk, request.count_limit, hop_predicates))
     return probes
 
 

@@ -5,7 +5,7 @@ first needs it, and only in the graphs that the pattern reads. So a figure never
 see. A constant subject or object gets a probe of its own if the predicate is skewed, which means that some of its
 subjects or objects have many quads, or if that is not known yet. Otherwise the typical figure is close enough.
 Before a hash join of large patterns, the planner asks for their exact *sizes*, which are kept until the next probe of
-the predicate.
+the predicate. A path with `*` or `+` is cached like a predicate, whose writes are those of all predicates in the path.
 
 The cache counts the written quads of each predicate. Figures become *stale* when their predicate has doubled or halved,
 or when much of it has been rewritten. Stale figures are probed again, and stay in use until the new ones arrive. After
@@ -80,6 +80,7 @@ class _Entry:
 
     Attributes:
         key: The predicate and the graphs.
+        predicates: The predicates whose writes can change the figures.
         measurement: The result of the predicate's last probe, or None if there is no usable one.
         counts: The number of quads of each probed constant. A key is `(subject, None)` or `(None, object)`.
         sizes: The results of the probes with a `count_limit`, each with that limit. The keys are as in `counts`.
@@ -92,6 +93,7 @@ class _Entry:
     """
 
     key: _EntryKey
+    predicates: tuple[str | None, ...]
     measurement: Measurement | None = None
     counts: dict[tuple[str | None, str | None], float] = field(default_factory=dict)
     sizes: dict[tuple[str | None, str | None], tuple[float, int]] = field(default_factory=dict)
@@ -238,27 +240,29 @@ class Statistics:
         key = probe.predicate, probe.graphs
         if key in self._entries:
             return self._entries[key]
-        entry = self._entries[key] = _Entry(key)
-        entries_by_graph = self._predicates.setdefault(probe.predicate, _PredicateState()).entries_by_graph
-        for graph in _list_index_keys(probe.graphs):
-            entries = entries_by_graph.setdefault(graph, {})
-            entries[entry] = None
-            if len(entries) > _MAX_ENTRIES_PER_GRAPH:
-                self._remove_entry(next(iter(entries)))
+        entry = self._entries[key] = _Entry(key, probe.hop_predicates or (probe.predicate,))
+        for predicate in entry.predicates:
+            entries_by_graph = self._predicates.setdefault(predicate, _PredicateState()).entries_by_graph
+            for graph in _list_index_keys(probe.graphs):
+                entries = entries_by_graph.setdefault(graph, {})
+                entries[entry] = None
+                if len(entries) > _MAX_ENTRIES_PER_GRAPH:
+                    self._remove_entry(next(iter(entries)))
         self._update_size(entry)
         return entry
 
     def _remove_entry(self, entry: _Entry) -> None:
-        predicate, graphs = entry.key
+        _, graphs = entry.key
         del self._entries[entry.key]
         self._size_bytes -= entry.size_bytes
-        entries_by_graph = self._predicates[predicate].entries_by_graph
-        for graph in _list_index_keys(graphs):
-            del entries_by_graph[graph][entry]
-            if not entries_by_graph[graph]:
-                del entries_by_graph[graph]
-        if not entries_by_graph:
-            del self._predicates[predicate]
+        for predicate in entry.predicates:
+            entries_by_graph = self._predicates[predicate].entries_by_graph
+            for graph in _list_index_keys(graphs):
+                del entries_by_graph[graph][entry]
+                if not entries_by_graph[graph]:
+                    del entries_by_graph[graph]
+            if not entries_by_graph:
+                del self._predicates[predicate]
 
     def _update_size(self, entry: _Entry) -> None:
         if self._entries.get(entry.key) is not entry:  # it was removed while its probe ran
@@ -384,7 +388,7 @@ def _estimate_constant(
         typical = measurement.figures.per_object
         largest = measurement.max_per_object
     if (count := counts.get((pattern.subject, pattern.object))) is not None:
-        return extrapolate_count(count, measurement.figures.size), False
+        return extrapolate_count(count, measurement.figures.size, pattern), False
     if largest <= _MAX_UNSKEWED_COUNT:
         if measurement.figures.size < MAX_TERM_COUNT:  # the probe has seen every quad
             return typical, False

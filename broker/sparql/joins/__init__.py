@@ -12,7 +12,8 @@ can be written as SPARQL text. The first line below becomes the second:
 The package uses these terms:
 
 - The *figures* of a triple pattern are its statistics: how many quads match it, and how many of those share a term.
-- An *operand* is one input of a join, such as a triple pattern, a UNION or a VALUES block.
+  Those of a path with `*` or `+` say how far a search leads in each direction.
+- An *operand* is one input of a join, such as a triple pattern, a UNION, a VALUES block or an EXISTS.
 - A *run* is a series of operands that may be joined in any order. OPTIONAL, BIND and MINUS end a run.
 - A *seed* is an operand that lists the values of a variable. It comes from a FILTER or from a later VALUES block.
 - A *condition* is a test in a FILTER that is likely to remove many rows, such as a threshold.
@@ -25,9 +26,11 @@ The package uses these terms:
 
 1. `figures` lists the patterns whose figures the query needs, and the store supplies those (`store/statistics.py`).
 2. `operands` splits each group into runs, and adds the seeds that `seeds` finds.
-3. `planner` and `search` find a cheap order for each run, with the row counts from `estimates` and `conditions`.
-   `lookahead` lets a run start from an operand of a later run. `scopes` says where lookups would change the results,
-   `negation` where they can stop at their first match, and `exists` where one search of a path can replace them.
+3. `planner` and `search` find a cheap order for each run, with the row counts from `estimates`, `group_estimates` and
+   `conditions`. `early_end` lowers the price of lookups under ASK, LIMIT and EXISTS. `lookahead` lets a run start from
+   an operand of a later run. `scopes` says where lookups would change the results, and `negation` where they can stop
+   at their first match. `exists` says where EXISTS and MINUS can be evaluated either once or for each row, and
+   `exists_planner` chooses.
 4. `writer` rewrites each group in that order. On disk, `scan_chains` first replaces some lookups with hash joins.
 
 A plan needs the figures of all its predicates, because a mixture of figures and guesses can be far worse than either.
@@ -36,7 +39,7 @@ does not optimize, and queries with a transitive path, which it may search for e
 Oxigraph's own assumptions. A query that has LATERAL is not planned.
 The results are the same in every case, because `scopes` also restricts the lookups that Oxigraph may choose.
 
-The figures about each predicate come from *probes* in a reader process (`broker/store/statistics.py`). Reader threads
-and background evaluations wait for missing figures. The core and the event loop only read cached ones, and leave the
-order to Oxigraph until a background thread has probed (`broker/store/figure_supply.py`).
+The figures of each predicate and path come from *probes* in a reader process (`broker/store/statistics.py`). Reader
+threads and background evaluations wait for missing figures. The core and the event loop only read cached ones, and
+leave the order to Oxigraph until a background thread has probed (`broker/store/figure_supply.py`).
 """

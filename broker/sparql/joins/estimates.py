@@ -6,13 +6,13 @@ the larger domain, and a set of patterns has the same estimated rows in every or
 
 One unit of *work* is one index lookup, or one quad that is read.
 
-No figure tells how far a path with `*` or `+` leads. Its rows are estimated as if it ended soon, but its work as if it
-did not, so that a plan has as few searches as it can. In a network, each of them reads most of the links.
+A path with `*` or `+` costs as much as its search reaches, which probes measure in both directions. If both ends are
+known, the search starts at the end that reaches less. Without that measure, the rows are estimated as if the path ended
+soon, but the work as if each search read all links, so that a plan has as few searches as it can.
 """
 
 from __future__ import annotations
 
-import math
 from collections.abc import Mapping
 from typing import NamedTuple, TypeAlias
 
@@ -57,13 +57,15 @@ Bindings: TypeAlias = Mapping[str, Binding]
 class Estimate(NamedTuple):
     """The estimated work and number of rows of one evaluation, and the variables that it binds or restricts.
 
-    `applied_conditions` are the conditions by which the number of rows is already reduced.
+    `applied_conditions` are the conditions by which the number of rows is already reduced. `startup_work` is the part
+    of the work that precedes the first row, and that a reader of only a few rows cannot save.
     """
 
     work: float
     rows: float
     bindings: Bindings
     applied_conditions: Conditions = frozenset()
+    startup_work: float = 0
 
 
 def join_bindings(left: Bindings, right: Bindings) -> Bindings:
@@ -132,26 +134,41 @@ class PatternEstimator:
                 read_count = 0  # the lookup itself answers whether the quad exists
             else:
                 read_count = self._compute_path_figures(path, to_graph_key(graph_name)).per_subject
-        # A repeated path looks up each node that it reaches.
-        lookup_count = 1 + read_count if isinstance(path, tree.RepeatedPath) else 1
-        work = lookup_count + read_count
         if tree.is_transitive_path(path):
-            graph = to_graph_key(graph_name)
-            work += self._estimate_searches(path, graph, has_subject=has_subject, has_object=has_object)
-        return Estimate(work, rows, new_bindings)
+            work = self._estimate_search_work(pattern, bindings)
+            return Estimate(work, rows, new_bindings, startup_work=work)  # Oxigraph ends a search before its first row
+        lookup_count = 1 + read_count if isinstance(path, tree.RepeatedPath) else 1
+        return Estimate(lookup_count + read_count, rows, new_bindings)
 
-    def _estimate_searches(
-        self, path: PropertyPath, graph: Constant | UnnamedGraph, *, has_subject: bool, has_object: bool
-    ) -> float:
-        """Estimate how many links a lookup of a transitive path may read. Oxigraph starts at a known subject."""
-        step = path.path if isinstance(path, tree.RepeatedPath) else path
-        size, per_subject, per_object, _ = self._compute_path_figures(step, graph)
-        fan_out = per_object if has_object and not has_subject else per_subject
-        # A route that does not branch, as to the top of a hierarchy, is short or long. The root bounds either error.
-        reach = size if fan_out > 1 else math.sqrt(size)
-        if has_subject or has_object:
-            return reach
-        return reach * (_ASSUMED_SEARCHES_FOR_ALL_PAIRS if self._figures is None else size / per_subject)
+    def prefers_backward_search(self, pattern: Pattern, bindings: Bindings) -> bool:
+        """Check whether both ends of a repeated path are known, and a search from the object reaches less."""
+        subject, path, object_ = pattern.triple
+        if not (isinstance(path, tree.RepeatedPath) and _is_known(subject, bindings) and _is_known(object_, bindings)):
+            return False
+        if self._find_search_figures(path, to_graph_key(pattern.graph_name)) is None:
+            return False
+        figures = self._compute_figures(pattern, _list_values(subject, bindings), _list_values(object_, bindings))
+        return figures.per_object < figures.per_subject
+
+    def _estimate_search_work(self, pattern: Pattern, bindings: Bindings) -> float:
+        """Estimate the work of one evaluation of a transitive path. Without a known end, it searches from each node."""
+        subject, path, object_ = pattern.triple
+        graph = to_graph_key(pattern.graph_name)
+        hop = self._compute_path_figures(path.path if isinstance(path, tree.RepeatedPath) else path, graph)
+        figures = self._compute_figures(pattern, _list_values(subject, bindings), _list_values(object_, bindings))
+        has_subject = _is_known(subject, bindings)
+        has_object = _is_known(object_, bindings)
+        if self._figures is None or (isinstance(path, tree.RepeatedPath) and tree.is_transitive_path(path.path)):
+            return hop.size * (1 if has_subject or has_object else _ASSUMED_SEARCHES_FOR_ALL_PAIRS)
+        if has_subject and not self.prefers_backward_search(pattern, bindings):
+            node_count = _estimate_reach(figures.per_subject, figures.size, subject, bindings)
+        elif has_object:
+            node_count = _estimate_reach(figures.per_object, figures.size, object_, bindings)
+        else:
+            node_count = figures.size
+        # A search looks up each node that it reaches, and reads each link that leads to that node.
+        links_per_node = min(hop.per_subject, hop.per_object) if isinstance(path, tree.RepeatedPath) else 1
+        return 1 + node_count * (1 + links_per_node)
 
     def _estimate_alone(
         self, pattern: Pattern, subjects: tuple[Constant, ...], objects: tuple[Constant, ...]
@@ -161,15 +178,9 @@ class PatternEstimator:
         An empty tuple means that the subject or the object can be any term.
         """
         subject, path, object_ = pattern.triple
-        graph = to_graph_key(pattern.graph_name)
-        size, per_subject, per_object, _ = self._compute_path_figures(path, graph)
+        size, per_subject, per_object, _ = self._compute_figures(pattern, subjects, objects)
         domains: dict[tree.SubjectOrObject, float] = {}
         if isinstance(path, PredicatePath):
-            predicate = path.predicate if isinstance(path.predicate, Constant) else None
-            subject_keys = [PatternKey(graph, term, predicate, None) for term in subjects]
-            object_keys = [PatternKey(graph, None, predicate, term) for term in objects]
-            per_subject = self._average_sizes(subject_keys, default=per_subject)
-            per_object = self._average_sizes(object_keys, default=per_object)
             domains[path.predicate] = _ASSUMED_PREDICATE_COUNT
         if subjects and objects:
             rows = per_subject * per_object / size
@@ -184,10 +195,33 @@ class PatternEstimator:
         bindings = {name: Binding(max(domain, 1)) for name, domain in domains.items() if isinstance(name, str)}
         return Estimate(rows, rows, bindings)
 
+    def _compute_figures(
+        self, pattern: Pattern, subjects: tuple[Constant, ...], objects: tuple[Constant, ...]
+    ) -> Figures:
+        """Return the figures of a pattern's path, for an average one of the `subjects` and of the `objects`."""
+        path = pattern.triple[1]
+        graph = to_graph_key(pattern.graph_name)
+        figures = self._compute_path_figures(path, graph)
+        predicate: Constant | tree.RepeatedPath | None
+        if isinstance(path, PredicatePath):
+            predicate = path.predicate if isinstance(path.predicate, Constant) else None
+        elif isinstance(path, tree.RepeatedPath):
+            predicate = path
+        else:
+            return figures
+        subject_keys = [PatternKey(graph, term, predicate, None) for term in subjects]
+        object_keys = [PatternKey(graph, None, predicate, term) for term in objects]
+        per_subject = self._average_sizes(subject_keys, default=figures.per_subject)
+        per_object = self._average_sizes(object_keys, default=figures.per_object)
+        return Figures(figures.size, per_subject, per_object, figures.per_graph)
+
     def _average_sizes(self, keys: list[PatternKey], default: float) -> float:
         """Return the mean size of those patterns that have figures, or `default` if none has."""
         sizes = [self._figures[key].size for key in keys if self._figures and key in self._figures]
         return sum(sizes) / len(sizes) if sizes else default
+
+    def _find_search_figures(self, path: tree.RepeatedPath, graph: Constant | UnnamedGraph) -> Figures | None:
+        return None if self._figures is None else self._figures.get(PatternKey(graph, None, path, None))
 
     def _compute_path_figures(self, path: PropertyPath, graph: Constant | UnnamedGraph) -> Figures:
         """Return the figures of a path, as if it were a predicate."""
@@ -207,25 +241,36 @@ class PatternEstimator:
                     per_object *= figures.per_object
                 return Figures(size, per_subject, per_object, per_graph)
             case tree.RepeatedPath(inner):
-                return _compute_repetition_figures(path, self._compute_path_figures(inner, graph))
+                hop = self._compute_path_figures(inner, graph)
+                return _compute_repetition_figures(path, hop, self._find_search_figures(path, graph))
         if self._figures is None:
             return _ASSUMED_FIGURES
         predicate = path.predicate if isinstance(path, PredicatePath) else None
         return self._figures[PatternKey(graph, None, predicate if isinstance(predicate, Constant) else None, None)]
 
 
-def _compute_repetition_figures(path: tree.RepeatedPath, step: Figures) -> Figures:
-    """Return the figures of a repeated path, on the assumption that it usually ends after two steps."""
+def _compute_repetition_figures(path: tree.RepeatedPath, hop: Figures, search: Figures | None) -> Figures:
+    """Return the figures of a repeated path. Without those of a `search`, assume that it ends after two hops."""
 
-    def estimate_reach(fan_out: float) -> float:
-        """Estimate how many nodes the path reaches from one node, if each step leads to `fan_out` nodes."""
-        reach = min(step.size, fan_out + fan_out * fan_out) if path.is_transitive else fan_out
-        return reach + 1 if path.allows_zero_length else reach
+    def assume_reach(fan_out: float) -> float:
+        return min(hop.size, fan_out + fan_out * fan_out) if path.is_transitive else fan_out
 
-    per_subject = estimate_reach(step.per_subject)
-    per_object = estimate_reach(step.per_object)
-    size = step.size * min(per_subject, per_object)
-    return Figures(size, per_subject, per_object, size)
+    if search is None:
+        per_subject = assume_reach(hop.per_subject) + path.allows_zero_length
+        per_object = assume_reach(hop.per_object) + path.allows_zero_length
+        size = hop.size * min(per_subject, per_object)
+        return Figures(size, per_subject, per_object, size)
+    # Each end gives an estimate of all pairs. That of the end with hubs is far too high.
+    size = hop.size * max(min(search.per_subject / hop.per_subject, search.per_object / hop.per_object), 1)
+    return Figures(
+        size, search.per_subject + path.allows_zero_length, search.per_object + path.allows_zero_length, size
+    )
+
+
+def _estimate_reach(typical_reach: float, pair_count: float, start: tree.SubjectOrObject, bindings: Bindings) -> float:
+    """Estimate how many nodes one search reaches. Searches from different nodes find each pair only once."""
+    start_count = bindings[start].domain if isinstance(start, str) else 1
+    return min(typical_reach, max(pair_count / max(start_count, 1), 1))
 
 
 def _is_known(end: tree.SubjectOrObject, bindings: Bindings) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import Enum, auto
@@ -9,16 +10,20 @@ from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.prologue import Prologue
-from triplewire.broker.sparql.tree import Constant, PredicatePath, Select
-from triplewire.broker.sparql.workarounds.patterns import GroupContext
+from triplewire.broker.sparql.tree import Constant, PredicatePath, PropertyPath, RepeatedPath, Select
+from triplewire.broker.sparql.workarounds.patterns import GroupContext, format_path
 
 from .seeds import list_equalities, list_sample_values
 
 _MAX_VALUES_PER_VARIABLE = 6  # each value may cost a read of the store
+_MAX_WANTED_ROWS = 1e6
 
 
 class Figures(NamedTuple):
     """The statistics of a triple pattern.
+
+    For a path with `*` or `+`, `size` counts its single hops. `per_subject` and `per_object` count the nodes that a
+    search typically reaches from a subject and from an object. With a constant end, `size` counts those from that end.
 
     Attributes:
         size: The number of quads that match the pattern.
@@ -52,17 +57,21 @@ class PatternKey(NamedTuple):
 
     graph: Constant | UnnamedGraph
     subject: Constant | None
-    predicate: Constant | None
+    predicate: Constant | RepeatedPath | None
     object: Constant | None
 
 
 class PatternText(NamedTuple):
-    """A `PatternKey` whose terms are in SPARQL syntax, with absolute IRIs and without placeholders."""
+    """A `PatternKey` whose terms are in SPARQL syntax, with absolute IRIs and without placeholders.
+
+    For a repeated path, `predicate` is one hop in brackets, and `hop_predicates` has the predicates of that hop.
+    """
 
     graph: str | UnnamedGraph
     subject: str | None
     predicate: str | None
     object: str | None
+    hop_predicates: tuple[str | None, ...] = ()
 
 
 class FigureRequest(NamedTuple):
@@ -88,6 +97,14 @@ class NeededFigures(NamedTuple):
     default_graphs: Sequence[Constant]
     named_graphs: Sequence[Constant]
     prologue: Prologue
+    limit_and_offset: Sequence[Constant] = ()
+
+    def count_wanted_rows(self, constants: Sequence[str]) -> float:
+        """Return after how many rows one query ends, rounded up."""
+        if not self.limit_and_offset:
+            return math.inf
+        count = sum(float(number.fill_in(constants)) for number in self.limit_and_offset)
+        return round_up_rows(count)
 
     def build_request(self, constants: Sequence[str]) -> FigureRequest:
         """Build the request of one query, by replacing the placeholders with that query's `constants`."""
@@ -96,18 +113,31 @@ class NeededFigures(NamedTuple):
             text = term.fill_in(constants)
             return self.prologue.resolve_iri(text) if term.kind is tree.TermKind.IRI else text
 
-        patterns = [
-            PatternText(
+        patterns = []
+        for graph, subject, predicate, object_ in self.keys:
+            hop_predicates: tuple[str | None, ...] = ()
+            if isinstance(predicate, RepeatedPath):
+                predicate_text: str | None = f"( {format_path(predicate.path, fill_in)} )"
+                iris = (None if iri is None else fill_in(iri) for iri in tree.list_predicates(predicate))
+                hop_predicates = tuple(dict.fromkeys(iris))
+            else:
+                predicate_text = None if predicate is None else fill_in(predicate)
+            pattern = PatternText(
                 fill_in(graph) if isinstance(graph, Constant) else graph,
                 None if subject is None else fill_in(subject),
-                None if predicate is None else fill_in(predicate),
+                predicate_text,
                 None if object_ is None else fill_in(object_),
+                hop_predicates,
             )
-            for graph, subject, predicate, object_ in self.keys
-        ]
+            patterns.append(pattern)
         default_graphs = [fill_in(graph) for graph in self.default_graphs]
         named_graphs = [fill_in(graph) for graph in self.named_graphs]
         return FigureRequest(patterns, default_graphs, named_graphs)
+
+
+def round_up_rows(count: float) -> float:
+    """Round a number of wanted rows up to a power of four, so that similar numbers share a cached plan."""
+    return math.pow(4, math.ceil(math.log(max(count, 1), 4))) if count < _MAX_WANTED_ROWS else math.inf
 
 
 def to_graph_key(graph_name: str | Constant | None) -> Constant | UnnamedGraph:
@@ -136,7 +166,7 @@ def list_pattern_keys(query: Select, contexts: Mapping[int, GroupContext]) -> tu
 def _list_keys_of_triple(
     triple: tree.Triple, graph: Constant | UnnamedGraph, values: Mapping[str, list[Constant]]
 ) -> Iterator[PatternKey]:
-    """Yield a key for each predicate of a triple pattern, and for each known value of its subject or object."""
+    """Yield a key for each predicate and search of a triple pattern, and for each known value of its ends."""
 
     def list_terms(end: tree.SubjectOrObject) -> list[Constant]:
         if isinstance(end, str):
@@ -144,11 +174,23 @@ def _list_keys_of_triple(
         return [end] if isinstance(end, Constant) else []
 
     subject, path, object_ = triple
-    for predicate in tree.list_predicates(path):
+    for predicate in (*tree.list_predicates(path), *_list_searches(path)):
         yield PatternKey(graph, None, predicate, None)
-        if isinstance(path, PredicatePath):
+        if isinstance(path, PredicatePath) or predicate is path:
             yield from (PatternKey(graph, term, predicate, None) for term in list_terms(subject))
             yield from (PatternKey(graph, None, predicate, term) for term in list_terms(object_))
+
+
+def _list_searches(path: PropertyPath) -> Iterator[RepeatedPath]:
+    """Yield the parts of a path that have `*` or `+`, except those whose single hop a probe could not bound."""
+    match path:
+        case RepeatedPath(inner) if path.is_transitive and not tree.is_transitive_path(inner):
+            yield path
+        case RepeatedPath(inner) | tree.InversePath(inner):
+            yield from _list_searches(inner)
+        case tree.SequencePath(parts) | tree.AlternativePath(parts):
+            for part in parts:
+                yield from _list_searches(part)
 
 
 def _find_values_of_variables(query: Select) -> dict[str, list[Constant]]:

@@ -11,12 +11,10 @@ not depend on what the skipped elements cost or remove, about which the planner 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-
 from triplewire.broker.sparql.tree import calls_volatile_function
 
 from .operands import Element, GroupOperands, Operand, list_matched_variables, list_variables, split_into_components
-from .plan import Stage
+from .plan import list_operands
 from .scopes import is_safe_in_lateral, list_mentioned_variables
 from .search import JoinFunction, PartialPlan, estimate_cost, order_run
 
@@ -72,15 +70,7 @@ def _find_leading_operands(
     if len(connected) > _MAX_OPERANDS:
         return []
     new_stages = order_run(plan, connected, join).stages[len(plan.stages) :]
-    order = list(_list_operands(new_stages))
+    order = list(list_operands(new_stages))
     while order and order[-1] not in run:
         order.pop()
     return [operand for operand in order if operand not in run]
-
-
-def _list_operands(stages: Iterable[Stage]) -> Iterator[Operand]:
-    for stage in stages:
-        if isinstance(stage.operand, list):
-            yield from _list_operands(stage.operand)
-        else:
-            yield stage.operand

@@ -60,7 +60,15 @@ class Element:
         return False
 
 
-Operand: TypeAlias = Pattern | Element | FilterSeed
+@dataclass(frozen=True, slots=True, eq=False)
+class JoinedExists:
+    """An EXISTS whose distinct solutions are joined with the rows, and the variables on which they are joined."""
+
+    node: tree.Exists
+    variables: frozenset[str]
+
+
+Operand: TypeAlias = Pattern | Element | FilterSeed | JoinedExists
 
 
 @dataclass(slots=True)

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+import math
+from collections.abc import Collection, Iterable, Iterator
 from enum import Enum, auto
 from typing import NamedTuple
 
 from triplewire.broker.sparql.tree import GroupGraphPattern, Values
 
 from .conditions import Conditions
-from .estimates import Estimate
-from .exists import JoinedExists
-from .operands import Element, Operand
+from .estimates import Bindings, Estimate
+from .operands import Element, JoinedExists, Operand
 
 
 class JoinMethod(Enum):
@@ -20,7 +20,26 @@ class JoinMethod(Enum):
     AS_WRITTEN = auto()  # the first operand, a BIND or a MINUS
     LOOKUPS = auto()  # one evaluation for each row
     HASH_JOIN = auto()  # one evaluation in all
-    NOT_EXISTS = auto()  # lookups that stop at the first match of a negated OPTIONAL
+    EXISTS = auto()  # lookups that stop at the first match, and keep the row if there is one
+    NOT_EXISTS = auto()  # the same for a MINUS or a negated OPTIONAL, which keep the row if there is none
+
+
+class OuterScope(NamedTuple):
+    """The surroundings of a group.
+
+    Attributes:
+        given: The variables that have values from outside the group.
+        is_in_exists: Whether the group is inside EXISTS.
+        conditions: The conditions of enclosing groups, which Oxigraph moves into this one.
+        wanted_rows: The number of rows after which the group's reader stops.
+        read_share: The share of the group's rows after which the reader of an enclosing group stops.
+    """
+
+    given: Bindings
+    is_in_exists: bool
+    conditions: Conditions = frozenset()
+    wanted_rows: float = math.inf
+    read_share: float = 1
 
 
 class Stage(NamedTuple):
@@ -34,6 +53,7 @@ class Stage(NamedTuple):
         rows: The estimated number of rows that pass the early conditions.
         known_variables: For a triple pattern, the variables that have values when it is evaluated.
         joined_exists: For a BIND, the EXISTS in its expression that are joined with the rows before it.
+        is_backward: For a repeated path between two known ends, whether the search starts at the object.
     """
 
     operand: Operand | list[Stage]
@@ -43,6 +63,7 @@ class Stage(NamedTuple):
     rows: float = 0
     known_variables: Collection[str] = ()
     joined_exists: tuple[JoinedExists, ...] = ()
+    is_backward: bool = False
 
 
 class GroupPlan(NamedTuple):
@@ -58,6 +79,7 @@ class GroupPlan(NamedTuple):
         is_joined_with_values: Whether a VALUES block remains at the end of the query, to be joined with the group.
         joined_exists: The EXISTS in the filters that are joined with the rows of the stages.
         exists_after_where: For a WHERE clause, the EXISTS in the later clauses that are joined with its rows.
+        passing_share: The estimated share of the rows that pass each MINUS and EXISTS, which `estimate` ignores.
     """
 
     group: GroupGraphPattern
@@ -69,6 +91,16 @@ class GroupPlan(NamedTuple):
     is_joined_with_values: bool = False
     joined_exists: tuple[JoinedExists, ...] = ()
     exists_after_where: tuple[JoinedExists, ...] = ()
+    passing_share: float = 1
+
+
+def list_operands(stages: Iterable[Stage]) -> Iterator[Operand]:
+    """Yield the operands of some stages and of their sub-plans, in the order of evaluation."""
+    for stage in stages:
+        if isinstance(stage.operand, list):
+            yield from list_operands(stage.operand)
+        else:
+            yield stage.operand
 
 
 def index_plans(plans: Iterable[GroupPlan]) -> dict[int, GroupPlan]:

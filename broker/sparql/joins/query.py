@@ -14,13 +14,15 @@ from triplewire.broker.sparql.workarounds.patterns import find_group_contexts, r
 
 from .exists import has_transitive_path
 from .figures import Figures, NeededFigures, PatternKey, Storage, list_pattern_keys
+from .group_estimates import count_combinations, estimate_ranked_rows
 from .plan import GroupPlan, index_plans
-from .planner import CannotPlan, JoinPlanner, count_combinations, estimate_ranked_rows
+from .planner import CannotPlan, JoinPlanner
 from .seeds import list_equalities
 
 # Oxigraph's time to optimize nested LATERALs grows faster than their number, and the complexity limits of `guard` have
 # been checked only for the original text.
 _MAX_OPERANDS = 200
+_WANTED_ROWS_OF_ASK = 16  # as for a small LIMIT, because many such queries look for a row that should not exist
 # Sorting fewer rows takes little longer than planning helper queries, unless their keys are texts on disk.
 _MIN_RANKED_ROWS = {Storage.MEMORY: 20_000, Storage.DISK: 5000}
 
@@ -83,7 +85,8 @@ class QueryJoins:
         keys = list_pattern_keys(query, self.contexts)
         if not keys:
             return None
-        return NeededFigures(keys, query.default_graphs, query.named_graphs, self._parsed.prologue)
+        limits = () if query.limit is None or query.order_by else tuple(filter(None, (query.limit, query.offset)))
+        return NeededFigures(keys, query.default_graphs, query.named_graphs, self._parsed.prologue, limits)
 
     def _has_join(self) -> bool:
         """Check whether the query has more than one operand. A property path counts as a join of its own."""
@@ -98,27 +101,32 @@ class QueryJoins:
                     operand_count += 1
         return operand_count > 1
 
-    def plan(self, figures: Mapping[PatternKey, Figures] | None, *, marks_scans: bool = False) -> list[GroupPlan]:
+    def plan(
+        self, figures: Mapping[PatternKey, Figures] | None, wanted_rows: float, *, marks_scans: bool = False
+    ) -> list[GroupPlan]:
         """Plan the query, and return the plans of the outermost groups that are to be rewritten.
 
         `figures` has those that `list_needed_figures` asks for. With None, only a query with given variables or a
         transitive path is planned as a whole. In any other query, only the patterns of EXISTS are planned. If the
-        writer `marks_scans`, a query without a join gets its only possible plan.
+        writer `marks_scans`, a query without a join gets its only possible plan. The query reads no more than
+        `wanted_rows`, unless it must see all rows to sort or group them.
         """
         if not self._can_rewrite:
             return []
+        if self._query.form == "ASK" and self._query.offset is None:
+            wanted_rows = _WANTED_ROWS_OF_ASK
         planner = JoinPlanner(self._parsed, self.contexts, figures, merges_graphs=self._merges_graphs)
         try:
             needs_plan = self._given or has_transitive_path(self._query) or (marks_scans and not self._has_join())
             if figures is not None or (needs_plan and _can_plan(self._query)):
-                return planner.plan_query(self._given)
+                return planner.plan_query(self._given, wanted_rows)
             if not any(isinstance(node, tree.Exists) for node in self._nodes):
                 return []
             return [planner.plan_exists(group, bound) for group, bound in _find_exists(self._query, self._given)]
         except CannotPlan:
             if figures is None:
                 return []
-            return self.plan(None)  # the patterns of EXISTS alone may still have a plan
+            return self.plan(None, wanted_rows)  # the patterns of EXISTS alone may still have a plan
 
     def list_large_rankings(self, plans: Iterable[GroupPlan], storage: Storage) -> tuple[LargeRanking, ...]:
         """List each SELECT with ORDER BY and LIMIT that may sort many rows."""

@@ -2,7 +2,8 @@
 
 SPARQL evaluates an inner group on its own, and joins it afterwards. In a LATERAL, the group sees the outer solution
 from its start. That makes no difference to triple patterns. A FILTER, a BIND or an OPTIONAL gives the same results if
-the group has by then bound each outer variable that the element mentions.
+the group has by then bound each outer variable that the element mentions. So does a MINUS, if its own group is safe as
+well. A sub-SELECT can be looked up by its plain columns, which in a grouped one select whole groups.
 
 The planner asks `is_safe_in_lateral` before it chooses lookups. Where there is no plan, Oxigraph chooses lookups
 itself, and its own check overlooks the variables of an EXISTS and most of what is inside an OPTIONAL. So
@@ -12,7 +13,7 @@ itself, and its own check overlooks the variables of an EXISTS and most of what 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from itertools import chain, groupby
 
@@ -71,14 +72,53 @@ def is_safe_in_lateral(element: GroupElement, outer: AbstractSet[str]) -> bool:
                 return False  # the workaround for that path has a VALUES block; see the next case
             case Values(variables) if not outer.isdisjoint(variables):
                 return False  # Oxigraph refuses this in a LATERAL
-    if _needs_own_evaluation(element):
+    if not _can_pass_values(element, outer):
         return False
     return not any(_group_reads_outer_variables(group, element, outer) for group in list_inner_groups(element))
 
 
 def is_independent_of(group: GroupGraphPattern, outer: AbstractSet[str]) -> bool:
     """Check that the solutions of a group with values for `outer` are those that it has alone, and that fit them."""
-    return not _needs_own_evaluation(group) and not _group_reads_outer_variables(group, UnionPattern([group]), outer)
+    return _can_pass_values(group, outer) and not _group_reads_outer_variables(group, UnionPattern([group]), outer)
+
+
+def _can_pass_values(root: TreeNode, outer: AbstractSet[str]) -> bool:
+    """Check that values for `outer` only narrow each MINUS and sub-SELECT below a node, and repeat no side effect."""
+    for node in walk(root):
+        match node:
+            case Service():
+                return False
+            case Bind() if calls_volatile_function(node):
+                return False
+            case SubSelect(select) if not _can_look_up_select(node, select, outer):
+                return False
+            case GroupGraphPattern(elements) if not _can_narrow_minuses(elements, outer):
+                return False
+    return True
+
+
+def _can_look_up_select(node: SubSelect, select: Select, outer: AbstractSet[str]) -> bool:
+    if select.has_limit_or_offset or select.order_by or select.has_trailing_values or calls_volatile_function(select):
+        return False
+    # Oxigraph's optimizer would take a hidden variable for the outer one with the same name, so those count too.
+    shared = list_mentioned_variables(select) & outer
+    return (
+        bool(shared)  # otherwise each lookup would repeat the whole evaluation
+        and shared <= list_required_variables(node)
+        and not _group_reads_outer_variables(select.where, node, outer)
+    )
+
+
+def _can_narrow_minuses(elements: Sequence[GroupElement], outer: AbstractSet[str]) -> bool:
+    for position, element in enumerate(elements):
+        if isinstance(element, Minus):
+            # Oxigraph adds the outer row to both sides. That is harmless if those always share a variable anyway.
+            required = set[str]().union(*map(list_required_variables, elements[:position]))
+            if required.isdisjoint(list_required_variables(element.group_pattern)):
+                return False
+            if _group_reads_outer_variables(element.group_pattern, element, outer):
+                return False
+    return True
 
 
 def _has_absent_constant_path(group: GroupGraphPattern) -> bool:
@@ -121,7 +161,7 @@ def commutes(element: GroupElement) -> bool:
 
 
 def _needs_own_evaluation(root: TreeNode) -> bool:
-    """Check for a part whose results can change if it is evaluated for each outer row, whatever its variables are."""
+    """Check for a part that Oxigraph must not choose to evaluate for each outer row, whatever its variables are."""
     return any(
         isinstance(node, Minus | SubSelect | Service) or (isinstance(node, Bind) and calls_volatile_function(node))
         for node in walk(root)

@@ -7,19 +7,25 @@ components that add the fewest rows for their work come first.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from itertools import product
 from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.sparql.tree import Values
 
 from .conditions import Condition, Conditions, estimate_kept_share
+from .early_end import discount_work
 from .estimates import Bindings, Estimate, estimate_matches_per_row, join_bindings
+from .exists import estimate_passing_share
 from .operands import Element, Operand, list_variables, split_into_components
 from .plan import GroupPlan, JoinMethod, Stage
+from .seeds import FilterSeed
 
 _BEAM_WIDTH = 4  # the number of partial orders that the search keeps after each round
 _MAX_BEAM_WIDTH = 6  # including the orders that it keeps for their conditions
 # Lookups stream their rows, and a wrong estimate harms them less. So a hash join must be cheaper by this factor.
 _HASH_JOIN_PENALTY = 3
+# Without a condition, both halves of a join are read in full, also if one of them has far fewer rows than estimated.
+_MIN_GAIN_OF_HALVES = 8
 _WORK_OF_COMPARISON = 0.3  # of two rows in a hash join; an index lookup, or reading a quad, costs 1
 _WORK_OF_TEST = 1  # the work of testing one row against a condition
 # The estimates assume that each word of a list matches half of the rows. That overestimates the cost of a plan that
@@ -43,6 +49,9 @@ class PartialPlan(NamedTuple):
         work: The estimated index lookups and quads read of all stages.
         rows: The estimated number of rows after the last stage.
         applied_conditions: The conditions that those rows have passed, including the conditions of inner groups.
+        startup_work: The part of the work that precedes the first row.
+        read_share: The estimated share of the group's rows that its reader takes before it stops.
+        passing_share: The estimated share of the rows that pass each MINUS and NOT EXISTS, which `rows` ignores.
     """
 
     given: Bindings
@@ -54,11 +63,14 @@ class PartialPlan(NamedTuple):
     work: float = 0
     rows: float = 1
     applied_conditions: Conditions = frozenset()
+    startup_work: float = 0
+    read_share: float = 1
+    passing_share: float = 1
 
     @classmethod
-    def start(cls, given: Bindings, conditions: Conditions, *, can_hash: bool) -> PartialPlan:
+    def start(cls, given: Bindings, conditions: Conditions, *, can_hash: bool, read_share: float = 1) -> PartialPlan:
         """Return the plan of a group before its first stage."""
-        return cls(given, given, can_hash, conditions)
+        return cls(given, given, can_hash, conditions, read_share=read_share)
 
     def add_stage(self, stage: Stage, variables: frozenset[str], added: Estimate) -> PartialPlan:
         """Return a copy of the plan with another stage, which can bind `variables`.
@@ -82,8 +94,16 @@ class PartialPlan(NamedTuple):
             self.work + added.work,
             rows,
             applied,
+            self.startup_work + added.startup_work,
+            self.read_share,
+            self.passing_share,
         )
         return _apply_conditions(longer) if self.conditions else longer
+
+    def add_negation(self, stage: Stage, added: Estimate) -> PartialPlan:
+        """Return a copy of the plan with a stage that removes each row with a match. `added` is as for `add_stage`."""
+        longer = self.add_stage(stage, frozenset(), Estimate(added.work, 1, {}, startup_work=added.startup_work))
+        return longer._replace(passing_share=self.passing_share * estimate_passing_share(added.rows, is_negated=True))
 
     def finish_stages(self) -> tuple[Stage, ...]:
         """Return the stages of a complete plan, with only those early conditions after which the rows multiply."""
@@ -95,7 +115,7 @@ class PartialPlan(NamedTuple):
     def summarize(self) -> Estimate:
         """Return the estimate of one evaluation of the stages."""
         bindings = {name: self.bindings[name] for name in self.scope}
-        return Estimate(max(self.work, 1), self.rows, bindings, self.applied_conditions)
+        return Estimate(max(self.work, 1), self.rows, bindings, self.applied_conditions, self.startup_work)
 
     def estimate_work_of_lookups(self, lookup: Estimate) -> float:
         """Estimate the work of repeating the evaluation `lookup` for each row of the plan."""
@@ -113,13 +133,15 @@ class PartialPlan(NamedTuple):
         candidates_per_row = matches if has_key and self.can_hash else standalone.rows
         comparisons = max(self.rows, 1) * (1 + candidates_per_row)
         work = standalone.work + standalone.rows + _WORK_OF_COMPARISON * comparisons
-        return standalone._replace(work=work, rows=matches)
+        return standalone._replace(work=work, rows=matches, startup_work=standalone.work + standalone.rows)
 
     def prefers_hash_join(self, standalone: Estimate, lookup_work: float) -> bool:
         """Return whether a hash join with the right side `standalone` beats lookups that take `lookup_work` in all."""
         # Without a shared variable, each lookup would repeat the whole standalone evaluation, so no penalty applies.
         penalty = _HASH_JOIN_PENALTY if self._list_shared_variables(standalone) else 1
-        return penalty * self.estimate_hash_join(standalone).work < lookup_work
+        hash_join = self.estimate_hash_join(standalone)
+        hash_work = discount_work(hash_join.work, hash_join.startup_work, self.read_share)
+        return penalty * hash_work < lookup_work * self.read_share
 
     def _list_shared_variables(self, standalone: Estimate) -> list[str]:
         return [name for name in standalone.bindings if name in self.scope and name not in self.given]
@@ -212,7 +234,8 @@ def _try_hash_join(left: PartialPlan, right: PartialPlan, by_lookups: PartialPla
     work_of_tests = joined.work - left.work - hash_join.work  # for the conditions that need both sides
     if not right.stages or not left.prefers_hash_join(estimate, by_lookups.work - left.work - work_of_tests):
         return None
-    return by_lookups._replace(stages=joined.stages, work=joined.work)  # both methods give the same rows and bindings
+    # Both methods give the same rows and bindings.
+    return by_lookups._replace(stages=joined.stages, work=joined.work, startup_work=joined.startup_work)
 
 
 def _order_component(plan: PartialPlan, operands: list[Operand], join: JoinFunction) -> PartialPlan:
@@ -238,28 +261,38 @@ def _order_component(plan: PartialPlan, operands: list[Operand], join: JoinFunct
     (best,) = plans.values()  # after the last round, the only key is the set of all positions
     if plan.stages:
         return best  # each order begins with those stages, so no two can be joined
-    return min([best, *_join_halves(partial_orders, best, len(operands))], key=estimate_cost)
+    return min([best, *_join_halves(partial_orders, best, operands)], key=estimate_cost)
 
 
 def _join_halves(
-    orders: dict[frozenset[int], PartialPlan], best: PartialPlan, operand_count: int
+    orders: dict[frozenset[int], PartialPlan], best: PartialPlan, operands: list[Operand]
 ) -> Iterator[PartialPlan]:
     """Yield the hash joins of two partial orders that are cheaper than the `best` order.
 
-    One half of each join has applied a condition, and the other half has all the remaining operands.
-    Such a join is cheap whether the condition keeps few rows or all, and also if the other half has a condition too.
+    If one half has applied a condition, such a join is cheap whether that keeps few rows or all. It also helps if the
+    halves meet in a value that many quads share, which lookups from either side would all read.
     """
-    all_positions = frozenset(range(operand_count))
-    for positions, filtered in orders.items():
-        if not filtered.applied_conditions:
+    all_positions = frozenset(range(len(operands)))
+    seeds = frozenset(position for position, operand in enumerate(operands) if _can_repeat(operand))
+    for (positions, filtered), shared in product(orders.items(), {frozenset[int](), seeds}):
+        rest = orders.get((all_positions - positions) | shared)
+        # The rest is evaluated in full even if hardly any row passes a condition, so it must be the cheaper half.
+        if rest is None or not rest.stages or rest.work > filtered.work:
             continue
-        rest = orders.get(all_positions - positions)
-        # The rest is evaluated in full even if hardly any row passes the condition, so it must be the cheaper half.
-        if rest is None or rest.work > filtered.work:
+        least_work = filtered.work + rest.work + best.rows
+        if not filtered.applied_conditions and _MIN_GAIN_OF_HALVES * least_work > best.work:
             continue
         if joined := _try_hash_join(filtered, rest, best):
             # Oxigraph stores the left side and streams the right one, which a LIMIT can then stop early.
             yield joined._replace(stages=(*rest.stages, Stage(list(filtered.stages), JoinMethod.HASH_JOIN)))
+
+
+def _can_repeat(operand: Operand) -> bool:
+    """Check that an operand only lists different constants, so that both halves of a join may start from it."""
+    match operand:
+        case FilterSeed() | Element(Values(rows=[_])):
+            return True
+    return False
 
 
 def _select_beam(candidates: dict[frozenset[int], PartialPlan]) -> dict[frozenset[int], PartialPlan]:
@@ -279,4 +312,5 @@ def _select_beam(candidates: dict[frozenset[int], PartialPlan]) -> dict[frozense
 
 def estimate_cost(plan: PartialPlan) -> float:
     """Estimate the cost by which partial plans are compared."""
-    return plan.work + plan.rows  # each row will need at least one more lookup
+    # Each row will need at least one more lookup.
+    return discount_work(plan.work, plan.startup_work, plan.read_share) + plan.rows * plan.read_share

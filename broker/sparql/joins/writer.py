@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import pairwise
 
 from triplewire.broker.sparql import tree
@@ -20,10 +21,9 @@ from triplewire.broker.sparql.workarounds.datasets import BasicGraphPatternRewri
 from triplewire.broker.sparql.workarounds.patterns import GroupContext
 
 from .conditions import Conditions, list_selective_tests
-from .exists import JoinedExists
 from .figures import Storage
-from .operands import Element, Operand, Pattern
-from .plan import GroupPlan, JoinMethod, Stage, index_plans
+from .operands import Element, JoinedExists, Operand, Pattern
+from .plan import GroupPlan, JoinMethod, Stage, index_plans, list_operands
 from .scopes import find_barriers
 from .seeds import FilterSeed
 
@@ -58,6 +58,7 @@ class PlanWriter:
         self._pattern_rewriter = pattern_rewriter
         self._plan_by_offset = index_plans(plans)
         self._joins_by_exists = dict(_list_joined_exists(self._plan_by_offset.values()))
+        self._exists_operands = set(_list_exists_operands(self._plan_by_offset.values()))
         self._exists_texts: dict[tree.Exists, str] = {}
         self._flag_names = unused_variable_names("triplewire_exists", parsed.variable_names())
         self._barrier_positions_by_offset: dict[int, set[int]] = defaultdict(set)
@@ -81,7 +82,10 @@ class PlanWriter:
             self._write_barriers(group, positions)
 
     def write_exists(self, node: tree.Exists, context: GroupContext) -> None:
-        """Replace an EXISTS that is joined with a test of its flag. Call this after all edits inside it."""
+        """Replace an EXISTS that is joined with `true` or a test of its flag. Call this after all edits inside it."""
+        if node in self._exists_operands:
+            self._exists_texts[node] = self._rewriter.text_of(node.group_pattern)
+            self._rewriter.replace_expression(node, "true")
         if (entry := self._joins_by_exists.get(node)) is None:
             return
         joined, where = entry
@@ -145,6 +149,11 @@ class PlanWriter:
         match stage.method, stage.operand:
             case JoinMethod.NOT_EXISTS, Element(tree.OptionalPattern(group)):
                 return f"FILTER NOT EXISTS {self._rewriter.text_of(group)}"
+            case JoinMethod.NOT_EXISTS, Element(tree.Minus(group)):
+                # A FILTER of the group itself would also see the variables of later stages.
+                return f"LATERAL {{ FILTER NOT EXISTS {self._rewriter.text_of(group)} }}"
+            case JoinMethod.EXISTS, JoinedExists(node):
+                return f"LATERAL {{ FILTER EXISTS {self._exists_texts[node]} }}"
             case JoinMethod.HASH_JOIN, Element(tree.OptionalPattern(group)) as optional:
                 if stage.inner_plans[0].stages:
                     self._rewriter.enclose_content(group, "", _BARRIER)
@@ -152,22 +161,26 @@ class PlanWriter:
         if isinstance(stage.operand, list):
             text = " ".join(map(self._format_stage, stage.operand))
         else:
-            text = self._format_operand(stage.operand, stage.known_variables)
+            text = self._format_operand(stage.operand, stage)
         if stage.method is JoinMethod.HASH_JOIN:
             return f"{_BARRIER} {{ {text} {_BARRIER} }}"  # the first barrier ends the left side
         if stage.method is JoinMethod.LOOKUPS:
             return f"LATERAL {{ {text} }}"
         return text
 
-    def _format_operand(self, operand: Operand, known_variables: Collection[str]) -> str:
+    def _format_operand(self, operand: Operand, stage: Stage) -> str:
         if isinstance(operand, FilterSeed):
             return operand.format_values()
+        if isinstance(operand, JoinedExists):
+            columns = " ".join(f"?{name}" for name in sorted(operand.variables))
+            return f"{{ SELECT DISTINCT {columns} {self._exists_texts[operand.node]} }}"
         if not isinstance(operand, Pattern):
             return self._get_text(operand)
+        triple = _reverse_search(operand.triple) if stage.is_backward else operand.triple
         text = self._pattern_rewriter.format_single_pattern(
-            operand.triple, operand.group, self._variable_by_blank_node.__getitem__
+            triple, operand.group, self._variable_by_blank_node.__getitem__
         )
-        text = self._mark_graph_scan(operand, text, known_variables)
+        text = self._mark_graph_scan(operand, text, stage.known_variables)
         if not operand.needs_graph_keyword:
             return text
         name = operand.graph_name
@@ -188,6 +201,18 @@ class PlanWriter:
 
     def _get_text(self, element: Element) -> str:
         return self._rewriter.text_between(*element.span)
+
+
+def _reverse_search(triple: tree.Triple) -> tree.Triple:
+    """Turn `?a :p+ ?b` into `?b (^:p)+ ?a`, because Oxigraph starts at the subject if it knows both ends."""
+    subject, path, object_ = triple
+    assert isinstance(path, tree.RepeatedPath)
+    return object_, replace(path, path=tree.InversePath(path.path)), subject
+
+
+def _list_exists_operands(plans: Iterable[GroupPlan]) -> Iterator[tree.Exists]:
+    for plan in plans:
+        yield from (operand.node for operand in list_operands(plan.stages) if isinstance(operand, JoinedExists))
 
 
 def _list_joined_exists(

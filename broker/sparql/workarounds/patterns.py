@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import groupby
+from operator import attrgetter
 from typing import NamedTuple
 
 from triplewire.broker.sparql.parser import SparqlTextRewriter
@@ -140,21 +142,23 @@ def format_triple(triple: Triple, format_blank_node: Callable[[str], str]) -> st
         return format_blank_node(node) if node.startswith("_:") else f"?{node}"
 
     subject, path, object_ = triple
-    return f"{format_node(subject)} {_format_path(path)} {format_node(object_)}"
+    return f"{format_node(subject)} {format_path(path)} {format_node(object_)}"
 
 
-def _format_path(path: PropertyPath) -> str:
+def format_path(path: PropertyPath, format_iri: Callable[[Constant], str] = attrgetter("text")) -> str:
+    """Write a property path, in brackets unless it is one predicate."""
+    format_part = partial(format_path, format_iri=format_iri)
     match path:
         case PredicatePath(predicate):
-            return f"?{predicate}" if isinstance(predicate, str) else predicate.text
+            return f"?{predicate}" if isinstance(predicate, str) else format_iri(predicate)
         case InversePath(inner):
-            return f"( ^ {_format_path(inner)} )"
+            return f"( ^ {format_part(inner)} )"
         case SequencePath(steps):
-            return f"( {' / '.join(map(_format_path, steps))} )"
+            return f"( {' / '.join(map(format_part, steps))} )"
         case AlternativePath(paths):
-            return f"( {' | '.join(map(_format_path, paths))} )"
+            return f"( {' | '.join(map(format_part, paths))} )"
         case RepeatedPath(inner, allows_zero_length, is_transitive):
-            return f"( {_format_path(inner)} {('*' if allows_zero_length else '+') if is_transitive else '?'} )"
+            return f"( {format_part(inner)} {('*' if allows_zero_length else '+') if is_transitive else '?'} )"
         case NegatedPropertySet(forward, inverse):
-            members = [predicate.text for predicate in forward] + [f"^ {predicate.text}" for predicate in inverse]
+            members = [*map(format_iri, forward), *(f"^ {format_iri(predicate)}" for predicate in inverse)]
             return f"( ! ( {' | '.join(members)} ) )"

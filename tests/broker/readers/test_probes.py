@@ -41,6 +41,32 @@ def test_constant_is_counted_by_its_value_up_to_the_limit():
     assert counts == [MAX_TERM_COUNT, 40, 0, 0]
 
 
+def measure_path(store, graphs=DEFAULT, subject=None, object_=None):
+    (measurement,) = run_probes(store, [Probe(graphs, subject, "( <urn:p> )", object_, hop_predicates=("<urn:p>",))])
+    return measurement.figures
+
+
+@pytest.mark.parametrize("create_node", [BlankNode, lambda name: NamedNode(f"urn:{name}")])
+@pytest.mark.parametrize("graphs", [GraphSet(frozenset({G})), GraphSet(None, is_named=True)])
+def test_path_is_searched_in_both_directions_and_only_in_its_graphs(create_node, graphs):
+    nodes = [NamedNode("urn:top"), *(create_node(f"n{number}") for number in range(1, 85))]
+    store = Store()
+    store.extend(Quad(nodes[number], P, nodes[(number - 1) // 4], G) for number in range(1, 85))
+    store.add(Quad(nodes[0], P, NamedNode("urn:hidden")))
+    size, upward, downward, _ = measure_path(store, graphs)
+    assert size == 84
+    assert upward < 4 < downward
+    assert measure_path(store, graphs, object_="<urn:top>").size == 84
+    assert measure_path(store, graphs, subject="<urn:top>").size == 0
+
+
+@pytest.mark.parametrize("width", [1, 50])
+def test_search_of_a_long_or_wide_path_is_cut_short(width):
+    store = Store()
+    store.extend(Quad(NamedNode(f"urn:{n // width}"), P, NamedNode(f"urn:{n + 1}")) for n in range(2 * MAX_TERM_COUNT))
+    assert measure_path(store, subject="<urn:0>").size == MAX_TERM_COUNT
+
+
 def test_probe_reads_only_its_graphs():
     store = Store()
     for graph, count in ((None, 1), (G, 10), (H, 100)):

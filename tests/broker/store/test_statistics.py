@@ -70,6 +70,16 @@ def test_figures_serve_until_a_doubled_predicate_is_probed_again(data):
     assert data.probe() == 512
 
 
+@pytest.mark.parametrize("predicate", ["urn:p", "urn:q"])
+def test_path_is_probed_again_after_writes_of_any_of_its_predicates(data, predicate):
+    path = PREDICATE._replace(predicate="( <urn:p> | <urn:q> )", hop_predicates=("<urn:p>", "<urn:q>"))
+    assert data.probe(path) == 256
+    data.write(create_quads(range(256, 512), predicate="urn:other"))
+    assert not data.read(path).due_probes
+    data.write(create_quads(range(256, 512), predicate=predicate))
+    assert data.probe(path) == 512
+
+
 def test_figures_are_dropped_after_a_far_larger_growth(data):
     data.write(create_quads(range(256, 4096)))
     assert data.read().figures is None
