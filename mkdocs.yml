@@ -103,6 +103,7 @@ nav:
       - use/on-call.md
       - use/summaries.md
       - use/inference.md
+      - use/owl.md
       - use/networks.md
       - use/validation.md
       - use/web-interface.md

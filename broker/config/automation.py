@@ -14,7 +14,7 @@ from .schema import PositiveInt
 class InferenceConfig:
     """Settings of inference. Without `rules`, nothing is inferred."""
 
-    rules: Annotated[tuple[str, ...], NamesFiles(keywords=("rdfs-plus",))] = ()
+    rules: Annotated[tuple[str, ...], NamesFiles(keywords=("rdfs-plus", "owl-rl"))] = ()
     graphs: tuple[str, ...] = ()
     reveals: tuple[str, ...] = ()
     max_triples: PositiveInt = 1_000_000

@@ -5,6 +5,7 @@ Start reading at reasoner.py, which the store calls. A broker without rules does
 | module | job |
 |---|---|
 | `rules` | Reads and checks rule files. |
+| `owl_rl` | Hides the intermediate steps of the built-in rule set `owl-rl`. |
 | `clauses` | The form in which rules are evaluated. |
 | `translation` | Turns a rule's syntax tree into clauses. |
 | `paths` | Turns property paths into the items of clauses. |

@@ -22,12 +22,13 @@ from triplewire.broker.sparql.validation import check_syntax
 
 from .clauses import Atom, Clause, Rule, is_variable
 from .facts import AUXILIARY_PREFIX, FactSet, is_auxiliary, parse_term
+from .owl_rl import OWL_RL, complete_owl_rules
 from .paths import MAX_BRANCHES, TooManyBranchesError
 from .recursions import CycleError
 from .strata import Dependencies
 from .translation import InvalidRuleError, RuleTranslator
 
-_BUILT_IN_RULE_SET = "rdfs-plus"
+_RDFS_PLUS = "rdfs-plus"
 _REMEDY_BY_UNSUPPORTED_KEYWORD = {
     **dict.fromkeys(("GRAPH", "FROM"), "a rule applies to the default graph, and to each graph in inference.graphs"),
     **dict.fromkeys(("SERVICE", "LATERAL"), "use a subscription"),
@@ -63,9 +64,11 @@ class RuleSet:
             raise ConfigError(str(error)) from None
         self.clauses = self.dependencies.clauses
         self.strata = self.dependencies.strata
-        built_in = {clause for rule in rules_by_source.get(_BUILT_IN_RULE_SET, ()) for clause in rule.clauses}
+        built_in = {clause for rule in rules_by_source.get(_RDFS_PLUS, ()) for clause in rule.clauses}
         own_clauses = [clause for clause in self.clauses if clause not in built_in]
-        self.needs_memory_state = bool(self.strata) or any(map(self.dependencies.is_recursive, own_clauses))
+        self.needs_memory_state = (
+            bool(self.strata) or OWL_RL in rules_by_source or any(map(self.dependencies.is_recursive, own_clauses))
+        )
 
     @property
     def signatures(self) -> list[list[list[list[str]]]]:
@@ -90,7 +93,10 @@ def load_rules(sources: Iterable[str], sparql: SparqlConfig, limits: LimitsConfi
     def translate(*, has_outer_roots: bool) -> dict[str, list[Rule]]:
         new_predicates = (f"{AUXILIARY_PREFIX}{number}" for number in count())
         build = partial(_build_rule, new_predicates=new_predicates, has_outer_roots=has_outer_roots)
-        return {source: list(_parse_rules(source, text, sparql, limits, build)) for source, text in texts.items()}
+        rules = {source: list(_parse_rules(source, text, sparql, limits, build)) for source, text in texts.items()}
+        if OWL_RL in rules:
+            rules[OWL_RL] = complete_owl_rules(rules[OWL_RL], texts[OWL_RL])
+        return rules
 
     rules_by_source = translate(has_outer_roots=True)
     try:
@@ -100,14 +106,14 @@ def load_rules(sources: Iterable[str], sparql: SparqlConfig, limits: LimitsConfi
 
 
 def _read_rule_source(source: str) -> str:
-    if source == _BUILT_IN_RULE_SET:
+    if source in (_RDFS_PLUS, OWL_RL):
         return files(__package__).joinpath(f"{source}.rq").read_text(encoding="utf-8")
     try:
         return decode_text(Path(source).read_bytes())
     except (OSError, ValueError) as error:
         raise InvalidSetting(
             "inference.rules",
-            f'cannot read {source}: {error}; name a file of CONSTRUCT queries, or "{_BUILT_IN_RULE_SET}"',
+            f'cannot read {source}: {error}; name a file of CONSTRUCT queries, "{_RDFS_PLUS}" or "{OWL_RL}"',
         ) from error
 
 

@@ -1,0 +1,72 @@
+"""The intermediate steps of the built-in rule set `owl-rl`, and the names of its rules.
+
+The rules of OWL 2 RL that read a list need intermediate results. `owl-rl.rq` writes them as triples whose predicates
+are in the namespace `step:`. Here those become auxiliary predicates, like those of a path. So their facts are not
+stored, no query or other rule sees them, and a proof shows the triples that they rest on in their place.
+
+Some steps relate three things, so one of their terms is a *pair*. The patterns `?pair step:left ?a ; step:right ?b`
+match no facts. They compute the pair from its halves, or the halves from the pair, whichever a join knows first. Only
+the right half can be a pair itself.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+
+from .clauses import Atom, Clause, Compute, Item, Rule
+from .expressions import Arguments, Packing, pack_terms, unpack_terms
+from .facts import AUXILIARY_PREFIX
+
+OWL_RL = "owl-rl"
+
+_STEP_PREFIX = "<urn:triplewire:step:"
+_LEFT = f"{_STEP_PREFIX}left>"
+_RIGHT = f"{_STEP_PREFIX}right>"
+_RULE_NAME_REGEX = re.compile(r"^# ([^:\n]+).*\nCONSTRUCT", re.MULTILINE)
+
+
+@dataclass(frozen=True, slots=True)
+class _Half:
+    """The `Function` that takes the terms from `start` to `end` from its packed argument."""
+
+    start: int
+    end: int | None
+
+    def evaluate(self, rows: Collection[Arguments]) -> dict[Arguments, str]:
+        return {row: pack_terms(unpack_terms(row[0])[self.start : self.end]) for row in rows}
+
+
+def complete_owl_rules(rules: Sequence[Rule], text: str) -> list[Rule]:
+    """Return the rules that were read from `text` with auxiliary steps, and with the W3C's names as their locations."""
+    return [
+        rule._replace(clauses=[_complete_clause(clause, name) for clause in rule.clauses])
+        for rule, name in zip(rules, _RULE_NAME_REGEX.findall(text), strict=True)
+    ]
+
+
+def _complete_clause(clause: Clause, name: str) -> Clause:
+    head = tuple(map(_hide_step, clause.head))
+    return replace(clause, location=f"{OWL_RL}, {name}", head=head, items=tuple(_complete_items(clause)))
+
+
+def _complete_items(clause: Clause) -> Iterator[Item]:
+    right_halves = {atom.subject: atom.object_ for atom in clause.atoms if atom.predicate == _RIGHT}
+    for item in clause.items:
+        if not isinstance(item, Atom):
+            yield item
+        elif item.predicate == _LEFT:
+            pair, _, left = item
+            right = right_halves[pair]
+            yield Compute(Packing(), (left, right), pair, may_fail=False)
+            yield Compute(_Half(0, 1), (pair,), left, may_fail=False)
+            yield Compute(_Half(1, None), (pair,), right, may_fail=False)
+        elif item.predicate != _RIGHT:
+            yield _hide_step(item)
+
+
+def _hide_step(atom: Atom) -> Atom:
+    if atom.predicate.startswith(_STEP_PREFIX):
+        return atom._replace(predicate=AUXILIARY_PREFIX + atom.predicate)
+    return atom
