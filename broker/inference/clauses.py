@@ -11,8 +11,10 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple, TypeAlias
 
-from .expressions import Function, unpack_terms
+from .expressions import Function
 from .facts import Fact, Lookup, is_auxiliary
+
+PACK_SEPARATOR = "\t"  # N-Triples escapes it within a term
 
 
 def is_variable(term: str) -> bool:
@@ -93,7 +95,24 @@ class Asserted:
         return self.terms
 
 
-Item: TypeAlias = Atom | Same | Compute | Exists | Asserted
+@dataclass(frozen=True, slots=True)
+class Pack:
+    """Several terms that are joined into one, `target`, for an auxiliary fact. Either side gives the other its values.
+
+    Only the last argument may contain the separator.
+    """
+
+    arguments: tuple[str, ...]
+    target: str
+    separator: str = PACK_SEPARATOR
+
+    @property
+    def terms(self) -> tuple[str, ...]:
+        """The arguments and the target."""
+        return *self.arguments, self.target
+
+
+Item: TypeAlias = Atom | Same | Compute | Exists | Asserted | Pack
 
 
 class Aggregate(NamedTuple):
@@ -110,10 +129,12 @@ class Total:
 
     Attributes:
         key_predicates: If the groups have several keys, the auxiliary predicates that link a group to those.
+        member_predicate: The auxiliary predicate that links a group to its members.
     """
 
     aggregates: tuple[Aggregate, ...]
     key_predicates: tuple[str, ...]
+    member_predicate: str
 
     @cached_property
     def predicates(self) -> tuple[str, ...]:
@@ -122,7 +143,7 @@ class Total:
 
     def get_anchor(self, group: str) -> str:
         """Return the resource that a group is about, which is its first key."""
-        return unpack_terms(group)[0] if self.key_predicates else group
+        return group.partition(PACK_SEPARATOR)[0] if self.key_predicates else group
 
 
 class Membership(NamedTuple):
@@ -146,7 +167,7 @@ class Clause:
     Attributes:
         location: The rule's file and line.
         selection_size: How many items at the beginning only select where a path starts, and so belong into no proof.
-        membership: If it is set, the solutions imply nothing by themselves, and `head` has the patterns of their group.
+        membership: If it is set, the solutions are the members of groups, and `head` has the patterns of a group.
         breaks_cycles: Whether its negations and totals on a cycle read only asserted triples (`defaults.py`).
     """
 

@@ -41,7 +41,6 @@ from triplewire.broker.journal.line_sets import split_into_batches
 
 from .budget import Budget
 from .clauses import Atom, Clause, Total, can_unify, is_variable
-from .expressions import pack_terms
 from .facts import Fact, Lookup, group_by_predicate, is_auxiliary, is_legal, is_storable
 from .graphs import FIRST_PAGE_FACTS, UNKNOWN_RANK, FactSource
 from .index import RANKS_PER_STRATUM, ClauseJoin, PendingIndex
@@ -360,8 +359,10 @@ class ClosureComputation:
         self._index.add(predicate, facts)
         if self._index.find_joins(predicate).forward:  # a schema that comes later finds these facts in the graph
             self._get_tasks(rank + 1).new_facts.setdefault(predicate, []).extend(facts)
-        if self._groups is not None and (recursion := self._index.stored.recursions_by_link.get(predicate)):
-            self._groups.add_links(recursion, facts)
+        if self._groups is not None:
+            self._watch_members(predicate, facts)
+            if recursion := self._index.stored.recursions_by_link.get(predicate):
+                self._groups.add_links(recursion, facts)
 
     def _watch_negations(self, changed: Iterable[Fact], *, are_asserted: bool) -> None:
         """Schedule the keys for facts that have just been added or are about to be removed."""
@@ -418,9 +419,6 @@ class ClosureComputation:
     def _add_results(self, join: ClauseJoin, starts: Iterable[tuple[str, ...]], current_rank: int) -> None:
         """Add the missing results of a join, or make them candidates if their premises may still be removed."""
         self._budget.clause = join.clause
-        if join.clause.membership:
-            self._schedule_groups(join.clause.membership.total, join, starts)
-            return
         ranks: dict[Fact, int] = {}
         for result, rows in join.exact.solve(starts, self._search):
             for atom, get_fact in zip(join.clause.head, result.output_getters, strict=True):
@@ -463,17 +461,16 @@ class ClosureComputation:
 
     # --- totals -----------------------------------------------------------------------------------------------------
 
-    def _schedule_groups(self, total: Total, join: ClauseJoin, starts: Iterable[tuple[str, ...]]) -> None:
-        """Let the groups wait that have a solution of a join as a member, or may have had one."""
-        assert self._groups is not None
-        for result, rows in join.relaxed.solve(starts, self._search):
-            self._groups.add(total, map(pack_terms, set(map(result.output_getters[0], rows))))
+    def _watch_members(self, predicate: str, facts: Iterable[Fact]) -> None:
+        """Let the groups of some facts wait, if the facts are members."""
+        if self._groups is not None and (total := self._index.stored.totals_by_member_predicate.get(predicate)):
+            self._groups.add(total, [fact[0] for fact in facts])
 
     def _evaluate_groups(self, total: Total, groups: list[str], rank: int) -> None:
         """Replace the facts of some groups with those that their members give them now."""
-        joins = self._index.stored.totals[total]
-        self._budget.clause = joins.clauses[0]
-        old_facts, new_facts = joins.compare_facts(groups, self._search)
+        evaluator = self._index.stored.totals[total]
+        self._budget.clause = evaluator.clauses[0]
+        old_facts, new_facts = evaluator.compare_facts(groups, self._search)
         for fact in old_facts & new_facts:
             if self._get_rank(fact) != rank:
                 self._set_rank(fact, rank)
@@ -489,15 +486,14 @@ class ClosureComputation:
     def _suspect_results(self, join: ClauseJoin, starts: Iterable[tuple[str, ...]], min_rank: int) -> None:
         """Make suspects of a join's results from `min_rank` on. Those below it rest on other derivations."""
         self._budget.clause = join.clause
-        if join.clause.membership:
-            self._schedule_groups(join.clause.membership.total, join, starts)
-            return
         for result, rows in join.relaxed.solve(starts, self._search):
             for get_fact in result.output_getters:
                 for fact in filter(is_legal, set(map(get_fact, rows))):
                     if (rank := self._get_rank(fact)) >= min_rank:
                         self._get_tasks(rank).suspects.add(fact)
                         self._doubtful_ranks.add(rank)
+                    elif join.clause.membership:  # a named graph cannot remove it from the default graph
+                        self._watch_members(fact[1], [fact])
 
     def _check_suspects(self, suspects: Collection[Fact], rank: int) -> None:
         self._budget.count_steps(len(suspects))
@@ -520,6 +516,7 @@ class ClosureComputation:
                     self._suspect_results(join, starts, rank if rank == UNKNOWN_RANK else rank + 1)
             if is_auxiliary(predicate):
                 self._budget.pair_count -= len(group)
+                self._watch_members(predicate, group)
         self._watch_negations(facts, are_asserted=not rank)
         # Only now, because a derivation can have several of these facts as its premises.
         for predicate, group in groups.items():

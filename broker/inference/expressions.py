@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import logging
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
 from typing import Protocol, TypeAlias
 
 from pyoxigraph import Literal, NamedNode, Quad
@@ -51,36 +50,6 @@ class Function(Protocol):
 
     def evaluate(self, rows: Collection[Arguments]) -> dict[Arguments, str]:
         """Return the value for each row of arguments, which is `UNBOUND` where the function fails."""
-
-
-def pack_terms(terms: Sequence[str]) -> str:
-    """Return several terms as one term of an auxiliary fact. N-Triples escapes the tabs within a term."""
-    return "\t".join(terms)
-
-
-def unpack_terms(text: str) -> list[str]:
-    """Return the one or more terms that `pack_terms` was given."""
-    return text.split("\t")
-
-
-@dataclass(frozen=True, slots=True)
-class Packing:
-    """The `Function` that packs its arguments."""
-
-    def evaluate(self, rows: Collection[Arguments]) -> dict[Arguments, str]:
-        """Implement `Function`."""
-        return {row: pack_terms(row) for row in rows}
-
-
-@dataclass(frozen=True, slots=True)
-class PackedTerm:
-    """The `Function` that takes the term at `position` from its packed argument."""
-
-    position: int
-
-    def evaluate(self, rows: Collection[Arguments]) -> dict[Arguments, str]:
-        """Implement `Function`."""
-        return {row: unpack_terms(row[0])[self.position] for row in rows}
 
 
 class RuleExpression:

@@ -7,7 +7,7 @@ mention costs one dictionary lookup. All graphs share the index, so a guard coun
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import NamedTuple
@@ -22,7 +22,6 @@ from .clauses import (
     Asserted,
     Atom,
     Clause,
-    Compute,
     Exists,
     Item,
     Total,
@@ -38,7 +37,7 @@ from .joins import Join, Search
 from .new_nodes import split_at_new_nodes
 from .possible_results import LookupSet
 from .rules import RuleSet
-from .totals import TotalJoins
+from .totals import TotalEvaluator, build_member_clause
 
 # The ranks of one stratum. No chain of derivations that fits into memory is this long.
 RANKS_PER_STRATUM = 1 << 32
@@ -50,8 +49,6 @@ _MAX_QUADS_INVALIDATED_ONE_BY_ONE = 5000
 class ClauseJoin:
     """The solutions of a clause's `items` for given values of the terms in `start`, as facts of the clause's head.
 
-    For the members of a total, the only output is the keys of their group.
-
     Attributes:
         min_rank: The lowest rank of a fact that the clause derives.
         exact: The join for the solutions that hold.
@@ -62,10 +59,7 @@ class ClauseJoin:
     def __init__(self, clause: _PreparedClause, start: Sequence[str], items: Sequence[Item]) -> None:
         self.clause = clause.clause
         self.min_rank = clause.min_rank
-        head: Sequence[Sequence[str]] = self.clause.head
-        if membership := self.clause.membership:
-            head = [membership.keys]
-            items = _drop_unused_values(items, {*start, *membership.keys})
+        head = self.clause.head
         self.exact = Join(start, items, head, clause.inferable_atoms)
         has_tests = any(isinstance(item, Exists) for item in items)
         self.relaxed = Join(start, items, head, is_relaxed=True) if has_tests else self.exact
@@ -74,16 +68,6 @@ class ClauseJoin:
     def select_starts(self, facts: list[Fact]) -> list[Fact]:
         """Leave out the facts that have another object than the start. This is far cheaper than to begin the join."""
         return facts if self.start_object is None else [fact for fact in facts if fact[2] == self.start_object]
-
-
-def _drop_unused_values(items: Sequence[Item], needed: set[str]) -> list[Item]:
-    """Leave out the expressions that rule out no solution, and whose values nothing else uses."""
-    counts = Counter([*needed, *(term for item in items for term in item.terms)])
-    return [
-        item
-        for item in items
-        if not (isinstance(item, Compute) and item.may_fail and is_variable(item.target) and counts[item.target] == 1)
-    ]
 
 
 class NegationWatch:
@@ -139,6 +123,11 @@ class _Entry(NamedTuple):
     guards: Sequence[Atom] = ()
 
 
+def _list_evaluated_parts(clause: Clause) -> list[Clause]:
+    """Return the clauses that are evaluated for one, with the auxiliary facts for its members or its new nodes."""
+    return [build_member_clause(clause, clause.membership)] if clause.membership else split_at_new_nodes(clause)
+
+
 class RuleIndex:
     """The joins of some rules, by predicate. Call `invalidate` after every write of the store.
 
@@ -148,6 +137,7 @@ class RuleIndex:
         full_joins: For each clause, the join that finds all its solutions.
         totals: The evaluation of each total.
         totals_by_predicate: The total for the predicate of each of its facts.
+        totals_by_member_predicate: The total for the predicate of its members.
         recursions_by_link: The recursion for the predicate of each of its links.
         has_asserted_tests: Whether it can matter to a rule that an inferred triple becomes asserted.
     """
@@ -160,20 +150,23 @@ class RuleIndex:
         self.stored_graphs = StoredGraphs(get_store, selection, watched_predicates, rules.cells)
         self.full_joins: list[ClauseJoin] = []
         self._entries: list[_Entry] = []
-        parts = {part: rules.strata.get(clause, 0) for clause in rules.clauses for part in split_at_new_nodes(clause)}
+        parts = {
+            part: rules.strata.get(clause, 0) for clause in rules.clauses for part in _list_evaluated_parts(clause)
+        }
         # The rank of a total only orders the groups. Its results need no higher one, because they cannot support it.
-        results = LookupSet(atom.to_lookup() for clause in parts if not clause.membership for atom in clause.head)
+        results = LookupSet(atom.to_lookup() for clause in parts for atom in clause.head)
         member_clauses = defaultdict(list)
         for clause, stratum in parts.items():
             inferable = [atom for atom in clause.atoms if results.overlaps(atom.to_lookup())]
             self._add_joins(_PreparedClause(clause, stratum * RANKS_PER_STRATUM + 1, inferable))
             if clause.membership:
                 member_clauses[clause.membership.total].append(clause)
-        self.totals: dict[Total, TotalJoins] = {}
+        self.totals: dict[Total, TotalEvaluator] = {}
         for total, clauses in member_clauses.items():
             stratum = max(parts[clause] for clause in clauses)
-            self.totals[total] = TotalJoins(total, clauses, stratum * RANKS_PER_STRATUM + _FIRST_RANK_OF_GROUPS)
+            self.totals[total] = TotalEvaluator(total, clauses, stratum * RANKS_PER_STRATUM + _FIRST_RANK_OF_GROUPS)
         self.totals_by_predicate = {predicate: total for total in self.totals for predicate in total.predicates}
+        self.totals_by_member_predicate = {total.member_predicate: total for total in self.totals}
         recursions = rules.dependencies.recursions
         self.recursions_by_link = {predicate: each for each in recursions for predicate in each.link_targets}
         items = (item for clause in rules.clauses for item in iter_nested_items(clause.items))
@@ -188,7 +181,7 @@ class RuleIndex:
             if isinstance(atom, Atom):
                 join = ClauseJoin(prepared, atom, clause.items[:number] + clause.items[number + 1 :])
                 self._add_entry(PredicateJoins([join], [], []), atom, clause.atoms)
-        for atom in () if clause.membership else clause.head:
+        for atom in clause.head:
             self._add_entry(PredicateJoins([], [ClauseJoin(prepared, atom, clause.items)], []), atom, clause.atoms)
         for atom, neighbors in iter_negated_atoms(clause.items):
             self._add_entry(PredicateJoins([], [], [NegationWatch(prepared, atom, neighbors)]), atom, neighbors)

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from triplewire.broker.journal.line_sets import split_into_batches
 
-from .clauses import Asserted, Atom, Compute, Exists, Item, Same, is_variable
+from .clauses import Asserted, Atom, Compute, Exists, Item, Pack, Same, is_variable
 from .expressions import FALSE, TRUE
 from .facts import UNBOUND, Fact
 from .graphs import FIRST_PAGE_FACTS, PAGE_GROWTH_FACTOR
@@ -200,12 +200,16 @@ class Join:
         for item in layout.remaining:
             if isinstance(item, Same) and (item.terms[0] in known or item.terms[1] in known):
                 return self._build_equality(item, layout.finish(item))
+            if isinstance(item, Pack) and item.target in known:
+                next_layout = layout.finish(item).append(item.arguments, unchecked=item.arguments)
+                return _Unpacking(item, known[item.target], self.build_operator(next_layout))
         atoms = [item for item in layout.remaining if isinstance(item, Atom)]
-        for atom in atoms:
+        # The premises come first, because a suspect has usually lost one of those.
+        for atom in sorted(atoms, key=lambda atom: atom not in self.premises):
             if all(term in known for term in atom):
                 return _Match(atom, layout, self)
         for item in layout.remaining:
-            if isinstance(item, Compute | Exists | Asserted) and all(term in known for term in item.arguments):
+            if isinstance(item, Compute | Exists | Asserted | Pack) and all(term in known for term in item.arguments):
                 return self._build_test(item, layout.finish(item))
         if not atoms:
             assert not layout.remaining, "the translation gives each variable a value"
@@ -221,12 +225,14 @@ class Join:
         aliases = dict.fromkeys(item.terms, positions[0])
         return self.build_operator(layout._replace(positions={**layout.positions, **aliases}))
 
-    def _build_test(self, item: Compute | Exists | Asserted, layout: _Layout) -> _Operator:
+    def _build_test(self, item: Compute | Exists | Asserted | Pack, layout: _Layout) -> _Operator:
         if isinstance(item, Asserted):
             return _Assertion(layout.create_getter(item.terms), self.build_operator(layout))
         next_operator = self.build_operator(layout.append([item.target], unchecked=[item.target]))
         if isinstance(item, Compute):
             return _Computation(item, layout.create_getter(item.arguments), next_operator)
+        if isinstance(item, Pack):
+            return _Packing(item, layout.create_getter(item.arguments), next_operator)
         if self.is_relaxed:
             return _BothTruths(next_operator)
         return _Existence(item, layout.create_getter(item.arguments), next_operator)
@@ -360,6 +366,34 @@ class _Computation:
         if not self._item.may_fail:
             rows = [row for row in rows if row[-1] != UNBOUND]
         return _continue(self._next_operator, rows, search)
+
+
+class _Packing:
+    """An operator that appends several terms as one."""
+
+    def __init__(self, item: Pack, get_arguments: Callable[[Row], Any], next_operator: _Operator) -> None:
+        self._join_terms = item.separator.join
+        self._get_arguments = get_arguments
+        self._next_operator = next_operator
+
+    def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
+        packed_terms = map(self._join_terms, map(self._get_arguments, rows))
+        return self._next_operator.run([(*row, term) for row, term in zip(rows, packed_terms, strict=True)], search)
+
+
+class _Unpacking:
+    """An operator that appends the terms that are packed at a position, unless they are fewer than the item has."""
+
+    def __init__(self, item: Pack, position: int, next_operator: _Operator) -> None:
+        self._item = item
+        self._position = position
+        self._next_operator = next_operator
+
+    def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
+        position, separator, count = self._position, self._item.separator, len(self._item.arguments)
+        width = len(rows[0]) + count
+        rows = [(*row, *row[position].split(separator, count - 1)) for row in rows]
+        return _continue(self._next_operator, [row for row in rows if len(row) == width], search)
 
 
 class _Existence:

@@ -12,9 +12,9 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from hashlib import sha256
 
-from .clauses import Atom, Clause, Compute, Item, list_variables
-from .expressions import Arguments, PackedTerm, Packing
-from .facts import AUXILIARY_PREFIX
+from .clauses import Atom, Clause, Compute, Item, Pack
+from .expressions import Arguments
+from .facts import AUXILIARY_PREFIX, UNBOUND
 
 _SOLUTION = "?/solution"
 
@@ -35,8 +35,8 @@ def _hash(*texts: str) -> str:
 
 def build_node_items(rule_text: str, nodes: Mapping[str, int], variables: Collection[str]) -> tuple[Item, ...]:
     """Return items that bind new nodes for each solution of `variables`. `nodes` has each one's number in the rule."""
-    arguments = tuple(sorted(variables))
-    items: list[Item] = [Compute(Packing(), arguments, _SOLUTION, may_fail=True)]
+    arguments = tuple(sorted(variables)) or (UNBOUND,)
+    items: list[Item] = [Pack(arguments, _SOLUTION)]
     for node, number in nodes.items():
         items.append(Compute(_Labeling(_hash(rule_text, str(number), *arguments)), (_SOLUTION,), node, may_fail=False))
     return tuple(items)
@@ -56,16 +56,8 @@ def split_at_new_nodes(clause: Clause) -> list[Clause]:
     nodes = list_new_nodes(clause)
     if not nodes:
         return [clause]
-    (packing,) = [item for item in clause.items if isinstance(item, Compute) and item.target == _SOLUTION]
-    parts = [
-        Compute(PackedTerm(position), (_SOLUTION,), variable, may_fail=True)
-        for position, variable in enumerate(packing.arguments)
-    ]
+    (packing,) = [item for item in clause.items if isinstance(item, Pack) and item.target == _SOLUTION]
     links = [Atom(_SOLUTION, predicate, node) for node, predicate in nodes.items()]
     later_head = tuple(atom for atom in clause.head if not nodes.keys().isdisjoint(atom))
     first_head = (*links, *(atom for atom in clause.head if atom not in later_head))
-    needed_parts = [part for part in parts if part.target in list_variables(later_head)]
-    return [
-        replace(clause, head=first_head, items=(*clause.items, *parts)),
-        Clause(clause.location, later_head, (*links, *needed_parts)),
-    ]
+    return [replace(clause, head=first_head), Clause(clause.location, later_head, (*links, packing))]

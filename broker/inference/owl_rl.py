@@ -12,11 +12,10 @@ the right half can be a pair itself.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
-from .clauses import Atom, Clause, Compute, Item, Rule
-from .expressions import Arguments, Packing, pack_terms, unpack_terms
+from .clauses import Atom, Clause, Item, Pack, Rule
 from .facts import AUXILIARY_PREFIX
 
 OWL_RL = "owl-rl"
@@ -25,17 +24,6 @@ _STEP_PREFIX = "<urn:triplewire:step:"
 _LEFT = f"{_STEP_PREFIX}left>"
 _RIGHT = f"{_STEP_PREFIX}right>"
 _RULE_NAME_REGEX = re.compile(r"^# ([^:\n]+).*\nCONSTRUCT", re.MULTILINE)
-
-
-@dataclass(frozen=True, slots=True)
-class _Half:
-    """The `Function` that takes the terms from `start` to `end` from its packed argument."""
-
-    start: int
-    end: int | None
-
-    def evaluate(self, rows: Collection[Arguments]) -> dict[Arguments, str]:
-        return {row: pack_terms(unpack_terms(row[0])[self.start : self.end]) for row in rows}
 
 
 def complete_owl_rules(rules: Sequence[Rule], text: str) -> list[Rule]:
@@ -58,10 +46,7 @@ def _complete_items(clause: Clause) -> Iterator[Item]:
             yield item
         elif item.predicate == _LEFT:
             pair, _, left = item
-            right = right_halves[pair]
-            yield Compute(Packing(), (left, right), pair, may_fail=False)
-            yield Compute(_Half(0, 1), (pair,), left, may_fail=False)
-            yield Compute(_Half(1, None), (pair,), right, may_fail=False)
+            yield Pack((left, right_halves[pair]), pair)
         elif item.predicate != _RIGHT:
             yield _hide_step(item)
 

@@ -28,7 +28,7 @@ from .components import find_cycle, list_components
 from .facts import Fact
 from .joins import Search
 from .recursions import CycleError, Kind, Recursion
-from .totals import TotalJoins, find_group_facts
+from .totals import TotalEvaluator, find_group_facts
 
 _Place: TypeAlias = tuple[Kind, str]  # what a resource has in a recursion
 
@@ -38,7 +38,7 @@ _MAX_NAMED_RESOURCES = 20
 class PendingGroups:
     """The waiting groups of `totals`, in the graph of `search`."""
 
-    def __init__(self, totals: Mapping[Total, TotalJoins], recursions: Iterable[Recursion], search: Search) -> None:
+    def __init__(self, totals: Mapping[Total, TotalEvaluator], recursions: Iterable[Recursion], search: Search) -> None:
         self._totals = totals
         self._recursions = recursions
         self._search = search

@@ -52,7 +52,7 @@ class Prover:
 
     def __init__(self, index: RuleIndex, graphs: FixedGraphs, pacer: ProofPacer) -> None:
         self._select_joins = cache(index.select_joins)
-        self._totals = {predicate: joins for joins in index.totals.values() for predicate in joins.total.predicates}
+        self._totals = {predicate: index.totals[total] for predicate, total in index.totals_by_predicate.items()}
         self._default = graphs.default
         self._graph = graphs.graph
         self._graphs = graphs
@@ -153,8 +153,8 @@ class Prover:
         if (total := self._totals.get(fact[1])) is None:
             yield self._choose_derivation(fact)
             return
-        for clause, result, row in total.iter_members(fact[0], self._create_search(graph)):
-            yield _Derivation(0, result.list_premises(row), clause, result, row)
+        for member in sorted(total.list_members(fact[0], self._create_search(graph))):
+            yield next(self._iter_derivations(member, graph))[0]
 
     def _create_search(self, graph: FixedGraph) -> Search:
         count_steps = self._pacer.count_steps

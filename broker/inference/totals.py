@@ -1,32 +1,38 @@
 """The totals of a grouped sub-SELECT: their form as clauses, and their values.
 
-Theory of operation. Each branch of the sub-SELECT becomes a clause whose solutions are the *members* of groups. A group
-has an auxiliary fact for each aggregate, whose subject names the group. The rest of the rule reads those facts like any
-others. With one key, the name of a group is the key itself. Several keys are packed, and each has a fact of its own, so
-that a join can find the groups by any of them.
+Theory of operation. Each branch of the sub-SELECT becomes a clause that infers the *members* of groups. A member is an
+auxiliary fact. Its subject names the group, and its object packs the member's values for the aggregates, followed by
+the rest of its solution. A group is evaluated again from those facts when one has changed (`pending_groups.py`). So its
+values do not depend on the order in which the members came, and the store is read only for the members that change.
 
-A group is evaluated again as a whole when a member may have changed (`pending_groups.py`). Its facts therefore depend
-only on its members, and not on the order in which they came, and nothing else has to be kept.
+The result is another auxiliary fact for each aggregate, which the rest of the rule reads like any other. With one key,
+the name of a group is the key itself. Several keys are packed, and each has a fact of its own, so that a join can find
+the groups by any of them.
 
-A named graph sees the facts of the default graph, also where its own members give a group another value. It then infers
-a *mask* for the outdated fact, and the rule reads only facts without one.
+A named graph sees the facts of the default graph, and cannot remove them. So it tests the default graph's members
+against its own triples, if they have a negation. And where a group gets another value, the named graph infers a *mask*
+for the outdated fact. The rule reads only facts without one.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+from itertools import chain
 
 from pyoxigraph import Literal
 
 from triplewire.broker.sparql.expressions.sums import compute_sum
 from triplewire.broker.sparql.sort_keys import encode_term
 
-from .clauses import Aggregate, Atom, Clause, Exists, Item, Membership, Same, Total
-from .expressions import FALSE, pack_terms, unpack_terms
+from .clauses import PACK_SEPARATOR, Aggregate, Atom, Clause, Exists, Item, Membership, Pack, Total
+from .expressions import FALSE
 from .facts import UNBOUND, Fact, format_term, parse_term
 from .graphs import FIRST_PAGE_FACTS
-from .joins import Join, Result, Row, Search
+from .joins import Join, Search
+
+_MEMBER = "?/member"
+_MEMBERS_PER_STEP = 4
 
 
 def name_mask(predicate: str) -> str:
@@ -36,7 +42,7 @@ def name_mask(predicate: str) -> str:
 
 def build_group_atoms(total: Total, keys: Sequence[str], values: Sequence[str], packed_keys: str) -> tuple[Atom, ...]:
     """Return the facts of a group, or their patterns: first those of the aggregates, and then any for the keys."""
-    group = packed_keys if total.key_predicates else pack_terms(keys)
+    group = packed_keys if total.key_predicates else "".join(keys)
     objects = (*values, *keys) if total.key_predicates else values
     return tuple(Atom(group, predicate, object_) for predicate, object_ in zip(total.predicates, objects, strict=True))
 
@@ -45,6 +51,14 @@ def build_reading_items(total: Total, atoms: Sequence[Atom]) -> tuple[Item, ...]
     """Return the items that read the groups of a total, given the result of `build_group_atoms`."""
     masks = [atom._replace(predicate=name_mask(atom.predicate)) for atom in atoms[: len(total.aggregates)]]
     return *atoms, *(Exists(((mask,),), tuple(filter(None, mask[::2])), FALSE, tokens=()) for mask in masks)
+
+
+def build_member_clause(clause: Clause, membership: Membership) -> Clause:
+    """Return a clause that infers the members for the solutions of one."""
+    total, keys, identity, arguments = membership
+    group = clause.head[0].subject
+    packs = [Pack((*arguments, *identity), _MEMBER), *([Pack(keys, group)] if total.key_predicates else [])]
+    return replace(clause, head=(Atom(group, total.member_predicate, _MEMBER),), items=(*clause.items, *packs))
 
 
 def find_group_facts(group: str, predicate: str, search: Search) -> Collection[Fact]:
@@ -69,26 +83,8 @@ def compute_aggregate(aggregate: Aggregate, values: Collection[str]) -> str:
     return choose(values, key=lambda value: (encode_term(parse_term(value)), value), default=UNBOUND)
 
 
-class _MemberJoin:
-    """The members that one clause gives some groups."""
-
-    def __init__(self, clause: Clause, membership: Membership) -> None:
-        self.clause = clause
-        # A computed key narrows no lookup, so one join finds the members for all its values.
-        linked_terms = {term for item in clause.items if isinstance(item, Atom | Same) for term in item.terms}
-        self._start_positions = [position for position, key in enumerate(membership.keys) if key in linked_terms]
-        start = [membership.keys[position] for position in self._start_positions]
-        outputs = [membership.keys, membership.identity, membership.arguments]
-        self._join = Join(start, clause.items, outputs, premises=clause.atoms)
-
-    def solve(self, groups: Collection[str], search: Search) -> Iterator[tuple[Result, list[Row]]]:
-        """Yield the solutions for some groups, and possibly for others."""
-        keys = map(unpack_terms, groups)
-        return self._join.solve({tuple(each[position] for position in self._start_positions) for each in keys}, search)
-
-
-class TotalJoins:
-    """The evaluation of the groups of one total, whose members are the solutions of `clauses`.
+class TotalEvaluator:
+    """The evaluation of the groups of one total. `clauses` are the results of `build_member_clause`.
 
     Attributes:
         min_rank: The rank at which the first groups are evaluated.
@@ -98,18 +94,22 @@ class TotalJoins:
         self.total = total
         self.clauses = clauses
         self.min_rank = min_rank
-        self._joins = [_MemberJoin(clause, clause.membership) for clause in clauses if clause.membership]
+        self._has_negation = any(clause.negated_atoms for clause in clauses)
+        self._backward_joins = [Join(clause.head[0], clause.items) for clause in clauses]
 
-    def iter_members(self, group: str, search: Search) -> Iterator[tuple[Clause, Result, Row]]:
-        """Yield one solution for each member of a group."""
-        identities = set()
-        for join in self._joins:
-            for result, rows in join.solve([group], search):
-                get_keys, get_identity, _ = result.output_getters
-                for row in rows:
-                    if pack_terms(get_keys(row)) == group and get_identity(row) not in identities:
-                        identities.add(get_identity(row))
-                        yield join.clause, result, row
+    def list_members(self, group: str, search: Search) -> Collection[Fact]:
+        """Return the members of a group."""
+        lookup = (group, self.total.member_predicate, None)
+        members = search.graph.find(lookup, FIRST_PAGE_FACTS)
+        if members is None:
+            members = list(chain.from_iterable(search.graph.iter_pages(lookup)))
+        search.count_steps(1 + len(members) // _MEMBERS_PER_STEP)
+        if not self._has_negation:
+            return members
+        outdated = [member for member in members if not search.get_rank(member)]
+        for join in self._backward_joins if outdated else ():
+            outdated = join.select_unsolved(outdated, search)
+        return set(members).difference(outdated) if outdated else members
 
     def compare_facts(self, groups: Collection[str], search: Search) -> tuple[set[Fact], set[Fact]]:
         """Return the inferred facts that the graph has for some groups, and those that it should have."""
@@ -128,16 +128,11 @@ class TotalJoins:
 
     def _compute_facts(self, groups: Collection[str], search: Search) -> list[Fact]:
         """Return the facts that some groups have now. A group without members has none."""
-        members: dict[str, dict[Row, Row]] = defaultdict(dict)
-        for join in self._joins:
-            for result, rows in join.solve(groups, search):
-                get_keys, get_identity, get_arguments = result.output_getters
-                for row in rows:
-                    members[pack_terms(get_keys(row))][get_identity(row)] = get_arguments(row)
         facts: list[Fact] = []
-        for group in filter(members.__contains__, groups):
-            search.count_steps(len(members[group]))
-            columns = zip(*members[group].values(), strict=True)
-            values = list(map(compute_aggregate, self.total.aggregates, columns))
-            facts += [atom[:] for atom in build_group_atoms(self.total, unpack_terms(group), values, group)]
+        aggregates = self.total.aggregates
+        for group in groups:
+            if members := self.list_members(group, search):
+                rows = [member[2].split(PACK_SEPARATOR, len(aggregates)) for member in members]
+                values = list(map(compute_aggregate, aggregates, zip(*rows, strict=True)))
+                facts += [atom[:] for atom in build_group_atoms(self.total, group.split(PACK_SEPARATOR), values, group)]
         return facts

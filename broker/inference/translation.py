@@ -35,6 +35,7 @@ from .clauses import (
     Exists,
     Item,
     Membership,
+    Pack,
     Same,
     Total,
     can_unify,
@@ -42,7 +43,7 @@ from .clauses import (
     list_variables,
 )
 from .defaults import resolve_own_negations
-from .expressions import FALSE, TRUE, Packing, RuleExpression, read_constant
+from .expressions import FALSE, TRUE, RuleExpression, read_constant
 from .facts import UNBOUND, Fact, is_auxiliary
 from .new_nodes import build_node_items
 from .paths import Draft, Multiplicity, PathTranslator, check_branch_count, drop_multiplicities
@@ -308,7 +309,8 @@ class RuleTranslator:
             if names not in totals:
                 functions = [(call.name, call.distinct) for call in calls] or [("COUNT", False)]
                 aggregates = tuple(Aggregate(*function, next(self._new_predicates)) for function in functions)
-                totals[names] = Total(aggregates, tuple(next(self._new_predicates) for _ in names if len(names) > 1))
+                key_predicates = tuple(next(self._new_predicates) for _ in names if len(names) > 1)
+                totals[names] = Total(aggregates, key_predicates, next(self._new_predicates))
             self._add_member_clauses(totals[names], names, calls, branch)
         return [(total, list(names)) for names, total in totals.items()]
 
@@ -317,7 +319,8 @@ class RuleTranslator:
     ) -> None:
         keys = tuple(map(_WHOLE_RULE.get_variable, key_names))
         multiplicities = [term for item in branch.items if isinstance(item, Multiplicity) for term in item.terms]
-        identity = (_spell(branch.names), *map(_WHOLE_RULE.get_variable, sorted(branch.names)), *multiplicities)
+        variables = map(_WHOLE_RULE.get_variable, sorted(branch.names.difference(key_names)))
+        identity = (_spell(branch.names), *variables, *multiplicities)
         draft, arguments = branch.items, []
         for call in calls:
             items, argument = self._translate_argument(call, branch)
@@ -336,7 +339,7 @@ class RuleTranslator:
             case [] if call.distinct:
                 names = sorted(name for name in branch.names if not _is_blank_node(name))
                 terms = (_spell(names), *map(_WHOLE_RULE.get_variable, names))
-                return (Compute(Packing(), terms, value, may_fail=True),), value
+                return (Pack(terms, value, separator="\r"),), value  # it will be packed again
             case []:
                 return (), TRUE
             case [tree.Variable(name)]:
