@@ -27,10 +27,12 @@ MAX_COUNTED_SIZE = 131_072  # for a whole predicate, which Oxigraph counts quick
 _ASSUMED_SIZE = 4 * MAX_COUNTED_SIZE  # of a predicate that reaches that limit
 _SAMPLE_SIZE = 8
 _SAMPLE_SIZE_OF_PATH = 4  # each member of the sample takes three searches
+_MAX_NODES_OF_SAMPLE_SEARCH = 512
 _MAX_QUERIES_PER_SEARCH = 200  # one for each level, and one for each blank node
 # The fractional parts of this number's multiples spread evenly, so a sample does not follow a period in the data.
 _GOLDEN_RATIO = 0.618
 _SUBJECT, _OBJECT, _GRAPH = map(Variable, "sog")
+_UNNAMED_TERMS = BlankNode, Triple  # which a query cannot always name
 
 
 class GraphSet(NamedTuple):
@@ -85,8 +87,7 @@ def run_probes(store: OxigraphStore, probes: Sequence[Probe]) -> list[Measuremen
             elif probe.subject is None and probe.object is None:
                 measurements.append(_measure_predicate(store, probe))
             elif probe.hop_predicates:
-                search = _search(store, probe, probe.subject or probe.object, is_forward=probe.subject is not None)
-                measurements.append(Measurement(Figures(search.node_count)))
+                measurements.append(Measurement(Figures(_count_reached_nodes(store, probe))))
             else:
                 measurements.append(Measurement(Figures(_count_matches(store, probe, {}))))
         except SyntaxError:  # an invalid term, which the evaluation of the query will report
@@ -98,8 +99,8 @@ def extrapolate_count(count: float, size: float, probe: Probe) -> float:
     """Estimate how many quads have a term, from the `count` of a probe and the `size` of the predicate."""
     if count < MAX_TERM_COUNT:
         return count
-    if probe.hop_predicates:  # the search may have been near its end, or far from it, and the root bounds either error
-        return max(count, math.sqrt(count * size))
+    if probe.hop_predicates:
+        return _extrapolate_search(count, size)
     return max(count, size / 2)  # the probe stopped counting, so assume that half of the quads have the term
 
 
@@ -157,10 +158,10 @@ def _pick(terms: Sequence[Any], number: int) -> Any:
 
 
 class _Search(NamedTuple):
-    """The nodes that a search has reached, and their number, which is `MAX_TERM_COUNT` if it was cut short."""
+    """The nodes that a search has reached, and whether those are all."""
 
     nodes: list[Any]
-    node_count: int
+    is_complete: bool
 
 
 def _measure_path(store: OxigraphStore, probe: Probe, subjects: Sequence[Any], size: int) -> Measurement:
@@ -169,23 +170,40 @@ def _measure_path(store: OxigraphStore, probe: Probe, subjects: Sequence[Any], s
     Like the figures of a predicate, these are typical of a match, and not of a node. Most nodes of a hierarchy have few
     descendants, but most matches have a higher end. So each search that counts starts at a node that another has found.
     """
-    search = cache(partial(_search, store, probe))
-    forward_counts, backward_counts = [], []
+    search = cache(partial(_search, store, probe, limit=_MAX_NODES_OF_SAMPLE_SEARCH))
+
+    def estimate_reach(result: _Search) -> float:
+        count = max(len(result.nodes), 1)
+        return count if result.is_complete else _extrapolate_search(count, size)
+
+    forward_reaches, backward_reaches = [], []
     for number in range(1, _SAMPLE_SIZE_OF_PATH + 1):
-        node = _pick(subjects, number)
-        counts = []
-        for turn, is_forward in enumerate((True, False, True)):
-            nodes, count = search(node, is_forward=is_forward)
-            counts.append(max(count, 1))
-            node = _pick(nodes or [node], number + turn)
-        backward_counts.append(counts[1])
-        forward_counts.append(counts[2])
-    per_subject = geometric_mean(extrapolate_count(count, size, probe) for count in forward_counts)
-    per_object = geometric_mean(extrapolate_count(count, size, probe) for count in backward_counts)
-    return Measurement(Figures(size, per_subject, per_object, size), max(forward_counts), max(backward_counts))
+        subject = _pick(subjects, number)
+        first = search(subject, is_forward=True)
+        backward = search(_pick(first.nodes or [subject], number + 1), is_forward=False)
+        backward_reaches.append(estimate_reach(backward))
+        if not (first.is_complete or backward.is_complete):  # a large network, where each search would be as long
+            forward_reaches.append(estimate_reach(first))
+            break
+        forward = search(_pick(backward.nodes or [subject], number + 2), is_forward=True)
+        forward_reaches.append(estimate_reach(forward))
+    figures = Figures(size, geometric_mean(forward_reaches), geometric_mean(backward_reaches), size)
+    return Measurement(figures, max(forward_reaches), max(backward_reaches))
 
 
-def _search(store: OxigraphStore, probe: Probe, start: Any, *, is_forward: bool) -> _Search:
+def _extrapolate_search(count: float, size: float) -> float:
+    """Estimate the reach of a search that was cut short, whether near its end or far from it."""
+    return max(count, math.sqrt(count * size))
+
+
+def _count_reached_nodes(store: OxigraphStore, probe: Probe) -> int:
+    """Count the nodes that a path reaches from its constant end. Return `MAX_TERM_COUNT` if the search is cut short."""
+    start = probe.subject or probe.object
+    search = _search(store, probe, start, is_forward=probe.subject is not None, limit=MAX_TERM_COUNT)
+    return len(search.nodes) if search.is_complete else MAX_TERM_COUNT
+
+
+def _search(store: OxigraphStore, probe: Probe, start: Any, *, is_forward: bool, limit: int) -> _Search:
     """Search a repeated path breadth first, from a term or its text. Oxigraph's own search cannot be bounded."""
     hop = f"?s {probe.predicate} ?o" if is_forward else f"?o {probe.predicate} ?s"
     if probe.graphs.is_named:
@@ -193,24 +211,23 @@ def _search(store: OxigraphStore, probe: Probe, start: Any, *, is_forward: bool)
     reached: dict[Any, None] = {}  # an ordered set
     pending = [start]
     for _ in range(_MAX_QUERIES_PER_SEARCH):
-        if isinstance(pending[0], BlankNode | Triple):  # which a query cannot name
-            pattern, substitutions = hop, {_SUBJECT: pending.pop(0)}
+        if isinstance(pending[0], _UNNAMED_TERMS):
+            select = f"SELECT DISTINCT ?o ?s {{ {hop} }}"
+            substitutions = {_SUBJECT: pending.pop(0)}
         else:
-            terms = " ".join(str(node) for node in pending if not isinstance(node, BlankNode | Triple))
-            pending = [node for node in pending if isinstance(node, BlankNode | Triple)]
-            pattern, substitutions = f"VALUES ?s {{ {terms} }} LATERAL {{ {hop} }}", {}
-        columns = "?o ?s" if substitutions else "DISTINCT ?o"
-        for node, *_ in _select(
-            store, probe, f"SELECT {columns} {{ {pattern} }} LIMIT {MAX_TERM_COUNT}", substitutions
-        ):
-            if node not in reached:
-                reached[node] = None
-                pending.append(node)
-        if len(reached) >= MAX_TERM_COUNT:
+            terms = " ".join(str(node) for node in pending if not isinstance(node, _UNNAMED_TERMS))
+            pending = [node for node in pending if isinstance(node, _UNNAMED_TERMS)]
+            select = f"SELECT DISTINCT ?o {{ VALUES ?s {{ {terms} }} LATERAL {{ {hop} }} }}"
+            substitutions = {}
+        for row in _select(store, probe, f"{select} LIMIT {limit}", substitutions):
+            if row[0] not in reached:
+                reached[row[0]] = None
+                pending.append(row[0])
+        if len(reached) >= limit:
             break
         if not pending:
-            return _Search(list(reached), len(reached))
-    return _Search(list(reached), MAX_TERM_COUNT)
+            return _Search(list(reached), is_complete=True)
+    return _Search(list(reached), is_complete=False)
 
 
 def _count_matches(
