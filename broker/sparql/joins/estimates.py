@@ -14,6 +14,7 @@ soon, but the work as if each search read all links, so that a plan has as few s
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import cache
 from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.sparql import tree
@@ -100,6 +101,8 @@ class PatternEstimator:
     def __init__(self, figures: Mapping[PatternKey, Figures] | None) -> None:
         self._figures = figures
         self._estimate_cache: dict[tuple[Pattern, tuple[Constant, ...], tuple[Constant, ...]], Estimate] = {}
+        self._compute_figures = cache(self._derive_figures)
+        self._compute_hop_figures = cache(self._derive_hop_figures)
 
     def estimate_lookup(self, pattern: Pattern, bindings: Bindings) -> Estimate:
         """Estimate one evaluation of a pattern, with the terms of a row that has the `bindings` filled in."""
@@ -145,16 +148,15 @@ class PatternEstimator:
         subject, path, object_ = pattern.triple
         if not (isinstance(path, tree.RepeatedPath) and _is_known(subject, bindings) and _is_known(object_, bindings)):
             return False
-        if self._find_search_figures(path, to_graph_key(pattern.graph_name)) is None:
-            return False
         figures = self._compute_figures(pattern, _list_values(subject, bindings), _list_values(object_, bindings))
-        return figures.per_object < figures.per_subject
+        if figures.per_subject <= figures.per_object:
+            return False
+        return self._find_search_figures(path, to_graph_key(pattern.graph_name)) is not None
 
     def _estimate_search_work(self, pattern: Pattern, bindings: Bindings) -> float:
         """Estimate the work of one evaluation of a transitive path. Without a known end, it searches from each node."""
         subject, path, object_ = pattern.triple
-        graph = to_graph_key(pattern.graph_name)
-        hop = self._compute_path_figures(path.path if isinstance(path, tree.RepeatedPath) else path, graph)
+        hop = self._compute_hop_figures(pattern)
         figures = self._compute_figures(pattern, _list_values(subject, bindings), _list_values(object_, bindings))
         has_subject = _is_known(subject, bindings)
         has_object = _is_known(object_, bindings)
@@ -195,7 +197,7 @@ class PatternEstimator:
         bindings = {name: Binding(max(domain, 1)) for name, domain in domains.items() if isinstance(name, str)}
         return Estimate(rows, rows, bindings)
 
-    def _compute_figures(
+    def _derive_figures(
         self, pattern: Pattern, subjects: tuple[Constant, ...], objects: tuple[Constant, ...]
     ) -> Figures:
         """Return the figures of a pattern's path, for an average one of the `subjects` and of the `objects`."""
@@ -214,6 +216,12 @@ class PatternEstimator:
         per_subject = self._average_sizes(subject_keys, default=figures.per_subject)
         per_object = self._average_sizes(object_keys, default=figures.per_object)
         return Figures(figures.size, per_subject, per_object, figures.per_graph)
+
+    def _derive_hop_figures(self, pattern: Pattern) -> Figures:
+        """Return the figures of one hop of a repeated path, or of any other path as a whole."""
+        path = pattern.triple[1]
+        hop = path.path if isinstance(path, tree.RepeatedPath) else path
+        return self._compute_path_figures(hop, to_graph_key(pattern.graph_name))
 
     def _average_sizes(self, keys: list[PatternKey], default: float) -> float:
         """Return the mean size of those patterns that have figures, or `default` if none has."""
