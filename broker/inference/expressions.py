@@ -24,6 +24,7 @@ from triplewire.broker.sparql.parser import parse_group_pattern, unused_variable
 from triplewire.broker.update.canonical import canonicalize_quads
 from triplewire.broker.update.templates import parse_template_term
 
+from .exact_numbers import compile_arithmetic
 from .facts import UNBOUND, format_term, parse_term
 
 Arguments: TypeAlias = tuple[str, ...]
@@ -31,6 +32,7 @@ Arguments: TypeAlias = tuple[str, ...]
 _log = logging.getLogger(__name__)
 
 TRUE, FALSE = str(Literal(True)), str(Literal(False))
+_STEPS_PER_EXPRESSION = 3
 _ANY_IRI = NamedNode("urn:any")
 _MAX_CACHED_ROWS, _MAX_CACHED_CHARS = 2000, 400
 
@@ -47,6 +49,10 @@ def _format_canonically(term: object) -> str:
 
 class Function(Protocol):
     """A function of terms."""
+
+    @property
+    def step_count(self) -> int:
+        """The work for one row, in the steps of a `Budget`."""
 
     def evaluate(self, rows: Collection[Arguments]) -> dict[Arguments, str]:
         """Return the value for each row of arguments, which is `UNBOUND` where the function fails."""
@@ -73,6 +79,9 @@ class RuleExpression:
         (element,) = parsed.syntax_tree.elements
         assert isinstance(element, tree.Filter)
         self._compute_in_python = self._compile(element.expression, is_condition=is_condition)
+        self._calculate = None if is_condition else compile_arithmetic(element.expression, self._find_slot)
+        self._constant_texts = tuple(map(format_term, self._constants))
+        self.step_count = 1 if self._calculate else _STEPS_PER_EXPRESSION
         self._explainer = None
         if reason := format_reason(parsed, element.expression, UNSUPPORTED_REASON_FUNCTION):
             self._explainer = RowEvaluator(f"BIND({reason} AS ?{output})", names, [output], base_declaration)
@@ -104,7 +113,10 @@ class RuleExpression:
         values = {}
         remaining = []
         for row in rows:
-            if (value := self._cached_values.get(row)) is None and self._compute_in_python is not None:
+            value = self._cached_values.get(row)
+            if value is None and self._calculate is not None:
+                value = self._calculate(row + self._constant_texts)
+            if value is None and self._compute_in_python is not None:
                 with contextlib.suppress(UncertainError):
                     value = self._compute_in_python([*_parse_arguments(row), *self._constants])
             if value is None:

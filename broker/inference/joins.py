@@ -34,7 +34,6 @@ _ROWS_PER_BATCH = 256
 # If all patterns have more matches than this, counting them would cost more than a bad choice does.
 _MAX_COMPARED_FACTS = FIRST_PAGE_FACTS * PAGE_GROWTH_FACTOR**2
 _MAX_NEEDLESS_SOLUTIONS = 1000
-_STEPS_PER_EXPRESSION = 3
 
 
 class Search(NamedTuple):
@@ -359,7 +358,7 @@ class _Computation:
         self._next_operator = next_operator
 
     def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
-        search.count_steps(_STEPS_PER_EXPRESSION * len(rows))
+        search.count_steps(self._item.expression.step_count * len(rows))
         arguments = list(map(self._get_arguments, rows))
         values = self._item.expression.evaluate(set(arguments))
         rows = [(*row, values[each]) for row, each in zip(rows, arguments, strict=True)]

@@ -24,6 +24,7 @@ class _Labeling:
     """The function from a packed solution to a blank node. `seed` stands for the rule, the node and the variables."""
 
     seed: str
+    step_count: int = 1
 
     def evaluate(self, rows: Collection[Arguments]) -> dict[Arguments, str]:
         return {row: f"_:r{_hash(self.seed, *row)}" for row in rows}

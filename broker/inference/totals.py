@@ -18,7 +18,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from itertools import chain
+from itertools import chain, repeat
 
 from pyoxigraph import Literal
 
@@ -26,6 +26,7 @@ from triplewire.broker.sparql.expressions.sums import compute_sum
 from triplewire.broker.sparql.sort_keys import encode_term
 
 from .clauses import PACK_SEPARATOR, Aggregate, Atom, Clause, Exists, Item, Membership, Pack, Total
+from .exact_numbers import sum_exactly
 from .expressions import FALSE
 from .facts import UNBOUND, Fact, format_term, parse_term
 from .graphs import FIRST_PAGE_FACTS
@@ -41,7 +42,7 @@ def name_mask(predicate: str) -> str:
 
 
 def build_group_atoms(total: Total, keys: Sequence[str], values: Sequence[str], packed_keys: str) -> tuple[Atom, ...]:
-    """Return the facts of a group, or their patterns: first those of the aggregates, and then any for the keys."""
+    """Return the patterns for the facts of a group: first those of the aggregates, and then any for the keys."""
     group = packed_keys if total.key_predicates else "".join(keys)
     objects = (*values, *keys) if total.key_predicates else values
     return tuple(Atom(group, predicate, object_) for predicate, object_ in zip(total.predicates, objects, strict=True))
@@ -77,6 +78,8 @@ def compute_aggregate(aggregate: Aggregate, values: Collection[str]) -> str:
     if UNBOUND in values:
         return UNBOUND
     if aggregate.function in {"SUM", "AVG"}:
+        if text := sum_exactly(aggregate.function, values):
+            return text
         result = compute_sum(aggregate.function, list(map(parse_term, values)))
         return UNBOUND if result is None else format_term(result)
     choose = min if aggregate.function == "MIN" else max
@@ -116,7 +119,8 @@ class TotalEvaluator:
         new_facts = set(self._compute_facts(groups, search))
         old_facts = set()
         masks = {each.predicate: name_mask(each.predicate) for each in self.total.aggregates}
-        for predicate in (*self.total.predicates, *masks.values()):
+        used_masks = [mask for mask in masks.values() if any(search.graph.iter_pages((None, mask, None)))]
+        for predicate in (*self.total.predicates, *used_masks):
             for fact in (fact for group in groups for fact in find_group_facts(group, predicate, search)):
                 if search.get_rank(fact):
                     old_facts.add(fact)
@@ -134,5 +138,6 @@ class TotalEvaluator:
             if members := self.list_members(group, search):
                 rows = [member[2].split(PACK_SEPARATOR, len(aggregates)) for member in members]
                 values = list(map(compute_aggregate, aggregates, zip(*rows, strict=True)))
-                facts += [atom[:] for atom in build_group_atoms(self.total, group.split(PACK_SEPARATOR), values, group)]
+                values += group.split(PACK_SEPARATOR) if self.total.key_predicates else ()
+                facts += zip(repeat(group), self.total.predicates, values, strict=False)
         return facts

@@ -134,20 +134,25 @@ def _calculate(symbol: str, left: Term, right: Term) -> Term:
 @lru_cache(maxsize=256)  # an alarm rule computes the same `?limit - 2` for each reading
 def _calculate_exactly(symbol: str, left: _Value, right: _Value) -> Literal | None:
     """Return the result for integers and decimals, or None unless it is small and needs no rounding."""
-    limit = _MAX_SCALED_SUMMAND if symbol in "+-" else _MAX_SCALED_FACTOR
-    if max(abs(left.key), abs(right.key)) > limit or (symbol == "/" and not right.key):
-        return None
-    if symbol == "*":
-        result, remainder = divmod(left.key * right.key, DECIMAL_SCALE)
-    elif symbol == "/":
-        result, remainder = divmod(left.key * DECIMAL_SCALE, right.key)
-    else:
-        result, remainder = ARITHMETIC_OPERATORS[symbol](left.key, right.key), 0
-    if remainder or abs(result) > limit:
+    if (result := calculate_scaled(symbol, left.key, right.key)) is None:
         return None
     if left.is_decimal or right.is_decimal or symbol == "/":
         return numbers.format_scaled_decimal(result)
     return Literal(result // DECIMAL_SCALE)
+
+
+def calculate_scaled(symbol: str, left: int, right: int) -> int | None:
+    """Compute with numbers times `DECIMAL_SCALE`. Return None unless the result is small and needs no rounding."""
+    limit = _MAX_SCALED_SUMMAND if symbol in "+-" else _MAX_SCALED_FACTOR
+    if max(abs(left), abs(right)) > limit or (symbol == "/" and not right):
+        return None
+    if symbol == "*":
+        result, remainder = divmod(left * right, DECIMAL_SCALE)
+    elif symbol == "/":
+        result, remainder = divmod(left * DECIMAL_SCALE, right)
+    else:
+        result, remainder = ARITHMETIC_OPERATORS[symbol](left, right), 0
+    return None if remainder or abs(result) > limit else result
 
 
 def _to_double(term: Term, value: _Value) -> float:

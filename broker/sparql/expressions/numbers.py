@@ -80,10 +80,15 @@ def scale_decimal(text: str) -> int:
 
 def format_scaled_decimal(value: int) -> Literal:
     """Return the decimal whose value is `value / DECIMAL_SCALE`."""
+    return Literal(spell_scaled_decimal(value), datatype=DECIMAL)
+
+
+def spell_scaled_decimal(value: int) -> str:
+    """Return the text of the decimal whose value is `value / DECIMAL_SCALE`."""
     integer_part, fraction = divmod(abs(value), DECIMAL_SCALE)
     digits = f"{fraction:018}".rstrip("0")
     text = f"{integer_part}.{digits}" if digits else str(integer_part)
-    return Literal(f"-{text}" if value < 0 else text, datatype=DECIMAL)
+    return f"-{text}" if value < 0 else text
 
 
 def format_floating_point(value: float, digits: str, datatype: NamedNode) -> Term:
