@@ -105,6 +105,7 @@ nav:
       - use/inference.md
       - use/owl.md
       - use/networks.md
+      - use/roll-ups.md
       - use/validation.md
       - use/web-interface.md
   - Programming:

@@ -19,21 +19,23 @@ class Budget:
     """The limits that the computations for one update share.
 
     Args:
-        max_triples: The number of newly inferred triples, and of all pairs of paths, above which `RequestTooLarge` is
-            raised.
+        max_triples: The number of newly inferred triples, and of all auxiliary facts, above which `RequestTooLarge`
+            is raised.
         checkpoint: Called at intervals with the current location. It may raise to end the computation.
 
     Attributes:
         clause: The clause that is being applied.
         graph_location: Text that follows its location in errors, to name the graph.
+        may_name_resources: Whether errors may name the resources of that graph.
         counts_generalized: Whether generalized triples count toward `max_triples`.
-        pair_count: The number of auxiliary facts that paths have in all graphs. It is a total, and not one update's
+        pair_count: The number of auxiliary facts in all graphs. It is a total, and not one update's
             growth, because each start must find them all again.
     """
 
     def __init__(self, max_triples: int, checkpoint: Callable[[str], None]) -> None:
         self.clause: Clause | None = None
         self.graph_location = ""
+        self.may_name_resources = False
         self.counts_generalized = True
         self.step_count = self.pair_count = 0
         self._max_triples = max_triples
@@ -53,13 +55,13 @@ class Budget:
         return "" if self.clause is None else self.clause.location + self.graph_location
 
     def count_pairs(self, count: int) -> None:
-        """Count new auxiliary facts of a path."""
+        """Count new auxiliary facts."""
         self.pair_count += count
         if self.pair_count > self._max_triples:
             raise RequestTooLarge(
-                f"the paths of the rules would connect more than {self._max_triples} pairs (inference.max_triples), "
-                f"the last in the rule at {self._location}; write its path from the end that has fewer values: "
-                "nothing has changed"
+                f"the rules would keep more than {self._max_triples} pairs of paths, members of totals and other steps "
+                f"in memory (inference.max_triples), the last for the rule at {self._location}; if it has a path, "
+                "write that from the end that has fewer values: nothing has changed"
             )
 
     def count_triples(self, facts: Collection[Fact]) -> None:

@@ -46,7 +46,7 @@ from .graphs import FIRST_PAGE_FACTS, UNKNOWN_RANK, FactSource
 from .index import RANKS_PER_STRATUM, ClauseJoin, PendingIndex
 from .joins import Result, Row, Search
 from .pending_graph import PendingGraph
-from .pending_groups import PendingGroups
+from .pending_groups import CyclicTotalError, PendingGroups
 from .possible_results import omit_instances
 from .recursions import CycleError
 from .transitivity import count_connected_pairs, find_guards
@@ -212,8 +212,12 @@ class ClosureComputation:
             return True
         try:
             return groups.release_held_groups()
-        except CycleError as error:
-            raise Conflict(f"{error}{self._budget.graph_location}: nothing has changed") from None
+        except CyclicTotalError as error:
+            location = error.location + self._budget.graph_location
+            route = f", along the cycle {error.describe_route()}" if self._budget.may_name_resources else ""
+            raise Conflict(
+                f"a total of the rule at {location} would depend on itself{route}: nothing has changed"
+            ) from None
 
     def _do_tasks(self, tasks: _Tasks, rank: int) -> None:
         for join, keys in tasks.keys.items():

@@ -44,7 +44,7 @@ def _get_no_rank(_: Fact) -> int:
 class CorrectionBuilder:
     """The computation of the corrections for one delta. Call one of its methods, once.
 
-    An error names the graph in which a limit was exceeded only if `rights` permit reading it.
+    An error names the graph in which a limit was exceeded, or its resources, only if `rights` permit reading it.
     """
 
     def __init__(self, index: RuleIndex, budget: Budget, rights: Rights) -> None:
@@ -52,6 +52,7 @@ class CorrectionBuilder:
         self._index = PendingIndex(index)
         self._budget = budget
         self._rights = rights
+        self._may_read_default = budget.may_name_resources = rights.may_read(graph_name_for_rights(DEFAULT_GRAPH))
         self._corrections: list[GraphCorrection] = []
         self._changes: defaultdict[GraphName, FactChange] = defaultdict(lambda: FactChange(set(), set()))
 
@@ -97,6 +98,7 @@ class CorrectionBuilder:
         for graph in filter(None, map(self._graphs.get, names)):
             is_readable = self._rights.may_read(graph_name_for_rights(graph.name))
             self._budget.graph_location = f", in the graph {graph.name}" if is_readable else ", in a named graph"
+            self._budget.may_name_resources = is_readable and self._may_read_default
             self._budget.count_steps(_STEPS_PER_GRAPH)
             yield graph
 

@@ -27,12 +27,29 @@ from .clauses import Total
 from .components import find_cycle, list_components
 from .facts import Fact
 from .joins import Search
-from .recursions import CycleError, Kind, Recursion
+from .recursions import Kind, Recursion
 from .totals import TotalEvaluator, find_group_facts
 
 _Place: TypeAlias = tuple[Kind, str]  # what a resource has in a recursion
 
 _MAX_NAMED_RESOURCES = 20
+
+
+class CyclicTotalError(Exception):
+    """A total of the rule at `location` that rests on itself, through the places in `cycle`."""
+
+    def __init__(self, location: str, cycle: list[_Place]) -> None:
+        self.location = location
+        self._cycle = cycle
+
+    def describe_route(self) -> str:
+        """Name the resources of the cycle, each before the one on which it rests."""
+        start, *others = dict.fromkeys(resource or "(all)" for _, resource in self._cycle)
+        names = [start, *reversed(others), start]  # the links lead from the members to their totals
+        if len(names) > _MAX_NAMED_RESOURCES:
+            half = _MAX_NAMED_RESOURCES // 2
+            names[half:-half] = [f"{len(names) - 2 * half} others"]
+        return " -> ".join(names)
 
 
 class PendingGroups:
@@ -90,18 +107,18 @@ class PendingGroups:
         """Check the remaining links, when no other work is left. Return whether that has released any groups.
 
         Raises:
-            CycleError: A total rests on itself.
+            CyclicTotalError: A total rests on itself.
         """
-        cycle = ""
+        error = None
         for recursion in list(self._new_links):
-            if own_cycle := self._follow_links(recursion):
-                cycle = own_cycle
+            if own_error := self._follow_links(recursion):
+                error = own_error
                 continue
             for total, groups in self._held_groups.pop(recursion, ()):
                 self._groups[total].difference_update(groups)
                 self.add(total, groups)
-        if cycle and not self._rank_heap:
-            raise CycleError(cycle)
+        if error and not self._rank_heap:
+            raise error
         return bool(self._rank_heap)
 
     def _schedule(self, total: Total, group: str, rank: int) -> None:
@@ -122,8 +139,8 @@ class PendingGroups:
                 return recursion
         return None
 
-    def _follow_links(self, recursion: Recursion) -> str:
-        """Number the groups that rest on the new links. Describe a cycle among them, or return an empty text."""
+    def _follow_links(self, recursion: Recursion) -> CyclicTotalError | None:
+        """Number the groups that rest on the new links. If they have a cycle, return the error for it."""
 
         @cache
         def list_successors(place: _Place) -> list[_Place]:
@@ -145,13 +162,13 @@ class PendingGroups:
             if totals:
                 start = min(totals, key=lambda place: place[1])
                 if cycle := find_cycle(start, component, list_successors):
-                    return _describe_cycle(recursion.totals[start[0]], cycle)  # type: ignore[index]
+                    return CyclicTotalError(recursion.totals[start[0]], cycle)  # type: ignore[index]
                 self._min_ranks[start] = rank
                 rank += 1
             for successor in chain.from_iterable(map(list_successors, component)):
                 ranks[successor] = max(ranks.get(successor, 0), rank)
         del self._new_links[recursion]
-        return ""
+        return None
 
     def _rank_link_targets(self, recursion: Recursion, links: Collection[Fact]) -> dict[_Place, int]:
         """Return the places that some links lead to, each with a rank above the groups at the links' other ends."""
@@ -167,11 +184,3 @@ class PendingGroups:
             place = recursion.link_targets[predicate], target
             ranks[place] = max(ranks.get(place, 0), rank_source(source))
         return ranks
-
-
-def _describe_cycle(location: str, cycle: list[_Place]) -> str:
-    start, *others = dict.fromkeys(resource for _, resource in cycle if resource)
-    names = [start, *reversed(others), start]  # the links lead from the members to their totals
-    if len(names) > _MAX_NAMED_RESOURCES:
-        names[_MAX_NAMED_RESOURCES // 2 : -_MAX_NAMED_RESOURCES // 2] = [f"{len(names) - _MAX_NAMED_RESOURCES} others"]
-    return f"a total of the rule at {location} would depend on itself, along the cycle {' -> '.join(names)}"

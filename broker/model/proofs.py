@@ -28,7 +28,7 @@ class ProofStep(NamedTuple):
         premises: The triples that the rule has matched. Each is asserted, concluded by another step, or omitted.
         absent: The patterns that had to have no match.
         present: The patterns of each EXISTS within an expression that had a match.
-        is_cut: Whether `premises` lacks some of the triples along a path.
+        is_cut: Whether `premises` lacks some of the triples along a path, or of a total's members.
     """
 
     conclusion: Statement

@@ -78,7 +78,7 @@ def _describe_proof(proof: Proof, formatter: TermFormatter) -> Iterator[str]:
         for premise in step.premises:
             yield f"     {format_statement(premise)}  ({origins.get(premise, 'asserted')})"
         if step.is_cut:
-            yield "     and more triples along a path"
+            yield "     and more triples of a path or a total"
         for pattern in step.present:
             yield f"     a match for {format_pattern(pattern)}"
         for pattern in step.absent:

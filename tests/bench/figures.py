@@ -35,6 +35,7 @@ BENCHMARKS = {
     "fan-out": ("test_subscriber_cost.py", "", {}),
     "own-graphs": ("test_own_graphs.py", "", {}),
     "inference": ("test_building.py", "soda_hall and memory", {}),
+    "roll-up": ("test_roll_up.py", "", {}),
     "recursion": ("test_recursive_rules.py", "", {}),
     "reachability": ("test_reachability.py", "", {}),
     "retention": ("test_building.py", "expire", {}),

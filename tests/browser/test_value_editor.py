@@ -196,7 +196,7 @@ def test_dialog_says_that_a_proof_is_cut(open_with):
     page.get_by_role("table", name="Properties").get_by_role("button", name="inferred").click()
     dialog = page.get_by_role("dialog")
     expect(dialog).to_contain_text("too long")
-    expect(dialog.locator(".proof li li")).to_have_text(["s s s (inferred)", "and more triples along a path"])
+    expect(dialog.locator(".proof li li")).to_have_text(["s s s (inferred)", "and more triples of a path or a total"])
 
 
 def test_asserted_facts_come_first_and_equal_names_get_their_prefixes(open_with):

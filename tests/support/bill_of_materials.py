@@ -68,7 +68,8 @@ class BillOfMaterials:
     def raise_price(self, part):
         """Change the price of a part, and return the update for that."""
         self.prices[part] += 1
-        return f"{PROLOGUE} DELETE WHERE {{ :{part} :price ?old }} ; INSERT DATA {{ :{part} :price {self.prices[part]:.2f} }}"
+        insertion = f"INSERT DATA {{ :{part} :price {self.prices[part]:.2f} }}"
+        return f"{PROLOGUE} DELETE WHERE {{ :{part} :price ?old }} ; {insertion}"
 
     def compute_costs(self):
         """Return the cost of each assembly."""

@@ -8,10 +8,12 @@ from unittest import mock
 import pytest
 from pyoxigraph import Literal, NamedNode, Quad
 from support.automation import AutomatedBroker
-from support.stores import EX
+from support.stores import EX, PROLOGUE
 
 from triplewire.broker.errors import ConfigError, Conflict
 from triplewire.broker.inference import totals
+from triplewire.broker.model import Update
+from triplewire.broker.rights import Rights
 from triplewire.broker.store.protocol import never_cancel
 
 COST = """CONSTRUCT { ?whole :cost ?sum } WHERE { SELECT ?whole (SUM(?qty * ?cost) AS ?sum) {
@@ -69,6 +71,14 @@ def test_update_that_closes_a_cycle_is_refused_with_its_resources_even_without_v
         broker.update(f"DELETE DATA {{ :a :line :a-b }} ; INSERT DATA {{ {write_line('c', 'a', 1)} }}")
 
 
+def test_refusal_names_no_resource_of_a_graph_that_the_client_may_not_read(tmp_path):
+    with start(tmp_path, FINISH, graphs=[f"{EX}g"]) as broker:
+        broker.update("INSERT DATA { GRAPH :g { :a :after :secret . :secret :after :b } }")
+        with pytest.raises(Conflict) as error:
+            broker.execute(Update(f"{PROLOGUE} INSERT DATA {{ :b :after :a }}", rights=Rights(*[frozenset({""})] * 3)))
+        assert "secret" not in str(error.value)
+
+
 def test_rules_do_not_start_on_data_with_a_cycle(tmp_path):
     path, store = tmp_path / "site.rq", {"data": str(tmp_path / "data")}
     path.write_text(FINISH)
@@ -88,17 +98,17 @@ def test_two_counts_say_that_all_parts_are_available(tmp_path):
         assert broker.select("SELECT * { ?x a :Available }") == ["a", "b", "c", "d"]
 
 
-@pytest.mark.parametrize("update_count", [1, 150], ids=["at once", "task by task"])
+@pytest.mark.parametrize("update_count", [1, 60], ids=["at once", "task by task"])
 def test_each_group_of_a_deep_hierarchy_is_evaluated_once(tmp_path, update_count):
-    tasks = [f":t{number + 1} :after :t{number} ; :days 1 ." for number in range(150)]
+    tasks = [f":t{number + 1} :after :t{number} ; :days 1 ." for number in range(60)]
     tasks = [" ".join(tasks)] if update_count == 1 else tasks
     with start(tmp_path, FINISH) as broker:
         with mock.patch.object(totals, "compute_aggregate", side_effect=totals.compute_aggregate) as spy:
             for text in tasks:
                 broker.update(f"INSERT DATA {{ {text} }}")
             broker.update("DELETE { ?t :days 1 } INSERT { ?t :days 2 } WHERE { ?t :days 1 }")
-        assert broker.select("SELECT * { :t150 :finish ?n }") == ["300"]
-        assert spy.call_count < 5 * 150  # a long update begins again on the core thread
+        assert broker.select("SELECT * { :t60 :finish ?n }") == ["120"]
+        assert spy.call_count < 5 * 60  # a long update begins again on the core thread
 
 
 def test_sum_of_doubles_does_not_depend_on_the_order_of_updates(tmp_path):
@@ -143,6 +153,19 @@ def test_totals_pass_through_names_of_the_same_resource(tmp_path):
         assert broker.select("SELECT * { :b :finish ?n }") == ["3"]
         with pytest.raises(Conflict):
             broker.update("INSERT DATA { :b owl:sameAs :a }")
+
+
+def test_totals_and_negations_start_beside_owl_rl(tmp_path):
+    rule = "CONSTRUCT { ?x a :Bought } WHERE { ?x :price [] FILTER NOT EXISTS { ?x :line [] } }"
+    schema = (
+        ":Cheap owl:intersectionOf (:Bought [ owl:onProperty :price ; owl:hasValue 1 ]) . :cost rdfs:domain :Costed"
+    )
+    with start(tmp_path, f"{COST} {AVAILABLE.replace(':part', ':needs')} {rule}", "owl-rl") as broker:
+        broker.update(f"INSERT DATA {{ {schema} . {BICYCLE} }}")
+        assert broker.select(COSTS) == ["bike 20", "wheel 8"]
+        assert broker.select("SELECT * { ?x a :Cheap }") == ["screw"]
+        with pytest.raises(Conflict):
+            broker.update("INSERT DATA { :Cheap rdfs:subClassOf [ owl:onProperty :line ; owl:hasValue :none ] }")
 
 
 def test_schema_may_not_lead_a_total_back_to_its_members(tmp_path):

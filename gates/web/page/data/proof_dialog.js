@@ -30,7 +30,7 @@ function renderStep({ triple, rule, from, present, absent, cut }, stepCount) {
   const describeOrigin = step => (step > stepCount ? "inferred" : step ? `step ${step}` : "asserted");
   const reasons = [
     ...from.map(({ triple, step }) => [...renderTriple(triple), renderNote(describeOrigin(step))]),
-    ...(cut ? [["and more triples along a path"]] : []),
+    ...(cut ? [["and more triples of a path or a total"]] : []),
     ...present.map(pattern => ["a match for ", ...renderTokens(pattern)]),
     ...absent.map(pattern => ["no match for ", ...renderTokens(pattern)]),
   ];
