@@ -23,6 +23,7 @@ Start reading at reasoner.py, which the store calls. A broker without rules does
 | `pending_graph` | Finds them in a graph whose changes are not written yet. |
 | `joins` | Finds the solutions of a clause, in an order that the data decides. |
 | `index` | Selects the joins that a changed triple concerns. |
+| `bulk_starts` | Looks up the schema once for many facts of one class or predicate. |
 | `budget` | Counts the work and the results of an update against the limits. |
 | `closure` | The algorithm for one graph. |
 | `pending_groups` | Orders the groups that it must evaluate, and finds a total that rests on itself. |

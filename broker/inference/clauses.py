@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple, TypeAlias
 
+from triplewire.broker.sparql.tree import RDF_TYPE
+
 from .expressions import Function
 from .facts import Fact, Lookup, is_auxiliary
 
@@ -33,6 +35,11 @@ class Atom(NamedTuple):
     def terms(self) -> tuple[str, ...]:
         """The subject, the predicate and the object."""
         return self
+
+    @property
+    def has_open_kind(self) -> bool:
+        """Whether the pattern leaves its predicate or its class to a variable."""
+        return is_variable(self.predicate) or (self.predicate == RDF_TYPE and is_variable(self.object_))
 
     def to_lookup(self, values: Mapping[str, str] | None = None) -> Lookup:
         """Return the pattern with `values` for its variables, and None for those without a value."""

@@ -40,6 +40,7 @@ from triplewire.broker.errors import Conflict
 from triplewire.broker.journal.line_sets import split_into_batches
 
 from .budget import Budget
+from .bulk_starts import FactGroup
 from .clauses import Atom, Clause, Total, can_unify, is_variable
 from .facts import Fact, Lookup, group_by_predicate, is_auxiliary, is_legal, is_storable
 from .graphs import FIRST_PAGE_FACTS, UNKNOWN_RANK, FactSource
@@ -231,7 +232,8 @@ class ClosureComputation:
             self._follow_new_facts(tasks.new_facts, rank)
         for join, starts in tasks.starts.items():
             self._waiting_clauses.discard(join.clause)
-            self._add_results(join, [start for start in starts if start not in self._missing], rank)
+            if starts != [()] or not join.lacks_match(self._search):  # a full join could read much to find that out
+                self._add_results(join, [start for start in starts if start not in self._missing], rank)
         if tasks.candidates:
             self._check_candidates(tasks.candidates, rank)
 
@@ -258,7 +260,7 @@ class ClosureComputation:
         """Check whether facts that the graph is about to gain tell a pattern of the schema anything new."""
         pattern = atom.to_lookup()
         lookups = {omit_instances(atom, fact) for fact in facts if can_unify(pattern, fact)}
-        return any(None not in lookup or self._has_no_match(lookup) for lookup in lookups)
+        return any(None not in lookup or self.graph.has_no_match(lookup) for lookup in lookups)
 
     # --- ranks and derivations --------------------------------------------------------------------------------------
 
@@ -333,17 +335,13 @@ class ClosureComputation:
         if len(facts) >= _MIN_FACTS_FOR_FULL_JOINS:
             # If a pattern has had no match, all solutions of its clause are new. One join then finds each only once.
             for join in self._index.stored.full_joins:
-                if any(self._has_no_match(atom.to_lookup()) for atom in join.clause.atoms):
+                if any(self.graph.has_no_match(atom.to_lookup()) for atom in join.clause.atoms):
                     self._schedule_full_join(join)
         for predicate, group in group_by_predicate(facts).items():
             for batch in split_into_batches(group):
                 self._budget.count_steps(len(batch))
                 self._add(predicate, batch, 0)
         self._watch_negations(facts, are_asserted=True)
-
-    def _has_no_match(self, lookup: Lookup) -> bool:
-        facts = self.graph.find(lookup, 1)
-        return facts is not None and not facts
 
     def _add_inferred(self, ranks: dict[Fact, int]) -> None:
         facts_by_rank = defaultdict(list)
@@ -386,15 +384,16 @@ class ClosureComputation:
             if len(facts) >= _MIN_FACTS_TO_COUNT_PAIRS:
                 self._refuse_if_closure_is_too_large(predicate)
             # A new fact can have been removed again while it waited for its turn.
-            group = [fact for fact in facts if fact not in self._missing] if self._missing else facts
+            group = FactGroup([fact for fact in facts if fact not in self._missing] if self._missing else facts)
             for join in self._index.find_joins(predicate).forward:
                 # A full join that is still to come finds the consequences of these facts too.
-                if not (starts := join.select_starts(group)) or join.clause in self._waiting_clauses:
+                if join.clause in self._waiting_clauses:
                     continue
-                if join.min_rank > rank:
-                    self._get_tasks(join.min_rank).starts.setdefault(join, []).extend(starts)
-                else:
-                    self._add_results(join, starts, rank)
+                if join.min_rank <= rank:
+                    for part, starts in join.iter_parts(group, self._search):
+                        self._add_results(part, starts, rank)
+                elif later_starts := join.select_starts(group.facts):
+                    self._get_tasks(join.min_rank).starts.setdefault(join, []).extend(later_starts)
 
     def _refuse_if_closure_is_too_large(self, predicate: str) -> None:
         """Raise now if a predicate is transitive, and its facts so far imply more than the budget allows."""
@@ -428,7 +427,8 @@ class ClosureComputation:
             for atom, get_fact in zip(join.clause.head, result.output_getters, strict=True):
                 new_facts = []
                 rows_by_fact = dict(zip(map(get_fact, rows), rows, strict=True))
-                for fact in self._select_missing(atom, filterfalse(ranks.__contains__, rows_by_fact)):
+                predicate = None if is_variable(atom.predicate) else atom.predicate
+                for fact in filterfalse(ranks.__contains__, self.graph.select_missing(predicate, rows_by_fact)):
                     rank = self._rank_premises(result.list_premises(rows_by_fact[fact]), join.min_rank)
                     if rank > current_rank and self._doubtful_ranks:
                         # It is checked even if these premises go, because it may have other rows in this batch.
@@ -440,13 +440,6 @@ class ClosureComputation:
                     self._count_new_facts(new_facts, atom.predicate)
         if ranks:
             self._add_inferred(ranks)
-
-    def _select_missing(self, atom: Atom, results: Iterable[Fact]) -> list[Fact]:
-        """Return the legal facts that the graph lacks, among results for a pattern of a clause's head."""
-        facts = list(filter(is_legal, filterfalse(self._ranks.get, results)))
-        if is_variable(atom.predicate) or not facts:
-            return [fact for fact in facts if fact not in self.graph]
-        return self.graph.select_missing(atom.predicate, facts)
 
     def _check_candidates(self, candidates: Iterable[tuple[Fact, list[Fact]]], rank: int) -> None:
         # If a premise is missing and returns, its own join finds the fact.
@@ -514,10 +507,11 @@ class ClosureComputation:
         """Remove facts of one rank, and make suspects of what may have depended on them."""
         groups = group_by_predicate(facts)
         for predicate, group in groups.items():
+            fact_group = FactGroup(group)
             for join in self._index.find_joins(predicate).forward:
-                if starts := join.select_starts(group):
+                for part, starts in join.iter_parts(fact_group, self._search):
                     # Facts of unknown rank share one number, although they can follow from each other.
-                    self._suspect_results(join, starts, rank if rank == UNKNOWN_RANK else rank + 1)
+                    self._suspect_results(part, starts, rank if rank == UNKNOWN_RANK else rank + 1)
             if is_auxiliary(predicate):
                 self._budget.pair_count -= len(group)
                 self._watch_members(predicate, group)

@@ -7,6 +7,7 @@ import pickle
 from collections.abc import Iterable, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import replace
+from itertools import pairwise
 from typing import NamedTuple
 
 from pyoxigraph import NamedNode, Quad
@@ -19,7 +20,7 @@ from triplewire.broker.runtime.memory import require_memory
 from triplewire.broker.store.computation import ResultCodec
 
 from .facts import Fact
-from .graphs import parse_graph_name
+from .graphs import DEFAULT_GRAPH, parse_graph_name
 
 _MAX_FACTS_AS_QUADS = 2500  # more stay lines of text
 
@@ -78,9 +79,11 @@ def _build_quad_set(facts_by_graph: Sequence[tuple[SourceGraph, list[Fact]]]) ->
 
 def _build_quad_lines(facts_by_graph: Sequence[tuple[SourceGraph, list[Fact]]]) -> QuadLines:
     quads = QuadLines()
-    for graph, facts in facts_by_graph:
-        if facts:
-            quads.add_lines(graph, (" ".join(fact).encode() for fact in facts))
+    for (earlier_graph, earlier_facts), (graph, facts) in pairwise([(DEFAULT_GRAPH, []), *facts_by_graph]):
+        if facts and facts == earlier_facts:  # a marker graph usually gains and loses what its graph does
+            quads.add_lines(graph, quads.get_lines(earlier_graph))
+        elif facts:
+            quads.add_lines(graph, map(str.encode, map(" ".join, facts)))
     return quads
 
 

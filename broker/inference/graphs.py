@@ -155,6 +155,7 @@ class StoredGraphs:
         has_all_ranks: Whether `states` has every inferred triple of the store.
         pair_count: The number of auxiliary facts that paths have in all graphs.
         cache: For a lookup, followed by its graph if that is named: the matches, or a number that they exceed.
+        terms: One object for each text that the current computation has read, so that its facts share their memory.
     """
 
     def __init__(
@@ -170,6 +171,7 @@ class StoredGraphs:
         self.has_all_ranks = False
         self.pair_count = 0
         self.cache: dict[tuple[Any, ...], list[Fact] | int] = {}
+        self.terms: dict[str, str] = {}
         self._selection = selection
         self._watched_predicates = watched_predicates
         self._unwatched_keys: list[tuple[Any, ...]] = []
@@ -235,12 +237,14 @@ class StoredGraphs:
         """Drop the cached lookups that must not outlast a computation, because no write would drop them."""
         if self._cached_fact_count > _MAX_CACHED_FACTS:
             self.clear_cache()
+        self.terms.clear()
         while self._unwatched_keys:
             self.cache.pop(self._unwatched_keys.pop(), None)
 
     def clear_cache(self) -> None:
         """Drop all cached lookups."""
         self.cache.clear()
+        self.terms.clear()
         self._unwatched_keys.clear()
         self._cached_fact_count = 0
 
@@ -333,10 +337,10 @@ class StoredGraph:
         if list(islice(store.quads_for_pattern(*pattern), limit, limit + 1)):
             self._graphs.remember(key, limit)
             return None
-        facts = []
-        for quad in store.quads_for_pattern(*pattern):
-            count_steps(1)
-            facts.append((str(quad.subject), predicate, format_term(quad.object)))
+        facts: list[Fact] = []
+        for quads in split_into_batches(store.quads_for_pattern(*pattern)):
+            count_steps(len(quads))
+            facts += self._convert_matches(quads, (None, predicate, None))
         return facts
 
     def invalidate(self, fact: Fact) -> None:
@@ -352,17 +356,25 @@ class StoredGraph:
         store = self._graphs.get_store()
         if None not in lookup:
             return [lookup] if Quad(*terms, *self._name_if_any) in store else []
-        quads = None
+        quads: Iterable[Quad] | None = None
         if self.name is DEFAULT_GRAPH and end <= FIRST_PAGE_FACTS + 1:
             # Naming the default graph takes longer than reading a few quads of all graphs does.
-            quads = list(islice(store.quads_for_pattern(*terms), end))
+            page = list(islice(store.quads_for_pattern(*terms), end))
             # A full page may consist of the quads of other graphs, and so proves nothing.
-            quads = [quad for quad in quads if quad.graph_name == DEFAULT_GRAPH] if len(quads) < end else None
+            quads = [quad for quad in page if quad.graph_name == DEFAULT_GRAPH] if len(page) < end else None
         if quads is None:
-            quads = list(islice(store.quads_for_pattern(*terms, self.name), start, end))
+            quads = islice(store.quads_for_pattern(*terms, self.name), start, end)
+        return self._convert_matches(quads, lookup)
+
+    def _convert_matches(self, quads: Iterable[Quad], lookup: Lookup) -> list[Fact]:
         subject, predicate, object_ = lookup
+        share = self._graphs.terms.setdefault
         return [
-            (subject or str(quad.subject), predicate or str(quad.predicate), object_ or format_term(quad.object))
+            (
+                subject or share(text := str(quad.subject), text),
+                predicate or share(text := str(quad.predicate), text),
+                object_ or share(text := format_term(quad.object), text),
+            )
             for quad in quads
         ]
 

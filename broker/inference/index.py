@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import cached_property
 from itertools import chain
 from typing import NamedTuple
 
@@ -18,6 +19,7 @@ from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import GraphSelection
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
+from .bulk_starts import FactGroup, SchemaSplit
 from .clauses import (
     Asserted,
     Atom,
@@ -29,6 +31,7 @@ from .clauses import (
     iter_negated_atoms,
     iter_nested_items,
     list_variables,
+    select_atoms,
     select_connected,
 )
 from .facts import Fact, format_term, is_auxiliary, is_storable, parse_term, to_fact
@@ -57,6 +60,9 @@ class ClauseJoin:
     """
 
     def __init__(self, clause: _PreparedClause, start: Sequence[str], items: Sequence[Item]) -> None:
+        self._prepared = clause
+        self._start = start
+        self._items = items
         self.clause = clause.clause
         self.min_rank = clause.min_rank
         head = self.clause.head
@@ -68,6 +74,36 @@ class ClauseJoin:
     def select_starts(self, facts: list[Fact]) -> list[Fact]:
         """Leave out the facts that have another object than the start. This is far cheaper than to begin the join."""
         return facts if self.start_object is None else [fact for fact in facts if fact[2] == self.start_object]
+
+    def iter_parts(self, group: FactGroup, search: Search) -> Iterator[tuple[ClauseJoin, Iterable[tuple[str, ...]]]]:
+        """Yield joins with their starts, which together have the solutions of this join for some facts."""
+        if not group.is_bulk:
+            starts = self.select_starts(group.facts)
+        elif self.lacks_match(search):
+            return
+        elif self.start_object is not None:
+            starts = group.by_object.get(self.start_object, [])
+        elif self._split.has_schema:
+            starts, rest_starts = self._split.divide(group, search)
+            if rest_starts is not None:
+                yield self._rest_join, rest_starts
+        else:
+            starts = group.facts
+        if starts:
+            yield self, starts
+
+    def lacks_match(self, search: Search) -> bool:
+        """Return whether the graph has no fact for one of the join's patterns, as far as that is quick to tell."""
+        atoms = [atom for atom in select_atoms(self._items) if not is_variable(atom.predicate)]
+        return any(search.graph.has_no_match(atom.to_lookup()) for atom in atoms)
+
+    @cached_property
+    def _split(self) -> SchemaSplit:
+        return SchemaSplit(Atom(*self._start), self._items)
+
+    @cached_property
+    def _rest_join(self) -> ClauseJoin:
+        return ClauseJoin(self._prepared, self._split.rest_start, self._split.rest_items)
 
 
 class NegationWatch:

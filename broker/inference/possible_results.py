@@ -236,7 +236,7 @@ class _Schema:
             if not _list_unknown_variables(atom, values):
                 return atom
         kind = None if head is None else _find_unknown_kind(head, values)
-        if kind is None and head is not None and _has_open_kind(head):
+        if kind is None and head is not None and head.has_open_kind:
             return None
         linked = (atom for atom in atoms if atom.predicate in self._columns or not values.keys().isdisjoint(atom))
         return next(chain(linked, (atom for atom in atoms if kind in atom)), None)
@@ -259,11 +259,6 @@ def _iter_readings(
                 yield from _iter_readings(clause, branch, outer_items + items, test or item)
 
 
-def _has_open_kind(atom: Atom) -> bool:
-    """Return whether a pattern leaves its predicate or its class to a variable."""
-    return is_variable(atom.predicate) or (atom.predicate == RDF_TYPE and is_variable(atom.object_))
-
-
 def _find_unknown_kind(head: Atom, values: _Values) -> str | None:
     """Return the variable for the predicate or the class of a result, if that has no value yet."""
     _, predicate, object_ = head.to_lookup(values)
@@ -278,12 +273,12 @@ def _list_unknown_variables(atom: Atom, values: _Values) -> list[str]:
 
 def _list_schema_atoms(atoms: Sequence[Atom], head: Atom | None) -> list[Atom]:
     """Return the patterns that say for which predicates and classes a clause applies, without their instances."""
-    open_atoms = [atom for atom in (*atoms, *filter(None, [head])) if _has_open_kind(atom)]
+    open_atoms = [atom for atom in (*atoms, *filter(None, [head])) if atom.has_open_kind]
     if not open_atoms:
         return []
     kinds = {atom.predicate if is_variable(atom.predicate) else atom.object_ for atom in open_atoms}
     instances = {atom.subject for atom in open_atoms if is_variable(atom.subject)}
-    if head is None or not _has_open_kind(head):  # an object matters only if it can become the class of a result
+    if head is None or not head.has_open_kind:  # an object matters only if it can become the class of a result
         instances.update(atom.object_ for atom in open_atoms if is_variable(atom.object_))
     instances -= kinds
     closed_atoms = [

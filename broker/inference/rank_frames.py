@@ -10,6 +10,7 @@ import json
 import struct
 import sys
 from array import array
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator
 from itertools import chain, count, islice
 from typing import NamedTuple
@@ -42,10 +43,9 @@ def encode_frames(changes: Iterable[RankChange]) -> Iterator[bytes]:
 
 
 def _encode_frame(change: RankChange) -> bytes:
-    terms = list(chain.from_iterable(change.facts))
-    numbers = dict(zip(dict.fromkeys(terms), count()))
+    numbers: dict[str, int] = defaultdict(count().__next__)
+    positions = array("H", map(numbers.__getitem__, chain.from_iterable(change.facts)))
     text = json.dumps([change.graph_name, change.is_reset, list(numbers)]).encode()
-    positions = array("H", map(numbers.__getitem__, terms))
     return b"".join([_SIZES.pack(len(text), len(change.facts)), text, positions, array("q", change.ranks)])
 
 

@@ -399,6 +399,8 @@ def amend_quad_set(base: AbstractSet[Quad], removed: AbstractSet[Quad], added: A
     """Return `(base - removed) | added`, without parsing a large set."""
     if not (removed or added):
         return base
+    if not base:
+        return added
     if not (isinstance(base, QuadLines) or isinstance(added, QuadLines)):
         return (base - removed) | added
     quads = QuadLines(base)

@@ -9,6 +9,7 @@ import pytest
 from pyoxigraph import DefaultGraph, NamedNode, Quad, Store
 from support.automation import PREFIXES, RDFS_PLUS, READER_PROCESSES, AutomatedBroker
 from support.examples import examples, slow_after
+from support.large_changes import take_ways_of_large_changes
 from support.roll_up_programs import RollUpProgram, draw_part, has_cycle
 from support.rule_programs import (
     RDFS_PLUS_CLAUSES,
@@ -151,9 +152,8 @@ def test_inferred_triples_equal_the_stable_model_and_have_valid_proofs(seed, tmp
     model = Model(programs, has_rdfs_plus=has_rdfs_plus)
     path.write_text("".join(f"{rule.sparql}\n" for rule in model.rules))
     monkeypatch.setattr("triplewire.broker.inference.correction._STEPS_PER_RECOMPUTED_TRIPLE", rng.choice([1, 10**9]))
-    if seed % 2:  # small changes then take the ways of large ones
-        monkeypatch.setattr("triplewire.broker.inference.pending_graph._MIN_LOOKUPS_TO_READ_PREDICATE", 3)
-        monkeypatch.setattr("triplewire.broker.inference.closure._MIN_FACTS_FOR_FULL_JOINS", 2)
+    if seed % 2:
+        take_ways_of_large_changes(monkeypatch, Random(seed))
     settings = {
         "store": {"data": str(tmp_path / "data"), "engine": "disk" if seed % 20 == 7 else "memory"},
         "journal": {"fsync": "never"},

@@ -12,6 +12,7 @@ from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, RdfFormat, parse
 from rdflib.collection import Collection
 from support.automation import PREFIXES, AutomatedBroker
 from support.examples import examples, slow_after
+from support.large_changes import take_ways_of_large_changes
 from support.stores import EX
 
 from triplewire.broker.errors import Conflict
@@ -123,9 +124,8 @@ def check_proof(broker, goal, asserted):
 @pytest.mark.hypothesis
 def test_inferred_triples_equal_those_of_owlrl(seed, tmp_path, monkeypatch):
     rng, names = Random(seed), (f":n{number}" for number in count())
-    if seed % 2:  # small changes then take the ways of large ones
-        monkeypatch.setattr("triplewire.broker.inference.pending_graph._MIN_LOOKUPS_TO_READ_PREDICATE", 3)
-        monkeypatch.setattr("triplewire.broker.inference.closure._MIN_FACTS_FOR_FULL_JOINS", 2)
+    if seed % 2:
+        take_ways_of_large_changes(monkeypatch, Random(seed))
     statements, asserted = [], set()
     for size in (14, 6):
         with AutomatedBroker(store={"data": str(tmp_path)}, journal={"fsync": "never"}, inference=OWL_RL) as broker:

@@ -179,7 +179,7 @@ def test_inferred_triples_equal_the_stable_model_whatever_happens_between_starts
         recompute.reset_mock()
         path = tmp_path / data / RANK_FILE_PATH
         with start(tmp_path, rules, data=data, **settings) as broker:
-            assert not (is_intact and recompute.called)
+            assert not (is_intact and recompute.called and broker.quads)  # the disk engine needs a first record
             for _ in range(rng.randrange(5)):
                 earlier_files.append(path.read_bytes())
                 write_randomly(broker)
