@@ -37,6 +37,7 @@ BENCHMARKS = {
     "inference": ("test_building.py", "soda_hall and memory", {}),
     "roll-up": ("test_roll_up.py", "", {}),
     "recursion": ("test_recursive_rules.py", "", {}),
+    "owl": ("test_owl_rl.py", "", {}),
     "reachability": ("test_reachability.py", "", {}),
     "retention": ("test_building.py", "expire", {}),
     "history": ("test_value_history.py", "", {}),
