@@ -23,7 +23,7 @@ from heapq import heappop, heappush
 from itertools import chain
 from typing import TypeAlias
 
-from .clauses import Total
+from .clauses import PACK_SEPARATOR, Total
 from .components import find_cycle, list_components
 from .facts import Fact
 from .joins import Search
@@ -151,7 +151,7 @@ class PendingGroups:
                     successors.append((target, resource))
                 else:
                     links = chain.from_iterable(self._search.graph.iter_pages((resource, predicate, None)))
-                    successors += [(target, link[2]) for link in links]
+                    successors += [(target, link[2].partition(PACK_SEPARATOR)[0]) for link in links]
             self._search.count_steps(1 + len(successors))
             return successors
 
@@ -181,6 +181,6 @@ class PendingGroups:
         ranks: dict[_Place, int] = {}
         self._search.count_steps(len(links))
         for source, predicate, target in links:
-            place = recursion.link_targets[predicate], target
+            place = recursion.link_targets[predicate], target.partition(PACK_SEPARATOR)[0]
             ranks[place] = max(ranks.get(place, 0), rank_source(source))
         return ranks

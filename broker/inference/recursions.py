@@ -10,6 +10,10 @@ pattern of a clause to its head. It stays with one resource, or else the clause'
 recursion count. Each step gets a clause that infers its links as auxiliary facts, so they are maintained like any
 others. When a graph gains a link, `pending_groups.py` searches from there for a cycle.
 
+A link repeats a part of its clause's join. If that is all but the recursive pattern of a total, the link also packs the
+values of that part, and the members are found through the links. A changed total then reaches the next one without any
+lookup in the store.
+
 The triples about a new blank node come and go with the triple that has the node as its object. A clause that reads both
 needs a step only for that triple.
 """
@@ -18,14 +22,18 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 from hashlib import sha256
 from typing import NamedTuple, TypeAlias
 
 from .clauses import (
     Atom,
     Clause,
+    Compute,
     Exists,
     Item,
+    Pack,
+    Same,
     Total,
     is_variable,
     iter_negated_atoms,
@@ -41,6 +49,9 @@ from .possible_results import LookupSet, Node, Reading, ResultGraph
 
 # What a resource can have in a recursion: the facts that match a possible result, or a total.
 Kind: TypeAlias = Lookup | Total
+
+
+_LINKED_VALUES = "?/link"
 
 
 class CycleError(Exception):
@@ -62,7 +73,7 @@ class Recursion:
     Attributes:
         totals: Its totals, with the location of each one's rule.
         steps: For each kind, the kinds that it leads to. Each has the predicate of the links, or None if the step stays
-            with its resource.
+            with its resource. The object of a link begins with the resource that it leads to.
         link_targets: For the predicate of some links, the kind that they lead to.
     """
 
@@ -77,18 +88,19 @@ def list_recursive_steps(graph: ResultGraph) -> list[Step]:
     return [step for component in _list_recursive_components(graph) for step in _iter_steps(graph, component)]
 
 
-def link_recursions(graph: ResultGraph) -> tuple[list[Recursion], list[Clause]]:
-    """Return the recursions of a graph, and the clauses that infer their links.
+def link_recursions(graph: ResultGraph, clauses: Sequence[Clause]) -> tuple[list[Recursion], list[Clause]]:
+    """Return the recursions of a graph, and its clauses together with those that infer and read their links.
 
     Raises:
         CycleError: A total rests on itself with any data, or a step has no link.
     """
     totals = [node.membership.total for node in graph if isinstance(node, Clause) and node.membership]
     linkers = [_Linker(graph, component, totals) for component in _list_recursive_components(graph)]
-    clauses = [clause for linker in linkers for clause in linker.clauses.values()]
+    replacements = {old: new for linker in linkers for old, new in linker.replacements.items()}
+    link_clauses = [clause for linker in linkers for clause in linker.clauses.values()]
     # The order must be the same in each process, although the cells of VALUES are found in any order.
-    clauses.sort(key=lambda clause: (clause.location, clause.head, clause.atoms, clause.negated_atoms))
-    return [linker.recursion for linker in linkers], clauses
+    link_clauses.sort(key=lambda clause: (clause.location, clause.head, clause.atoms, clause.negated_atoms))
+    return [linker.recursion for linker in linkers], [*map(replacements.get, clauses, clauses), *link_clauses]
 
 
 def _list_recursive_components(graph: ResultGraph) -> list[list[Node]]:
@@ -107,10 +119,14 @@ def _iter_steps(graph: ResultGraph, component: Sequence[Node]) -> Iterator[Step]
 
 
 class _Linker:
-    """The construction of the `recursion` for one component, and of the `clauses` for its links."""
+    """The construction of the `recursion` for one component, and of the `clauses` for its links.
+
+    `replacements` has the clauses that find their members through the links.
+    """
 
     def __init__(self, graph: ResultGraph, component: Sequence[Node], totals: Sequence[Total]) -> None:
         self.clauses: dict[tuple[Atom, tuple[Item, ...]], Clause] = {}
+        self.replacements: dict[Clause, Clause] = {}
         sources = [node for node in component if isinstance(node, Clause)]
         self.recursion = Recursion({each.membership.total: each.location for each in sources if each.membership})
         self._totals = {predicate: total for total in totals for predicate in total.predicates}
@@ -119,7 +135,7 @@ class _Linker:
         self._dependent = LookupSet(node for each in reached for node in each if isinstance(node, tuple))
         steps = list(_iter_steps(graph, component))
         self._node_results = {step.target for step in steps} - {step.target for step in steps if not _is_owned(step)}
-        for step in steps:
+        for step in sorted(steps, key=lambda step: repr(step.source)):  # the last step of a clause replaces it
             if step.target not in self._node_results and not self._reads_owner(step):
                 self._add_step(step)
         self._check_for_loops()
@@ -146,12 +162,20 @@ class _Linker:
         items = tuple(select_connected(independent, ends))
         if not ends <= list_variables(items):
             raise _refuse_step(step)
-        names = [each.predicates[0] if isinstance(each, Total) else each for each in (source, target)]
-        predicate = f"{AUXILIARY_PREFIX}link-{sha256(repr(names).encode()).hexdigest()[:16]}"
-        self.recursion.steps[source].add((predicate, target))
-        self.recursion.link_targets[predicate] = target
-        head = Atom(start, predicate, end)
-        self.clauses[head, items] = Clause(step.reading.clause.location, (head,), items)
+        clause = step.reading.clause
+        link = Atom(start, _name_links(source, target), end)
+        others = [item for item in clause.items if not (isinstance(item, Atom) and item in items)]
+        # Any other pattern could start a join that knows neither end of a link.
+        if clause.membership and [item for item in others if not isinstance(item, Compute | Same)] == [
+            step.reading.atom
+        ]:
+            pack = Pack((end, *sorted(list_variables(items) - ends)), _LINKED_VALUES)
+            link = Atom(start, _name_links(source, target, *select_atoms(items), pack.arguments), pack.target)
+            items += (pack,)
+            self.replacements[clause] = replace(clause, items=(link, pack, *others))
+        self.recursion.steps[source].add((link.predicate, target))
+        self.recursion.link_targets[link.predicate] = target
+        self.clauses[link, items] = Clause(clause.location, (link,), items)
 
     def _depends_on_recursion(self, item: Item) -> bool:
         atoms = [atom for atom, _ in iter_negated_atoms([item])] if isinstance(item, Exists) else select_atoms([item])
@@ -169,6 +193,12 @@ class _Linker:
                     f"{location}: a total of this rule can count its own result, so the rules have no meaning; give "
                     "the result another predicate or class than the members have, or total over other resources"
                 )
+
+
+def _name_links(*parts: object) -> str:
+    """Return an auxiliary predicate that depends only on some kinds and patterns, and not on the order of the steps."""
+    names = [part.predicates if isinstance(part, Total) else part for part in parts]
+    return f"{AUXILIARY_PREFIX}link-{sha256(repr(names).encode()).hexdigest()[:16]}"
 
 
 def _is_owned(step: Step) -> bool:

@@ -53,9 +53,8 @@ class Dependencies:
         if cycle := _describe_negative_cycle(graph):
             raise CycleError(f"{cycle}, {_NEGATION_ADVICE}")
         self._recursive_steps = set(list_recursive_steps(graph))
-        self.recursions, link_clauses = link_recursions(graph)
-        self.clauses += link_clauses
-        if link_clauses:  # they may have negations
+        self.recursions, self.clauses = link_recursions(graph, self.clauses)
+        if self.recursions:
             graph = ResultSearch(self.clauses, cells.relations).build_graph(cells.find)
         self.strata = {clause: 0 for clause in self.clauses if clause.negated_atoms} | _assign_strata(graph)
         self.schema_atoms: dict[str, list[Atom]] = defaultdict(list)
