@@ -10,7 +10,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from functools import lru_cache
 from typing import TypeAlias
 
 from triplewire.broker.sparql import tree
@@ -26,7 +25,6 @@ _INTEGER_SUFFIX, _DECIMAL_SUFFIX = f'"^^<{XSD}integer>', f'"^^{DECIMAL}'
 _NUMBER_PATTERN = re.compile(
     rf'"(-?[0-9]{{1,14}})(?:{re.escape(_INTEGER_SUFFIX)}|((?:\.[0-9]{{1,18}})?){re.escape(_DECIMAL_SUFFIX)})'
 )
-_MAX_NUMBER_CHARS = 100
 
 
 def compile_arithmetic(
@@ -77,15 +75,12 @@ def _compile(expression: tree.Expression, find_slot: Callable[[tree.Expression],
 
 
 def _read_number(text: str) -> _Number | None:
-    return _parse_number(text) if len(text) <= _MAX_NUMBER_CHARS else None
-
-
-@lru_cache(maxsize=4096)
-def _parse_number(text: str) -> _Number | None:
     if (match := _NUMBER_PATTERN.fullmatch(text)) is None:
         return None
     digits, fraction = match.groups()
-    return scale_decimal(digits + (fraction or "")), fraction is not None
+    if fraction is None:
+        return int(digits) * DECIMAL_SCALE, False
+    return scale_decimal(digits + fraction), True
 
 
 def _format_number(value: int, is_decimal: bool) -> str:

@@ -20,7 +20,7 @@ from functools import lru_cache
 from itertools import chain
 from typing import Any, TypeAlias
 
-from pyoxigraph import NamedNode, Quad, Triple
+from pyoxigraph import Literal, NamedNode, Quad, Triple
 
 from triplewire.broker.journal.quad_lines import parse_quads
 from triplewire.broker.model import Term
@@ -32,6 +32,7 @@ AUXILIARY_PREFIX = "#"
 UNBOUND = ""  # the value of an expression that fails
 
 _LINE_PATTERN = re.compile(r"(<[^>]*>|_:\S+) (<[^>]*>) (.*)")
+_NUMERAL_PATTERN = re.compile(r'"([-0-9.]+)"\^\^(<http://www\.w3\.org/2001/XMLSchema#[a-z]+>)')
 _MAX_CACHED_TERM_CHARS = 300
 
 
@@ -48,7 +49,11 @@ def parse_term(text: str) -> Term:
 @lru_cache(maxsize=8192)
 def _parse_term(text: str) -> Term:
     try:
-        return NamedNode(text[1:-1]) if text[0] == "<" else _parse_any_term(text)
+        if text[0] == "<":
+            return NamedNode(text[1:-1])
+        if match := _NUMERAL_PATTERN.fullmatch(text):  # the parser takes ten times as long
+            return Literal(match[1], datatype=_parse_term(match[2]))  # type: ignore[arg-type]
+        return _parse_any_term(text)
     except ValueError:  # a triple term, or an IRI that only a lenient load has admitted
         return _parse_any_term(text)
 

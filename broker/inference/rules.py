@@ -20,13 +20,14 @@ from triplewire.broker.sparql.prologue import Prologue, end_of_declarations
 from triplewire.broker.sparql.unbound_variables import describe_unbound_variables
 from triplewire.broker.sparql.validation import check_syntax
 
+from .branches import InvalidRuleError
 from .clauses import Atom, Clause, Rule, is_variable
 from .facts import AUXILIARY_PREFIX, FactSet, is_auxiliary, parse_term
 from .owl_rl import OWL_RL, complete_owl_rules
 from .paths import MAX_BRANCHES, TooManyBranchesError
 from .recursions import CycleError
 from .strata import Dependencies
-from .translation import InvalidRuleError, RuleTranslator
+from .translation import RuleTranslator
 
 _RDFS_PLUS = "rdfs-plus"
 _REMEDY_BY_UNSUPPORTED_KEYWORD = {
