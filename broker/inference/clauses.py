@@ -76,7 +76,7 @@ class Exists:
     Attributes:
         arguments: The variables that the branches share with the enclosing items.
         tokens: The pattern as it was written, with the variables in `arguments` under those names. It is empty
-            for a test that the translation has added.
+            for the test whether a total's fact has a mask (`totals.py`).
     """
 
     branches: tuple[tuple[Item, ...], ...]

@@ -21,7 +21,7 @@ from typing import Any, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from triplewire.broker.journal.line_sets import split_into_batches
 
-from .clauses import Asserted, Atom, Compute, Exists, Item, Pack, Same, is_variable
+from .clauses import Asserted, Atom, Compute, Exists, Item, Pack, Same, is_variable, select_atoms
 from .expressions import FALSE, TRUE
 from .facts import UNBOUND, Fact
 from .graphs import FIRST_PAGE_FACTS, PAGE_GROWTH_FACTOR
@@ -400,10 +400,14 @@ class _Existence:
 
     def __init__(self, item: Exists, get_arguments: Callable[[Row], Any], next_operator: _Operator) -> None:
         self._joins = [Join(item.arguments, branch) for branch in item.branches]
+        # Most graphs have no masks of totals at all, which one lookup shows for a whole batch.
+        self._any_mask = None if item.tokens else (None, select_atoms(item.branches[0])[0].predicate, None)
         self._get_arguments = get_arguments
         self._next_operator = next_operator
 
     def run(self, rows: list[Row], search: Search) -> Iterator[Batch]:
+        if self._any_mask and search.graph.has_no_match(self._any_mask):
+            return self._next_operator.run([(*row, FALSE) for row in rows], search)
         arguments = list(map(self._get_arguments, rows))
         unsolved = set(arguments)
         for join in self._joins:

@@ -84,6 +84,8 @@ class PendingGraph:
         """Implement `FactSource`. The result may exceed the limit if that costs nothing."""
         if (relation := self._whole_relations.get(lookup[1])) is not None:
             return relation.find(lookup)
+        if lookup in self.removed:  # as the premise that a suspect has lost
+            return ()
         added = self.added.find(lookup)
         if len(added) > limit or (facts := self._base.find(lookup, limit)) is None or len(facts) > 2 * limit:
             return None

@@ -208,8 +208,14 @@ def _is_owned(step: Step) -> bool:
     return node in nodes and any(atom.object_ == node and atom.subject not in nodes for atom in clause.head)
 
 
+def _spell_term(term: str) -> str:
+    if term.startswith(("?/", "?_:")):
+        return "[]"
+    return term.partition("/")[0] if is_variable(term) else term
+
+
 def _refuse_step(step: Step) -> CycleError:
-    pattern = " ".join(term.partition("/")[0] if is_variable(term) else term for term in step.reading.atom)
+    pattern = " ".join(map(_spell_term, step.reading.atom))
     return CycleError(
         f"{step.reading.clause.location}: the pattern {pattern} can match what follows from this rule's own results "
         "through a total, and the broker cannot tell which resources then depend on which; link its subject to that of "

@@ -22,6 +22,7 @@ from .facts import FactSet
 from .possible_results import Finder, Node, ResultGraph, ResultSearch
 from .recursions import CycleError, link_recursions, list_recursive_steps
 
+_MAX_NAMED_RULES = 8
 _NEGATION_ADVICE = (
     "so the rules have no meaning; give the results another predicate or class than the negated pattern has. "
     'If the negation is about other resources, as in "all parts are available", compare two counts in its place: '
@@ -73,8 +74,8 @@ class Dependencies:
             raise CycleError(cycle)
         new_steps = [step for step in list_recursive_steps(graph) if step not in self._recursive_steps]
         if new_steps:
-            locations = _describe_route(step.reading.clause.location for step in new_steps)
-            raise CycleError(f"a total could depend on itself{locations}")
+            clauses = sorted((step.reading.clause for step in new_steps), key=lambda clause: not clause.membership)
+            raise CycleError(f"a total could depend on itself{_describe_route(each.location for each in clauses)}")
 
 
 def _assign_strata(graph: ResultGraph) -> dict[Clause, int]:
@@ -109,4 +110,6 @@ def _describe_negative_cycle(graph: ResultGraph) -> str:
 
 def _describe_route(locations: Iterable[str]) -> str:
     distinct = list(dict.fromkeys(locations))
+    if len(distinct) > _MAX_NAMED_RULES:
+        distinct[_MAX_NAMED_RULES:] = ["and others"]
     return f", through the rule{'s' * (len(distinct) > 1)} at {'; '.join(distinct)}" if distinct else ""

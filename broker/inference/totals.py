@@ -119,7 +119,7 @@ class TotalEvaluator:
         new_facts = set(self._compute_facts(groups, search))
         old_facts = set()
         masks = {each.predicate: name_mask(each.predicate) for each in self.total.aggregates}
-        used_masks = [mask for mask in masks.values() if any(search.graph.iter_pages((None, mask, None)))]
+        used_masks = [mask for mask in masks.values() if not search.graph.has_no_match((None, mask, None))]
         for predicate in (*self.total.predicates, *used_masks):
             for fact in (fact for group in groups for fact in find_group_facts(group, predicate, search)):
                 if search.get_rank(fact):

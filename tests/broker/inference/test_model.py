@@ -21,6 +21,7 @@ from support.rule_programs import (
 )
 from support.stores import EX
 
+from triplewire.broker.dataset.rank_file import RANK_FILE_PATH
 from triplewire.broker.errors import Conflict, StoreError
 from triplewire.broker.model import JournalReplayRequest
 from triplewire.broker.model.derived_graphs import DerivedKind
@@ -164,6 +165,8 @@ def test_inferred_triples_equal_the_stable_model_and_have_valid_proofs(seed, tmp
         monkeypatch.setattr("triplewire.broker.inference.budget.STEPS_PER_CHECKPOINT", 1)
         settings["scheduler"] = READER_PROCESSES
     for _ in range(2):
+        if rng.random() < 0.5:  # the start must then accept the data that the updates have left
+            (tmp_path / "data" / RANK_FILE_PATH).unlink(missing_ok=True)
         with AutomatedBroker(**settings) as broker, AutomatedBroker() as follower:
             follower.core.end_term()
             quads = model.compute_quads(model.asserted)
