@@ -5,6 +5,9 @@ Start reading at reasoner.py, which the store calls. A broker without rules does
 | module | job |
 |---|---|
 | `rules` | Reads and checks rule files. |
+| `rule_checks` | Refuses the queries that cannot be rules. |
+| `shacl` | Reads SHACL rules from RDF files. |
+| `steps` | Turns the intermediate steps of generated rules into auxiliary facts. |
 | `owl_rl` | Hides the intermediate steps of the built-in rule set `owl-rl`. |
 | `clauses` | The form in which rules are evaluated. |
 | `translation` | Turns a rule's syntax tree into clauses. |

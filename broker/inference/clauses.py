@@ -167,6 +167,13 @@ class Membership(NamedTuple):
     arguments: tuple[str, ...]
 
 
+class Origins(NamedTuple):
+    """The rules that one clause stands for: for the values that a solution gives `terms`, the location of its rule."""
+
+    terms: tuple[str, ...]
+    locations: Mapping[tuple[str, ...], str]
+
+
 @dataclass(frozen=True, eq=False)
 class Clause:
     """One alternative of a rule, or a step of one of its paths. Each solution of `items` implies the facts in `head`.
@@ -176,6 +183,7 @@ class Clause:
         selection_size: How many items at the beginning only select where a path starts, and so belong into no proof.
         membership: If it is set, the solutions are the members of groups, and `head` has the patterns of a group.
         breaks_cycles: Whether its negations and totals on a cycle read only asserted triples (`defaults.py`).
+        origins: If the clause stands for many rules, what a proof names in place of `location`.
     """
 
     location: str
@@ -184,6 +192,7 @@ class Clause:
     selection_size: int = 0
     membership: Membership | None = None
     breaks_cycles: bool = False
+    origins: Origins | None = None
 
     @cached_property
     def atoms(self) -> list[Atom]:

@@ -57,13 +57,17 @@ def _is_default(branch: Sequence[Item], arguments: Sequence[str], head: Sequence
     return False
 
 
-def restrict_cyclic_readings(clauses: Sequence[Clause], cells: FactSet) -> list[Clause]:
-    """Return the clauses, of which those that break cycles read only asserted triples where they would close one."""
+def restrict_cyclic_readings(clauses: Sequence[Clause], cells: FactSet, schema: FactSet) -> list[Clause]:
+    """Return the clauses, of which those that break cycles read only asserted triples where they would close one.
+
+    `schema` has the facts that their files lead us to expect in the data.
+    """
     breaking_clauses = {clause for clause in clauses if clause.breaks_cycles}
     if not breaking_clauses:
         return list(clauses)
-    # Their own schema counts as allowing anything, because their meaning must not change with the data.
-    graph = ResultSearch(clauses, cells.relations, unchecked=breaking_clauses).build_graph(cells.find)
+    # Their meaning must not change with the data. So what `schema` does not describe counts as allowing anything.
+    search = ResultSearch(clauses, cells.relations, breaking_clauses, schema.relations)
+    graph = search.build_graph(lambda lookup: [*cells.find(lookup), *schema.find(lookup)])
     tests: dict[Clause, list[Exists]] = defaultdict(list)
     predicates: set[str] = set()  # the auxiliary ones whose clauses must read only asserted triples
     for component in list_components(graph, lambda node: [edge.target for edge in graph[node]]):

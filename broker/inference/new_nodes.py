@@ -1,4 +1,4 @@
-"""The blank nodes of a rule's template.
+"""The blank nodes of a rule's template, and the values of BNODE(), UUID() and STRUUID() in a SHACL rule.
 
 Theory of operation. A node's label is a hash of the rule and of the solution, so it is the same after any sequence of
 updates, and on any broker. A hash cannot be inverted, but the check of a suspect starts from its triple. So the clause
@@ -11,12 +11,15 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, replace
 from hashlib import sha256
+from uuid import UUID
 
-from .clauses import Atom, Clause, Compute, Item, Pack
+from .clauses import Atom, Clause, Compute, Item, Pack, list_variables, select_evaluable
 from .expressions import Arguments
 from .facts import AUXILIARY_PREFIX, UNBOUND
 
 _SOLUTION = "?/solution"
+_FIRST_HALF = "?/half"
+NEW_TERM_FUNCTIONS = ("BNODE", "UUID", "STRUUID")
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,6 +33,24 @@ class _Labeling:
         return {row: f"_:r{_hash(self.seed, *row)}" for row in rows}
 
 
+@dataclass(frozen=True, slots=True)
+class _NewTerm:
+    """One call of a function in `NEW_TERM_FUNCTIONS`, as a function of the variables that the call can see."""
+
+    name: str
+    seed: str
+    step_count: int = 1
+
+    def evaluate(self, rows: Collection[Arguments]) -> dict[Arguments, str]:
+        return {row: self._format(_hash(self.seed, *row)) for row in rows}
+
+    def _format(self, digest: str) -> str:
+        if self.name == "BNODE":
+            return f"_:r{digest}"
+        uuid = UUID(digest, version=4)
+        return f"<urn:uuid:{uuid}>" if self.name == "UUID" else f'"{uuid}"'
+
+
 def _hash(*texts: str) -> str:
     return sha256("\n".join(texts).encode()).hexdigest()[:32]
 
@@ -41,6 +62,30 @@ def build_node_items(rule_text: str, nodes: Mapping[str, int], variables: Collec
     for node, number in nodes.items():
         items.append(Compute(_Labeling(_hash(rule_text, str(number), *arguments)), (_SOLUTION,), node, may_fail=False))
     return tuple(items)
+
+
+def build_new_term(name: str, call_text: str, variables: Collection[str], target: str) -> Compute:
+    """Return the item for a call of one of `NEW_TERM_FUNCTIONS`. `call_text` tells the call from all others."""
+    arguments = tuple(sorted(variables))
+    return Compute(_NewTerm(name, _hash(call_text, *arguments)), arguments, target, may_fail=False)
+
+
+def split_after_new_term(clause: Clause) -> list[Clause]:
+    """Return the halves of a clause up to the expression that uses a new term, and after it. Or return the clause."""
+    computations = [item for item in clause.items if isinstance(item, Compute)]
+    seeds = {item.target: item.expression.seed for item in computations if isinstance(item.expression, _NewTerm)}
+    users = [item for item in computations if not seeds.keys().isdisjoint(item.arguments)]
+    if not users or clause.membership or clause.selection_size:
+        return [clause]
+    first = select_evaluable(clause.items[: clause.items.index(users[-1]) + 1])
+    second = [item for item in clause.items if item not in first]
+    variables = tuple(sorted(list_variables(first) & list_variables([*second, *clause.head])))
+    if users[-1] not in first or not variables:
+        return [clause]
+    prefix = f"{AUXILIARY_PREFIX}half-{_hash(*seeds.values(), *variables, repr(clause.atoms))}"
+    cells = tuple(Atom(_FIRST_HALF, f"{prefix}-{number}", variable) for number, variable in enumerate(variables))
+    packing = Pack(variables, _FIRST_HALF)
+    return [replace(clause, head=cells, items=(*first, packing)), replace(clause, items=(*cells, *second))]
 
 
 def list_new_nodes(clause: Clause) -> dict[str, str]:

@@ -16,13 +16,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from .clauses import Atom, Clause, Item, Pack, Rule
-from .facts import AUXILIARY_PREFIX
+from .steps import STEP_PREFIX, hide_step
 
 OWL_RL = "owl-rl"
 
-_STEP_PREFIX = "<urn:triplewire:step:"
-_LEFT = f"{_STEP_PREFIX}left>"
-_RIGHT = f"{_STEP_PREFIX}right>"
+_LEFT = f"{STEP_PREFIX}left>"
+_RIGHT = f"{STEP_PREFIX}right>"
 _RULE_NAME_REGEX = re.compile(r"^# ([^:\n]+).*\nCONSTRUCT", re.MULTILINE)
 
 
@@ -35,7 +34,7 @@ def complete_owl_rules(rules: Sequence[Rule], text: str) -> list[Rule]:
 
 
 def _complete_clause(clause: Clause, name: str) -> Clause:
-    head = tuple(map(_hide_step, clause.head))
+    head = tuple(map(hide_step, clause.head))
     return replace(clause, location=f"{OWL_RL}, {name}", head=head, items=tuple(_complete_items(clause)))
 
 
@@ -48,10 +47,4 @@ def _complete_items(clause: Clause) -> Iterator[Item]:
             pair, _, left = item
             yield Pack((left, right_halves[pair]), pair)
         elif item.predicate != _RIGHT:
-            yield _hide_step(item)
-
-
-def _hide_step(atom: Atom) -> Atom:
-    if atom.predicate.startswith(_STEP_PREFIX):
-        return atom._replace(predicate=AUXILIARY_PREFIX + atom.predicate)
-    return atom
+            yield hide_step(item)

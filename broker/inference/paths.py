@@ -42,6 +42,12 @@ MAX_BRANCHES = 512
 class TooManyBranchesError(Exception):
     """The alternatives of a rule have more than `MAX_BRANCHES` combinations."""
 
+    def __str__(self) -> str:
+        return (
+            f"the alternatives of this rule have more than {MAX_BRANCHES} combinations; "
+            "let another rule infer what some of them have in common, or list terms with VALUES"
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class _Repetition:

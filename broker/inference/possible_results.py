@@ -108,18 +108,26 @@ def _list_matching_keys(lookup: Lookup) -> list[tuple[str | None, str | None]]:
 class ResultSearch:
     """The search through some clauses, whose VALUES blocks have the predicates in `columns`.
 
-    The clauses in `unchecked` count as applying with any schema. Only their VALUES blocks are looked up.
+    The clauses in `unchecked` count as applying with any schema. Only their VALUES blocks are looked up, and their
+    patterns with a predicate in `known_predicates`.
 
     Attributes:
         sources: The clauses with a total, or with a negation that can see inferred facts.
         schema_atoms: The patterns that a search can look up. `?` stands for an instance.
     """
 
-    def __init__(self, clauses: Sequence[Clause], columns: Collection[str], unchecked: Collection[Clause] = ()) -> None:
+    def __init__(
+        self,
+        clauses: Sequence[Clause],
+        columns: Collection[str],
+        unchecked: Collection[Clause] = (),
+        known_predicates: Collection[str] = (),
+    ) -> None:
         self.sources: list[Clause] = []
         self.schema_atoms: set[Atom] = set()
         self._columns = columns
         self._unchecked = unchecked
+        self._known_predicates = {*columns, *known_predicates}
         self._readings: dict[tuple[str | None, str | None], list[tuple[Reading, list[_Passage]]]] = defaultdict(list)
         for clause in clauses:
             readings = list(_iter_readings(clause, clause.items, (), None))
@@ -138,7 +146,7 @@ class ResultSearch:
     def _prepare_passage(self, clause: Clause, items: Sequence[Item], head: Atom | None) -> _Passage:
         atoms = _list_schema_atoms(select_atoms(items), head)
         if clause in self._unchecked:
-            atoms = [atom for atom in atoms if atom.predicate in self._columns]
+            atoms = [atom for atom in atoms if atom.predicate in self._known_predicates]
         self.schema_atoms.update(atoms)
         constants = {}
         for item in items:

@@ -82,8 +82,7 @@ class Prover:
 
     def _build_step(self, fact: Fact, premises: list[Fact], derivations: list[_Derivation]) -> ProofStep:
         statements = list(map(self._to_statement, premises))
-        location = PurePath(derivations[0].clause.location).name  # the broker's folders are not for its clients
-        step = ProofStep(self._to_statement(fact), location, statements, absent=[], present=[])
+        step = ProofStep(self._to_statement(fact), _locate_rule(derivations[0]), statements, absent=[], present=[])
         tests = {
             (id(test), derivation.result.create_getter(test.terms)(derivation.row)): test
             for derivation in derivations
@@ -221,6 +220,15 @@ class Prover:
                     waiting[premise].append((fact, derivation, open_premises))
                 queue.extend(open_premises - seen)
                 seen |= open_premises
+
+
+def _locate_rule(derivation: _Derivation) -> str:
+    """Return the location of a derivation's rule without the broker's folders, which are not for its clients."""
+    location = derivation.clause.location
+    if (origins := derivation.clause.origins) is not None:
+        location = origins.locations[derivation.result.create_getter(origins.terms)(derivation.row)]
+    path, bracket, shape_iri = location.partition("<")
+    return PurePath(path).name + bracket + shape_iri
 
 
 def _fill_in(test: Exists, arguments: list[str]) -> Pattern:

@@ -1,4 +1,7 @@
-"""Reading and checking rules. A rule file is a sequence of CONSTRUCT queries that share their declarations."""
+"""Reading and checking rules. A rule file is a sequence of CONSTRUCT queries that share their declarations.
+
+An RDF file has SHACL rules instead, which the package `shacl` reads.
+"""
 
 from __future__ import annotations
 
@@ -10,40 +13,32 @@ from pathlib import Path
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
 from triplewire.broker.errors import ConfigError, InvalidSetting, RequestError, SparqlSyntaxError
+from triplewire.broker.rdf_files.formats import find_format_by_name
 from triplewire.broker.runtime.text_files import decode_text
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.guard import check_query_limits
 from triplewire.broker.sparql.lexer import tokens
-from triplewire.broker.sparql.mistakes import Findings
 from triplewire.broker.sparql.parser import ParsedSparql, SparqlTextRewriter, parse_query
 from triplewire.broker.sparql.prologue import Prologue, end_of_declarations
-from triplewire.broker.sparql.unbound_variables import describe_unbound_variables
 from triplewire.broker.sparql.validation import check_syntax
 
 from .branches import InvalidRuleError
 from .clauses import Atom, Clause, Rule, is_variable
-from .facts import AUXILIARY_PREFIX, FactSet, is_auxiliary, parse_term
+from .facts import AUXILIARY_PREFIX, Fact, FactSet, is_auxiliary, parse_term
 from .owl_rl import OWL_RL, complete_owl_rules
-from .paths import MAX_BRANCHES, TooManyBranchesError
+from .paths import TooManyBranchesError
 from .recursions import CycleError
+from .rule_checks import check_for_mistakes, check_keywords, check_structure
 from .strata import Dependencies
 from .translation import RuleTranslator
 
 _RDFS_PLUS = "rdfs-plus"
-_REMEDY_BY_UNSUPPORTED_KEYWORD = {
-    **dict.fromkeys(("GRAPH", "FROM"), "a rule applies to the default graph, and to each graph in inference.graphs"),
-    **dict.fromkeys(("SERVICE", "LATERAL"), "use a subscription"),
-    **dict.fromkeys(("ORDER", "LIMIT", "OFFSET", "SAMPLE"), "choose with MIN or MAX in a sub-SELECT"),
-    "GROUP_CONCAT": "infer a triple for each value, and concatenate them in a query",
-}
-_REMEDY_BY_UNREPEATABLE_FUNCTION = {
-    **dict.fromkeys(("NOW", "RAND"), "use a subscription or a trigger"),
-    **dict.fromkeys(("UUID", "STRUUID", "BNODE"), "write a blank node in the template, or build an IRI"),
-}
 
 
 class RuleSet:
     """The rules of a broker, by the file or built-in rule set that has them.
+
+    `schema` has the facts that the files of SHACL rules lead the broker to expect in the data.
 
     Attributes:
         clauses: The clauses of all rules.
@@ -56,11 +51,12 @@ class RuleSet:
         ConfigError: The rules have a cycle that has no meaning.
     """
 
-    def __init__(self, rules_by_source: Mapping[str, Sequence[Rule]]) -> None:
+    def __init__(self, rules_by_source: Mapping[str, Sequence[Rule]], schema: Iterable[Fact] = ()) -> None:
         self.rules = [rule for rules in rules_by_source.values() for rule in rules]
         self.cells = FactSet(cell for rule in self.rules for cell in rule.cells)
+        clauses = [clause for rule in self.rules for clause in rule.clauses]
         try:
-            self.dependencies = Dependencies([clause for rule in self.rules for clause in rule.clauses], self.cells)
+            self.dependencies = Dependencies(clauses, self.cells, FactSet(schema))
         except CycleError as error:
             raise ConfigError(str(error)) from None
         self.clauses = self.dependencies.clauses
@@ -89,7 +85,15 @@ def load_rules(sources: Iterable[str], sparql: SparqlConfig, limits: LimitsConfi
     Raises:
         ConfigError: A file cannot be read, or the rules are invalid.
     """
-    texts = {source: _read_rule_source(source) for source in sources}
+    sources = list(sources)
+    rdf_files = list(filter(_is_rdf_file, sources))
+    texts = {source: _read_rule_source(source) for source in sources if source not in rdf_files}
+    shacl_rules: dict[str, list[Rule]] = {}
+    schema: list[Fact] = []
+    if rdf_files:
+        from .shacl.reader import load_shacl_rules
+
+        shacl_rules[", ".join(rdf_files)], schema = load_shacl_rules(rdf_files, limits)
 
     def translate(*, has_outer_roots: bool) -> dict[str, list[Rule]]:
         new_predicates = (f"{AUXILIARY_PREFIX}{number}" for number in count())
@@ -97,13 +101,25 @@ def load_rules(sources: Iterable[str], sparql: SparqlConfig, limits: LimitsConfi
         rules = {source: list(_parse_rules(source, text, sparql, limits, build)) for source, text in texts.items()}
         if OWL_RL in rules:
             rules[OWL_RL] = complete_owl_rules(rules[OWL_RL], texts[OWL_RL])
-        return rules
+        return rules | shacl_rules
 
     rules_by_source = translate(has_outer_roots=True)
     try:
-        return RuleSet(rules_by_source)
+        return RuleSet(rules_by_source, schema)
     except ConfigError:  # the cycle may only pass through the patterns that select the roots of a negated path
-        return RuleSet(translate(has_outer_roots=False))
+        return RuleSet(translate(has_outer_roots=False), schema)
+
+
+def _is_rdf_file(source: str) -> bool:
+    """Check whether a file has the extension of an RDF format, and does not begin with a CONSTRUCT query."""
+    if find_format_by_name(source) is None:
+        return False
+    try:
+        text = decode_text(Path(source).read_bytes())
+    except (OSError, ValueError):  # it may be compressed, and the reader of RDF reports any other problem
+        return True
+    first_token = next(tokens(text, end_of_declarations(text)), None)
+    return first_token is not None and not first_token.is_keyword("CONSTRUCT")
 
 
 def _read_rule_source(source: str) -> str:
@@ -114,7 +130,8 @@ def _read_rule_source(source: str) -> str:
     except (OSError, ValueError) as error:
         raise InvalidSetting(
             "inference.rules",
-            f'cannot read {source}: {error}; name a file of CONSTRUCT queries, "{_RDFS_PLUS}" or "{OWL_RL}"',
+            f"cannot read {source}: {error}; name a file of CONSTRUCT queries or SHACL rules, "
+            f'"{_RDFS_PLUS}" or "{OWL_RL}"',
         ) from error
 
 
@@ -140,18 +157,16 @@ def _parse_rules(
         try:
             check_query_limits(query, limits)
             parsed = parse_query(query, prologue)
-            _check_keywords(query)
+            check_keywords(query)
             check_syntax(query, prologue, update=False)
-            _check_meaning(parsed)
+            check_structure(parsed)
+            check_for_mistakes(parsed.syntax_tree)
             yield build_rule(location, parsed)
         except InvalidRuleError as error:
             offset, reason = error.args
             raise ConfigError(f"{locate(start + offset)}: {reason}") from None
-        except TooManyBranchesError:
-            raise ConfigError(
-                f"{location}: the alternatives of this rule have more than {MAX_BRANCHES} combinations; "
-                "let another rule infer what some of them have in common, or list terms with VALUES"
-            ) from None
+        except TooManyBranchesError as error:
+            raise ConfigError(f"{location}: {error}") from None
         except SparqlSyntaxError as error:
             offset = first_token.start_offset if error.offset is None else error.offset
             raise ConfigError(f"{locate(start + offset)}: {error.reason or error}") from error
@@ -170,43 +185,6 @@ def _split_queries(text: str) -> Iterator[tuple[int, str]]:
                 start = token.start_offset
             is_in_query = token.is_keyword("CONSTRUCT")
     yield start, text[start:].rstrip()
-
-
-def _check_keywords(query: str) -> None:
-    for token in tokens(query):
-        name = token.text.upper()
-        if token.is_keyword(*_REMEDY_BY_UNSUPPORTED_KEYWORD):
-            reason = f"a rule cannot have {name}; {_REMEDY_BY_UNSUPPORTED_KEYWORD[name]}"
-        elif token.is_keyword(*_REMEDY_BY_UNREPEATABLE_FUNCTION):
-            remedy = _REMEDY_BY_UNREPEATABLE_FUNCTION[name]
-            reason = f"a rule cannot call {name}(), whose value does not follow from the data; {remedy}"
-        else:
-            continue
-        raise InvalidRuleError(token.start_offset, reason)
-
-
-def _check_meaning(parsed: ParsedSparql[tree.Select]) -> None:
-    query = parsed.syntax_tree
-    assert query.construct_template is not None
-    offset = query.construct_template.start_offset
-    if tree.SyntaxExtension.REIFIER in parsed.syntax_extensions:
-        raise InvalidRuleError(offset, "a rule cannot look inside a triple term; use a trigger")
-    if not (query.construct_template.elements and query.where.elements):
-        raise InvalidRuleError(offset, "expected one or more triple patterns in the template and in the WHERE clause")
-    if query.is_aggregate:
-        reason = "write the groups as a sub-SELECT, such as { SELECT ?x (SUM(?n) AS ?sum) { ... } GROUP BY ?x }"
-        raise InvalidRuleError(query.where_end_offset, reason)
-    for select in tree.walk(query.where):
-        if isinstance(select, tree.Select) and select.has_trailing_values and select.has_grouping:
-            raise InvalidRuleError(select.where_end_offset, "move the VALUES into the WHERE clause of its sub-SELECT")
-    bound_names = tree.variables_in_scope(query.where)
-    for name in sorted(tree.variables_in_scope(query.construct_template)):
-        # `describe_unbound_variables` would accept a variable that BOUND tests, but a template needs its value.
-        if name not in bound_names and not name.startswith("_:"):
-            raise InvalidRuleError(offset, f"?{name} has no value; use it in the WHERE clause, or remove it")
-    mistakes = [mistake.message for mistake in Findings([query]).list_mistakes()]
-    for message in mistakes + describe_unbound_variables(query):
-        raise InvalidRuleError(query.where_body_start_offset, message)
 
 
 def _build_rule(

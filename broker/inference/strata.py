@@ -35,6 +35,8 @@ _NEGATION_ADVICE = (
 class Dependencies:
     """The ways in which some clauses can use each other's results. `cells` are the facts of their VALUES blocks.
 
+    `schema` decides which cycles the clauses of SHACL rules break (`defaults.py`).
+
     Attributes:
         clauses: The clauses as they are evaluated, with those that infer the links of `recursions`.
         strata: For each clause with a negation or a total, its place in their order. That is 0 if the clause negates
@@ -46,9 +48,9 @@ class Dependencies:
         CycleError: The clauses have no meaning, whatever the schema.
     """
 
-    def __init__(self, clauses: Sequence[Clause], cells: FactSet) -> None:
+    def __init__(self, clauses: Sequence[Clause], cells: FactSet, schema: FactSet) -> None:
         self._cells = cells
-        self.clauses = restrict_cyclic_readings(clauses, cells)
+        self.clauses = restrict_cyclic_readings(clauses, cells, schema)
         self._search = ResultSearch(self.clauses, cells.relations)
         graph = self._search.build_graph(cells.find)
         if cycle := _describe_negative_cycle(graph):

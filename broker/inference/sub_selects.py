@@ -22,6 +22,7 @@ from .clauses import (
     Clause,
     Compute,
     Exists,
+    Item,
     Membership,
     Pack,
     Total,
@@ -54,7 +55,7 @@ class PatternTranslator(Protocol):
 
     def translate_expression(
         self, expression: tree.Expression, branch: Branch, scope: Scope, *, is_condition: bool
-    ) -> tuple[list[Exists], RuleExpression, tuple[str, ...]]:
+    ) -> tuple[list[Item], RuleExpression, tuple[str, ...]]:
         """Return an item for each EXISTS in an expression, the rest as a function, and that function's arguments."""
 
     def build_exists(

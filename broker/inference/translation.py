@@ -14,7 +14,7 @@ A BIND has no value if its expression fails. If a pattern can bind the same vari
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from importlib.util import find_spec
 from itertools import count
@@ -37,9 +37,9 @@ from .clauses import (
     list_variables,
 )
 from .defaults import resolve_own_negations
-from .expressions import FALSE, TRUE, RuleExpression, read_constant
+from .expressions import FALSE, TRUE, Function, RuleExpression, read_constant
 from .facts import UNBOUND, Fact, is_auxiliary
-from .new_nodes import build_node_items
+from .new_nodes import NEW_TERM_FUNCTIONS, build_new_term, build_node_items
 from .paths import Draft, PathTranslator, check_branch_count
 from .sub_selects import SelectTranslator
 
@@ -51,6 +51,7 @@ class RuleTranslator:
 
     With `has_outer_roots`, the patterns around a negation can select the roots of its paths, which saves pairs. With
     `breaks_cycles`, the rule's negations and totals read only asserted triples if they lie on a cycle (`defaults.py`).
+    `tests` has functions of one variable, by their IRI, whose call can be a whole FILTER.
 
     Attributes:
         head: The rule's template.
@@ -65,7 +66,9 @@ class RuleTranslator:
         *,
         has_outer_roots: bool,
         breaks_cycles: bool = False,
+        tests: Mapping[str, Function] | None = None,
     ) -> None:
+        self._tests = tests or {}
         self.cells: list[Fact] = []
         self._has_outer_roots = has_outer_roots and not breaks_cycles
         self._breaks_cycles = breaks_cycles
@@ -240,6 +243,8 @@ class RuleTranslator:
                 return [Branch(branch.items + items, branch.names) for items in alternatives]
             case tree.Exists(group) | tree.UnaryOperation("!", tree.Exists(group, is_negated=False)):
                 items: Draft = (self._translate_exists(group, branch, scope, FALSE),)
+            case tree.FunctionCall(function, [tree.Variable(name)]) if function in self._tests:
+                items = (Compute(self._tests[function], (scope.get_variable(name),), TRUE, may_fail=False),)
             case _:
                 tests, expression, arguments = self.translate_expression(condition, branch, scope, is_condition=True)
                 items = (*tests, Compute(expression, arguments, TRUE, may_fail=False))
@@ -247,7 +252,7 @@ class RuleTranslator:
 
     def translate_expression(
         self, expression: tree.Expression, branch: Branch, scope: Scope, *, is_condition: bool
-    ) -> tuple[list[Exists], RuleExpression, tuple[str, ...]]:
+    ) -> tuple[list[Item], RuleExpression, tuple[str, ...]]:
         """Implement `PatternTranslator`."""
         parts = list(_iter_parts(expression))
         names = sorted({part.name for part in parts if isinstance(part, tree.Variable)})
@@ -255,7 +260,7 @@ class RuleTranslator:
         arguments = [scope.get_variable(name) if name in visible else UNBOUND for name in names]
         rewriter = SparqlTextRewriter(self._parsed)
         new_names = unused_variable_names("part", names)
-        tests = []
+        tests: list[Item] = []
         for part in parts:
             if part in scope.aggregates:
                 names.append(next(new_names))
@@ -266,10 +271,16 @@ class RuleTranslator:
                 arguments.append(next(self.new_variables))
                 tests.append(self._translate_exists(part.group_pattern, branch, scope, arguments[-1]))
                 rewriter.replace_expression(part, f"!?{names[-1]}" if part.is_negated else f"?{names[-1]}")
+            elif isinstance(part, tree.FunctionCall) and part.name in NEW_TERM_FUNCTIONS:
+                names.append(next(new_names))
+                arguments.append(next(self.new_variables))
+                tests.append(self._translate_new_term(part, map(scope.get_variable, visible), arguments[-1]))
+                rewriter.replace_expression(part, f"?{names[-1]}")
             elif isinstance(part, tree.FunctionCall) and part.name == _DISTANCE and find_spec("shapely") is None:
                 raise InvalidRuleError(part.start_offset, describe_missing_extra("a distance in a rule", "geo"))
         if expression not in self._expressions:
-            base_declaration = f"BASE <{self._parsed.prologue.base_iri}>"
+            base_iri = self._parsed.prologue.base_iri
+            base_declaration = f"BASE <{base_iri}>" if base_iri else ""
             function = RuleExpression(rewriter.text_of(expression), names, base_declaration, is_condition=is_condition)
             try:
                 function.evaluate_in_oxigraph([(UNBOUND,) * len(names)])
@@ -277,6 +288,13 @@ class RuleTranslator:
                 raise InvalidRuleError(expression.start_offset, str(error)) from error
             self._expressions[expression] = function
         return tests, self._expressions[expression], tuple(arguments)
+
+    def _translate_new_term(self, call: tree.FunctionCall, variables: Iterable[str], target: str) -> Compute:
+        if call.arguments:
+            raise InvalidRuleError(call.start_offset, "a rule cannot call BNODE() with an argument; leave that out")
+        call_text = f"{SparqlTextRewriter(self._parsed).text()} {call.start_offset}"
+        named_variables = [variable for variable in variables if not is_blank_node(variable[1:])]
+        return build_new_term(call.name, call_text, named_variables, target)
 
     def _translate_exists(self, group: tree.GroupGraphPattern, branch: Branch, scope: Scope, target: str) -> Exists:
         inner_scope = self._enter(group, branch, scope)

@@ -12,7 +12,8 @@ once. shape_queries.py turns solutions into results, and query_results.py comput
 
 reader.py builds the shapes from files, with the constraints in components.py. extensions.py detects features of
 SHACL 1.2 and DASH, omissions.py records the parts of the shapes that are left out, and pattern_warning.py warns about
-patterns on literals that the store rewrites. A broker without shapes does not import this package.
+patterns on literals that the store rewrites. SHACL rules are read with the same modules, by
+`broker/inference/shacl/`. A broker without shapes or such rules does not import this package.
 
 Paragraph numbers refer to the W3C Recommendation "Shapes Constraint Language (SHACL)" of 20 July 2017.
 """

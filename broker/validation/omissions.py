@@ -49,6 +49,10 @@ class Omissions:
         """Record that a node may fulfill all of `shape.constraints` without conforming to the shape."""
         self._incomplete_shapes.add(shape)
 
+    def is_incomplete(self, shape: Shape) -> bool:
+        """Return whether a shape itself has a constraint that `shape.constraints` lacks."""
+        return shape in self._incomplete_shapes
+
     def remove_constraints(self, cause: Cause, constraints: Iterable[Constraint], reason: str) -> None:
         """Remove constraints from their shapes, and record them."""
         for constraint in list(constraints):

@@ -54,8 +54,7 @@ def parse_select(text: str, prologue: Prologue, limits: LimitsConfig) -> ParsedS
     select = parsed.syntax_tree
     if select.form != "SELECT" or THIS not in tree.variables_in_scope(select):
         raise MalformedValue("expected a SELECT query that returns $this")
-    for name in {"shapesGraph", "currentShape"}.intersection(parsed.variable_names()):
-        raise UnsupportedFeature(f"${name}")
+    reject_shape_variables(parsed)
     for node in tree.walk(select):
         if keyword := _UNSUPPORTED_KEYWORDS.get(type(node)):
             raise UnsupportedFeature(keyword)
@@ -65,6 +64,12 @@ def parse_select(text: str, prologue: Prologue, limits: LimitsConfig) -> ParsedS
         if mistake.kind is not MistakeKind.OUTER_VARIABLE:  # every group sees the pre-bound `$this`
             raise MalformedValue(mistake.message)
     return parsed
+
+
+def reject_shape_variables(parsed: ParsedSparql[tree.Select]) -> None:
+    """Raise `UnsupportedFeature` if a query uses a pre-bound variable other than `$this`."""
+    for name in {"shapesGraph", "currentShape"}.intersection(parsed.variable_names()):
+        raise UnsupportedFeature(f"${name}")
 
 
 def check_evaluation(text: str, limits: LimitsConfig) -> None:
@@ -99,13 +104,17 @@ def check_prebinding(parsed: ParsedSparql[tree.Select]) -> None:
     for node in tree.walk(root):
         if keyword := _FORBIDDEN_KEYWORDS.get(type(node)):
             raise MalformedValue(f"SHACL does not allow {keyword} in a constraint")
-        if _assigns_this(node):
-            raise MalformedValue("SHACL does not allow AS $this in a constraint")
-        if isinstance(node, tree.Select):
-            if THIS not in tree.variables_in_scope(node):
-                raise MalformedValue("SHACL requires each sub-SELECT of a constraint to return $this")
-            if node.offset is not None or (node.limit is not None and node is not root):
-                raise UnsupportedFeature("OFFSET, or LIMIT in a sub-SELECT")
+        check_scope_of_this(node)
+        if isinstance(node, tree.Select) and (node.offset is not None or (node.limit is not None and node is not root)):
+            raise UnsupportedFeature("OFFSET, or LIMIT in a sub-SELECT")
+
+
+def check_scope_of_this(node: tree.TreeNode) -> None:
+    """Raise `MalformedValue` if a node of a query assigns `$this` or hides it."""
+    if _assigns_this(node):
+        raise MalformedValue("SHACL does not allow AS $this")
+    if isinstance(node, tree.Select) and THIS not in tree.variables_in_scope(node):
+        raise MalformedValue("SHACL requires each sub-SELECT to return $this")
 
 
 def _assigns_this(node: tree.TreeNode) -> bool:
@@ -115,15 +124,17 @@ def _assigns_this(node: tree.TreeNode) -> bool:
     return isinstance(node, tree.Bind) and node.variable == THIS
 
 
-def bind_focus_nodes(parsed: ParsedSparql[tree.Select], focus_pattern: str) -> str:
+def bind_focus_nodes(parsed: ParsedSparql[tree.Select], focus_pattern: str, outermost_pattern: str = "") -> str:
     """Return the query for all focus nodes, to each of which `focus_pattern` must bind `?this` exactly once.
 
-    The query must have passed `check_prebinding`. Its LIMIT is dropped, because that applies to each focus node.
+    The query must have passed `check_prebinding`. Its LIMIT is dropped, because that applies to each focus node. If
+    `outermost_pattern` is given, it selects the focus nodes, and `focus_pattern` may allow further nodes.
     """
     rewriter, select = SparqlTextRewriter(parsed), parsed.syntax_tree
     for group in [*_list_unbound_groups(parsed, select.where, None), select.where]:
         is_sub_select = any(isinstance(element, tree.SubSelect) for element in group.elements)
-        rewriter.enclose_content(group, f"{focus_pattern} {'{' * is_sub_select}", "}" * is_sub_select)
+        pattern = outermost_pattern if outermost_pattern and group is select.where else focus_pattern
+        rewriter.enclose_content(group, f"{pattern} {'{' * is_sub_select}", "}" * is_sub_select)
     if select.limit is not None and int(select.limit.text):
         keyword_offset = max(offset for offset in parsed.token_start_offsets if offset < select.limit.start_offset)
         rewriter.replace(keyword_offset, select.limit.end_offset, "")

@@ -111,20 +111,11 @@ class QueryReader:
         text = select.to_string()
         if shape is not None and shape.path is not None:
             text = substitute_path(text, shape.path.sparql)
-        return parse_select(text, Prologue.get_cached(None, self._read_prefixes(owner.value)), self._limits)
+        return parse_select(text, Prologue.get_cached(None, read_prefixes(self._graph, owner.value)), self._limits)
 
-    def _read_prefixes(self, node: Term) -> dict[str, str]:
-        """Return the prefixes at the end of the path `sh:prefixes/owl:imports*/sh:declare` (5.2.1)."""
-        graph = self._graph
-        prefixes: dict[str, str] = {}
-        owners = find_reachable(graph.get_values(node, sh("prefixes")), lambda owner: graph.get_values(owner, _IMPORTS))
-        for declaration in (value for owner in owners for value in graph.get_values(owner, sh("declare"))):
-            prefix, namespace = (graph.get_value(declaration, sh(name)) for name in ("prefix", "namespace"))
-            if not isinstance(prefix, Literal) or not isinstance(namespace, Literal | NamedNode):
-                raise MalformedValue("expected sh:prefix and sh:namespace in each sh:declare")
-            if prefixes.setdefault(prefix.value, namespace.value) != namespace.value:
-                raise MalformedValue(f"sh:declare gives the prefix {prefix.value}: two namespaces")
-        return prefixes
+    def list_target_patterns(self, shape: Shape) -> list[str]:
+        """Return a pattern for each SPARQL target of a shape, which binds `?this`."""
+        return self._target_patterns.get(shape, [])
 
     def discard(self, shape: Shape) -> None:
         """Leave out the constraints and targets of a shape that is skipped."""
@@ -155,7 +146,7 @@ class QueryReader:
         for shape, patterns in self._target_patterns.items():
             if shape.constraints:
                 with self._skip_on_error(shape, "target"):
-                    text = f"SELECT ?this {_unite(patterns)}"
+                    text = f"SELECT ?this {unite_patterns(patterns)}"
                     check_evaluation(text, self._limits)
                     queries.append(TargetQuery(text, shape, self._make_key(f"{shape.name} target")))
         return [*queries, *(search for query in queries for search in self._build_geometry_searches(query))]
@@ -185,7 +176,7 @@ class QueryReader:
         if shape in children or len(children) > MAX_SHAPE_DEPTH:  # only a cycle can be that deep
             raise UnsupportedFeature("its use under a recursive sh:property")
         if shape not in self._focus_patterns:
-            patterns = [*_list_core_target_patterns(shape), *self._target_patterns.get(shape, ())]
+            patterns = [*list_core_target_patterns(shape), *self._target_patterns.get(shape, ())]
             for parent in self._parents.get(shape, ()):
                 pattern = self._build_focus_pattern(parent, children | {shape})
                 if pattern and parent.path is not None:
@@ -194,21 +185,43 @@ class QueryReader:
             if sum(map(len, patterns)) > _MAX_FOCUS_PATTERN_CHARS:
                 raise UnsupportedFeature("too many targets")
             is_inherited = len(patterns) == 1 and patterns[0] in self._focus_patterns.values()
-            self._focus_patterns[shape] = "".join(patterns) if is_inherited or not patterns else _unite(patterns)
+            self._focus_patterns[shape] = (
+                "".join(patterns) if is_inherited or not patterns else unite_patterns(patterns)
+            )
         return self._focus_patterns[shape]
 
 
-def _unite(patterns: Sequence[str]) -> str:
+def read_prefixes(graph: ShapesGraph, node: Term) -> dict[str, str]:
+    """Return the prefixes at the end of the path `sh:prefixes/owl:imports*/sh:declare` (5.2.1)."""
+    prefixes: dict[str, str] = {}
+    owners = find_reachable(graph.get_values(node, sh("prefixes")), lambda owner: graph.get_values(owner, _IMPORTS))
+    for declaration in (value for owner in owners for value in graph.get_values(owner, sh("declare"))):
+        prefix, namespace = (graph.get_value(declaration, sh(name)) for name in ("prefix", "namespace"))
+        if not isinstance(prefix, Literal) or not isinstance(namespace, Literal | NamedNode):
+            raise MalformedValue("expected sh:prefix and sh:namespace in each sh:declare")
+        if prefixes.setdefault(prefix.value, namespace.value) != namespace.value:
+            raise MalformedValue(f"sh:declare gives the prefix {prefix.value}: two namespaces")
+    return prefixes
+
+
+def unite_patterns(patterns: Sequence[str]) -> str:
+    """Return a pattern that binds `?this` once to each value that any of some patterns gives it."""
     branches = " UNION ".join(f"{{ {pattern} }}" for pattern in dict.fromkeys(patterns))
     return f"{{ SELECT DISTINCT ?this {{ {branches} }} }}"
 
 
-def _list_core_target_patterns(shape: Shape) -> Iterator[str]:
+def format_hop_target(hop: Hop) -> str:
+    """Return a pattern that binds `?this` to the nodes at which a hop starts."""
+    return f"[] {hop.predicate} ?this" if hop.is_inverse else f"?this {hop.predicate} []"
+
+
+def list_core_target_patterns(shape: Shape) -> Iterator[str]:
+    """Yield patterns that bind `?this` to the targets of a shape, apart from its SPARQL targets."""
     # A blank node of a shapes file is not a node of the data.
     if nodes := sorted(str(node) for node in shape.target_nodes if not isinstance(node, BlankNode)):
         yield f"VALUES ?this {{ {' '.join(nodes)} }}"
     for lookup in shape.target_lookups:
         if isinstance(lookup, Hop):
-            yield f"[] {lookup.predicate} ?this" if lookup.is_inverse else f"?this {lookup.predicate} []"
+            yield format_hop_target(lookup)
         else:
             yield f"?this a/{SUBCLASS_OF}* {lookup}"

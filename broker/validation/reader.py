@@ -83,7 +83,7 @@ def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
             files have no target.
     """
     graph = ShapesGraph(config.shapes, limits.nesting)
-    reader = _ShapeReader(graph, limits)
+    reader = ShapeReader(graph, limits)
     shapes = reader.read(reader.list_roots())
     omissions = reader.omissions
     if not config.skip_unsupported:
@@ -108,11 +108,16 @@ def load_shapes(config: ValidationConfig, limits: LimitsConfig) -> LoadedShapes:
     return LoadedShapes(shapes, skipped_parts, reader.queries, graph.documents_digest)
 
 
-class _ShapeReader:
-    """The builder of the shapes of one graph. It reads a shape after those that refer to it, and so never recurses."""
+class ShapeReader:
+    """The builder of the shapes of one graph. It reads a shape after those that refer to it, and so never recurses.
+
+    Attributes:
+        parameters: The parameter from which each constraint of SHACL Core was built.
+    """
 
     def __init__(self, graph: ShapesGraph, limits: LimitsConfig) -> None:
         self.queries: list[ShapeQuery] = []  # set by `read`
+        self.parameters: dict[Constraint, Parameter] = {}
         self._graph = graph
         self.omissions = Omissions()
         self._query_reader = QueryReader(graph, self.omissions, limits)
@@ -149,10 +154,7 @@ class _ShapeReader:
     def read(self, roots: Iterable[Term]) -> list[Shape]:
         """Build some shapes, and all to which they refer."""
         omissions = self.omissions
-        for node in roots:
-            self._get_shape(node)
-        while self._unread:
-            self._read_shape(self._unread.pop())
+        self.read_with_references(roots)
         self._skip_properties_outside_shapes()
         for node, ontology in list_missing_imports(self._graph):
             feature = f"owl:imports {self._graph.format_term(ontology)}, unless its file is among the shapes"
@@ -167,6 +169,23 @@ class _ShapeReader:
         omissions.remove_unsound_negations(shapes)
         self.queries = self._query_reader.build(shapes)
         return shapes
+
+    def read_with_references(self, roots: Iterable[Term]) -> list[Shape]:
+        """Return some shapes. Unlike `read`, this checks neither their recursion nor the rest of the graph."""
+        shapes = list(map(self._get_shape, roots))
+        while self._unread:
+            self._read_shape(self._unread.pop())
+        return shapes
+
+    def read_targets(self, node: Term) -> tuple[Shape, list[str]]:
+        """Return a shape with nothing but its targets of SHACL Core, and the pattern of each of its SPARQL targets."""
+        shape = Shape(node, self._graph.locate(node), sh("Violation"))
+        self._read_targets(node, shape)
+        self._read_queries(node, shape, "target")
+        for name in self._list_shacl_properties(node):
+            if name.startswith("target") and name not in (*_TARGET_PROPERTIES, "target"):
+                self._skip_property(node, shape, name)
+        return shape, self._query_reader.list_target_patterns(shape)
 
     def _skip_properties_outside_shapes(self) -> None:
         graph = self._graph
@@ -356,7 +375,9 @@ class _ShapeReader:
                 # Blank nodes with the same content have the same label, so a number tells their constraints apart.
                 key = f"{shape.name} {name} {self._graph.to_stored_term(parameter.value)}"
                 self._key_counts[key] += 1
-                shape.constraints.append(Constraint(shape, condition, f"{key} {self._key_counts[key]}"))
+                constraint = Constraint(shape, condition, f"{key} {self._key_counts[key]}")
+                shape.constraints.append(constraint)
+                self.parameters[constraint] = parameter
 
         _, are_valid = self._read_values(node, name, add_constraint, is_single=name in SINGLE_PARAMETERS)
         if not are_valid:

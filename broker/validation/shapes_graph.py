@@ -35,6 +35,8 @@ class MalformedValue(Exception):
 class ShapesGraph:
     """The union of the shapes files. Nodes and values keep the order of the files, so that every start sees the same.
 
+    `setting` is the one that lists the files, for errors.
+
     Attributes:
         document_iris: The IRIs of the files themselves.
 
@@ -42,7 +44,8 @@ class ShapesGraph:
         InvalidSetting: A file cannot be read, or is not RDF.
     """
 
-    def __init__(self, files: Iterable[str], max_depth: int) -> None:
+    def __init__(self, files: Iterable[str], max_depth: int, setting: str = SHAPES_SETTING) -> None:
+        self._setting = setting
         self._properties: dict[Term, dict[NamedNode, list[Term]]] = {}
         self._references: dict[Term, list[tuple[Term, NamedNode]]] = {}
         self._files: dict[Term, str] = {}
@@ -64,7 +67,7 @@ class ShapesGraph:
                 files = opener.open_path(Path(name))
                 return [quad for file in files for quad in self._parse_document(file, contexts, max_depth)]
         except (OSError, UnreadableFile, ValueError, MemoryError) as error:
-            raise InvalidSetting(SHAPES_SETTING, f"cannot read {name}: {describe_parse_error(error)}") from error
+            raise InvalidSetting(self._setting, f"cannot read {name}: {describe_parse_error(error)}") from error
 
     def _parse_document(self, file: RdfFile, contexts: LocalContexts, max_depth: int) -> list[Quad]:
         format_ = detect_format(file) or RdfFormat.TURTLE
@@ -78,9 +81,9 @@ class ShapesGraph:
                 quads = list(parser)
         except (SyntaxError, RequestError) as error:
             reason = describe_parse_error(error)
-            raise InvalidSetting(SHAPES_SETTING, f"cannot read {file.name} as {format_.name}: {reason}") from error
+            raise InvalidSetting(self._setting, f"cannot read {file.name} as {format_.name}: {reason}") from error
         if not quads and is_plain_json(data, format_):
-            raise InvalidSetting(SHAPES_SETTING, f"{file.name} has no RDF, because no @context maps its names to IRIs")
+            raise InvalidSetting(self._setting, f"{file.name} has no RDF, because no @context maps its names to IRIs")
         self._prefixes = {iri: name for name, iri in parser.prefixes.items()} | self._prefixes
         return quads
 
