@@ -121,7 +121,8 @@ class RankCache:
                     self._cost_for_next_check = 0
             if self._file is not None:
                 try:
-                    self._file.append(encode_frames(changes))
+                    if changes:
+                        self._file.append(encode_frames(changes))
                     self._file.commit(summary)
                 except (OSError, MemoryError) as error:
                     self._drop_file()

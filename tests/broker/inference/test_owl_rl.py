@@ -25,6 +25,7 @@ REFLEXIVE_PREDICATES = {
 }
 PROLOGUE = "".join(f"PREFIX {prefix}: <{namespace}>\n" for prefix, namespace in PREFIXES.items())
 VIOLATES = NamedNode("urn:triplewire:violates")
+AT_MOST_ONE = 'owl:maxQualifiedCardinality "1"^^xsd:nonNegativeInteger ; owl:onClass'
 OWL_RL = {"rules": ["owl-rl"]}
 
 
@@ -207,6 +208,34 @@ def test_inconsistency_is_a_triple_with_a_proof_while_it_lasts(broker, term, con
     assert read_turtle(f"{culprit} .") <= {Quad(*premise) for step in steps for premise in step.premises}
     broker.update(f"DELETE DATA {{ {culprit} }}")
     assert not list_violations()
+
+
+@pytest.mark.parametrize(
+    ("ontology", "conclusion"),
+    [
+        (":R owl:maxCardinality 1 ; owl:onProperty :p . :x a :R ; :p :a, :b . :y :p :a, :c", ":a owl:sameAs :b"),
+        (
+            f":R {AT_MOST_ONE} :C ; owl:onProperty :p . :x a :R ; :p :a, :b, :c . :a a :C . :b a :C",
+            ":a owl:sameAs :b",
+        ),
+        (f":R {AT_MOST_ONE} owl:Thing ; owl:onProperty :p . :x a :R ; :p :a, :b", ":a owl:sameAs :b"),
+        (
+            ":C owl:hasKey :l . :l rdf:first :p ; rdf:rest () . :a a :C ; :p :x . :b a :C ; :p :x . :c :p :x",
+            ":a owl:sameAs :b",
+        ),
+        (
+            ":R owl:someValuesFrom :C ; owl:onProperty :p . :S owl:someValuesFrom :C ; owl:onProperty :q . "
+            ":p rdfs:subPropertyOf :q",
+            ":R rdfs:subClassOf :S",
+        ),
+    ],
+)
+def test_rules_that_random_ontologies_seldom_reach_agree_with_owlrl(broker, ontology, conclusion):
+    asserted = read_turtle(f"{ontology} .")
+    broker.update(f"INSERT DATA {{ {write_data(asserted)} }}")
+    quads = select_compared(broker.quads)
+    assert read_turtle(f"{conclusion} .") <= quads
+    assert quads == select_compared(compute_expected(asserted))
 
 
 def test_long_key_needs_all_its_values_to_agree(broker):

@@ -10,17 +10,22 @@ from unittest import mock
 
 import pytest
 from pyoxigraph import DefaultGraph, RdfFormat
-from support.automation import AutomatedBroker
+from support.automation import PREFIXES, AutomatedBroker
 from support.examples import examples, slow_after
 from support.rule_programs import RandomProgram, draw_triple
 from support.stores import EX
 
+from triplewire.broker.config import Config, build_section
 from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.dataset.rank_file import RANK_FILE_PATH
+from triplewire.broker.errors import NotEnoughMemory
 from triplewire.broker.inference import rank_cache
 from triplewire.broker.inference.budget import Budget
 from triplewire.broker.inference.rank_frames import RankChange, decode_frames, encode_frames
 from triplewire.broker.inference.reasoner import RuleReasoner
+from triplewire.broker.inference.rules import load_rules
+from triplewire.broker.server.parts.deriver_swap import DeriverSections, DeriverSwap
+from triplewire.broker.store.protocol import ignore_before_write
 
 from .test_model import Model, check_some_proofs, draw_update, write_data
 
@@ -29,6 +34,7 @@ RULES = [
     "CONSTRUCT { ?n :drains ?s } WHERE { ?s a :Sink . ?n :link+ ?s }",
     "CONSTRUCT { ?n a :Dark } WHERE { ?n a :Lamp FILTER NOT EXISTS { ?s :feeds ?n } }",
 ]
+SPARQL = {"prefixes": PREFIXES}
 NETWORK = "INSERT DATA { :a a :Source ; :link :b . :b :link :c . :c a :Lamp, :Sink }"
 
 
@@ -120,6 +126,34 @@ def test_update_succeeds_if_the_file_cannot_be_written_and_maintenance_writes_it
     with start(tmp_path) as broker:
         check_network(broker)
     assert recompute.call_count == 1
+
+
+def test_start_infers_again_if_loading_the_ranks_fails_halfway(tmp_path, recompute):
+    with start(tmp_path) as broker:
+        broker.update(NETWORK)
+        broker.update("INSERT DATA { :z a :Source ; :link :y }")
+        broker.update("DELETE DATA { :z :link :y }")
+    failures = [None, None, NotEnoughMemory("no memory")]
+    with mock.patch.object(rank_cache, "require_memory", side_effect=failures), start(tmp_path) as broker:
+        broker.update("INSERT DATA { :y :link :x }")
+        assert not broker.select("SELECT ?n { :z :feeds ?n }")
+        check_network(broker)
+    assert recompute.call_count == 2
+
+
+def test_reload_stores_the_ranks_of_the_new_rules(tmp_path, recompute):
+    with start(tmp_path, RULES[:1]) as broker:
+        broker.update(NETWORK)
+        (tmp_path / "rules.rq").write_text("\n".join(RULES))
+        config = build_section(Config, {"inference": {"rules": [str(tmp_path / "rules.rq")]}, "sparql": SPARQL})
+        rules = load_rules(config.inference.rules, config.sparql, config.limits)
+        swap = DeriverSwap(broker.store, config, DeriverSections(rules), ())
+        swap.compute()
+        with broker.store.store_lock:
+            swap.write(ignore_before_write)
+    with start(tmp_path) as broker:
+        check_network(broker)
+    assert recompute.call_count == 2
 
 
 def test_rewrite_shortens_the_file_and_keeps_the_updates_that_pass_it(tmp_path, recompute, monkeypatch):
