@@ -84,6 +84,7 @@ class _Group:
     positive_sparql: list = field(default_factory=list)
     literals: list = field(default_factory=list)
     variables: list = field(default_factory=list)
+    computed_variables: list = field(default_factory=list)  # their values need not be nodes of the graph
     negation_count: int = 0
     has_optional: bool = False
 
@@ -156,7 +157,8 @@ class RandomProgram:
             if kind == "triple":
                 self._add_triple(group, level, known, [*outer, *group.variables])
             elif kind == "path":
-                self._add_path(group, level, known, rng.choice([new, new, *group.variables, *NODES[:1]]))
+                start = group.variables[0] if known in group.computed_variables else known
+                self._add_path(group, level, start, rng.choice([new, new, *group.variables, *NODES[:1]]))
             elif kind == "filter":
                 other = rng.choice([*outer, *group.variables, "a", "2"])
                 group.add(
@@ -166,6 +168,7 @@ class RandomProgram:
                 old_value, new_value = _write_clingo(known), _write_clingo(new)
                 literal = f"number({old_value}), {new_value} = {old_value} + 1, {new_value} < 4"
                 group.add(f"BIND({known} + 1 AS {new}) FILTER({new} < 4)", literal, [new])
+                group.computed_variables.append(new)
             elif kind == "values":
                 values = rng.sample([*NODES, "1"], 3)
                 literal = self._define(
@@ -179,6 +182,7 @@ class RandomProgram:
             elif kind in {"optional", "total"}:
                 add = self._add_optional if kind == "optional" else self._add_total
                 add(group, level, known, new)
+                group.computed_variables.append(new)
             elif depth < 2:
                 self._add_test(group, kind, level, outer, depth)
         return group
