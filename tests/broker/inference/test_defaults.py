@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from functools import partial
+from random import Random
 
 import pytest
+from pyoxigraph import Triple
 from support.automation import AutomatedBroker
+from support.examples import examples, slow_after
+from support.rule_programs import RandomProgram, draw_triple, to_term
 
 from triplewire.broker.inference.translation import RuleTranslator
 
@@ -61,3 +66,33 @@ def test_rules_that_break_cycles_read_asserted_triples_only_on_a_cycle(tmp_path,
             assert broker.select("SELECT * { ?x :to ?y }") == links
             assert broker.select("SELECT * { ?x :is :end }") == ends
         assert broker.select("SELECT * { :c :n ?n }") == ["2", "7", "8"]
+
+
+@pytest.mark.parametrize("seed", slow_after(1, range(examples(60))))
+@pytest.mark.hypothesis
+def test_rules_that_break_cycles_and_create_nodes_do_not_depend_on_the_order_of_updates(seed, tmp_path, monkeypatch):
+    monkeypatch.setattr("triplewire.broker.inference.rules.RuleTranslator", partial(RuleTranslator, breaks_cycles=True))
+    rng, path = Random(seed), tmp_path / "site.rq"
+    rules = []
+    for rule in RandomProgram(rng, rng.randint(2, 5)).rules:
+        template, where = rule.sparql.split("} WHERE", 1)
+        template = re.sub(r"\d>", f"{rng.randrange(2)}>", template)  # at a level that other rules negate
+        rules.append(f"{template} ; :node [ :number {len(rules)} ] }} WHERE{where}")
+    path.write_text("\n".join(rules))
+    asserted = set()
+    with AutomatedBroker(inference={"rules": [str(path)]}) as broker:
+        for _ in range(4):
+            for _ in range(4):
+                inferred = [quad.triple for quad in broker.quads if str(quad.predicate)[-2].isdigit()]
+                inserted = {Triple(*map(to_term, draw_triple(rng))) for _ in range(3)}
+                inserted.update(triple for triple in sorted(inferred, key=str) if rng.random() < 0.05)
+                deleted = {triple for triple in sorted(asserted, key=str) if rng.random() < 0.15}
+                broker.update(f"DELETE DATA {{ {write_data(deleted)} }} ; INSERT DATA {{ {write_data(inserted)} }}")
+                asserted = (asserted - deleted) | inserted
+            with AutomatedBroker(inference={"rules": [str(path)]}) as new_broker:
+                new_broker.update(f"INSERT DATA {{ {write_data(asserted)} }}")
+                assert broker.quads == new_broker.quads
+
+
+def write_data(triples):
+    return " ".join(f"{triple} ." for triple in triples)
