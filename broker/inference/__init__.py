@@ -13,7 +13,7 @@ Start reading at reasoner.py, which the store calls. A broker without rules does
 | `translation` | Turns a rule's syntax tree into clauses. |
 | `paths` | Turns property paths into the items of clauses. |
 | `expressions` | Evaluates the expressions of FILTER and BIND. |
-| `exact_numbers` | A fast path for arithmetic and sums of integers and decimals. |
+| `plain_numbers` | A fast path for arithmetic and aggregates of short numbers. |
 | `defaults` | Gives guards and defaults their meaning. |
 | `new_nodes` | Labels the blank nodes of a template. |
 | `totals` | Represents the groups of a sub-SELECT, and computes their values. |

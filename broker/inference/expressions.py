@@ -24,8 +24,8 @@ from triplewire.broker.sparql.parser import parse_group_pattern, unused_variable
 from triplewire.broker.update.canonical import canonicalize_quads
 from triplewire.broker.update.templates import parse_template_term
 
-from .exact_numbers import compile_arithmetic
 from .facts import UNBOUND, format_term, parse_term
+from .plain_numbers import compile_arithmetic
 
 Arguments: TypeAlias = tuple[str, ...]
 

@@ -26,11 +26,11 @@ from triplewire.broker.sparql.expressions.sums import compute_sum
 from triplewire.broker.sparql.sort_keys import encode_term
 
 from .clauses import PACK_SEPARATOR, Aggregate, Atom, Clause, Exists, Item, Membership, Pack, Total
-from .exact_numbers import sum_exactly
 from .expressions import FALSE
 from .facts import UNBOUND, Fact, format_term, parse_term
 from .graphs import FIRST_PAGE_FACTS
 from .joins import Join, Search
+from .plain_numbers import aggregate_numbers
 
 _MEMBER = "?/member"
 _MEMBERS_PER_STEP = 4
@@ -77,12 +77,15 @@ def compute_aggregate(aggregate: Aggregate, values: Collection[str]) -> str:
         return str(Literal(sum(value != UNBOUND for value in values)))
     if UNBOUND in values:
         return UNBOUND
-    if aggregate.function in {"SUM", "AVG"}:
-        if text := sum_exactly(aggregate.function, values):
-            return text
-        result = compute_sum(aggregate.function, list(map(parse_term, values)))
+    return aggregate_numbers(aggregate.function, values) or aggregate_terms(aggregate.function, values)
+
+
+def aggregate_terms(function: str, values: Collection[str]) -> str:
+    """Return the SUM, AVG, MIN or MAX of any terms, or `UNBOUND` for an error."""
+    if function in {"SUM", "AVG"}:
+        result = compute_sum(function, list(map(parse_term, values)))
         return UNBOUND if result is None else format_term(result)
-    choose = min if aggregate.function == "MIN" else max
+    choose = min if function == "MIN" else max
     return choose(values, key=lambda value: (encode_term(parse_term(value)), value), default=UNBOUND)
 
 

@@ -1,4 +1,4 @@
-"""The fast path for integers and decimals against Oxigraph, over seeded random numbers."""
+"""The fast path for short numbers against Oxigraph and the general path, over seeded random numbers."""
 
 from __future__ import annotations
 
@@ -7,9 +7,10 @@ from random import Random
 import pytest
 from support.examples import examples, slow_after
 
-from triplewire.broker.inference.exact_numbers import sum_exactly
 from triplewire.broker.inference.expressions import RuleExpression
 from triplewire.broker.inference.facts import parse_term
+from triplewire.broker.inference.plain_numbers import aggregate_numbers
+from triplewire.broker.inference.totals import aggregate_terms
 from triplewire.broker.sparql.expressions.rows import aggregate_values
 from triplewire.broker.values.namespaces import XSD
 
@@ -31,6 +32,18 @@ def test_arithmetic_and_sums_equal_those_of_oxigraph(seed):
         expression = RuleExpression(text, ["a", "b"], "", is_condition=False)
         assert expression.evaluate(rows) == expression.evaluate_in_oxigraph(rows)
     for function in ("SUM", "AVG"):
-        sums = {row: total for row in rows[:60] if (total := sum_exactly(function, row))}
+        sums = {row: total for row in rows[:60] if (total := aggregate_numbers(function, row))}
         assert sums
         assert sums == {row: str(aggregate_values(function, map(parse_term, row))) for row in sums}
+
+
+@pytest.mark.parametrize("seed", slow_after(1, range(examples(20))))
+@pytest.mark.hypothesis
+def test_aggregates_equal_those_of_the_general_path(seed):
+    rng = Random(seed)
+    doubles = [f'"{rng.uniform(-1, 1) * 10 ** rng.randrange(16):.12f}"^^<{XSD}double>' for _ in range(100)]
+    texts = [draw_number(rng) for _ in range(100)]
+    numbers = [text for text in texts if "double" not in text and aggregate_numbers("MIN", [text])]
+    for function in ("SUM", "AVG", "MIN", "MAX"):
+        for values in (rng.sample(doubles, 50), rng.sample(numbers, 5)):
+            assert aggregate_numbers(function, values) == aggregate_terms(function, values)

@@ -1,23 +1,32 @@
-"""A fast path for arithmetic and sums of integers and decimals, directly on the texts of facts.
+"""A fast path for arithmetic and aggregates of short numbers, directly on the texts of facts.
 
 Theory of operation. Nearly all the time of `?qty * ?cost` goes into turning texts into terms, terms into numbers, and
-back. This module reads a short integer or decimal from its text with one pattern, and leaves the arithmetic to the same
-functions as the general path. Each function here returns None for anything else, and the general path takes over.
+back. This module reads a short number from its text with one pattern, and leaves the arithmetic to the same functions
+as the general path. Each function here returns None for anything else, and the general path takes over.
 """
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
-from typing import TypeAlias
+from fractions import Fraction
+from typing import TypeAlias, TypeVar
 
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.expressions.certain import ARITHMETIC_OPERATORS, calculate_scaled
-from triplewire.broker.sparql.expressions.numbers import DECIMAL, DECIMAL_SCALE, scale_decimal, spell_scaled_decimal
+from triplewire.broker.sparql.expressions.numbers import (
+    DECIMAL,
+    DECIMAL_SCALE,
+    DOUBLE,
+    scale_decimal,
+    spell_scaled_decimal,
+)
 from triplewire.broker.sparql.expressions.sums import RunningSum, StoreEvaluationRequired
 from triplewire.broker.values.namespaces import XSD
 
+_T = TypeVar("_T")
 _Number: TypeAlias = tuple[int, bool]  # its value times `DECIMAL_SCALE`, and whether it is a decimal
 _Calculation: TypeAlias = Callable[[Sequence[str]], _Number | None]
 
@@ -25,6 +34,7 @@ _INTEGER_SUFFIX, _DECIMAL_SUFFIX = f'"^^<{XSD}integer>', f'"^^{DECIMAL}'
 _NUMBER_PATTERN = re.compile(
     rf'"(-?[0-9]{{1,14}})(?:{re.escape(_INTEGER_SUFFIX)}|((?:\.[0-9]{{1,18}})?){re.escape(_DECIMAL_SUFFIX)})'
 )
+_DOUBLE_PATTERN = re.compile(rf'"(-?[0-9]{{1,30}}(?:\.[0-9]{{1,40}})?)"\^\^{re.escape(str(DOUBLE))}')
 
 
 def compile_arithmetic(
@@ -42,17 +52,46 @@ def compile_arithmetic(
     return lambda slots: (number := calculate(slots)) and _format_number(*number)
 
 
-def sum_exactly(function: str, texts: Collection[str]) -> str | None:
-    """Return the SUM or the AVG of some terms."""
-    total = RunningSum()
-    for text in texts:
-        if (number := _read_number(text)) is None:
-            return None
-        total.scaled_exact_sum += number[0]
-        total.decimal_count += number[1]
+def aggregate_numbers(function: str, texts: Collection[str]) -> str | None:
+    """Return the SUM, AVG, MIN or MAX of some terms, if they are all integers and decimals, or all doubles."""
+    values: Sequence[float]
+    if numbers := _read_all(_read_number, texts):
+        values, decimal_flags = zip(*numbers, strict=True)
+        total = RunningSum(scaled_exact_sum=int(sum(values)), decimal_count=sum(decimal_flags))
+    elif values := _read_all(_read_double, texts):
+        total = RunningSum(double_count=len(values), floating_sum=_add_without_rounding(values))
+    else:
+        return None
+    if function in {"MIN", "MAX"}:
+        choose = min if function == "MIN" else max
+        return choose(zip(values, texts, strict=True))[1]
     with suppress(StoreEvaluationRequired):
         return str(total.compute(function, len(texts)))
     return None
+
+
+def _read_all(read: Callable[[str], _T | None], texts: Collection[str]) -> list[_T]:
+    """Return the values of some texts, or an empty list if one of them has none."""
+    values = []
+    for text in texts:
+        if (value := read(text)) is None:
+            return []
+        values.append(value)
+    return values
+
+
+def _read_double(text: str) -> float | None:
+    match = _DOUBLE_PATTERN.fullmatch(text)
+    return None if match is None else float(match[1])
+
+
+def _add_without_rounding(values: Sequence[float]) -> Fraction:
+    """Return the exact sum of some doubles, which is the rounded sum plus what each rounding has left over."""
+    total, rest = Fraction(), list(values)
+    while part := math.fsum(rest):
+        total += Fraction(part)
+        rest.append(-part)
+    return total
 
 
 def _compile(expression: tree.Expression, find_slot: Callable[[tree.Expression], int]) -> _Calculation:
