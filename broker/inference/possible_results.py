@@ -17,7 +17,7 @@ triples that depend on no negation or total, and its outcome depends only on the
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
 from typing import NamedTuple, TypeAlias
 
@@ -113,6 +113,8 @@ class ResultSearch:
 
     Attributes:
         sources: The clauses with a total, or with a negation that can see inferred facts.
+        open_sources: Those that can be on a cycle. The negations and totals of the others see only auxiliary facts
+            that follow directly from asserted triples.
         schema_atoms: The patterns that a search can look up. `?` stands for an instance.
     """
 
@@ -129,8 +131,8 @@ class ResultSearch:
         self._unchecked = unchecked
         self._known_predicates = {*columns, *known_predicates}
         self._readings: dict[tuple[str | None, str | None], list[tuple[Reading, list[_Passage]]]] = defaultdict(list)
-        for clause in clauses:
-            readings = list(_iter_readings(clause, clause.items, (), None))
+        readings_by_clause = {clause: list(_iter_readings(clause, clause.items, (), None)) for clause in clauses}
+        for clause, readings in readings_by_clause.items():
             if clause.membership or any(reading.test for reading in readings):
                 self.sources.append(clause)
             for reading in readings:
@@ -139,6 +141,7 @@ class ResultSearch:
                 for key in _list_own_keys(reading.atom.to_lookup()):
                     self._readings[key].append((reading, passages))
         self._exits = {source: self._prepare_exits(source) for source in self.sources}
+        self.open_sources = _select_open_sources(self.sources, readings_by_clause)
 
     def _prepare_exits(self, clause: Clause) -> list[_Passage]:
         return [self._prepare_passage(clause, clause.items, head) for head in clause.head]
@@ -265,6 +268,26 @@ def _iter_readings(
         elif isinstance(item, Exists):
             for branch in item.branches:
                 yield from _iter_readings(clause, branch, outer_items + items, test or item)
+
+
+def _select_open_sources(sources: Sequence[Clause], readings: Mapping[Clause, Sequence[Reading]]) -> list[Clause]:
+    """Return the sources whose negations or totals can depend on an inferred triple, directly or not."""
+    open_predicates: set[str] = set()
+
+    def is_open(reading: Reading) -> bool:
+        return not is_auxiliary(reading.atom.predicate) or reading.atom.predicate in open_predicates
+
+    while True:
+        heads = [clause.head for clause in readings if any(map(is_open, readings[clause]))]
+        predicates = {atom.predicate for head in heads for atom in head}
+        if predicates == open_predicates:
+            break
+        open_predicates = predicates
+    return [
+        source
+        for source in sources
+        if any(is_open(reading) for reading in readings[source] if reading.test or source.membership)
+    ]
 
 
 def _find_unknown_kind(head: Atom, values: _Values) -> str | None:

@@ -52,16 +52,18 @@ class Dependencies:
         self._cells = cells
         self.clauses = restrict_cyclic_readings(clauses, cells, schema)
         self._search = ResultSearch(self.clauses, cells.relations)
-        graph = self._search.build_graph(cells.find)
+        graph = self._search.build_graph(cells.find, self._search.open_sources)
         if cycle := _describe_negative_cycle(graph):
             raise CycleError(f"{cycle}, {_NEGATION_ADVICE}")
         self._recursive_steps = set(list_recursive_steps(graph))
         self.recursions, self.clauses = link_recursions(graph, self.clauses)
         if self.recursions:
             graph = ResultSearch(self.clauses, cells.relations).build_graph(cells.find)
+        elif self._search.open_sources != self._search.sources:
+            graph = self._search.build_graph(cells.find)
         self.strata = {clause: 0 for clause in self.clauses if clause.negated_atoms} | _assign_strata(graph)
         self.schema_atoms: dict[str, list[Atom]] = defaultdict(list)
-        for atom in self._search.schema_atoms if self._search.sources else ():
+        for atom in self._search.schema_atoms if self._search.open_sources else ():
             self.schema_atoms[atom.predicate].append(atom)
 
     def is_recursive(self, clause: Clause) -> bool:
@@ -71,7 +73,7 @@ class Dependencies:
 
     def check_schema(self, find: Finder) -> None:
         """Raise `CycleError` if a graph's schema closes a cycle. `find` is as for `ResultSearch.build_graph`."""
-        graph = self._search.build_graph(find)
+        graph = self._search.build_graph(find, self._search.open_sources)
         if cycle := _describe_negative_cycle(graph):
             raise CycleError(cycle)
         new_steps = [step for step in list_recursive_steps(graph) if step not in self._recursive_steps]

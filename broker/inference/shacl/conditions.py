@@ -76,8 +76,8 @@ class ConditionWriter:
         self._open_shapes: list[Shape] = []
         self._shape_uses = count(1)
 
-    def write(self, shape: Shape, node: str) -> str:
-        """Return filters that hold if the variable `node` conforms to a shape. Raise `UnsupportedFeature`."""
+    def list_filters(self, shape: Shape, node: str) -> list[str]:
+        """Return the filters for each constraint of a shape, on the variable `node`. Raise `UnsupportedFeature`."""
         if shape in self._open_shapes:
             raise UnsupportedFeature(f"a condition that refers to itself ({shape.location})")
         if len(self._open_shapes) >= _MAX_DEPTH or next(self._shape_uses) > _MAX_SHAPE_USES:
@@ -87,7 +87,10 @@ class ConditionWriter:
         self._open_shapes.append(shape)
         filters = [self._write_constraint(constraint, node) for constraint in shape.constraints]
         self._open_shapes.pop()
-        return _join(filters)
+        return list(filter(None, filters))
+
+    def _write(self, shape: Shape, node: str) -> str:
+        return _join(self.list_filters(shape, node))
 
     def _write_constraint(self, constraint: Constraint, node: str) -> str:
         shape, parameter = constraint.shape, self._reader.parameters[constraint]
@@ -127,7 +130,7 @@ class ConditionWriter:
             function = name_step(parameter.name, str(parameter.graph.to_stored_term(parameter.value)))
             self.tests[function] = _ValueTest(condition)
             return f"FILTER({function}({value}))"
-        operands = [self.write(shape, value) for shape in (*condition.required_shapes, *condition.negated_shapes)]
+        operands = [self._write(shape, value) for shape in (*condition.required_shapes, *condition.negated_shapes)]
         match parameter.name:
             case "class":
                 return _require(f"{value} a/<http://www.w3.org/2000/01/rdf-schema#subClassOf>* {parameter.to_iri()} .")
@@ -165,7 +168,7 @@ class ConditionWriter:
     def _qualify(self, constraint: Constraint, value: str) -> str:
         """Return the filters for `sh:qualifiedValueShape` and its siblings, if the constraint has such a shape."""
         condition = constraint.condition
-        operands = [self.write(shape, value) for shape in (*condition.required_shapes, *condition.negated_shapes)]
+        operands = [self._write(shape, value) for shape in (*condition.required_shapes, *condition.negated_shapes)]
         return _join([*operands[:1], *map(_negate, operands[1:])])
 
 

@@ -155,13 +155,12 @@ class _RuleReader:
         shapes = self._shapes.read_with_references(conditions)
         self._require_no_omissions()
         writer = ConditionWriter(self._shapes)
-        filters = " ".join(writer.write(shape, f"?{THIS}") for shape in shapes)
-        if not filters.strip():
-            return focus
-        where = f"{focus.pattern} {filters}"
-        narrowed = focus._replace(step=_CONFORMS_STEP, key=name_step("condition", where))
-        self._add_query(location, f"CONSTRUCT {{ {narrowed.pattern} }} {{ {where} }}", writer.tests)
-        return narrowed
+        # Each constraint is a step of its own, so that their alternatives add up instead of multiplying.
+        for filters in [each for shape in shapes for each in writer.list_filters(shape, f"?{THIS}")]:
+            where = f"{focus.pattern} {filters}"
+            focus = focus._replace(step=_CONFORMS_STEP, key=name_step("condition", where))
+            self._add_query(location, f"CONSTRUCT {{ {focus.pattern} }} {{ {where} }}", writer.tests)
+        return focus
 
     def _read_sparql_rule(self, rule: Term, location: str, focus: Focus) -> None:
         text = self._graph.get_value(rule, _CONSTRUCT)
