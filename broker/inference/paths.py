@@ -243,5 +243,8 @@ def _select_roots(root: str, far_end: str, items: Sequence[DraftItem]) -> tuple[
     if not is_variable(root):
         return ()
     positive = [item for item in items if not isinstance(item, Exists | _Repetition | _Node | Multiplicity)]
+    # A pattern for any predicate would start a join from every triple, which pays only if the root is its node.
+    open_atoms = [atom for atom in select_atoms(positive) if is_variable(atom.predicate) and root not in atom[::2]]
+    positive = [item for item in positive if item not in open_atoms]
     selection = select_evaluable(select_connected(positive, {root}, barrier=far_end))
     return tuple(selection) if root in list_variables(selection) else ()
