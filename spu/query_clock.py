@@ -96,6 +96,7 @@ class QueryClock:
         self._hold_ends_at_ns: int | None = None
         self._watched_links: set[_SubjectLink] = set()
         self.has_loaded_dataset_timestamps = False  # whether the stored timestamps have been read
+        self._has_all_timestamps = False  # whether those were the timestamps of all queries that can share the clock
 
     @property
     def next_deadline_ns(self) -> int | None:
@@ -157,7 +158,7 @@ class QueryClock:
         self._full_evaluation_at_ns = now_ns
         self._was_set_back = True
         self._held_time = self._hold_ends_at_ns = None
-        self.has_loaded_dataset_timestamps = False
+        self.has_loaded_dataset_timestamps = self._has_all_timestamps = False
         self.schedule_next_deadline(force=True)
 
     def resume(self) -> None:
@@ -232,6 +233,10 @@ class QueryClock:
                 timestamps_found.update(dict.fromkeys(term for term in row if term is not None))
         return timestamps_found
 
+    def needs_timestamps(self, *, is_new_query: bool) -> bool:
+        """Check whether the stored timestamps must be read for a subscription."""
+        return not self._has_all_timestamps if is_new_query else not self.has_loaded_dataset_timestamps
+
     def load_deadlines_from_dataset(self, query: Query, dataset: DatasetView) -> None:
         """Read the dataset's timestamps that a query compares with NOW(), and schedule a deadline for each.
 
@@ -243,17 +248,23 @@ class QueryClock:
             quads = () if source.subject is None else dataset.match_quads(*source, None, None)  # type: ignore[arg-type]  # the terms come from a valid pattern
             timestamps = dict.fromkeys(quad.object for quad in islice(quads, _MAX_TIMESTAMPS_READ_BY_LOOKUP))
             if source.subject is None or len(timestamps) == _MAX_TIMESTAMPS_READ_BY_LOOKUP:
-                self.add_deadlines_for_timestamps(self.read_dataset_timestamps(query, dataset), dataset.now_ns)
+                self.add_deadlines_for_timestamps(self.read_dataset_timestamps(query, dataset), dataset.now_ns, query)
                 return
             all_timestamps.update(timestamps)
         self.add_deadlines_for_timestamps(all_timestamps, dataset.now_ns)
 
-    def add_deadlines_for_timestamps(self, timestamps: Iterable[Term], read_at_ns: int) -> None:
+    def add_deadlines_for_timestamps(
+        self, timestamps: Iterable[Term], read_at_ns: int, query: Query | None = None
+    ) -> None:
         """Schedule the next deadline of each timestamp.
 
         `read_at_ns` is the value of NOW() at which the timestamps were read. Deadlines up to then count as processed.
+        `query` is the one for which `read_dataset_timestamps` has returned them, if there is one.
         """
         self.has_loaded_dataset_timestamps = True
+        if query is not None and not self._watched_links:
+            sources = self._find_linked_sources(self._analyze_query(query))
+            self._has_all_timestamps |= all(source.subject is None for source, _, _ in sources)
         for timestamp in timestamps:
             self._deadline_queue.add(timestamp, read_at_ns)
         self.schedule_next_deadline()

@@ -61,7 +61,7 @@ class QueryGroup:
         """Return the current results of `query` for a new subscriber. Raises BrokerError."""
         if self.query_clock is not None:
             dataset.now_ns = self.query_clock.now_ns
-            if instance not in self.subscriptions_by_instance or not self.query_clock.has_loaded_dataset_timestamps:
+            if self.query_clock.needs_timestamps(is_new_query=instance not in self.subscriptions_by_instance):
                 self.query_clock.load_deadlines_from_dataset(query, dataset)
         results = self.spu.initial_results(query, instance, dataset)
         if self.query_clock is not None:

@@ -9,9 +9,11 @@ operator of the dataflow. With *limit* for the setting `scheduler.evaluation_s`:
 
 Any number of expensive queries therefore take only a few times the limit from the pool, besides their free time.
 
-One changed link of a path can change thousands of rows, as when a main switch opens. The turns for such a change get
-further free time from a *reserve* that all queries share. It holds 200 times the limit, and gains a tenth of the time
-that passes. So a rare large change stays on the core, and frequent ones take at most a tenth of its time.
+Giving up has a price too: the query moves to the background, and is loaded again when it returns. So a plan's turns
+have a *credit*, which the dataflow derives from what loading its instances has cost. A turn that has used up its time
+continues on that credit, which comes from a *reserve* that all queries share. The reserve holds 200 times the limit,
+and gains a tenth of the time that passes. So a rare large change stays on the core, and frequent ones take at most a
+tenth of its time.
 
 The clock is the thread's processor time, which does not advance while the machine is busy with something else. But it
 does advance during a garbage collection, while a rule is compiled, and when a virtual machine is suspended. So that one
@@ -43,15 +45,24 @@ class WriteBudget:
     Args:
         limit_s: The time that one turn may take.
         clock: A function that returns the processor time of the calling thread, in seconds.
+        load_clock: The clock for the loads that earn a credit. It also runs while a reader process works.
 
     Attributes:
         charged_s: The time that all turns so far have been charged.
+        credit_s: The time that turns may still take from the reserve. The caller sets it, and resets it to zero.
         on_long_turn: If set, it is called at each check of a turn that has used up its free time.
     """
 
-    def __init__(self, limit_s: float = math.inf, clock: Callable[[], float] = time.thread_time) -> None:
+    def __init__(
+        self,
+        limit_s: float = math.inf,
+        clock: Callable[[], float] = time.thread_time,
+        load_clock: Callable[[], float] = time.perf_counter,
+    ) -> None:
+        self.load_clock = load_clock
         self.limit_s = limit_s
         self.charged_s = 0.0
+        self.credit_s = 0.0
         self.on_long_turn: Callable[[], None] | None = None
         self._clock = clock
         self._pool_s = math.inf
@@ -87,16 +98,6 @@ class WriteBudget:
         """Return to the limit and the pool from before `begin_own_pool`."""
         self.limit_s, self._pool_s = previous
 
-    @contextmanager
-    def lend_reserve(self) -> Iterator[float]:
-        """Yield the seconds that the reserve holds, and charge it for the block's time beyond the limit."""
-        now, started_at = time.monotonic(), self._clock()
-        self._reserve_full_at = max(self._reserve_full_at, now)
-        try:
-            yield max(_RESERVE_SIZE * self.limit_s - (self._reserve_full_at - now) * _RESERVE_GAIN_PER_S, 0.0)
-        finally:
-            self._reserve_full_at += max(self._clock() - started_at - self.limit_s, 0.0) / _RESERVE_GAIN_PER_S
-
     def start_turn(self, extra_s: float = 0.0) -> None:
         """Start a turn. `extra_s` adds to its free time, for work that any query would have, as in a large write."""
         self._extra_s = extra_s
@@ -121,13 +122,28 @@ class WriteBudget:
         elapsed_s, self._longest_interval_s = sorted((now - previous, self._longest_interval_s))
         charged_s = max(elapsed_s - self._free_s, 0.0)
         self._free_s -= elapsed_s - charged_s
-        self._charge_pool(charged_s)
         self._share_s -= charged_s
+        if self._share_s < 0 and self._try_borrow(-self._share_s):
+            self._charge_pool(charged_s + self._share_s)
+            self._share_s = 0.0
+        else:
+            self._charge_pool(charged_s)
         if self._share_s < 0:
             others = "" if self._has_whole_limit else " together with the update's other queries"
             raise EvaluationTooSlow(f"finding the changed rows takes too long{others} (scheduler.evaluation_s)")
         if charged_s and self.on_long_turn is not None:
             self.on_long_turn()
+
+    def _try_borrow(self, seconds: float) -> bool:
+        """Take time from the credit and the reserve, unless either has too little."""
+        now = time.monotonic()
+        full_at = max(self._reserve_full_at, now) + seconds / _RESERVE_GAIN_PER_S
+        if seconds > self.credit_s or (full_at - now) * _RESERVE_GAIN_PER_S > _RESERVE_SIZE * self.limit_s:
+            return False
+        self.credit_s -= seconds
+        self.charged_s += seconds
+        self._reserve_full_at = full_at
+        return True
 
     def grant_reader_time(self) -> float:
         """Return the seconds of processor time that the turn's next query may take in a reader process.

@@ -108,6 +108,8 @@ class SnapshotLookups:
     def _undo_writes(self, quads: list[Quad], pattern: _Pattern) -> list[Quad]:
         while self._announced_deltas:
             self._index_delta(self._announced_deltas.popleft())
+        if not self._changed_quads:
+            return quads
         if not self._changed_quads.isdisjoint(quads):
             quads = [quad for quad in quads if quad not in self._changed_quads]
         subject, predicate, object_, _ = pattern

@@ -14,7 +14,7 @@ parameter (`spu/watch_list.py`), and an index finds the lists that have a change
 **Tables.** The tables are views of the store (`tables`, `paths`), with hash indexes that all plans share (`network`).
 An index is a bounded cache, which can be emptied at any time. The dataflow runs after a write has succeeded, so the
 caches show the *new* state of the dataset. A second view of each index undoes the write, and shows the *old* state.
-A path from a constant or a small pattern has an index of what it reaches, which is state of the plan (`path_index`).
+A path with a restricted end has an index of what that end reaches (`paths`).
 A lookup of the events in a window of time reads an index that has only the recent ones (`windows`).
 
 **Deltas.** A change is a collection of rows with weights. The *weight* is the number of copies that were added, and is
@@ -47,6 +47,9 @@ dataflow never asks it for rows that depend on such an operator (`Plan.depends_o
 from the operator's own rows, even for the initial results. If the query moves to full evaluation, `aligned_queries`
 lets the store choose like the operators.
 
+**Choices.** The cheapest order of a join, and the cheaper end of a path, depend on the data. So the dataflow starts
+with a guess, and tries the alternatives with a growing limit on steps once that takes long (`Budget.attempt`).
+
 **Costs.** A term is cheap if each lookup starts from a value that the changed row leads to. `cost_warnings` finds the
 plans for which that does not hold, so that `explain` can report them.
 
@@ -56,7 +59,8 @@ Oxigraph's value, and asks Oxigraph otherwise (`functions`).
 
 **Limits.** Rules count their *steps*, which are roughly iterations of a loop, and read the clock at intervals of steps
 (`run`). All rules of a write share one time budget (`broker/runtime/write_budget.py`), and the state of operators and
-paths has a maximum size. An instance that exceeds either limit continues in the background, by full evaluation, and the
-other instances of its plan stay (`isolation`). Where there is no background evaluation, as for a history, a generous
-limit on steps replaces both limits.
+paths has a maximum size. A plan may exceed that time for as long as giving up would take, which it knows from loading
+its instances. An instance that exceeds either limit continues in the background, by full evaluation, and the other
+instances of its plan stay (`isolation`). Where there is no background evaluation, as for a history, a generous limit on
+steps replaces both limits.
 """

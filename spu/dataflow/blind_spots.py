@@ -12,14 +12,14 @@ A table computes what these checks need once for all plans.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from pyoxigraph import NamedNode
 
 from triplewire.broker.model.alarm_terms import is_key_property
 
-from .paths import PathTable
+from .paths.table import PathTable
 from .rules import (
     Body,
     Lookup,
@@ -58,15 +58,10 @@ class _Reader(NamedTuple):
 
 
 class BlindSpots:
-    """The conditions under which one plan ignores a write.
+    """The conditions under which one plan ignores a write. `tables` are those that the plan has acquired."""
 
-    `tables` are those that the plan has acquired, and `indexed` those whose changes its path indexes must see.
-    """
-
-    def __init__(
-        self, plan: Plan, tables: Mapping[Source, QuadTable | PathTable], indexed: Iterable[QuadTable | PathTable]
-    ) -> None:
-        self._always_noticed = set(indexed)
+    def __init__(self, plan: Plan, tables: Mapping[Source, QuadTable | PathTable]) -> None:
+        self._always_noticed: set[QuadTable | PathTable] = set()
         self._readers: dict[QuadTable, set[_Reader]] = {}
         self._window_lengths_ns: dict[QuadTable, int] = {}  # the shortest one for each table of times
         for rule in plan.rules:

@@ -31,15 +31,16 @@ from triplewire.spu.units.unit import StateUnavailable
 
 from .detours import Detour, find_detour
 from .expression_code import ExpressionWriter, create_store_function
-from .join_order import MEMBERS_OF_CLASS, JoinOrder
+from .join_order import RDF_TYPE, JoinOrder
 from .parameters import ParameterTable, Threshold
-from .path_index import PathIndex
-from .paths import PathTable
+from .paths.index import MergedTable, PathIndex
+from .paths.table import PathTable
 from .rules import (
     IN_LIST,
     INSTANCE,
     Body,
     Call,
+    ChangedRowsSource,
     Compute,
     Distinct,
     Equal,
@@ -51,7 +52,6 @@ from .rules import (
     Lookup,
     OperatorSource,
     ParameterLookup,
-    PathSource,
     Plan,
     QuadSource,
     Slot,
@@ -64,8 +64,8 @@ from .rules import (
     list_inner_bodies,
     walk_expression,
 )
-from .run import Run, WeightedRows
-from .tables import QuadTable, list_candidates
+from .run import NEW, Run, WeightedRows
+from .tables import QuadTable, WeightedRowIndexes, list_candidates
 from .timed_functions import TimedFunction, create_time_test, create_timed_function
 from .windows import WindowIndex
 
@@ -133,7 +133,7 @@ class Compiler:
         parameters: ParameterTable,
         tables: Mapping[Source, QuadTable | PathTable],
         windows: Mapping[Lookup, WindowIndex],
-        paths: Mapping[Lookup, PathIndex],
+        paths: Mapping[Lookup, PathIndex | MergedTable],
     ) -> None:
         self.plan = plan
         self.parameters = parameters
@@ -157,7 +157,7 @@ class Compiler:
         self._namespace[name] = value
         return name
 
-    def get_table(self, lookup: Lookup) -> QuadTable | PathTable | PathIndex:
+    def get_table(self, lookup: Lookup) -> QuadTable | PathTable | PathIndex | MergedTable:
         """Return the table of a lookup, or the index that takes its place."""
         index = self._paths.get(lookup) if self._paths else None
         return index or self.tables[lookup.source]
@@ -171,6 +171,19 @@ class Compiler:
         writer.write("spend(len(rows))")
         writer.write_loop(start, "rows", is_free=True, suffix=", weight")
         writer.write_items(join_items, head)
+        writer.write(f"key = {writer.format_row(head)}; out[key] = out.get(key, 0) + weight")
+        return self._define(writer.finish("{}"))  # type: ignore[no-any-return]  # the code has this signature
+
+    def compile_join_from(
+        self, origin: JoinItem, changed_rows: Lookup, join_items: Iterable[JoinItem], head: Sequence[Slot]
+    ) -> JoinFunction:
+        """Return a function like that of `compile_join`, which starts at the item `origin` and looks the rows up.
+
+        `changed_rows` has the slots of those rows, and `join_items` are the other items. Raises JoinTooComplex.
+        """
+        writer = _FunctionWriter(self, "run, rows, out")
+        writer.write_origin(origin, changed_rows)
+        writer.write_items([JoinItem(changed_rows, NEW), *join_items], head)
         writer.write(f"key = {writer.format_row(head)}; out[key] = out.get(key, 0) + weight")
         return self._define(writer.finish("{}"))  # type: ignore[no-any-return]  # the code has this signature
 
@@ -362,10 +375,21 @@ class _FunctionWriter:
                 raise JoinTooComplex("the join cannot be compiled")
             self._write_item(self._items.pop(position))
 
+    def write_origin(self, origin: JoinItem, changed_rows: Lookup) -> None:
+        """Write a loop over the instances, and then the first item of a join that looks its input rows up."""
+        self.write(f"rows = {self._name_object(WeightedRowIndexes)}(rows, budget)")
+        instances = f"{self._format_instances({})} if run.instance is None else (run.instance,)"
+        self.write_loop([INSTANCE], f"({instances})", is_bucket=True)
+        self._write_parameter_lookup()
+        self._write_skip_if(f"not {self._format_changed_rows(changed_rows)}")  # all have the constants of others
+        self._write_item(origin)
+
+    def _format_changed_rows(self, lookup: Lookup) -> str:
+        known = tuple(position for position, slot in enumerate(lookup.slots) if slot in self.names)
+        return f"rows[{known}].get({self._format_key([lookup.slots[position] for position in known])}, ())"
+
     def _write_item(self, join_item: JoinItem) -> None:
         match item := join_item.item:
-            case Lookup(ValuesSource(), slots):
-                self._write_list_join(slots[0], slots[1:])
             case Lookup():
                 self._write_lookup(join_item, item)
             case ParameterLookup():
@@ -421,16 +445,17 @@ class _FunctionWriter:
         source, slots = lookup.source, lookup.slots
         known = [position for position, slot in enumerate(slots) if slot in self.names]
         unknown = [slot for slot in slots if slot not in self.names]
-        assert not isinstance(source, ValuesSource), "`_write_list_join` writes those lookups"
-        if isinstance(source, OperatorSource):
+        if isinstance(source, ChangedRowsSource):
+            self.write_loop(slots, self._format_changed_rows(lookup), suffix=", weight")
+        elif isinstance(source, ValuesSource):
+            self._write_list_join(slots[0], slots[1:])
+        elif isinstance(source, OperatorSource):
             self._write_bag_loop(
                 f"{self.names[INSTANCE]}.state.operators[{source.number}]", slots, f"{join_item.state}, "
             )
         elif not unknown and _has_distinct_rows(source):
-            # A path is searched from its variable end, from which it usually reaches few terms.
-            probed = 0 if isinstance(source, PathSource) and slots[0] < 0 else 1
-            known.remove(probed)
-            self._write_skip_if(f"{self.names[slots[probed]]} not in {self._format_bucket(join_item, known)}")
+            known.remove(1)
+            self._write_skip_if(f"{self.names[slots[1]]} not in {self._format_bucket(join_item, known)}")
         elif self._is_selective_lookup(join_item, unknown) and (
             others := [other for other in self._items if self._is_selective_lookup(other, unknown)]
         ):
@@ -464,7 +489,7 @@ class _FunctionWriter:
             and [slot for slot in item.slots if slot not in self.names] == unknown
             and (item.slots[0] in self.names) != (item.slots[1] in self.names)
             and (item.source.predicate is not None or item.slots[2] in self.names)
-            and self._order.estimate(item, self.names.keys()) < MEMBERS_OF_CLASS
+            and (item.source.predicate != RDF_TYPE or item.slots[0] in self.names)
         )
 
     def _format_candidates(self, join_items: Sequence[JoinItem]) -> str:
@@ -473,7 +498,7 @@ class _FunctionWriter:
         buckets = ", ".join([first, *others])
         candidates = f"{self._name_object(list_candidates)}(run.budget, {buckets})"
         sources = [join_item.item.source for join_item in join_items if isinstance(join_item.item, Lookup)]
-        if not all(isinstance(source, QuadSource) and _has_distinct_rows(source) for source in sources):
+        if not all(_has_distinct_rows(source) for source in sources):
             return candidates
         smallest = next(self._new_names)
         self.write(f"{smallest} = {first}")
@@ -504,6 +529,7 @@ class _FunctionWriter:
         # A lookup in the same bucket is no shorter, such as that of a second resident of one country.
         excluded = {self._identify_bucket(other.item) for other in (join_item, *compared)} - {None}
         others = [other for other in self._items if self._identify_bucket(other.item) not in excluded]
+        others = [other for other in others if not _reads_changed_rows(other.item)]  # only the join itself has those
         items = [other.item for other in others]
         for target in columns:
             if positions := find_detour(self._order, target, items, self.names.keys()):
@@ -594,6 +620,10 @@ class _FunctionWriter:
             self._write_skip_if(f"not {self._format_instances({})}")
 
 
-def _has_distinct_rows(source: QuadSource | PathSource) -> bool:
-    """Check whether a table has each row at most once, so that a membership test can replace a loop."""
-    return isinstance(source, PathSource) or source.mode is not GraphMode.UNION
+def _reads_changed_rows(item: Item) -> bool:
+    return isinstance(item, Lookup) and isinstance(item.source, ChangedRowsSource)
+
+
+def _has_distinct_rows(source: Source) -> bool:
+    """Check whether a table has each quad at most once, so that a membership test can replace a loop."""
+    return isinstance(source, QuadSource) and source.mode is not GraphMode.UNION

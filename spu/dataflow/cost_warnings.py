@@ -27,8 +27,8 @@ from triplewire.spu.watch_list import WatchList
 from .description import RuleFormatter
 from .join_order import MANY_ROWS, RDF_TYPE, JoinOrder
 from .parameters import ParameterTable
-from .path_roots import find_root_rules
 from .planner.queries import PlannedQuery
+from .roots.rules import RootRuleFinder
 from .rules import (
     INSTANCE,
     UNBOUND,
@@ -248,7 +248,7 @@ class _RuleShape:
 
     def find_open_paths(self) -> Iterator[_Cause]:
         """Yield the transitive paths that have no roots, and so no index."""
-        for lookup, root_rules in find_root_rules(self._plan).items():
+        for lookup, root_rules in RootRuleFinder(self._plan).rules_by_path.items():
             if not root_rules and lookup in self._lookups:
                 yield _Cause(WarningKind.OPEN_PATH, lookup, lookup)
 

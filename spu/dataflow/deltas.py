@@ -13,6 +13,10 @@ item of the rule's body. It joins them with the earlier items in the new state, 
   its time is computed, it starts at the due rows of an operator (`planner/deadlines.py`).
 - A function of the calendar starts at its old and its new value.
 
+A term can go the wrong way. A link near the top of a tree leads down to all its leaves, although the query asks only
+for the few of one owner. So a term that takes many steps is raced against *rivals* (`Budget.race`). Each rival starts
+at one of the rule's constants, and looks the changed rows up when it gets to them.
+
 A *change key* names something that has changed: it is a table object, the number of an operator, or `DUE_TIMESTAMPS`.
 Only the terms for the keys in `Run.changed_keys` run. A term is compiled ahead (`compile_queue`), or else when it is
 first needed.
@@ -32,15 +36,17 @@ from triplewire.broker.model import Row
 from triplewire.broker.model.alarm_terms import is_key_property
 from triplewire.broker.sparql.expressions.certain import BOOLEANS
 
-from .codegen import Compiler, JoinFunction, JoinItem
+from .codegen import Compiler, JoinFunction, JoinItem, JoinTooComplex
 from .parameters import ParameterRow
 from .rules import (
     INSTANCE,
     Body,
+    ChangedRowsSource,
     Deadlines,
     Distinct,
     Exists,
     Lookup,
+    MergedSource,
     OperatorSource,
     ParameterLookup,
     PathSource,
@@ -60,33 +66,117 @@ from .run import DUE_TIMESTAMPS, NEW, OLD, STEPS_PER_CHECK, Run, WeightedRows
 RowChanges: TypeAlias = dict[tuple[Any, ...], int]
 
 _MAX_REMEMBERED_KEY_SETS = 16
+_FREE_STEPS_PER_ROW = 32  # for each row that a join is given or must yield; enough for a few lookups in the store
 
 _T = TypeVar("_T")
 
 
-class _DeltaTerm:
-    """One summand of a rule's change: a join that starts at the changed rows of one item.
+class _Join:
+    """A join that extends given rows. Its functions are compiled when they are first needed.
 
-    Attributes:
-        start: The slots to which a changed row gives values.
-        read_start: A function that returns the changed rows.
-        keys: The change keys without which `read_start` has no rows.
-        join_items: The other items of the join.
-        function: The compiled join for all instances.
-        function_for_instance: The compiled join for one instance, which the caller prepends to each changed row.
-        function_to_instances: The part of the join that finds the instances which a changed row can affect.
+    Args:
+        compiler: The compiler of the plan.
+        start: The slots to which a given row gives values.
+        join_items: The items of the join.
+        head: The slots of the rows that the join yields.
+        yields_candidates: Whether the caller only tests those rows, so that a rival may yield fewer.
     """
 
     def __init__(
-        self, start: Sequence[Slot], read_start: Callable[[Run], WeightedRows], keys: Iterable[Hashable]
+        self,
+        compiler: Compiler,
+        start: Sequence[Slot],
+        join_items: Sequence[JoinItem],
+        head: Sequence[Slot],
+        *,
+        yields_candidates: bool = False,
     ) -> None:
-        self.start = start
-        self.read_start = read_start
-        self.keys = keys
-        self.join_items: list[JoinItem] = []
-        self.function: JoinFunction | None = None
-        self.function_for_instance: JoinFunction | None = None
-        self.function_to_instances: JoinFunction | None = None
+        self._compiler = compiler
+        self._given_rows = Lookup(ChangedRowsSource(), tuple(start))
+        self._join_items = join_items
+        self._head = head
+        self._yields_candidates = yields_candidates
+
+    @cached_property
+    def function(self) -> JoinFunction:
+        """The join for all instances."""
+        return self._compiler.compile_join(self._given_rows.slots, self._join_items, self._head)
+
+    @cached_property
+    def function_to_instances(self) -> JoinFunction:
+        """The part of the join that finds the instances which a given row can affect."""
+        join_items = [
+            join_item._replace(is_required=isinstance(join_item.item, ParameterLookup))
+            for join_item in self._join_items
+        ]
+        return self._compiler.compile_join(self._given_rows.slots, join_items, (INSTANCE,))
+
+    @cached_property
+    def _function_for_instance(self) -> JoinFunction:
+        return self._compiler.compile_join((INSTANCE, *self._given_rows.slots), self._join_items, self._head)
+
+    @cached_property
+    def _origins(self) -> list[JoinItem]:
+        order, plan = self._compiler.order, self._compiler.plan
+        fixed = {INSTANCE, *plan.parameters, *self._compiler.constants}
+        known = {*fixed, *self._given_rows.slots}
+        items = [join_item for join_item in self._join_items if not order.get_slots(join_item.item) <= known]
+        origins = [join_item for join_item in items if order.is_origin(join_item.item, fixed)]
+        origins.sort(key=lambda join_item: order.estimate(join_item.item, fixed))
+        return origins[1:] if known == fixed else origins  # a join that is given no variable starts at the first
+
+    @cached_property
+    def _rival_functions(self) -> list[JoinFunction]:
+        functions = []
+        for origin in self._origins:
+            others = [join_item for join_item in self._join_items if join_item is not origin]
+            with suppress(JoinTooComplex):
+                functions.append(self._compiler.compile_join_from(origin, self._given_rows, others, self._head))
+        return functions
+
+    def run(self, run: Run, rows: WeightedRows, limit: RowLimit | None = None) -> RowChanges:
+        """Return the rows of the head, for `run.instance` or for all instances."""
+
+        def collect(function: JoinFunction, rows: WeightedRows, out: RowChanges) -> RowChanges:
+            with suppress(_LimitReached):
+                function(run, rows, out)
+            return out
+
+        create_output: Callable[[], RowChanges] = dict if limit is None else partial(_LimitedRows, limit)
+        out = run.evaluated_rows = create_output()
+        if run.instance is None:
+            work = partial(collect, self.function, rows, out)
+        else:
+            run.budget.spend(len(rows))
+            own_rows = [((run.instance, *row), weight) for row, weight in rows]
+            work = partial(collect, self._function_for_instance, own_rows, out)
+        if not self._origins:
+            return work()
+        return run.budget.race(
+            work,
+            lambda: [partial(collect, function, rows, create_output()) for function in self._rival_functions],
+            lambda: _FREE_STEPS_PER_ROW * (len(rows) + (0 if self._yields_candidates else len(out))),
+        )
+
+
+class _DeltaTerm(NamedTuple):
+    """One summand of a rule's change: a join that starts at the changed rows of one item.
+
+    Attributes:
+        read_start: A function that returns the changed rows.
+        join: The join of those rows with the other items.
+    """
+
+    read_start: Callable[[Run], WeightedRows]
+    join: _Join
+
+
+class _Start(NamedTuple):
+    """The changed rows of one item: their slots, their reader, and the change keys without which there are none."""
+
+    slots: Sequence[Slot]
+    read: Callable[[Run], WeightedRows]
+    keys: Iterable[Hashable]
 
 
 class TermSlice(NamedTuple):
@@ -108,15 +198,17 @@ class _TermSum:
         self._terms_by_changed_keys: dict[tuple[Hashable, ...], list[_DeltaTerm]] = {}
         self.terms_by_key: dict[Hashable, list[_DeltaTerm]] = {}
         self._nested_sums: list[tuple[Exists | Distinct, _TermSum]] = []
-        self._terms = list(self._list_terms(body, context))
-        for term in self._terms:
-            for key in term.keys:
+        self._terms: list[_DeltaTerm] = []
+        for start, join_items in self._list_starts(body, context):
+            join = _Join(compiler, start.slots, join_items, head, yields_candidates=bool(context))
+            self._terms.append(term := _DeltaTerm(start.read, join))
+            for key in start.keys:
                 self.terms_by_key.setdefault(key, []).append(term)
 
     def compile_ahead(self) -> Iterator[None]:
         """Compile the functions that `compute` needs for all instances, and yield after each."""
         for term in self._terms:
-            term.function = term.function or self._compiler.compile_join(term.start, term.join_items, self.head)
+            _ = term.join.function
             yield
         for item, candidates in self._nested_sums:
             self._compiler.compile_body(item, tuple(candidates.head))
@@ -126,21 +218,15 @@ class _TermSum:
         """Run the terms whose tables have changed, and return the sum of their rows."""
         out: RowChanges = {}
         for term in self._terms_by_changed_keys.get(run.changed_keys) or self.find_changed_terms(run):
-            rows = term.read_start(run)
-            if not rows:
-                continue
-            if run.instance is None:
-                term.function = term.function or self._compiler.compile_join(term.start, term.join_items, self.head)
-                term.function(run, rows, out)
-            else:
-                self._run_for_instance(term, run, rows, out)
+            if rows := term.read_start(run):
+                out = _add_rows(out, term.join.run(run, rows))
         return out
 
     def compute_slices(self, run: Run, slices: Iterable[TermSlice]) -> RowChanges:
         """Run slices of terms for `run.instance`, and return the sum of their rows."""
         out: RowChanges = {}
         for term, rows in slices:
-            self._run_for_instance(term, run, term.read_start(run) if rows is None else rows, out)
+            out = _add_rows(out, term.join.run(run, term.read_start(run) if rows is None else rows))
         return out
 
     def find_changed_terms(self, run: Run) -> list[_DeltaTerm]:
@@ -152,14 +238,7 @@ class _TermSum:
                 self._terms_by_changed_keys[run.changed_keys] = terms
         return terms
 
-    def _run_for_instance(self, term: _DeltaTerm, run: Run, rows: WeightedRows, out: RowChanges) -> None:
-        run.budget.spend(len(rows))
-        term.function_for_instance = term.function_for_instance or self._compiler.compile_join(
-            (INSTANCE, *term.start), term.join_items, self.head
-        )
-        term.function_for_instance(run, [((run.instance, *row), weight) for row, weight in rows], out)
-
-    def _list_terms(self, body: Body, context: Sequence[JoinItem]) -> Iterator[_DeltaTerm]:
+    def _list_starts(self, body: Body, context: Sequence[JoinItem]) -> Iterator[tuple[_Start, list[JoinItem]]]:
         for position, item in enumerate(body):
             if not isinstance(item, Lookup | Union | Exists | Distinct | TimeTest | TimedCompute):
                 continue
@@ -171,27 +250,29 @@ class _TermSum:
             ]
             if isinstance(item, Union):
                 for branch in item.branches:
-                    yield from self._list_terms(branch, join_items)
-            elif (term := self._create_term(item, join_items)) is not None:
-                term.join_items = join_items
-                yield term
+                    yield from self._list_starts(branch, join_items)
+            elif (start := self._create_start(item, join_items)) is not None:
+                yield start, join_items
 
-    def _create_term(
+    def _create_start(
         self, item: Lookup | Exists | Distinct | TimeTest | TimedCompute, join_items: Sequence[JoinItem]
-    ) -> _DeltaTerm | None:
+    ) -> _Start | None:
         compiler = self._compiler
         match item:
             case Lookup(QuadSource() | PathSource() as source, slots):
                 table = compiler.get_table(item)
-                return _DeltaTerm(slots, lambda _: table.read_changes(), [compiler.tables[source]])
+                return _Start(slots, lambda _: table.read_changes(), [compiler.tables[source]])
+            case Lookup(MergedSource(tests_absence=False), slots):
+                table = compiler.get_table(item)
+                return _Start(slots, lambda _: table.read_changes(), [table])
             case Lookup(OperatorSource(number), slots):
-                return _DeltaTerm((INSTANCE, *slots), lambda run: run.changes[number], [number])
+                return _Start((INSTANCE, *slots), lambda run: run.changes[number], [number])
             case TimeTest(target, timestamp):
-                return _DeltaTerm((timestamp, target), partial(_find_time_changes, compiler, item), [DUE_TIMESTAMPS])
+                return _Start((timestamp, target), partial(_find_time_changes, compiler, item), [DUE_TIMESTAMPS])
             case TimedCompute(target, _, None):
-                return _DeltaTerm((target,), partial(_find_calendar_changes, compiler, item), [DUE_TIMESTAMPS])
+                return _Start((target,), partial(_find_calendar_changes, compiler, item), [DUE_TIMESTAMPS])
             case TimedCompute(target, _, Deadlines(number, slots)):
-                return _DeltaTerm((INSTANCE, *slots, target), partial(_find_due_changes, compiler, item), [number])
+                return _Start((INSTANCE, *slots, target), partial(_find_due_changes, compiler, item), [number])
             case Exists() | Distinct():
                 inputs = tuple(slot for slot in item.slots if slot not in compiler.constants)
                 needs_instance = any(slot < 0 for slot in inputs)
@@ -202,10 +283,17 @@ class _TermSum:
                 candidates = _TermSum(compiler, item.body, context, inputs)
                 self._nested_sums.append((item, candidates))
                 start = (*inputs, item.target) if isinstance(item, Exists) else inputs
-                return _DeltaTerm(
-                    start, partial(_find_flips, compiler, item, inputs, candidates), candidates.terms_by_key
-                )
+                return _Start(start, partial(_find_flips, compiler, item, inputs, candidates), candidates.terms_by_key)
         return None  # VALUES never changes
+
+
+def _add_rows(total: RowChanges, rows: RowChanges) -> RowChanges:
+    """Return the sum of two changes, which can be either argument."""
+    if not total:
+        return rows
+    for row, weight in rows.items():
+        total[row] = total.get(row, 0) + weight
+    return total
 
 
 def _rules_out_most(item: object, *, needs_instance: bool) -> bool:
@@ -305,7 +393,7 @@ class CompiledRule:
         self._compiler = compiler
         self._body: Body = (*rule.body, _PARAMETER_LOOKUP)
         self._head = (INSTANCE, *rule.head)
-        self._functions_by_key_length: dict[int, JoinFunction] = {}
+        self._evaluations: dict[tuple[int, int], _Join] = {}  # by the length of the key, and the state
 
     @cached_property
     def _terms(self) -> _TermSum:
@@ -346,13 +434,7 @@ class CompiledRule:
         self, term: _DeltaTerm, rows: WeightedRows, run: Run
     ) -> Mapping[ParameterRow | None, WeightedRows]:
         """Group a term's changed rows by the instances that they can affect, or under None if those are unknown."""
-        if term.function_to_instances is None:
-            join_items = [
-                join_item._replace(is_required=isinstance(join_item.item, ParameterLookup))
-                for join_item in term.join_items
-            ]
-            term.function_to_instances = self._compiler.compile_join(term.start, join_items, (INSTANCE,))
-        join = term.function_to_instances
+        join = term.join.function_to_instances
 
         def find_instances(row: tuple[Any, ...]) -> RowChanges | None:
             instances: RowChanges = {}
@@ -372,24 +454,20 @@ class CompiledRule:
         run.instance = instance
         return _repeat_until_complete(partial(self._terms.compute_slices, slices=slices), run)
 
-    def evaluate(self, run: Run, instance: ParameterRow, key: Row = (), limit: RowLimit | None = None) -> RowChanges:
-        """Return the rule's current rows for one instance. With `limit`, stop after that many rows.
+    def evaluate(
+        self, run: Run, instance: ParameterRow, key: Row = (), limit: RowLimit | None = None, state: int = NEW
+    ) -> RowChanges:
+        """Return the rule's rows for one instance, in one state of the dataset. With `limit`, stop after that many.
 
         A non-empty `key` filters the rows by their first columns.
         """
-        functions = self._functions_by_key_length
-        if len(key) not in functions:
-            join_items = [JoinItem(item, NEW) for item in self._body]
-            functions[len(key)] = self._compiler.compile_join(self._head[: 1 + len(key)], join_items, self._head)
+        if (len(key), state) not in self._evaluations:
+            join_items = [JoinItem(item, state) for item in self._body]
+            start = self._head[1 : 1 + len(key)]
+            self._evaluations[len(key), state] = _Join(self._compiler, start, join_items, self._head)
 
-        def find_rows(run: Run) -> RowChanges:
-            rows: RowChanges = {} if limit is None else _LimitedRows(limit)
-            run.evaluated_rows = rows
-            with suppress(_LimitReached):
-                functions[len(key)](run, [((instance, *key), 1)], rows)
-            return rows
-
-        return _repeat_until_complete(find_rows, run)
+        run.instance, join = instance, self._evaluations[len(key), state]
+        return _repeat_until_complete(partial(join.run, rows=[(key, 1)], limit=limit), run)
 
 
 _PARAMETER_LOOKUP = ParameterLookup()

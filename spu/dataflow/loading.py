@@ -10,7 +10,7 @@ lets the rules try to compute the whole state.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -29,8 +29,6 @@ from .rules import Plan
 from .run import Run, TooManySteps
 
 _MAX_STEPS = 20_000_000
-_QUADS_PER_ATTEMPTED_STEP = 100  # so a failed attempt costs a fraction of the store's evaluation
-_MAX_RULE_ROWS = 1_000_000
 
 
 class StateLoader(NamedTuple):
@@ -64,14 +62,19 @@ class StateLoader(NamedTuple):
         return state
 
     def try_rules(
-        self, query: Query, values: tuple[ParameterValue, ...], dataset: DatasetView, background: BackgroundLoad
+        self,
+        query: Query,
+        values: tuple[ParameterValue, ...],
+        dataset: DatasetView,
+        background: BackgroundLoad,
+        steps: int,
     ) -> QueryState | None:
         """Compute a query's state with the rules, or return None if the store is likely faster. Raises like `load`."""
         with self._open_program(values, dataset, background) as (program, run):
             if not program.is_selective:
                 return None
             return run.budget.attempt(
-                min(background.quad_count // _QUADS_PER_ATTEMPTED_STEP, self.limits.result_rows),
+                min(steps, self.limits.result_rows),
                 lambda: program.create_state(query, ParameterRow(values), run, use_store=False),
             )
 
@@ -92,27 +95,13 @@ class StateLoader(NamedTuple):
         run = Run.start(dataset, network.budget)
         run.needs_large_reserves = background is not None and background.is_return
         run.budget.restart(_MAX_STEPS)
-        run.budget.on_check = _create_guard(run, network, None if background is None else background.check_canceled)
         try:
-            yield program, run
+            with network.guard_memory(run, None if background is None else background.check_canceled):
+                yield program, run
         except (RequestError, DeadlineExceeded, TooManySteps) as error:
             if isinstance(error, DeadlineExceeded) and not has_results:
                 raise LoadTimedOut(error.description) from error
             raise StateUnavailable(f"the query's state cannot be loaded: {error.description}") from error
         finally:
-            run.budget.on_check = None
             program.close()
             network.release_tables(tables)
-
-
-def _create_guard(run: Run, network: Network, check_canceled: Callable[[], None] | None) -> Callable[[], None]:
-    """Return a function that bounds the memory of a load, and lets a background task cancel the load."""
-
-    def guard() -> None:
-        network.trim_caches()
-        if len(run.evaluated_rows) > _MAX_RULE_ROWS:
-            raise StateUnavailable("a rule has too many rows")
-        if check_canceled is not None:
-            check_canceled()
-
-    return guard

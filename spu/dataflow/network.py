@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
@@ -18,16 +18,19 @@ from triplewire.broker.model import DatasetView, GraphName, QuadDelta, QuadMatch
 from triplewire.broker.model.deltas import ChangedQuads, PredicateGroup
 from triplewire.broker.runtime.memory import Purpose, has_memory, require_memory
 from triplewire.broker.runtime.write_budget import WriteBudget
+from triplewire.spu.units.unit import StateUnavailable
 
 from .compile_queue import CompileQueue
-from .paths import PathTable
+from .paths.shared import SharedSearches
+from .paths.table import PathTable
 from .rules import PathSource, Plan, QuadSource, Source, list_links
-from .run import Allowance, Budget
+from .run import Allowance, Budget, Run
 from .tables import MAX_CACHED_BUCKET_SIZE, QuadTable
 
 _MAX_CACHED_TERMS = 200_000  # about 35 MB; the caches start afresh when they are full
 _MAX_STORED_CHANGES = 200_000  # the rows of a larger delta would take far more memory than its lines
 _FREE_BYTES_TO_STORE_CHANGE = 2000  # the rules need most of that
+_MAX_RULE_ROWS = 1_000_000
 _MIN_STEPS_WITHOUT_BACKGROUND = 2_000_000
 _STEPS_PER_CHANGED_QUAD, _EXTRA_S_PER_CHANGED_QUAD = 50, 0.0001  # a few times the cost of writing it
 _STEPS_PER_INSTANCE = 20
@@ -86,6 +89,8 @@ class Network:
         state_row_count: The rows that the operators and the path indexes of all plans store.
         window_row_count: The links that the window indexes of all plans store.
         compile_queue: The plans that have functions left to compile.
+        path_searches: The searches from the roots of each path.
+        open_searches: Those of them to which a plan has applied the write in progress.
     """
 
     _dataset: DatasetView
@@ -98,6 +103,8 @@ class Network:
         self.state_row_count = 0
         self.window_row_count = 0
         self.compile_queue = CompileQueue()
+        self.path_searches: dict[Source, SharedSearches] = {}
+        self.open_searches: set[SharedSearches] = set()
         self._quad_tables: dict[str, _PredicateTables] = {}  # by their predicate's IRI
         self._path_tables: dict[PathSource, PathTable] = {}
         self._paths_by_link: dict[QuadTable, dict[PathTable, None]] = {}
@@ -128,6 +135,7 @@ class Network:
         if source not in self._path_tables:
             links = {link: self._acquire_quad_table(link) for link in {step.source for step in list_links(source.path)}}
             table = self._path_tables[source] = PathTable(source, links, self)
+            self.path_searches[source] = SharedSearches(table)
             for link_table in links.values():
                 self._paths_by_link.setdefault(link_table, {})[table] = None
         return self._path_tables[source]
@@ -153,6 +161,7 @@ class Network:
                 del self._quad_tables[predicate]
             return
         table = self._path_tables.pop(source)
+        del self.path_searches[source]
         table.clear_caches()
         for link, link_table in table.link_tables.items():
             del self._paths_by_link[link_table][table]
@@ -181,6 +190,8 @@ class Network:
 
     def end_write(self) -> None:
         """Forget the delta, once all plans have run."""
+        while self.open_searches:
+            self.open_searches.pop().close()
         for table in self.changed_tables:
             table.close()
         self.changed_tables = ()
@@ -246,6 +257,24 @@ class Network:
                 if (predicate := quad.predicate.value) in self._quad_tables:
                     groups.setdefault(predicate, []).append((quad, weight))
         return groups
+
+    @contextmanager
+    def guard_memory(self, run: Run, check_canceled: Callable[[], None] | None) -> Iterator[None]:
+        """Bound the memory of a load in the block, and let a background task cancel it. Raises StateUnavailable."""
+        outer_check = self.budget.on_check
+
+        def check() -> None:
+            self.trim_caches()
+            if len(run.evaluated_rows) > _MAX_RULE_ROWS:
+                raise StateUnavailable("a rule has too many rows")
+            for other_check in filter(None, (outer_check, check_canceled)):
+                other_check()
+
+        self.budget.on_check = check
+        try:
+            yield
+        finally:
+            self.budget.on_check = outer_check
 
     def trim_caches(self) -> None:
         """Empty the caches if they are full."""

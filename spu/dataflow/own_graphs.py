@@ -33,7 +33,7 @@ from .rules import (
     Slot,
     Union,
     ValuesSource,
-    list_inner_bodies,
+    replace_inner_bodies,
     walk_items,
 )
 
@@ -82,16 +82,9 @@ def _convert_body(body: Body, list_slot: Slot) -> Body:
             items.append(Lookup(replace(source, graphs=_ALL_NAMED_GRAPHS), item.slots))
             graph_slots.add(item.slots[-1])
         elif isinstance(item, Union | Exists | Distinct) and any(map(_find_named_source, walk_items([item]))):
-            items.append(_convert_nested_item(item, list_slot))
+            nested = replace(item, slots=(*item.slots, list_slot))
+            items.append(replace_inner_bodies(nested, lambda inner: _convert_body(inner, list_slot)))
         else:
             items.append(item)
     items += (Lookup(ValuesSource(), (list_slot, slot)) for slot in sorted(graph_slots))
     return tuple(items)
-
-
-def _convert_nested_item(item: Union | Exists | Distinct, list_slot: Slot) -> Item:
-    bodies = tuple(_convert_body(body, list_slot) for body in list_inner_bodies(item))
-    slots = (*item.slots, list_slot)
-    if isinstance(item, Union):
-        return Union(bodies, slots)
-    return replace(item, body=bodies[0], slots=slots)

@@ -14,7 +14,7 @@ from triplewire.spu.instances import ParameterValue
 
 from .network import Network
 from .operators.sources import SourceQuery
-from .paths import PathTable
+from .paths.table import PathTable
 from .rules import Plan, Source
 from .run import Run
 from .tables import QuadTable

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
-from itertools import chain
 from typing import TypeAlias
 
 from triplewire.broker.errors import BrokerError, RequestTooLarge
@@ -30,8 +29,8 @@ from .operators.ranking import RankingOperator
 from .operators.slicing import SliceOperator
 from .operators.sources import SelectSource
 from .parameters import ParameterRow, ParameterTable
-from .path_index import PathIndex
-from .paths import PathTable
+from .paths.index import MergedTable, PathIndex
+from .paths.table import PathTable
 from .planner.queries import plan_query
 from .rules import (
     INSTANCE,
@@ -43,12 +42,9 @@ from .rules import (
     OperatorSource,
     Plan,
     RankingStage,
-    Rule,
     SliceStage,
     Source,
     Stage,
-    list_slots,
-    walk_items,
 )
 from .run import DUE_TIMESTAMPS, Allowance, Run
 from .tables import QuadTable
@@ -109,14 +105,13 @@ class Program:
         max_changed_rows: int,
         *,
         windows: Mapping[Lookup, WindowIndex] | None = None,
-        paths: Mapping[Lookup, PathIndex] | None = None,
+        paths: Mapping[Lookup, PathIndex | MergedTable] | None = None,
     ) -> None:
         self._plan = plan
         self._parameters = parameters
         self.analyze = analyze
         self._max_changed_rows = max_changed_rows
         self._compiler = Compiler(plan, parameters, tables, windows or {}, paths or {})
-        self._root_rules: dict[Rule, CompiledRule] = {}
         self._rules = [CompiledRule(self._compiler, rule) for rule in plan.rules]
         self._has_operator_as_output = has_operator_as_output(plan)
         self.depends_on_choice = [plan.depends_on_choice(stage.rule) for stage in plan.stages]
@@ -130,7 +125,7 @@ class Program:
     def close(self) -> None:
         """Free the compiled functions."""
         self._compiler.close()
-        self._rules, self._root_rules = [], {}
+        self._rules = []
 
     # --- initial state ------------------------------------------------------------------------------------------
 
@@ -176,22 +171,6 @@ class Program:
     def list_instances(self) -> list[ParameterRow]:
         """List the instances for which the rules run."""
         return list(self._parameters.rows.values())
-
-    def compute_root_changes(self, rule: Rule, run: Run, only: ParameterRow | None) -> RowChanges:
-        """Return the changed rows of a root rule of one of the plan's paths. Raises BrokerError."""
-        if rule not in self._root_rules:
-            self._root_rules[rule] = CompiledRule(self._compiler, rule)
-        return self._root_rules[rule].compute_changes(run, only)
-
-    def try_compute_common_root_changes(self, rule: Rule, run: Run) -> list[tuple[Row, int]] | None:
-        """Return the changed rows of a root rule, or None if instances can differ in them. Raises BrokerError."""
-        slots = chain(rule.head, *map(list_slots, walk_items(rule.body)))
-        instance = next(iter(self._parameters.rows.values()), None)
-        if instance is None or any(
-            slot in self._plan.parameters and slot not in self._compiler.constants for slot in slots
-        ):
-            return None
-        return _group_by_instance(self.compute_root_changes(rule, run, instance)).get(instance, [])
 
     def propagate(self, run: Run, allowance: Allowance, only: ParameterRow | None = None) -> Outcome:
         """Run all rules and operators for the changes in `run.changed_keys`, for all instances or for `only` one.

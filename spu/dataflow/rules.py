@@ -26,8 +26,8 @@ hold their data at run time are in `tables`, `paths` and `operators`.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import TypeAlias
 
@@ -138,6 +138,18 @@ class PathSource:
 
 
 @dataclass(frozen=True, slots=True)
+class MergedSource:
+    """A table of the terms that a path reaches from any of several sources (`roots/rules.py`).
+
+    The columns are `(term, *parameters)`, with the parameters that decide the sources. With `tests_absence`, the table
+    instead has the row `(*parameters)` if those have no such search, and a lookup must know all columns.
+    """
+
+    path: Lookup
+    tests_absence: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class ValuesSource:
     """A table of the rows of the instances' watch lists, for VALUES or for an IN with only IRIs and strings.
 
@@ -160,7 +172,12 @@ class OperatorSource:
     estimated_row_count: int
 
 
-Source: TypeAlias = QuadSource | PathSource | ValuesSource | OperatorSource
+@dataclass(frozen=True, slots=True)
+class ChangedRowsSource:
+    """A table of the weighted rows that a join is given. Only a join that starts at a constant looks them up."""
+
+
+Source: TypeAlias = QuadSource | PathSource | MergedSource | ValuesSource | OperatorSource | ChangedRowsSource
 
 
 def list_links(path: Path) -> list[Link]:
@@ -352,6 +369,13 @@ def list_inner_bodies(item: Item) -> tuple[Body, ...]:
     if isinstance(item, Union):
         return item.branches
     return (item.body,) if isinstance(item, Exists | Distinct) else ()
+
+
+def replace_inner_bodies(item: Item, convert: Callable[[Body], Body]) -> Item:
+    """Return an item with the result of `convert` in place of each body that is nested directly in it."""
+    if isinstance(item, Union):
+        return replace(item, branches=tuple(map(convert, item.branches)))
+    return replace(item, body=convert(item.body)) if isinstance(item, Exists | Distinct) else item
 
 
 def walk_items(body: Iterable[Item]) -> Iterator[Item]:

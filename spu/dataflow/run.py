@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Callable, Collection, Hashable
+from collections.abc import Callable, Collection, Hashable, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol, TypeAlias, TypeVar
 
@@ -26,12 +26,21 @@ Allowance: TypeAlias = tuple[float, float]
 
 DUE_TIMESTAMPS = "due timestamps"  # their key in `Run.changes`
 STEPS_PER_CHECK = 128  # between two readings of the clock; a step takes 0.2 to 10 microseconds
+_UNCONTESTED_STEPS = 200  # before the first rival of a race runs
 
 _T = TypeVar("_T")
 
 
 class TooManySteps(CannotRunOnCore):
     """A rule has used up its steps."""
+
+
+class _RaceLost(Exception):
+    """A rival has finished before `work`, which this exception stops."""
+
+    def __init__(self, work: object, result: Any) -> None:
+        self.work = work
+        self.result = result
 
 
 class Budget:
@@ -109,6 +118,60 @@ class Budget:
         finally:
             self._set_limit(limit)
 
+    def race(
+        self,
+        work: Callable[[], _T],
+        list_rivals: Callable[[], Sequence[Callable[[], _T | None]]],
+        count_free_steps: Callable[[], float],
+    ) -> _T:
+        """Return the result of `work`, or that of a rival which does the same job in fewer steps.
+
+        `work` runs without a break, because it cannot be continued. Each time that its steps have doubled, the rivals
+        get an `attempt`, and share half as many. So a right guess costs at most twice its own steps, and a wrong guess
+        a few times those of the best rival.
+
+        Args:
+            work: The method that is likely the cheapest.
+            list_rivals: A function that returns the other methods. It is called only if `work` takes long. A rival
+                can decline by returning None.
+            count_free_steps: A function that returns how many of the steps so far any method would have needed.
+        """
+        outer_check, limit = self.on_check, self._limit
+        start_count = self._countdown_end - self.countdown
+        next_round = _UNCONTESTED_STEPS
+
+        def try_rivals() -> None:
+            nonlocal start_count, next_round
+            if outer_check is not None:
+                outer_check()
+            paused_count = self.step_count
+            steps = paused_count - start_count - count_free_steps()
+            if steps < next_round:
+                return
+            # `work` may be inside an attempt or a race of its own, which must not limit the rivals.
+            inner_check, inner_limit = self.on_check, self._limit
+            self.on_check = outer_check
+            self._set_limit(limit)
+            try:
+                for rival in (rivals := list_rivals()):
+                    if (result := self.attempt(steps / 2 / len(rivals), rival)) is not None:
+                        raise _RaceLost(work, result)
+            finally:
+                self.on_check = inner_check
+                self._set_limit(inner_limit)
+            start_count += self.step_count - paused_count
+            next_round = int(2 * steps)
+
+        self.on_check = try_rivals
+        try:
+            return work()
+        except _RaceLost as lost:
+            if lost.work is not work:
+                raise
+            return lost.result  # type: ignore[no-any-return]  # it comes from a rival of this race
+        finally:
+            self.on_check = outer_check
+
     def _set_limit(self, limit: float) -> None:
         step_count = self._countdown_end - self.countdown
         self._limit = limit
@@ -138,7 +201,7 @@ class Run:
         missing_values: The arguments for which each function has postponed its query, and has returned None.
         changed_keys: Everything that has changed so far: table objects, and the keys of `changes`.
         instance: The only `ParameterRow` whose changes are being computed, or None for all.
-        evaluated_rows: The rows that `CompiledRule.evaluate` has found so far, so that a load can limit their number.
+        evaluated_rows: The rows that the running join has found so far, so that a load can limit their number.
         due_instances: The instances whose `DeadlineOperator` may have due rows.
         first_new_deadline_ns: The earliest deadline of the rows that such an operator has gained in this run.
         needs_large_reserves: Whether a new operator should store as many successors or values as it may.

@@ -95,6 +95,22 @@ def list_candidates(budget: Budget, *buckets: Collection[Any]) -> Iterator[Any]:
                 yield items[position]
 
 
+class WeightedRowIndexes(dict[Positions, dict[Any, list[tuple[tuple[Any, ...], int]]]]):
+    """Indexes of weighted rows by the columns of their keys. Each is built when it is first needed."""
+
+    def __init__(self, rows: WeightedRows, budget: Budget) -> None:
+        self._rows = rows
+        self._budget = budget
+
+    def __missing__(self, positions: Positions) -> dict[Any, list[tuple[tuple[Any, ...], int]]]:
+        self._budget.spend(len(self._rows))
+        get_key = make_picker(positions)
+        index = self[positions] = {}
+        for row, weight in self._rows:
+            index.setdefault(get_key(row), []).append((row, weight))
+        return index
+
+
 class QuadTable:
     """The quads that a `QuadSource` describes.
 

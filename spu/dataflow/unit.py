@@ -29,7 +29,7 @@ on each affected SPU, and then `Network.end_write`. When time alone can have cha
                                                       and returns the changes
 
 An instance without operators also collects the changed quads while it loads its part of an index (`windows`,
-`path_index`). Its rules could be too slow without that part.
+`paths`). Its rules could be too slow without that part.
 
 In place of `after_write`, the caller may evaluate the queries again (`broker/engine/reevaluation.py`). If the plan has
 operators, it calls `try_reload_states` for that.
@@ -45,9 +45,10 @@ returns the rows that the subscribers have, if the plan has operators.
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -59,7 +60,7 @@ from triplewire.broker.model.deltas import ChangedQuads
 from triplewire.broker.sparql.long_texts import contains_any
 from triplewire.spu.analysis.analysis import QueryAnalyzer, ResultOrder
 from triplewire.spu.deadline_heap import DeadlineHeap
-from triplewire.spu.instances import QueryTemplateInstance
+from triplewire.spu.instances import ParameterValue, QueryTemplateInstance
 from triplewire.spu.mistakes import InconsistentState, report_mistake
 from triplewire.spu.pattern_index import AnchoredPattern
 from triplewire.spu.units.unit import BackgroundLoad, Spu, StateUnavailable, order_stored_rows
@@ -75,20 +76,26 @@ from .operators.operator import QueryState, RowBag
 from .operators.ranking import RankingOperator
 from .operators.sorting import sort_by_columns
 from .parameters import ParameterRow, ParameterTable
-from .paths import PathTable
-from .plan_paths import LoadedPaths, PlanPaths
+from .paths.table import PathTable
 from .plan_windows import LoadedWindows, PlanWindows
 from .program import Outcome, Program, has_operator_as_output, is_selective
+from .roots.lifecycle import LoadedPaths, PlanPaths
+from .roots.state import PathState
 from .rules import DeadlineStage, PathSource, Plan, QuadSource, RankingStage, Source
 from .run import DUE_TIMESTAMPS, Allowance, Run
 from .tables import QuadTable
 
-_MAX_INITIAL_STEPS = 5000  # for the rules of a new instance; after that the store is faster
+_MAX_INITIAL_STEPS = 5000  # for the rules of a new instance, and for its paths; after that the store is faster
 _MAX_INITIAL_SCAN_STEPS = 1000  # the same if the rules start with a whole class or predicate
+_MAX_LATER_INITIAL_STEPS = 30_000  # for a later instance, which finds much in the caches, while that mostly suffices
+_QUADS_PER_ATTEMPTED_STEP = 100  # in the background; a failed attempt costs a fraction of the store's evaluation
 _MAX_UNCOUNTED_QUADS = 20  # in a larger write, only the quads that the plan reads raise its limits
 _MAX_MISSED_QUADS = 50_000  # applying these stops the core for about half a second
 # Join orders depend on the number of instances, so the rules are compiled again when that has changed by this factor.
 _RECOMPILATION_FACTOR = 4
+# An instance that is given up is evaluated before and after the write, and is loaded again when it returns.
+_LOADS_PER_ABANDONMENT = 3
+_STEPS_PER_PATH_STEP = 50  # for the rules, if their steps are limited
 
 
 @dataclass(slots=True)
@@ -120,9 +127,10 @@ class _LoadedQuery(NamedTuple):
     query: Query
     evaluated: Bindings | None  # the results in order, unless the state gives those
     state: QueryState | None
-    paths: LoadedPaths | None = None  # None if the instance was running already
+    paths: LoadedPaths | None = None  # None if the instance had its paths already
     windows: LoadedWindows = ()
     needs_catch_up: bool = False  # whether the SPU collects the writes since the snapshot
+    load_s: float = 0.0
 
 
 class DataflowSpu(Spu):
@@ -135,17 +143,21 @@ class DataflowSpu(Spu):
         self.evaluation_strategy = choose_label(plan)
         self._network = network
         self._analyze = analyze
+        self._read_clock = network.budget.write_budget.load_clock
         self._is_ranking = has_operator_as_output(plan) and isinstance(plan.stages[-1], RankingStage)
         self._is_validated = False  # whether the store has accepted one of the queries; the planner does not validate
         self._parameters = ParameterTable(())
         self._tables: dict[Source, QuadTable | PathTable] = {}
         self._program: Program | None = None
         self._blind_spots: BlindSpots | None = None
-        self._paths = PlanPaths(plan, network, analyze)
+        self._paths = PlanPaths(plan, network)
         self._windows = PlanWindows(plan, network, analyze)
         self._has_deadline_stages = any(isinstance(stage, DeadlineStage) for stage in plan.stages)
         self._deadlines = DeadlineHeap[ParameterRow]()
         self._compiled_instance_count = 0
+        self._load_times_s: dict[tuple[ParameterValue, ...], float] = {}
+        self._total_load_s = 0.0
+        self._rule_start_balance = 0  # the later instances that the rules have started, less those that they have not
         self._missed_writes: dict[QueryTemplateInstance, _MissedWrites] = {}
         self._errors: dict[QueryTemplateInstance, BrokerError] = {}
 
@@ -157,7 +169,7 @@ class DataflowSpu(Spu):
         self._windows.add(instance.parameter_values)
         values = instance.parameter_values
         if values in self._parameters.rows or (
-            not self.plan.stages and not self._windows.list_missing(values) and self._paths.try_add(values)
+            not self.plan.stages and not self._windows.list_missing(values) and self._paths.has(values)
         ):
             self._start_running(instance)
         else:
@@ -185,6 +197,7 @@ class DataflowSpu(Spu):
             if not row.instances:
                 self._parameters.remove(row)
                 self._paths.remove(row.values)
+                self._total_load_s -= self._load_times_s.pop(row.values, 0.0)
                 self._deadlines.set_deadline(row, None)
                 self._network.state_row_count -= 0 if row.state is None else row.state.counted_size
         self._stop_if_unused()
@@ -200,26 +213,29 @@ class DataflowSpu(Spu):
             self._parameters = ParameterTable(instance.parameter_values)
             self._tables = self._network.acquire_tables(self.plan)
             self._paths.start(self._tables)
-            self._blind_spots = BlindSpots(self.plan, self._tables, self._paths.watched_tables)
+            self._blind_spots = BlindSpots(self.plan, self._tables)
         elif self._parameters.admit(instance.parameter_values):
             self._program.close()
         elif 1 / _RECOMPILATION_FACTOR < count / self._compiled_instance_count < _RECOMPILATION_FACTOR:
             return self._program
         else:
             self._program.close()
-        self._program = Program(
-            self.plan,
+        self._program = self._create_program(self._paths.state)
+        self._compiled_instance_count = count
+        self._network.compile_queue.add(self, self._program.compile_ahead())
+        self.watched_patterns = self._list_watched_patterns()
+        return self._program
+
+    def _create_program(self, paths: PathState) -> Program:
+        return Program(
+            self._paths.plan,
             self._parameters,
             self._tables,
             self._analyze,
             self._network.limits.result_rows,
             windows=self._windows.indexes,
-            paths=self._paths.indexes,
+            paths=paths.replacements,
         )
-        self._compiled_instance_count = count
-        self._network.compile_queue.add(self, self._program.compile_ahead())
-        self.watched_patterns = self._list_watched_patterns()
-        return self._program
 
     def _stop_if_unused(self) -> None:
         if self._program is not None and not self._parameters.rows and not self._missed_writes:
@@ -301,16 +317,31 @@ class DataflowSpu(Spu):
             return None
         self._network.connect(dataset)
         program = self._prepare_program(instance)
-        run = Run.start(dataset, self._network.budget)
-        run.budget.restart(_MAX_INITIAL_STEPS if program.is_selective else _MAX_INITIAL_SCAN_STEPS)
+        values, started_at = instance.parameter_values, self._read_clock()
         with suppress(BrokerError):
-            with self._paths.admit(instance.parameter_values):
-                state = program.create_state(query, ParameterRow(instance.parameter_values), run, use_store=False)
+            if not self._paths.has(values):
+                self._paths.install(values, self._paths.load(values, dataset, None, _MAX_INITIAL_STEPS))
+            run = Run.start(dataset, self._network.budget)
+            run.budget.restart(self._choose_initial_steps(program))
+            self._rule_start_balance -= bool(self._parameters.rows)
+            if self._paths.state.is_stale:
+                raise CannotRunOnCore("the next write loads the paths again")
+            state = program.create_state(query, ParameterRow(values), run, use_store=False)
             if sum(state.results.counts.values()) <= self._network.limits.result_rows:
                 loaded = self._add_indexes(self._wrap_state(instance, state, dataset), instance, dataset, None)
+                self._rule_start_balance += 2 * bool(self._parameters.rows)
+                loaded = loaded._replace(load_s=self._read_clock() - started_at)
                 return self.install_initial_state(instance, loaded, dataset)
+        if values not in self._parameters.rows:
+            self._paths.remove(values)
         self._stop_if_unused()
         return None
+
+    def _choose_initial_steps(self, program: Program) -> int:
+        if not program.is_selective:
+            return _MAX_INITIAL_SCAN_STEPS
+        is_worthwhile = self._parameters.rows and self._rule_start_balance >= -1
+        return _MAX_LATER_INITIAL_STEPS if is_worthwhile else _MAX_INITIAL_STEPS
 
     def _wrap_state(self, instance: QueryTemplateInstance, state: QueryState, dataset: DatasetView) -> _LoadedQuery:
         """Complete a state that was computed without the store's results for the query."""
@@ -335,8 +366,10 @@ class DataflowSpu(Spu):
             StateUnavailable: The query is valid, but its state exceeds a limit.
             BrokerError: The store cannot evaluate the query.
         """
+        started_at = self._read_clock()
         loaded = self._load_results_and_operators(query, instance, dataset, background)
-        return self._add_indexes(loaded, instance, dataset, background)
+        loaded = self._add_indexes(loaded, instance, dataset, background)
+        return loaded._replace(load_s=self._read_clock() - started_at)
 
     def _add_indexes(
         self,
@@ -347,9 +380,10 @@ class DataflowSpu(Spu):
     ) -> _LoadedQuery:
         """Complete a loaded query with the indexes of its windows and paths."""
         row = self._parameters.rows.get(instance.parameter_values)
-        is_running = row is not None and (background is None or instance in row.instances)
+        is_running = row is not None and instance in row.instances
+        has_paths = is_running or (background is None and self._paths.has(instance.parameter_values))
         return loaded._replace(
-            paths=None if is_running else self._paths.load(instance.parameter_values, dataset, background),
+            paths=None if has_paths else self._paths.load(instance.parameter_values, dataset, background),
             windows=self._windows.load(loaded.query, instance.parameter_values, dataset),
             needs_catch_up=instance in self._missed_writes,
         )
@@ -361,8 +395,9 @@ class DataflowSpu(Spu):
         row = self._parameters.rows.get(values)
         if self.plan.stages and row is not None and instance in row.instances:
             return _LoadedQuery(query, dataset.evaluate(query) if self._needs_sorting(query) else None, None)
-        if background is not None and not background.is_return and self._try_validate(query, dataset):
-            state = loader.try_rules(query, values, dataset, background)
+        steps = 0 if background is None or background.is_return else background.quad_count // _QUADS_PER_ATTEMPTED_STEP
+        if background is not None and steps > _MAX_INITIAL_STEPS and self._try_validate(query, dataset):
+            state = loader.try_rules(query, values, dataset, background, steps)
             if state is not None:
                 return self._wrap_state(instance, state, dataset)
         if not self.plan.stages:
@@ -428,7 +463,7 @@ class DataflowSpu(Spu):
     def _install_state(self, instance: QueryTemplateInstance, loaded: _LoadedQuery) -> None:
         """Count the loaded operators, and add the loaded paths. After a StateUnavailable, neither has happened."""
         try:
-            if loaded.paths is not None and self._paths.root_rules:
+            if loaded.paths is not None and self._paths:
                 self._prepare_program(instance)
                 self._paths.install(instance.parameter_values, loaded.paths)
             if loaded.state is not None:
@@ -438,6 +473,9 @@ class DataflowSpu(Spu):
                 self._paths.remove(instance.parameter_values)
             self._stop_if_unused()
             raise
+        if instance.parameter_values not in self._load_times_s:
+            self._load_times_s[instance.parameter_values] = loaded.load_s
+            self._total_load_s += loaded.load_s
 
     def _catch_up(
         self, instance: QueryTemplateInstance, row: ParameterRow, loaded: _LoadedQuery, dataset: DatasetView
@@ -452,14 +490,19 @@ class DataflowSpu(Spu):
         self._prepare_program(instance)
         self._windows.install(row.values, loaded.windows)
         allowance = self._network.limits.grant_allowance(len(missed.inserted) + len(missed.deleted), 1)
-        assert loaded.paths is not None, "the instance was not running"
-        delta = QuadDelta(missed.inserted, missed.deleted)
-        with self._network.replay(delta, dataset), self._paths.isolate(row.values, loaded.paths):
+        if not missed.inserted and not missed.deleted:
+            return []
+        with self._network.replay(QuadDelta(missed.inserted, missed.deleted), dataset), ExitStack() as stack:
+            program, paths = self._prepare_program(instance), self._paths.state
+            if self._paths:
+                assert loaded.paths is not None, "the instance was not running"
+                paths = stack.enter_context(self._paths.isolate(row.values, loaded.paths))
+                program = stack.enter_context(closing(self._create_program(paths)))
             run = Run.start(dataset, self._network.budget)
             run.changed_keys = self._network.changed_tables
-            outcome = self._run_program(run, allowance, row)
-        if (error := outcome.errors.get(row)) is not None:
-            raise error if isinstance(error, CannotRunOnCore) else StateUnavailable(error.description)
+            outcome = self._run_program(program, paths, run, allowance, row, loaded.load_s)
+            if (error := outcome.errors.get(row)) is not None:
+                raise error if isinstance(error, CannotRunOnCore) else StateUnavailable(error.description)
         return outcome.changes.get(row, [])
 
     def _account_for_state(self, state: QueryState) -> None:
@@ -512,7 +555,8 @@ class DataflowSpu(Spu):
             missed.add(*self._select_relevant(delta))
         network, now_ns = self._network, dataset.now_ns
         self.first_new_deadline_ns = None
-        if self._blind_spots is not None and self._blind_spots.hide_write(network.changed_tables, now_ns):
+        is_hidden = self._blind_spots is not None and self._blind_spots.hide_write(network.changed_tables, now_ns)
+        if is_hidden and not self._paths.is_affected(network.changed_tables):
             return {}
         run = Run(dataset, network.budget, (now_ns, now_ns), {}, {}, {}, network.changed_tables)
         quad_count = len(delta.inserted) + len(delta.deleted)
@@ -560,22 +604,43 @@ class DataflowSpu(Spu):
             deadlines = (each.next_deadline_ns for each in row.state.operators if isinstance(each, DeadlineOperator))
             self._deadlines.set_deadline(row, min(filter(None, deadlines), default=None))
 
-    def _run_program(self, run: Run, allowance: Allowance, only: ParameterRow | None = None) -> Outcome:
-        if not self._windows.indexes:
-            return self._run_rules(run, allowance, only)
-        with self._windows.apply_changes(run, self._tables):
-            return self._run_rules(run, allowance, only)
-
-    def _run_rules(self, run: Run, allowance: Allowance, only: ParameterRow | None) -> Outcome:
-        assert self._program is not None, "the SPU has instances"
-        if self._paths.indexes and (only is not None or not self._paths.watched_tables.isdisjoint(run.changed_keys)):
-            return self._paths.propagate(self._program, run, allowance, only)
-        return self._program.propagate(run, allowance, only)
+    def _run_program(  # noqa: PLR0917 - only the two callers in this class pass them
+        self,
+        program: Program,
+        paths: PathState,
+        run: Run,
+        allowance: Allowance,
+        only: ParameterRow | None,
+        load_s: float,
+    ) -> Outcome:
+        """Update the indexes, and run the rules. Those may take as long as giving up would, given the time to load."""
+        write_budget = run.budget.write_budget
+        try:
+            if paths.indexes and (only is not None or self._paths.is_affected(run.changed_keys)):
+                write_budget.credit_s = math.inf  # the size of the indexes bounds this work
+                run.budget.restart(math.inf, allowance[1])
+                started_at, step_count = self._read_clock(), run.budget.step_count
+                try:
+                    self._paths.apply_write(run, paths)
+                except BrokerError as error:
+                    instances = program.list_instances() if only is None else [only]
+                    return Outcome({}, {}, dict.fromkeys(instances, error.with_traceback(None)))
+                # A plan that has started with little data has seen no load that shows its present price.
+                load_s += self._read_clock() - started_at
+                allowance = allowance[0] + _STEPS_PER_PATH_STEP * (run.budget.step_count - step_count), allowance[1]
+            write_budget.credit_s = _LOADS_PER_ABANDONMENT * load_s
+            if not self._windows.indexes:
+                return program.propagate(run, allowance, only)
+            with self._windows.apply_changes(run, self._tables):
+                return program.propagate(run, allowance, only)
+        finally:
+            write_budget.credit_s = 0.0
 
     def _propagate(self, run: Run, quad_count: int) -> dict[QueryTemplateInstance, BindingsDelta]:
         """Run the program, and return the changes of the results."""
         allowance = self._network.limits.grant_allowance(quad_count, len(self._parameters.rows))
-        outcome = self._run_program(run, allowance)
+        assert self._program is not None, "the SPU has instances"
+        outcome = self._run_program(self._program, self._paths.state, run, allowance, None, self._total_load_s)
         self._network.trim_caches()
         if outcome.errors:
             for row in [row for row, error in outcome.errors.items() if isinstance(error, InconsistentState)]:

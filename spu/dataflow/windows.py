@@ -35,7 +35,7 @@ from triplewire.broker.values.namespaces import XSD
 from triplewire.spu.deadlines import now_comparison_deadlines
 from triplewire.spu.instances import ParameterValue
 
-from .paths import PathTable
+from .paths.table import PathTable
 from .rules import Lookup, Plan, QuadSource, Source
 from .run import DUE_TIMESTAMPS, NEW, OLD, Run
 from .tables import Positions, QuadTable, Views, make_picker

@@ -39,6 +39,7 @@ BENCHMARKS = {
     "recursion": ("test_recursive_rules.py", "", {}),
     "owl": ("test_owl_rl.py", "", {}),
     "reachability": ("test_reachability.py", "", {}),
+    "spellings": ("test_spellings.py", "", {}),
     "retention": ("test_building.py", "expire", {}),
     "history": ("test_value_history.py", "", {}),
     "history-groups": ("test_history_groups.py", "", {}),

@@ -19,7 +19,7 @@ class LimitedCore(RandomlyDeferringCore):
     def __init__(self, evaluation_s=1.0, step_s=STEP_S, **limit_settings):
         self._step_s = step_s
         self._pauses_s = {}
-        super().__init__(0, forks=False, write_budget=WriteBudget(evaluation_s, self.read_clock))
+        super().__init__(0, forks=False, write_budget=WriteBudget(evaluation_s, self.read_clock, self.read_clock))
         self.timeout_probability = 0
         limits = DataflowLimits.from_config(LimitsConfig(**limit_settings), has_background=True)
         self.subscriptions.network.limits = limits

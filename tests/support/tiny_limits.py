@@ -4,8 +4,11 @@ from __future__ import annotations
 
 from triplewire.broker.model import deltas
 from triplewire.broker.sparql.expressions import sums
-from triplewire.spu.dataflow import codegen, detours, functions, network, path_state, paths, plan_paths, tables, unit
+from triplewire.spu.dataflow import codegen, detours, functions, network, run, tables, unit
+from triplewire.spu.dataflow import deltas as rule_deltas
 from triplewire.spu.dataflow.operators import group_reader, ranking, slicing, totals
+from triplewire.spu.dataflow.paths import search, shared
+from triplewire.spu.dataflow.roots import loading
 from triplewire.spu.lookups import neighbors
 
 
@@ -33,12 +36,17 @@ def set_tiny_limits(monkeypatch):
         (detours, "_FIRST_ATTEMPT_STEPS", 4),
         (network, "_MAX_CACHED_TERMS", 200),
         (network, "_MAX_STORED_CHANGES", 6),
-        (path_state, "_MAX_UNUSED_END_ROOTS", 3),
-        (plan_paths, "_ROOT_RULE_STEPS", (16, 64)),
-        (plan_paths, "_ROOT_RULE_STEPS_FOR_USED_INDEX", (16, 64, 96)),
-        (paths, "_FIRST_ALLOWANCE_STEPS", 8),
+        (run, "_UNCONTESTED_STEPS", 4),
+        (run, "STEPS_PER_CHECK", 8),
+        (rule_deltas, "_FREE_STEPS_PER_ROW", 0),
+        (search, "_MAX_TERMS_PER_ADVANCE", 1),
+        (loading, "_HEAD_START_STEPS", 0),
+        (loading, "_MIN_ATTEMPT_STEPS", 4),
+        (loading, "_MIN_HIERARCHY_STEPS", 0),
+        (shared, "_FREE_GROWTH", 2),
         (functions, "_MAX_SINGLE_QUESTIONS", 1),
         (functions, "_MAX_REMEMBERED_VALUES", 4),
         (unit, "_MAX_INITIAL_STEPS", 150),
+        (unit, "_MAX_LATER_INITIAL_STEPS", 300),
     ]:
         monkeypatch.setattr(module, name, value)

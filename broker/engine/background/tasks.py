@@ -216,7 +216,9 @@ class InitialResultsTask(BackgroundQueryTask):
         """
         if self._query_clock is not None:
             dataset.now_ns = self._query_clock.now_ns
-            self._query_clock.add_deadlines_for_timestamps(self._timestamps_compared_with_now, dataset.now_ns)
+            self._query_clock.add_deadlines_for_timestamps(
+                self._timestamps_compared_with_now, dataset.now_ns, self._query
+            )
         results = self._spu.install_initial_state(self._instance, self._loaded_result_state, dataset)
         if self._loaded_results is None:
             return BindingsDelta.first(results)

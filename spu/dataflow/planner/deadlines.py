@@ -53,6 +53,7 @@ from triplewire.spu.dataflow.rules import (
     Union,
     list_expression_slots,
     list_slots,
+    replace_inner_bodies,
     walk_expression,
     walk_items,
 )
@@ -101,14 +102,9 @@ class _DeadlinePlanner:
         return tuple(items)
 
     def _link_item(self, item: Item, earlier: Body, later: Body) -> Item:
-        match item:
-            case Union(branches):
-                return replace(item, branches=tuple(self.link(branch, earlier, later) for branch in branches))
-            case Exists() | Distinct():
-                return replace(item, body=self.link(item.body, earlier, later))
-            case TimedCompute(is_comparison=True):
-                return replace(item, deadlines=self._add_comparison(item.expression, earlier, later))
-        return item
+        if isinstance(item, TimedCompute) and item.is_comparison:
+            return replace(item, deadlines=self._add_comparison(item.expression, earlier, later))
+        return replace_inner_bodies(item, lambda body: self.link(body, earlier, later))
 
     def _add_comparison(self, comparison: Call, earlier: Body, later: Body) -> Deadlines:
         body = self._remove_unused(_remove_time_filters([*earlier, *_select_restrictions(earlier, later)]))

@@ -12,21 +12,27 @@ The planner raises UnsupportedQuery for any other MINUS.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from triplewire.broker.sparql import tree
 from triplewire.spu.analysis.occurrence import UnsupportedQuery
 from triplewire.spu.dataflow.rules import (
     UNBOUND,
+    Body,
     Call,
     Compute,
+    Distinct,
     Equal,
+    Exists,
     Filter,
     Item,
     Lookup,
     OperatorSource,
+    Rule,
     Slot,
     ValuesSource,
+    list_slots,
+    replace_inner_bodies,
     walk_items,
 )
 
@@ -197,6 +203,30 @@ class GroupPlanner(ExpressionPlanner, ABC):
         list_slot = self.add_parameter(ListConstant.from_values(values.rows, names))
         scope = {name: Binding(self.create_slot(name), name in values.always_bound_variables) for name in names}
         return Fragment([Lookup(ValuesSource(), (list_slot, *(binding.slot for binding in scope.values())))], scope)
+
+
+def join_exists(rule: Rule) -> Rule:
+    """Replace each EXISTS that only a FILTER reads, and requires, with a `Distinct` item. A join can start at that."""
+    other_items = (item for item in walk_items(rule.body) if not _is_plain_filter(item))
+    read_slots = {*rule.head, *(slot for item in other_items for slot in _list_inputs(item))}
+
+    def convert(body: Body) -> Body:
+        items = [replace_inner_bodies(item, convert) for item in body]
+        for test in [item for item in items if isinstance(item, Exists)]:
+            if test.target not in read_slots and Filter(test.target) in items:
+                items[items.index(test)] = Distinct(test.body, test.slots)
+                items.remove(Filter(test.target))
+        return tuple(items)
+
+    return Rule(convert(rule.body), rule.head)
+
+
+def _is_plain_filter(item: Item) -> bool:
+    return isinstance(item, Filter) and not isinstance(item.expression, Call)
+
+
+def _list_inputs(item: Item) -> Iterable[Slot]:
+    return item.slots if isinstance(item, Exists) else list_slots(item)
 
 
 def _can_split_for_operator(left: Fragment, right: Fragment) -> bool:

@@ -44,7 +44,7 @@ from triplewire.spu.dataflow.rules import (
 from triplewire.spu.instances import QueryTemplateInstance
 
 from .deadlines import plan_deadlines
-from .groups import GroupPlanner
+from .groups import GroupPlanner, join_exists
 from .lists import ListConstant
 from .triples import Binding, Context, Fragment, check_size
 from .windows import mark_windows
@@ -179,7 +179,7 @@ class _QueryPlanner(GroupPlanner):
         self._stages += stages
         # The store is never asked for the rows of these stages.
         self._sources += [SelectSource(self._query, self.parsed, self.parsed.syntax_tree, None)] * len(stages)
-        return Rule(mark_windows(body), tuple(head))
+        return join_exists(Rule(mark_windows(body), tuple(head)))
 
     def _add_stage(self, stage: Stage, solutions: _Solutions, slots: Sequence[Slot], row_count: int) -> None:
         """Append a stage to the plan, and replace the items of `solutions` with a lookup of its rows into `slots`."""
@@ -335,13 +335,16 @@ class _QueryPlanner(GroupPlanner):
 
         The item looks up a row's other solutions after each change. That is cheap if a column is the subject of a
         pattern, because a subject has few solutions. An object, such as a class or a status, can have any number.
-        So can a sensor with the events of a window.
+        So can a sensor with the events of a window. An end of a path counts as a subject, because the item lets
+        several roots be searched as one.
         """
         fragment, columns = solutions.fragment, solutions.source.columns
         slots = list(map(fragment.get_slot, columns))
-        subjects = {
-            item.slots[0] for item in fragment.items if isinstance(item, Lookup) and isinstance(item.source, QuadSource)
-        }
+        lookups = [item for item in fragment.items if isinstance(item, Lookup)]
+        subjects = {lookup.slots[0] for lookup in lookups if isinstance(lookup.source, QuadSource)}
+        subjects.update(
+            slot for lookup in lookups if isinstance(lookup.source, PathSource) for slot in lookup.slots[:2]
+        )
         if not solutions.can_feed_row_stage or any(slot in subjects for slot in slots if slot >= 0):
             body = tuple(fragment.items)
             distinct = Distinct(body, self.list_shared_slots([body], solutions.first_slot, slots))

@@ -18,8 +18,8 @@ from triplewire.spu.dataflow.rules import (
     Slot,
     TimeTest,
     TimeWindow,
-    Union,
     group_equal_slots,
+    replace_inner_bodies,
     walk_items,
 )
 
@@ -59,15 +59,7 @@ class _WindowMarker:
             for link in self._choose_links(body, time):
                 window = TimeWindow(link.event_column, time.source, length_ns)
                 marked_links[link.pattern] = replace(link.pattern, window=window)
-        return tuple(marked_links.get(item) or self._mark_nested(item) for item in body)
-
-    def _mark_nested(self, item: Item) -> Item:
-        match item:
-            case Union(branches):
-                return replace(item, branches=tuple(map(self.mark, branches)))
-            case Exists() | Distinct():
-                return replace(item, body=self.mark(item.body))
-        return item
+        return tuple(marked_links.get(item) or replace_inner_bodies(item, self.mark) for item in body)
 
     def _choose_links(self, body: Body, time: Lookup) -> list[_Link]:
         """Return the links through which a term can reach the events, which are the subjects of `time`."""

@@ -174,3 +174,26 @@ def test_joins_with_detours_agree_with_full_evaluation(monkeypatch):
             deleted, inserted = (" . ".join(draw_quads(rng, 3)) for _ in range(2))
             core.update(f"DELETE DATA {{ {deleted} }} ; INSERT DATA {{ {inserted} }}")
             core.assert_results_are_current()
+
+
+@pytest.mark.parametrize(
+    "where",
+    slow_after(
+        2,
+        [
+            "?d :author :me ; :parent/:parent/:parent/:parent ?top",
+            "?d :author :me OPTIONAL { ?d :parent/:parent/:parent/:parent ?top }",
+            "?d :parent/:parent/:parent/:parent ?top FILTER EXISTS { ?d :author :me }",
+            "?d :author :me FILTER NOT EXISTS { ?top ^:parent/^:parent/^:parent/^:parent ?d }",
+        ],
+    ),
+)
+def test_join_that_walks_down_a_tree_starts_again_from_its_constant(where):
+    work = []
+    for width in (7, 14):  # so that the larger tree has eight times the leaves, and the smaller needs no detour
+        links = (f":n{number} :parent :n{(number - 1) // width}" for number in range(1, width**3 + width**2 + width))
+        core = CountingCore([*links, f":n{width**3} :author :me . :n{width**3 + 1} :author :you"])
+        for author in (":me", ":you"):
+            core.subscribe(f"SELECT * {{ {where.replace(':me', author)} }}")
+        work.append(count_work(core, toggle(":n0 :parent :top")))
+    assert max(work) < 2000

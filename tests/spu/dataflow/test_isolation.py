@@ -94,3 +94,16 @@ def test_one_pause_of_the_machine_moves_no_query(after_steps):
         assert time_update(core, switch_on(3)) > 60
         assert not list_moved(core, subscriptions)
         core.check()
+
+
+def test_write_may_take_as_long_as_loading_the_instances_again():
+    """Without that credit, a write that concerns all instances would move them to the background."""
+    with closing(LimitedCore(evaluation_s=100, step_s=1)) as core:
+        sensors = " . ".join(f":s{number} :in :room{number % 20} ; :unit :celsius" for number in range(400))
+        core.update(f"INSERT DATA {{ {sensors} . :celsius :symbol 'C' }}")
+        all_results = [core.start(f"SELECT * {{ ?s :in :room{room} ; :unit/:symbol ?symbol }}") for room in range(20)]
+        core.update("INSERT DATA { :celsius :symbol '°C' }")
+        assert {core.get_label(results) for results in all_results} == {"joined"}
+        core.update(f"INSERT DATA {{ {' . '.join(f':celsius :symbol {number}' for number in range(100))} }}")
+        assert {core.get_label(results) for results in all_results} == {"beside"}
+        core.check()

@@ -10,13 +10,14 @@ from model.reachability import Network, Question, shorten
 from support.background_evaluation import RandomlyDeferringCore
 from support.clocked import PROLOGUE
 from support.counting_core import CountingCore
-from support.examples import examples
+from support.examples import examples, slow_after
+from support.forced_choices import force_choices
 from support.growth import count_work, toggle
 from support.limited_core import LimitedCore
 from support.tiny_limits import set_tiny_limits
 
 from triplewire.broker.model import Query, Update
-from triplewire.spu.dataflow import network, plan_paths
+from triplewire.spu.dataflow import network
 
 PATHS = [":p+", ":p*", "(:p|^:p)+", "(:p/:q)*", "(:p+/:q?)+", "(!:q)+", "(^:p*/:q|:p?)", "((:p?/:q*/^:p)+|:q)"]
 
@@ -63,6 +64,8 @@ def test_subscriptions_agree_with_a_search_also_if_they_load_in_the_background(m
     model, question = Network(rng), Question.draw(rng)
     if seed % 4 == 3:
         set_tiny_limits(monkeypatch)
+    elif seed % 3:
+        force_choices(monkeypatch, Random(seed))
     with closing(RandomlyDeferringCore(seed, forks=False)) as core:
         core.steps = 10**6 if seed % 2 else None  # with None, the limits on steps and state are often tiny
         questions = {PROLOGUE + each.text: each for each in (question._replace(number=number) for number in range(3))}
@@ -117,7 +120,7 @@ def test_first_change_costs_the_same_in_a_larger_network(query, subscribes_first
 
 def test_queries_that_differ_in_a_constant_share_a_plan_and_an_advisory_needs_no_search():
     work = []
-    for depth in (20, 200):
+    for depth in (10, 100):
         chain = [f":p{number} :dependsOn :p{number + 1}" for number in range(depth)]
         images = [f":i{number} :team :team{number} ; :installs :p{number}" for number in range(8)]
         core = CountingCore([*chain, *images, f":p{depth} :dependsOn :libc"])
@@ -137,17 +140,16 @@ def test_state_of_roots_that_are_gone_is_freed():
         assert core.registry.network.state_row_count <= 2 * 31
 
 
-def test_roots_of_each_query_count_as_state():
-    core = CountingCore([f":s{number} :in :room" for number in range(5)])
-    spuids = [
-        core.subscribe(f"SELECT * {{ :s{number} :in/:partOf* ?b . ?b a :Building }}").spuid for number in range(5)
-    ]
+def test_state_of_a_query_is_freed_with_it():
+    core = CountingCore([f":s{number} :in :room{number}" for number in range(5)])
+    spuids = [core.subscribe(f"SELECT * {{ :s{number} :in ?r . ?r :partOf* ?b }}").spuid for number in range(5)]
     old_count = core.registry.network.state_row_count
-    core.update(f"INSERT DATA {{ {' . '.join(f':b{number} a :Building' for number in range(100))} }}")
+    links = (f":room{room} :partOf :b{number}" for room in range(5) for number in range(100))
+    core.update(f"INSERT DATA {{ {' . '.join(links)} }}")
     assert core.registry.network.state_row_count == old_count + 5 * 100
     for spuid in spuids[1:]:
         core.unsubscribe(spuid)
-    assert 100 < core.registry.network.state_row_count < 200
+    assert 100 < core.registry.network.state_row_count < 300
 
 
 def test_roots_that_all_queries_have_in_common_are_not_found_for_each():
@@ -163,8 +165,7 @@ def test_roots_that_all_queries_have_in_common_are_not_found_for_each():
     assert work[1] <= 1.2 * work[0]
 
 
-def test_query_with_many_roots_stays_on_the_core_after_a_similar_one_with_few(monkeypatch):
-    monkeypatch.setattr(plan_paths, "_ROOT_RULE_STEPS", (64,))
+def test_query_with_many_roots_stays_on_the_core_after_a_similar_one_with_few():
     sensors = " ".join(f":s{number} a :Common ; :in :room{number} ." for number in range(500))
     with closing(LimitedCore()) as core:
         core.update(f"INSERT DATA {{ {sensors} :s0 a :Rare ; :alarm true }}")
@@ -206,10 +207,88 @@ def test_one_large_change_stays_on_the_core_but_endless_ones_do_not():
         core.check()
 
 
-def test_end_with_changing_roots_does_not_replace_the_sources():
-    core = CountingCore([*build_ring(200), SOURCE, ":other a :Source ; :at :n9"])
+def test_end_without_roots_is_given_up_when_its_roots_reach_much():
+    core = CountingCore([*build_ring(2000), SOURCE, ":other a :Source ; :at :n9"])
     core.subscribe("SELECT ?c { ?c :state :off ; :at ?n FILTER EXISTS { ?s a :Source ; :at/:link* ?n } }")
-    assert count_work(core, toggle(":c5 :state :off", ":c6 :state :off . :c7 :state :off")) < 200
+    assert core.registry.network.state_row_count == 0
+    count_work(core, toggle(":c5 :state :off"))
+    assert count_work(core, toggle(":c6 :state :off . :c7 :state :off")) < 200
+
+
+def build_hierarchy(size):
+    """Return a tree below :n0, and three sensors of one owner at its leaves."""
+    sensors = [f":s{number} :owner :me ; :in :n{size - number}" for number in range(1, 4)]
+    return [*(f":n{number} :partOf :n{number // 4}" for number in range(1, size)), *sensors]
+
+
+@pytest.mark.parametrize("subscribes_first", [False, True])
+@pytest.mark.parametrize(
+    "where",
+    slow_after(
+        2,
+        [
+            "?s :owner :me ; :in/:partOf* :n0",
+            "{ SELECT DISTINCT ?r { { ?s :owner :me } UNION { ?s :owner :you } ?s :in ?r } } ?r :partOf* :n0",
+            "?s :owner|:keeper :me ; (:in|:partOf)+ :n0",
+            "?s :owner ?who ; :in/:partOf* :n0 FILTER(STRENDS(STR(?who), 'me'))",
+            "?s :owner :me FILTER EXISTS { :n0 ^:partOf*/^:in ?s }",
+            "?s :owner ?anyone ; :in/:partOf* :n0",
+        ],
+    ),
+)
+def test_small_end_has_the_roots_although_the_other_is_a_constant(where, subscribes_first):
+    triples = build_hierarchy(3000)
+    core = CountingCore([] if subscribes_first else triples)
+    core.subscribe(f"SELECT * {{ {where} }}")
+    core.update(f"INSERT DATA {{ {' . '.join(triples)} }}")
+    assert core.registry.network.state_row_count < 100
+    assert count_work(core, toggle(":n1 :partOf :n0")[::-1]) < 1000
+
+
+@pytest.mark.parametrize(
+    "where",
+    slow_after(
+        1,
+        [
+            "FILTER NOT EXISTS { ?s a :Source ; :at/:link* ?n }",
+            "MINUS { ?s a :Source ; :at/:link* ?n FILTER NOT EXISTS { ?s :off true } }",
+            "FILTER NOT EXISTS { { ?s a :Source } UNION { ?s a :Well } ?n ^:link*/^:at ?s }",
+        ],
+    ),
+)
+def test_many_sources_are_searched_as_one(where):
+    work = []
+    for count in (2, 50):
+        core = CountingCore([*build_ring(200), ":c a :Customer ; :at :leaf"])
+        core.subscribe(f"SELECT ?c {{ ?c a :Customer ; :at ?n {where} }}")
+        core.update(f"INSERT DATA {{ {' . '.join(f':s{n} a :Source ; :at :n{3 * n}' for n in range(count))} }}")
+        assert core.registry.network.state_row_count == 200 + count
+        work.append(count_work(core, toggle(":n180 :link :leaf", ":new a :Source ; :at :n190")))
+    assert work[1] <= 2 * work[0]
+
+
+@pytest.mark.parametrize("start", [":n0", "?s a :Source ; :at ?start . ?start"])
+def test_plans_share_their_searches(start):
+    core = CountingCore([*build_ring(200), SOURCE])
+    first = core.subscribe(CUT_OFF.replace("%", start))
+    core.subscribe(f"SELECT ?n {{ ?other :near ?m . ?c :at ?n FILTER EXISTS {{ {start} :link* ?n }} }}")
+    assert core.registry.query_group_count == 2
+    assert core.registry.network.state_row_count == 202
+    core.unsubscribe(first.spuid)
+    assert core.count_changes("INSERT DATA { :a :near :b . :c :at :leaf . :n5 :link :leaf }") == (202, 0)
+
+
+def test_head_of_a_long_list_costs_as_much_as_that_of_a_short_one():
+    work = []
+    for length in (20, 1000):
+        items = (f":l{number} :first {number} ; :rest :l{number + 1}" for number in range(1, length))
+        core = CountingCore([":list :items :l1", *items])
+        core.subscribe("SELECT ?item { :list :items/:rest*/:first ?item }")
+        head, rest = ":list :items :l0 . :l0 :first 0 ; :rest :l1", ":list :items :l1"
+        updates = [f"DELETE DATA {{ {old} }} ; INSERT DATA {{ {new} }}" for old, new in ((rest, head), (head, rest))]
+        work.append(count_work(core, updates * 2))
+        assert core.count_changes("INSERT DATA { :list :items :l2 }") == (length - 2, 0)
+    assert work[1] <= 2 * work[0]
 
 
 def test_query_that_shares_a_root_catches_up_with_a_link_that_changes_while_it_loads():
@@ -264,3 +343,15 @@ def test_reachability_survives_when_other_lookups_fill_the_caches(monkeypatch):
     core.subscribe("SELECT * { ?s :v ?v ; :in ?room }")
     core.update(f"INSERT DATA {{ {' . '.join(f':s{number} :v 1' for number in range(900))} }}")
     assert count_work(core, toggle(":n200 :p :leaf")) < 100
+
+
+def test_large_hierarchy_is_not_stored_until_its_links_form_a_cycle():
+    core = CountingCore([*build_hierarchy(3000), ":n0 :partOf :world"])
+    core.subscribe("SELECT ?part { ?part :partOf+ :n0 }")
+    assert core.registry.network.state_row_count == 1
+    assert count_work(core, [*toggle(":leaf :partOf :n2999"), *toggle(":n0 :partOf :world")[::-1]]) < 200
+    move = "DELETE DATA { :n1 :partOf :n0 } ; INSERT DATA { :n1 :partOf :n2 }"
+    assert count_work(core, [move]) < 200
+    assert core.count_changes("INSERT DATA { :n0 :partOf :n2999 }") == (1, 0)
+    assert core.registry.network.state_row_count > 3000
+    core.assert_results_are_current()

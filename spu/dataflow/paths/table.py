@@ -1,8 +1,9 @@
 """Tables of the pairs of terms that a property path links.
 
 A *link* is one step of a path, such as `:p` in `:p+/:q`, and has a `QuadTable`. A lookup searches the links from one
-end of the path, and its result is cached until a write changes one of those tables. So the closure of a hierarchy that
-rarely changes, such as `rdfs:subClassOf*`, survives any number of sensor readings.
+end of the path, but only as far as its reader goes. If it knows both ends, it searches from each in turn. The searches
+are cached until a write changes one of those tables. So the closure of a hierarchy that rarely changes, such as
+`rdfs:subClassOf*`, survives any number of sensor readings.
 
 A write can add or remove a pair only if some route between the pair's terms uses a changed quad. The part of that route
 before its first changed quad exists in the new state. So a search backwards from the changed quads finds all affected
@@ -10,39 +11,47 @@ start terms. Comparing where each of those leads in the old and the new state th
 graph has cycles.
 
 The same method works on the reversed path, and one direction can be far cheaper than the other, as when a leaf is added
-to a large tree. The table tries both in turn, with a growing limit on steps, until one finishes.
+to a large tree. So the two directions race.
 
-If a query restricts one end to a few terms, most of those pairs do not concern it. `path_index` has only the others.
+If a query restricts one end to a few terms, most of those pairs do not concern it. `index` has only the others.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from functools import partial
-from typing import Any, TypeAlias
+from typing import Any, Protocol
 
 from triplewire.broker.model import Term
+from triplewire.spu.dataflow.rules import GraphMode, PathSource, QuadSource, list_links, reverse_path
+from triplewire.spu.dataflow.run import NEW, OLD, WeightedRows
+from triplewire.spu.dataflow.tables import Positions, QuadTable, StoreAccess, Views, make_picker
 
-from .path_search import Graph, PathSearch
-from .rules import GraphMode, PathSource, QuadSource, list_links, reverse_path
-from .run import NEW, OLD, Budget, WeightedRows
-from .tables import Positions, QuadTable, StoreAccess, Views, make_picker
+from .search import Graph, LazyEnds, PathSearch
 
 START, END, _GRAPH = range(3)
-_FIRST_ALLOWANCE_STEPS, _ALLOWANCE_GROWTH = 256, 4
-
-# Returns the terms that are paired with the term in a column, in one graph.
-EndFinder: TypeAlias = Callable[[int, Term, Graph], Collection[Term]]
+_TERMS_PER_SEARCH = 4  # the memory that a cached search takes besides its terms
+MATCH = ((),)  # the bucket of a row whose columns are all in the key
 
 
-def _race(budget: Budget, *methods: Callable[[], WeightedRows]) -> WeightedRows:
-    """Try methods in turn, with a growing limit on steps, and return the result of the first that finishes."""
-    allowance = _FIRST_ALLOWANCE_STEPS
-    while True:
-        for method in methods:
-            if (result := budget.attempt(allowance, method)) is not None:
-                return result
-        allowance *= _ALLOWANCE_GROWTH
+class Pairs(Protocol):
+    """The pairs of a path in the old and the new state: a table, or an index."""
+
+    def find_other_ends(self, state: int, column: int, term: Term, graph: Graph) -> Iterable[Term]:
+        """Return the terms that are paired with the term in a column."""
+
+    def has_pair(self, state: int, start: Term, end: Term, graph: Graph) -> bool:
+        """Check whether two terms are paired."""
+
+
+class BucketReader(dict[Any, Any]):
+    """A view that stores no buckets, but calls a function for each. Its buckets can only be iterated over."""
+
+    def __init__(self, read_bucket: Callable[[Any], Iterable[Any]]) -> None:
+        self._read_bucket = read_bucket
+
+    def __missing__(self, key: Any) -> Iterable[Any]:
+        return self._read_bucket(key)
 
 
 class PathTable:
@@ -59,28 +68,22 @@ class PathTable:
         self.can_be_empty = source.can_be_empty
         self.has_graph_column = list_links(source.path)[0].source.mode is GraphMode.EACH
         self.paths_by_origin = {START: source.path, END: reverse_path(source.path)}
-        self._views: dict[Positions, Views] = {}
         self.is_open = False
+        self._ends: list[dict[tuple[int, Term, Graph], LazyEnds]] = [{}, {}]  # for the old and the new state
         self._changes: WeightedRows | None = None
 
     def get_views(self, positions: Positions) -> Views:
         """Return the old and the new view of the index whose key has these columns."""
-        if positions not in self._views:
-            new = _PathIndex(self, positions, NEW)
-            self._views[positions] = [_PathIndex(self, positions, OLD) if self.is_open else new, new]
-        return self._views[positions]
+        return [BucketReader(partial(self.read_bucket, self, positions, state)) for state in (OLD, NEW)]
 
     def open(self) -> None:
         """Let the old views show the table before the write in progress. The link tables must be open already."""
         self.is_open = True
-        for positions, views in self._views.items():
-            views[OLD] = _PathIndex(self, positions, OLD)
 
     def close(self) -> None:
         """Forget the changes."""
         self.is_open, self._changes = False, None
-        for views in self._views.values():
-            views[OLD] = views[NEW]
+        self._ends[OLD].clear()
 
     def update_caches(self, new_subjects: Collection[Any]) -> None:
         """Drop the cached buckets after a write."""
@@ -89,8 +92,8 @@ class PathTable:
 
     def clear_caches(self) -> None:
         """Drop the results of all searches."""
-        for views in self._views.values():
-            views[NEW].clear()
+        for ends in self._ends:
+            ends.clear()
 
     def create_search(self, graph: Graph, state: int) -> PathSearch:
         """Create a search through the path's links."""
@@ -99,7 +102,7 @@ class PathTable:
     def list_changed_graphs(self) -> set[Graph]:
         """Return the graphs in which the write in progress has changed a link."""
         if not self.has_graph_column:
-            return {()}
+            return {()} if self.is_open else set()
         return {row[-1:] for table in self.link_tables.values() for row, _ in table.changes}
 
     def read_changes(self) -> WeightedRows:
@@ -109,7 +112,8 @@ class PathTable:
         return self._changes
 
     def _find_changes(self, graph: Graph) -> WeightedRows:
-        return _race(self.store.budget, *(partial(self._compare_states, origin, graph) for origin in (END, START)))
+        from_end, from_start = (partial(self._compare_states, origin, graph) for origin in (END, START))
+        return self.store.budget.race(from_end, lambda: [from_start], lambda: 0)
 
     def _compare_states(self, origin: int, graph: Graph) -> WeightedRows:
         """Return the changed pairs in one graph, searching from the column `origin`."""
@@ -122,24 +126,49 @@ class PathTable:
                 changes += [((term, end, *graph) if origin == START else (end, term, *graph), weight) for end in ends]
         return changes
 
-    def search_other_ends(self, state: int, column: int, term: Term, graph: Graph) -> Collection[Term]:
-        """Search the terms that are paired with the term in a column."""
-        return self.create_search(graph, state).follow(self.paths_by_origin[column], [term])
+    def find_other_ends(self, state: int, column: int, term: Term, graph: Graph) -> LazyEnds:
+        """Implement `Pairs`."""
+        state = state if self.is_open else NEW
+        if (ends := self._ends[state].get((column, term, graph))) is None:
+            ends = LazyEnds(self.create_search(graph, state), self.paths_by_origin[column], term, self._count_terms)
+            self._ends[state][column, term, graph] = ends
+            self._count_terms(_TERMS_PER_SEARCH)
+        return ends
 
-    def read_bucket(self, positions: Positions, key: Any, state: int, find_other_ends: EndFinder) -> set[Any]:
-        """Return the items of the rows that have a key in the columns `positions`."""
-        terms = dict(zip(positions, (key,) if len(positions) == 1 else key, strict=True))
+    def _count_terms(self, count: int) -> None:
+        self.store.cached_term_count += count
+
+    def has_pair(self, state: int, start: Term, end: Term, graph: Graph) -> bool:
+        """Implement `Pairs`, by advancing the search that has taken fewer steps for this pair."""
+        forward = self.find_other_ends(state, START, start, graph)
+        backward = self.find_other_ends(state, END, end, graph)
+        budget, lead = self.store.budget, 0.0
+        while end not in forward.terms and start not in backward.terms:
+            if forward.is_complete or backward.is_complete:
+                return False
+            step_count = budget.step_count
+            (forward if lead <= 0 else backward).advance()
+            lead += (budget.step_count - step_count) * (1 if lead <= 0 else -1)
+        return True
+
+    def read_bucket(self, pairs: Pairs, positions: Positions, state: int, key: Any) -> Iterable[Any]:
+        """Return the items of those `pairs` that have a key in the columns `positions`."""
+        if self.has_graph_column or not positions:
+            terms = dict(zip(positions, (key,) if len(positions) == 1 else key, strict=True))
+            return () if None in terms.values() else self._list_items(pairs, terms, state)
+        if len(positions) == 1:
+            return () if key is None else pairs.find_other_ends(state, positions[0], key, ())
+        return MATCH if None not in key and pairs.has_pair(state, key[0], key[1], ()) else ()
+
+    def _list_items(self, pairs: Pairs, terms: Mapping[int, Term], state: int) -> Iterator[Any]:
         get_item = make_picker([column for column in range(2 + self.has_graph_column) if column not in terms])
-        items: set[Any] = set()
-        if None in terms.values():
-            return items
         origin = END if END in terms and START not in terms else START
         for term, *graph in self._find_origins(terms.get(origin), terms.get(_GRAPH), state):
-            ends = find_other_ends(origin, term, tuple(graph))
             if origin == START and END in terms:
-                ends = [terms[END]] if terms[END] in ends else []
-            items.update(get_item((term, end, *graph) if origin == START else (end, term, *graph)) for end in ends)
-        return items
+                ends: Iterable[Term] = [terms[END]] * pairs.has_pair(state, term, terms[END], tuple(graph))
+            else:
+                ends = pairs.find_other_ends(state, origin, term, tuple(graph))
+            yield from (get_item((term, end, *graph) if origin == START else (end, term, *graph)) for end in ends)
 
     def _find_origins(self, term: Term | None, graph: Term | None, state: int) -> Collection[tuple[Term, ...]]:
         """Return the tuples `(term[, graph])` from which to search. A missing term or graph takes all values."""
@@ -156,18 +185,3 @@ class PathTable:
                     row = known | dict(zip(others, (item,) if len(others) == 1 else item, strict=True))
                     origins.add((row[position], *[row[graph_position]] * self.has_graph_column))
         return origins
-
-
-class _PathIndex(dict[Any, Collection[Any]]):
-    """One view of an index, which searches for the buckets that it lacks."""
-
-    def __init__(self, table: PathTable, positions: Positions, state: int) -> None:
-        self._table = table
-        self._positions = positions
-        self._state = state
-
-    def __missing__(self, key: Any) -> Collection[Any]:
-        search = partial(self._table.search_other_ends, self._state)
-        bucket = self[key] = self._table.read_bucket(self._positions, key, self._state, search)
-        self._table.store.cached_term_count += 1 + len(bucket)
-        return bucket

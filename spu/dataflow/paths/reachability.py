@@ -14,27 +14,46 @@ reached. A write is applied as follows:
 
 An added link thus costs as much as it adds to the results, and a removed link as much as depended on it alone. Each
 step handles all roots of a position together, so that the links of a popular term are not read again for each root.
+
+A *merged* search has the single root `MERGED_ROOT`, which starts at several terms, its *sources*. Those need no
+support. A source that is added or removed costs only as much as it changes, like a link.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from heapq import heappop, heappush
 from itertools import tee
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias, TypeVar
+
+from pyoxigraph import BlankNode
 
 from triplewire.broker.model import Term
+from triplewire.spu.dataflow.rules import Chain, Choice, Link, Path
+from triplewire.spu.dataflow.run import NEW, OLD
 
-from .path_search import PathSearch
-from .rules import Chain, Choice, Link, Path
-from .run import NEW, OLD
+from .search import PathSearch
+
+MERGED_ROOT = BlankNode()
 
 _Position: TypeAlias = tuple[int, Term]
 _Ranks: TypeAlias = dict[Term, int]  # of one position, by root
 _Transitions: TypeAlias = list[list[tuple[Link, int]]]
 _INITIAL_STATE = 0
+_K = TypeVar("_K")
+
+
+class Outgrown(Exception):
+    """A search has exceeded its size, or a merged search its number of sources."""
+
+
+class SourceChanges(NamedTuple):
+    """The sources that a write adds to a merged search, and those that it removes."""
+
+    added: Sequence[Term] = ()
+    removed: Sequence[Term] = ()
 
 
 class _Automaton(NamedTuple):
@@ -89,43 +108,92 @@ def _build_automaton(path: Path) -> _Automaton:
 
 
 class Reachability:
-    """The terms that a path reaches from each root, in one graph.
+    """The terms that a path reaches from each root, in one graph. Call `finish_search` before anything else.
 
-    A method that takes a search raises CannotRunOnCore, and the object must then be discarded.
+    Args:
+        path: The path.
+        roots: The roots, or for a merged search its sources.
+        is_merged: Whether this is a merged search.
 
     Attributes:
         roots: The roots.
         size: The number of stored ranks.
+        max_size: The size up to which the owner lets the search grow.
+        is_open: Whether a write has begun, and has not been committed.
+        changes: For each term, the roots that have gained it (1) or lost it (-1) in that write.
     """
 
-    def __init__(self, path: Path) -> None:
-        self.roots: set[Term] = set()
+    def __init__(self, path: Path, roots: Iterable[Term], *, is_merged: bool = False) -> None:
+        self.roots: set[Term] = {MERGED_ROOT} if is_merged else set(roots)
         self.size = 0
+        self.max_size = 0
+        self.is_open = False
+        self.changes: dict[Term, dict[Term, int]] = {}
         self._automaton = _build_automaton(path)
         self._ranks: dict[_Position, _Ranks] = {}
-        self._old_roots: dict[Term, set[Term]] = {}  # of the terms that the write in progress has touched
-        self._is_in_write = False
+        self._old_roots: dict[Term, set[Term]] = {}  # of the terms that the write has touched, until it is finished
+        self._level: list[tuple[_Position, _Ranks]] = []  # the new ranks whose successors are next
+        self._frontier: dict[_Position, _Ranks] = {}  # those that follow after them
+        self._sources: set[_Position] = set()
+        self._source_rank = 0
+        if is_merged:
+            self._add_sources(roots)
+        for root in () if is_merged else self.roots:
+            self._reach((_INITIAL_STATE, root), {root: -1})  # `_reach` adds 1, so the root's own position gets rank 0
+
+    def list_pending_terms(self) -> list[Term]:
+        """List the terms whose links `finish_search` has yet to follow."""
+        return [*(term for (_, term), _ in self._level), *(term for _, term in self._frontier)]
 
     def find_roots(self, term: Term, state: int) -> Collection[Term]:
         """Return the roots that reach a term, in the old or the new state."""
-        if state == OLD and term in self._old_roots:
-            return self._old_roots[term]
         roots: Collection[Term] = ()
         for accepting_state in self._automaton.accepting_states:
             if ranks := self._ranks.get((accepting_state, term)):
                 roots = {*roots, *ranks} if roots else ranks
-        return roots
+        return self.changes[term].keys() ^ roots if state == OLD and term in self.changes else roots
+
+    def list_terms(self) -> set[Term]:
+        """Return all terms that a root can reach in the old or the new state."""
+        return {term for _, term in self._ranks}.union(self.changes)
+
+    def finish_search(self, search: PathSearch, max_size: float) -> None:
+        """Search breadth first from the new roots, or from what `begin_write` has reached.
+
+        Raises:
+            Outgrown: The search exceeds `max_size`.
+            CannotRunOnCore: The budget is used up. A further call continues the search.
+        """
+        forward, spend, reach = self._automaton.forward, search.budget.spend, self._reach
+        all_ranks, has_many_roots = self._ranks, len(self.roots) > 1
+        while self._level or self._frontier:
+            if not self._level:
+                self._level, self._frontier = list(self._frontier.items()), {}
+            (state, term), ranks = self._level[-1]
+            further_steps = len(ranks) - 1
+            for link, target in forward[state]:
+                for neighbor in search.list_link_ends(link, term):
+                    known = all_ranks.get(position := (target, neighbor))
+                    if known is None or (has_many_roots and not ranks.keys() <= known.keys()):
+                        reach(position, ranks)
+                    if further_steps:
+                        spend(further_steps)
+            self._level.pop()  # only now, because a position can safely be handled again
+            if self.size > max_size:
+                raise Outgrown
+        old_roots, self._old_roots = self._old_roots, {}
+        for term, roots in old_roots.items():
+            if changed_roots := roots.symmetric_difference(self.find_roots(term, NEW)):
+                self.changes[term] = {root: -1 if root in roots else 1 for root in changed_roots}
 
     # --- roots --------------------------------------------------------------------------------------------------
 
-    def add_roots(self, roots: Iterable[Term], search: PathSearch) -> None:
-        """Search from further roots. `search` must show the state of the links that this object has."""
-        frontier: dict[_Position, _Ranks] = {}
-        for root in roots:
-            self.roots.add(root)
-            # `_reach` adds 1, so the root's own position gets rank 0.
-            self._reach((_INITIAL_STATE, root), {root: -1}, frontier)
-        self._continue_search(frontier, search)
+    def _add_sources(self, terms: Iterable[Term]) -> None:
+        # A later source has a lower rank. So it supports an earlier one that it leads to, like a list's new head.
+        self._source_rank -= 1
+        for term in terms:
+            self._sources.add((_INITIAL_STATE, term))
+            self._reach((_INITIAL_STATE, term), {MERGED_ROOT: self._source_rank})
 
     def merge(self, other: Reachability) -> None:
         """Take over the further roots of an object for the same path and links, which must not be used again."""
@@ -138,26 +206,26 @@ class Reachability:
         for position, ranks in other._ranks.items():
             if (own_ranks := self._ranks.setdefault(position, ranks)) is not ranks:
                 own_ranks.update(ranks)
+        for term, weights in other.changes.items():
+            self.changes.setdefault(term, {}).update(weights)
         self.roots |= new_roots
         self.size += other.size
 
     def keep_roots(self, roots: set[Term]) -> None:
         """Forget all roots except these."""
         self.roots = roots
-        old_ranks, self._ranks = self._ranks, {}
-        for position, ranks in old_ranks.items() if roots else ():
-            if kept := {root: rank for root, rank in ranks.items() if root in roots}:
-                self._ranks[position] = kept
+        self._ranks, self.changes = _select_roots(self._ranks, roots), _select_roots(self.changes, roots)
         self.size = sum(map(len, self._ranks.values()))
 
     # --- writes -------------------------------------------------------------------------------------------------
 
-    def apply_write(self, search: PathSearch) -> Iterator[tuple[Term, Term, int]]:
-        """Apply the changed links, and yield the changed results as `(root, term, weight)`.
+    def begin_write(self, search: PathSearch, sources: SourceChanges) -> None:
+        """Apply the changed links and sources, up to the search that `finish_search` must make next.
 
-        `search` must show the new state. Until `commit`, `find_roots` can still show the old one.
+        `search` must show the new state. Until `commit`, `find_roots` can still show the old one. After a
+        CannotRunOnCore, the object must be discarded.
         """
-        self._is_in_write = True
+        self.is_open = True
         # A link from a position that no root reaches is left out. If the search gets there, it reads the link.
         changes = [
             ((source, start), (target, end), weight)
@@ -166,42 +234,37 @@ class Reachability:
             for start, end, weight in search.list_changed_links(link)
             if (source, start) in self._ranks
         ]
+        suspects = _Suspects()
+        for start, end, weight in changes:
+            if weight < 0:
+                search.budget.spend(len(self._ranks[start]))
+                suspects.add(end, self._ranks.get(end, {}), self._ranks[start])
+        for term in sources.removed:
+            self._sources.remove(position := (_INITIAL_STATE, term))
+            suspects.add(position, self._ranks[position], {MERGED_ROOT: self._source_rank - 1})
+        if sources.added:
+            self._add_sources(sources.added)
         predecessors = _Predecessors(self._automaton.backward, self._ranks, search)
-        lost = self._remove_unsupported([change[:2] for change in changes if change[2] < 0], predecessors, search)
-        frontier: dict[_Position, _Ranks] = {}
-        for position, roots in lost.items():
-            for ranks in predecessors.list_ranks(position):
-                if supported := ranks.keys() & roots:
-                    self._reach(position, {root: ranks[root] for root in supported}, frontier)
-                    roots.difference_update(supported)
-                if not roots:
-                    break
+        for position, roots in self._remove_unsupported(suspects, predecessors, search).items():
+            self._reach_again(position, roots, predecessors)
         for start, end, weight in changes:
             # The start may have been lost above. If it is reached again later, the search follows the link.
             if weight > 0 and start in self._ranks:
                 search.budget.spend(len(self._ranks[start]))
-                self._reach(end, self._ranks[start], frontier)
-        self._continue_search(frontier, search)
-        for term, old_roots in self._old_roots.items():
-            search.budget.spend()
-            for root in old_roots.symmetric_difference(self.find_roots(term, NEW)):
-                yield root, term, -1 if root in old_roots else 1
+                self._reach(end, self._ranks[start])
 
     def commit(self) -> None:
         """Forget the old state."""
-        self._is_in_write = False
-        self._old_roots = {}
+        self.is_open, self.changes = False, {}
 
     def _remove_unsupported(
-        self, removed_links: list[tuple[_Position, _Position]], predecessors: _Predecessors, search: PathSearch
+        self, suspects: _Suspects, predecessors: _Predecessors, search: PathSearch
     ) -> dict[_Position, set[Term]]:
         """Remove the positions that have lost their last support, and return the roots that each has lost."""
-        suspects = _Suspects()
-        for start, end in removed_links:
-            search.budget.spend(len(self._ranks[start]))
-            suspects.add(end, self._ranks.get(end, {}), self._ranks[start])
         lost: dict[_Position, set[Term]] = {}
         for rank, position, roots in suspects.pop_in_order():
+            if position in self._sources:
+                continue
             for ranks in predecessors.list_ranks(position):
                 roots.difference_update([root for root in ranks.keys() & roots if ranks[root] < rank])
                 if not roots:
@@ -215,6 +278,14 @@ class Reachability:
                     suspects.add(successor, self._ranks.get(successor, {}), lost_ranks)
         return lost
 
+    def _reach_again(self, position: _Position, lost_roots: set[Term], predecessors: _Predecessors) -> None:
+        for ranks in predecessors.list_ranks(position):
+            if supported := ranks.keys() & lost_roots:
+                self._reach(position, {root: ranks[root] for root in supported})
+                lost_roots.difference_update(supported)
+            if not lost_roots:
+                break
+
     def _remove_ranks(self, position: _Position, roots: set[Term]) -> _Ranks:
         self._remember_old_roots(position)
         ranks = self._ranks[position]
@@ -224,25 +295,19 @@ class Reachability:
             del self._ranks[position]
         return removed
 
-    def _continue_search(self, frontier: dict[_Position, _Ranks], search: PathSearch) -> None:
-        """Search breadth first from the ranks that are new."""
-        while frontier:
-            positions, frontier = frontier, {}
-            for position, ranks in positions.items():
-                for successor in _list_neighbors(self._automaton.forward, position, search):
-                    search.budget.spend(len(ranks) - 1)
-                    self._reach(successor, ranks, frontier)
-
-    def _reach(self, position: _Position, supports: _Ranks, frontier: dict[_Position, _Ranks]) -> None:
-        """Let the roots of a predecessor reach a position, and add the ranks that are new to `frontier`."""
-        ranks = self._ranks.get(position, ())
-        if not (new_ranks := {root: rank + 1 for root, rank in supports.items() if root not in ranks}):
+    def _reach(self, position: _Position, supports: _Ranks) -> None:
+        """Let the roots of a predecessor reach a position, and add the ranks that are new to the frontier."""
+        ranks = self._ranks.get(position)
+        if not (new_ranks := {root: rank + 1 for root, rank in supports.items() if not ranks or root not in ranks}):
             return
-        if self._is_in_write:
+        if self.is_open:
             self._remember_old_roots(position)
         self.size += len(new_ranks)
-        self._ranks.setdefault(position, {}).update(new_ranks)
-        frontier.setdefault(position, {}).update(new_ranks)
+        if ranks is None:
+            self._ranks[position], self._frontier[position] = new_ranks.copy(), new_ranks
+        else:
+            ranks.update(new_ranks)
+            self._frontier.setdefault(position, {}).update(new_ranks)
 
     def _remember_old_roots(self, position: _Position) -> None:
         """Record the roots that reach a position's term, before the write in progress first changes them."""
@@ -295,6 +360,14 @@ class _Predecessors:
             self._search.budget.spend()
             if (ranks := self._ranks.get(predecessor)) is not None:
                 yield ranks
+
+
+def _select_roots(values_by_key: dict[_K, dict[Term, int]], roots: set[Term]) -> dict[_K, dict[Term, int]]:
+    selected = {}
+    for key, values in values_by_key.items() if roots else ():
+        if kept := {root: value for root, value in values.items() if root in roots}:
+            selected[key] = kept
+    return selected
 
 
 def _list_neighbors(transitions: _Transitions, position: _Position, search: PathSearch) -> Iterator[_Position]:

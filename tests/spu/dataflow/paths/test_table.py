@@ -32,3 +32,17 @@ def test_new_leaf_of_a_large_tree_reads_only_its_ancestors():
     core.subscribe("SELECT ?part { ?part :partOf+ :n0 }")
     assert core.count_changes("INSERT DATA { :leaf :partOf :n1999 }") == (1, 0)
     assert core.store.quads_read < 500
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT ?whole { ?whole :label ?label FILTER EXISTS { ?part :partOf+ ?whole } }",
+        "SELECT * { ?leaf :in ?whole . ?whole ^:partOf+ ?leaf }",
+    ],
+)
+def test_path_without_an_index_is_searched_only_as_far_as_needed(query):
+    core = CountingCore(f":n{number} :partOf :n{number // 4}" for number in range(1, 4000))
+    core.subscribe(query)
+    assert core.count_changes("INSERT DATA { :n0 :label 'root' . :n3999 :in :n0 }")[0]
+    assert core.store.quads_read < 500
