@@ -93,6 +93,7 @@ nav:
       - use/dashboards.md
       - use/rooms.md
       - building.md
+      - use/brick.md
   - Features:
       - use/live-board.md
       - use/sepa.md

@@ -20,7 +20,8 @@ from support.pages import chromium, open_page
 PAGES = sorted(path for path in DOCS.rglob("*.md") if "examples" not in path.parts)
 # The generated pages have signatures and usage lines, which cannot be run.
 WRITTEN_PAGES = [path for path in PAGES if path.relative_to(DOCS.parent).as_posix() not in GENERATED_PAGES]
-WITH_OWN_TEST = {TUTORIAL, DOCS / "use" / "react.md", DOCS / "use" / "other-tools.md"}
+BRICK_PAGE = DOCS / "use" / "brick.md"
+WITH_OWN_TEST = {TUTORIAL, BRICK_PAGE, DOCS / "use" / "react.md", DOCS / "use" / "other-tools.md"}
 WITH_OWN_TEST |= {DOCS / page for page in LIVE_SPARQL_PAGES}
 
 pytestmark = pytest.mark.slow
@@ -37,6 +38,15 @@ def test_page_examples_run_as_documented(path, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     with closing(PageRun(tmp_path)) as page:
         for block in blocks:
+            page.run(block)
+
+
+@pytest.mark.timeout(900)
+def test_brick_page_runs_the_published_rules(tmp_path, monkeypatch):
+    copy_soda_hall_files(tmp_path)
+    monkeypatch.chdir(tmp_path)
+    with closing(PageRun(tmp_path)) as page:
+        for block in parse_fenced_blocks(BRICK_PAGE.read_text(encoding="utf-8")):
             page.run(block)
 
 
