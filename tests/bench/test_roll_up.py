@@ -60,7 +60,7 @@ def test_changed_price(tmp_path):
         start(tmp_path, COST_RULE) as broker,
         broker.connect_subscriber() as subscriber,
     ):
-        load_ms = measure(broker, broker.load_turtle, model.write_turtle().encode())
+        load_ms = sum(measure(broker, broker.load_turtle, text.encode()) for text in model.write_documents())
         count = json.loads(broker.get("/health"))["inference"]["triples"]
         print(f"\nload with {count:,} totals: {load_ms:,.0f} ms, {broker.read_resident_mb():,.0f} MB")
         subscriber.subscribe(PRODUCT_COSTS)

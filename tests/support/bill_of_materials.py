@@ -18,6 +18,7 @@ PRODUCT_COSTS = f"{PROLOGUE} SELECT ?product ?cost {{ ?product a :Product ; :cos
 _ASSEMBLIES_PER_LEVEL = [500, 1000, 2000, 3000, 4000, 4500, 5000]
 _BOUGHT_PART_COUNT = 30_000
 _SCREW_COUNT = 20
+_LINES_PER_DOCUMENT = 32_000
 
 
 class BillOfMaterials:
@@ -51,12 +52,14 @@ class BillOfMaterials:
     def list_lines(self):
         return [(whole, part, qty) for whole, parts in self.lines.items() for part, qty in parts.items()]
 
-    def write_turtle(self):
+    def write_documents(self):
+        """Return the triples as several documents in Turtle, with the parts before their assemblies."""
         texts = [f":{product} a :Product ." for product in self.products]
         texts += [f":{part} :price {price:.2f} ." for part, price in self.prices.items()]
-        for whole, part, qty in self.list_lines():
+        for whole, part, qty in reversed(self.list_lines()):
             texts.append(f":{whole} :line :{whole}-{part} . :{whole}-{part} :part :{part} ; :qty {qty} .")
-        return PROLOGUE + "\n".join(texts)
+        starts = range(0, len(texts), _LINES_PER_DOCUMENT)
+        return [PROLOGUE + "\n".join(texts[start : start + _LINES_PER_DOCUMENT]) for start in starts]
 
     def find_rare_part(self, product):
         """Return a part at the lowest level below a product, other than a screw."""
