@@ -60,7 +60,7 @@ def _is_default(branch: Sequence[Item], arguments: Sequence[str], head: Sequence
 def restrict_cyclic_readings(clauses: Sequence[Clause], cells: FactSet, schema: FactSet) -> list[Clause]:
     """Return the clauses, of which those that break cycles read only asserted triples where they would close one.
 
-    `schema` has the facts that their files lead us to expect in the data.
+    `schema` has the facts that their files lead the broker to expect in the data.
     """
     breaking_clauses = {clause for clause in clauses if clause.breaks_cycles}
     if not breaking_clauses:

@@ -8,7 +8,8 @@ negation or total it can match.
 A *schema clause* leaves a predicate or a class to a variable, as those of `rdfs-plus` do. Without the data, it could
 turn any result into any other. So its other patterns are looked up: `(None, rdf:type, :Dark)` leads to
 `(None, rdf:type, :Problem)` only if the graph has `:Dark rdfs:subClassOf :Problem`. The subject of the open pattern is
-an *instance*. Lookups ignore the instances, so that the nodes stay as few as the terms of the schema.
+an *instance*. Lookups ignore the instances, so that the nodes stay as few as the terms of the schema. A FILTER
+ends the way of a result if the result has values for all its variables, and fails it.
 
 A pattern that a possible result can match is not looked up, and counts as matching anything. So the search reads only
 triples that depend on no negation or total, and its outcome depends only on the asserted triples.
@@ -23,7 +24,8 @@ from typing import NamedTuple, TypeAlias
 
 from triplewire.broker.sparql.tree import RDF_TYPE
 
-from .clauses import Asserted, Atom, Clause, Exists, Item, Same, is_variable, select_atoms, select_connected
+from .clauses import Asserted, Atom, Clause, Compute, Exists, Item, Same, is_variable, select_atoms, select_connected
+from .expressions import TRUE
 from .facts import Fact, Lookup, is_auxiliary
 
 Finder: TypeAlias = Callable[[Lookup], Iterable[Fact]]
@@ -65,6 +67,7 @@ class _Passage(NamedTuple):
     head: Atom | None
     schema_atoms: list[Atom]
     constants: _Values
+    conditions: list[Compute]
 
 
 class LookupSet:
@@ -156,7 +159,8 @@ class ResultSearch:
             if isinstance(item, Same) and is_variable(item.terms[0]) != is_variable(item.terms[1]):
                 constant, variable = sorted(item.terms, key=is_variable)
                 constants[variable] = constant
-        return _Passage(head, atoms, constants)
+        conditions = [item for item in items if isinstance(item, Compute) and item.target == TRUE]
+        return _Passage(head, atoms, constants, conditions)
 
     def build_graph(self, find: Finder, sources: Sequence[Clause] | None = None) -> ResultGraph:
         """Return the edges of each node that `sources` lead to, which are by default all sources.
@@ -194,6 +198,8 @@ class ResultSearch:
                 ):
                     continue
                 values = passage.constants | {term: value for term, value in known if is_variable(term)}
+                if any(_rejects(condition, values) for condition in passage.conditions):
+                    continue
                 if passage.head is not None:
                     for new_result in schema.list_results(passage, values):
                         yield Edge(reading, passage.head, new_result)
@@ -268,6 +274,14 @@ def _iter_readings(
         elif isinstance(item, Exists):
             for branch in item.branches:
                 yield from _iter_readings(clause, branch, outer_items + items, test or item)
+
+
+def _rejects(condition: Compute, values: _Values) -> bool:
+    """Return whether a FILTER has values for all its variables, and fails for them."""
+    if not all(argument in values for argument in condition.arguments):
+        return False
+    arguments = tuple(values[argument] for argument in condition.arguments)
+    return condition.expression.evaluate([arguments])[arguments] != TRUE
 
 
 def _select_open_sources(sources: Sequence[Clause], readings: Mapping[Clause, Sequence[Reading]]) -> list[Clause]:

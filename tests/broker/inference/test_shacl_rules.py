@@ -142,7 +142,8 @@ def spell(quads):
 
 
 @pytest.mark.parametrize("rules", [ONTOLOGY, CONDITIONAL_RULES], ids=["ontology", "conditions"])
-@pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(1, 8))])
+@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.slow
 def test_inferred_triples_equal_those_of_shifty(tmp_path, rules, seed):
     rng, triples = Random(seed), set()
     with start(tmp_path, rules) as broker:
@@ -282,3 +283,13 @@ def test_shacl_rules_and_queries_use_each_other_whatever_their_files_are_called(
     with start(tmp_path, FEEDING, str(queries), str(compressed), "rdfs-plus") as broker:
         broker.update("INSERT DATA { :x :blows 1 ; :feeds :hall . :hall a :Room . :attic a :Room }")
         assert broker.select("SELECT * { ?x :n 1 }") == ["attic"]
+
+
+def test_filter_keeps_a_rule_that_computes_classes_off_the_cycle_of_a_query(tmp_path):
+    where = '$this a ?c FILTER(STRENDS(STR(?c), "Meter")) BIND(IRI(CONCAT(STR(?c), "OfSite")) AS ?new)'
+    rules = shape(":S", "sh:targetSubjectsOf :measures", sparql_rule("$this a ?new", where))
+    queries = tmp_path / "site.rq"
+    queries.write_text("CONSTRUCT { ?x a :Other } WHERE { ?x :measures [] FILTER NOT EXISTS { ?x a :MeterOfSite } }")
+    with start(tmp_path, rules, str(queries)) as broker:
+        broker.update("INSERT DATA { :a a :Meter ; :measures :site . :b :measures :site }")
+        assert broker.select("SELECT * { ?x a :Other }") == ["b"]
