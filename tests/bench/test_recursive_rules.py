@@ -107,14 +107,14 @@ def test_switching(tmp_path_factory, rules, query):
 def test_restart(tmp_path_factory):
     document = (PROLOGUE + Grid(10).write_turtle()).encode()
     folder = tmp_path_factory.mktemp("rules")
-    with start(folder, SUPPLY_RULES) as broker:
+    with start(folder, SUPPLY_RULES, None, "--set=limits.update_s=300") as broker:
         broker.load_turtle(document)
         all_triples = broker.query("CONSTRUCT WHERE { ?s ?p ?o }")
     with start(folder, SUPPLY_RULES) as broker:
         rules_ms = broker.read_cpu_ms_when_idle()
     for label, triples in (("the asserted triples", document), ("also the inferred ones", all_triples)):
         folder = tmp_path_factory.mktemp("plain")
-        with start(folder, "") as broker:
+        with start(folder, "", None, "--set=limits.body_bytes=1000000000") as broker:
             broker.load_turtle(triples)
         with start(folder, "") as broker:
             plain_ms = broker.read_cpu_ms_when_idle()
