@@ -293,3 +293,17 @@ def test_filter_keeps_a_rule_that_computes_classes_off_the_cycle_of_a_query(tmp_
     with start(tmp_path, rules, str(queries)) as broker:
         broker.update("INSERT DATA { :a a :Meter ; :measures :site . :b :measures :site }")
         assert broker.select("SELECT * { ?x a :Other }") == ["b"]
+
+
+def test_rules_continue_in_a_named_graph_after_a_restart(tmp_path):
+    settings = {
+        "store": {"data": str(tmp_path / "data")},
+        "inference": {"rules": [write(tmp_path, ONTOLOGY)], "graphs": [f"{EX}g"]},
+    }
+    query = "SELECT * { GRAPH :g { :x :tag ?tag } }"
+    with AutomatedBroker(**settings) as broker:
+        broker.update(f"INSERT DATA {{ {SCHEMA} GRAPH :g {{ :x a :Fan }} }}")
+    with AutomatedBroker(**settings) as broker:
+        assert broker.select(query) == ["air", "device", "fan"]
+        broker.update("DELETE DATA { :Fan rdfs:subClassOf :Device }")
+        assert broker.select(query) == ["air", "fan"]
