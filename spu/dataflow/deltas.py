@@ -96,6 +96,7 @@ class _Join:
         self._join_items = join_items
         self._head = head
         self._yields_candidates = yields_candidates
+        self._has_given_candidates = yields_candidates and set(head) <= set(start)
 
     @cached_property
     def function(self) -> JoinFunction:
@@ -128,6 +129,8 @@ class _Join:
     @cached_property
     def _rival_functions(self) -> list[JoinFunction]:
         functions = []
+        if self._has_given_candidates:  # their tests stop at the first match, whereas the join finds all
+            functions.append(self._compiler.compile_join(self._given_rows.slots, (), self._head))
         for origin in self._origins:
             others = [join_item for join_item in self._join_items if join_item is not origin]
             with suppress(JoinTooComplex):
@@ -150,12 +153,13 @@ class _Join:
             run.budget.spend(len(rows))
             own_rows = [((run.instance, *row), weight) for row, weight in rows]
             work = partial(collect, self._function_for_instance, own_rows, out)
-        if not self._origins:
+        if not (self._origins or self._has_given_candidates):
             return work()
         return run.budget.race(
             work,
             lambda: [partial(collect, function, rows, create_output()) for function in self._rival_functions],
-            lambda: _FREE_STEPS_PER_ROW * (len(rows) + (0 if self._yields_candidates else len(out))),
+            # A candidate is no result, and its tests will cost further steps.
+            lambda: _FREE_STEPS_PER_ROW * (len(rows) + (-len(out) if self._yields_candidates else len(out))),
         )
 
 

@@ -24,9 +24,9 @@ from .plan import GroupPlan, JoinMethod, OuterScope, Stage, list_operands
 from .scopes import list_mentioned_variables
 from .search import PartialPlan
 
-# A threshold mostly keeps far fewer rows than assumed. A MINUS with one then costs little more than a scan, which is
+# A threshold mostly keeps far fewer rows than assumed. A negation with one then costs little more than a scan, which is
 # much quicker than lookups of the same quads. So its lookups count this many times.
-_MINUS_LOOKUP_PENALTY_WITH_CONDITIONS = 16
+_LOOKUP_PENALTY_WITH_CONDITIONS = 16
 _WORK_OF_EXISTS = 1  # for each row, beside the work of the pattern
 MIN_WORK_FOR_ALTERNATIVES = 200  # a cheaper plan is not worth another search
 
@@ -102,7 +102,8 @@ class ExistsPlanner:
             if can_join and (join := self._try_join_exists(node, plan, group)) is not None:
                 alone = self._plan_group(node.group_pattern, OuterScope({}, is_in_exists=False))
                 solutions = estimate_distinct(join.variables, alone.estimate, {})
-                if plan.prefers_hash_join(solutions, own_work):
+                penalty = weigh_negated_lookups(alone.estimate) if node.is_negated else 1
+                if plan.prefers_hash_join(solutions, penalty * own_work):
                     inner = alone
                     own_work = plan.estimate_hash_join(solutions).work
                     startup_work += solutions.work
@@ -137,8 +138,7 @@ class ExistsPlanner:
         certain_variables -= self._find_outer_variables(group).uncertain | self._list_graph_variables(group)
         if can_look_up_minus(minus, plan.bindings, certain_variables):
             lookup, work = self.plan_tests(minus.group_pattern, plan)
-            penalty = _MINUS_LOOKUP_PENALTY_WITH_CONDITIONS if inner.estimate.applied_conditions else 1
-            if not plan.prefers_hash_join(inner.estimate, penalty * work):
+            if not plan.prefers_hash_join(inner.estimate, weigh_negated_lookups(inner.estimate) * work):
                 stage = Stage(element, JoinMethod.NOT_EXISTS, (lookup,))
                 return plan.add_negation(stage, Estimate(work, lookup.estimate.rows, {}))
         matches = plan.estimate_hash_join(inner.estimate).rows
@@ -159,6 +159,11 @@ class ExistsPlanner:
     def _list_graph_variables(self, group: GroupGraphPattern) -> set[str]:
         graph_name = self._operand_reader.get_graph_name(group)
         return {graph_name} if isinstance(graph_name, str) else set()
+
+
+def weigh_negated_lookups(alone: Estimate) -> float:
+    """Return the factor for the work of a negation's lookups, given the estimate of its pattern as a whole."""
+    return _LOOKUP_PENALTY_WITH_CONDITIONS if alone.applied_conditions else 1
 
 
 def _list_exists(expressions: Iterable[tree.Expression]) -> list[tree.Exists]:

@@ -20,7 +20,7 @@ from .exists import (
     estimate_passing_share,
     list_row_expressions,
 )
-from .exists_planner import MIN_WORK_FOR_ALTERNATIVES, ExistsPlanner
+from .exists_planner import MIN_WORK_FOR_ALTERNATIVES, ExistsPlanner, weigh_negated_lookups
 from .figures import Figures, PatternKey, round_up_rows
 from .group_estimates import count_combinations, estimate_distinct, estimate_select, estimate_union, estimate_values
 from .lookahead import list_movable_operands, order_run_with_lookahead
@@ -235,7 +235,8 @@ class JoinPlanner:
             else:
                 lookup = self._plan_group(group, OuterScope(plan.bindings, is_in_exists=not plan.can_hash))
                 lookup_work = plan.estimate_work_of_lookups(lookup.estimate)
-            if not plan.prefers_hash_join(inner.estimate, lookup_work):
+            penalty = weigh_negated_lookups(inner.estimate) if is_negated else 1
+            if not plan.prefers_hash_join(inner.estimate, penalty * lookup_work):
                 inner = lookup
                 method = JoinMethod.NOT_EXISTS if is_negated else JoinMethod.LOOKUPS
                 work = lookup_work

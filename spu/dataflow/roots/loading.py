@@ -183,7 +183,8 @@ class RootLoader:
         """Set what a candidate that has stopped still costs. If its roots are above a hierarchy, end their search."""
         root_set = candidate.searching
         if root_set is None or not root_set.searches:
-            candidate.steps_ahead = _STEPS_PER_TERM * len(self._run.evaluated_rows)
+            # The rule must start again, and its rows must then be searched.
+            candidate.steps_ahead = candidate.steps / 2 + _STEPS_PER_TERM * len(self._run.evaluated_rows)
             return
         pending = {origin: search.list_pending_terms() for origin, search in root_set.searches.items()}
         candidate.steps_ahead = _STEPS_PER_TERM * sum(map(len, pending.values()))
