@@ -138,7 +138,8 @@ class ExistsPlanner:
         certain_variables -= self._find_outer_variables(group).uncertain | self._list_graph_variables(group)
         if can_look_up_minus(minus, plan.bindings, certain_variables):
             lookup, work = self.plan_tests(minus.group_pattern, plan)
-            if not plan.prefers_hash_join(inner.estimate, weigh_negated_lookups(inner.estimate) * work):
+            weighted_work = max(weigh_negated_lookups(inner.estimate) * work, plan.weigh_nested_lookups(work))
+            if not plan.prefers_hash_join(inner.estimate, weighted_work):
                 stage = Stage(element, JoinMethod.NOT_EXISTS, (lookup,))
                 return plan.add_negation(stage, Estimate(work, lookup.estimate.rows, {}))
         matches = plan.estimate_hash_join(inner.estimate).rows

@@ -9,11 +9,13 @@ from collections.abc import Set as AbstractSet
 from triplewire.broker.sparql import tree
 from triplewire.broker.sparql.tree import Select
 
+from .conditions import estimate_kept_share
 from .estimates import Binding, Bindings, Estimate
 from .seeds import list_sample_values
 
 # The plan of a sub-SELECT is shared by all queries that differ only in their constants, such as its LIMIT.
 _ASSUMED_LIMIT = 100
+_WORK_OF_GROUPING = 8  # to set up the groups and their aggregates, which each lookup of a sub-SELECT does again
 
 
 def estimate_values(block: tree.Values) -> Estimate:
@@ -75,7 +77,7 @@ def estimate_distinct(columns: AbstractSet[str], where: Estimate, given: Binding
 def estimate_select(select: Select, where: Estimate, given: Bindings) -> Estimate:
     """Estimate a SELECT from the estimate of its WHERE clause. GROUP BY, DISTINCT and LIMIT reduce the rows.
 
-    Each `given` variable has one value in an evaluation.
+    HAVING counts as a condition on all columns. Each `given` variable has one value in an evaluation.
     """
     columns = tree.variables_in_scope(select)
     rows = where.rows
@@ -88,6 +90,11 @@ def estimate_select(select: Select, where: Estimate, given: Bindings) -> Estimat
     unknown = Binding(max(rows, 1), is_always_bound=False)
     bindings = {name: where.bindings.get(name, unknown) for name in columns}
     applied = where.applied_conditions if rows == where.rows else frozenset()
+    if select.having:
+        applied = frozenset({frozenset(columns)})
+        rows *= estimate_kept_share(applied)
     work = where.work + where.rows
+    if select.has_grouping:
+        work += _WORK_OF_GROUPING
     startup_work = work if select.has_grouping or select.order_by else where.startup_work
     return Estimate(work, rows, bindings, applied, startup_work)

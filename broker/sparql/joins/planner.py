@@ -75,6 +75,7 @@ class JoinPlanner:
         self._plan_cache: dict[Hashable, GroupPlan] = {}
         self._can_look_up_element = cache(_can_look_up_element)
         self._can_look_up_exists = cache(_can_look_up_exists)
+        self._has_minus_or_subselect = cache(_has_minus_or_subselect)
 
     def plan_query(self, given: Iterable[str], wanted_rows: float) -> list[GroupPlan]:
         """Plan the whole query, for an evaluation that has values for `given`, and stops after `wanted_rows`."""
@@ -236,7 +237,7 @@ class JoinPlanner:
                 lookup = self._plan_group(group, OuterScope(plan.bindings, is_in_exists=not plan.can_hash))
                 lookup_work = plan.estimate_work_of_lookups(lookup.estimate)
             penalty = weigh_negated_lookups(inner.estimate) if is_negated else 1
-            if not plan.prefers_hash_join(inner.estimate, penalty * lookup_work):
+            if not self._prefers_hash_join(plan, optional, inner.estimate, penalty * lookup_work):
                 inner = lookup
                 method = JoinMethod.NOT_EXISTS if is_negated else JoinMethod.LOOKUPS
                 work = lookup_work
@@ -310,13 +311,18 @@ class JoinPlanner:
         # where `scan_chains` decides by exact counts.
         if not (isinstance(operand, Pattern) and tree.is_plain_triple_pattern(operand.triple)):
             standalone = self._plan_operand(operand, plan.given, plan)
-            if plan.prefers_hash_join(standalone.estimate, work):
+            if self._prefers_hash_join(plan, operand, standalone.estimate, work):
                 stage = self._create_stage(operand, JoinMethod.HASH_JOIN, standalone, plan.given)
                 hash_join = plan.estimate_hash_join(standalone.estimate)
                 added = lookup.estimate._replace(work=hash_join.work, startup_work=hash_join.startup_work)
                 return plan.add_stage(stage, variables, added)
         stage = self._create_stage(operand, method, lookup, plan.bindings)
         return plan.add_stage(stage, variables, lookup.estimate._replace(work=work))
+
+    def _prefers_hash_join(self, plan: PartialPlan, operand: Operand, standalone: Estimate, lookup_work: float) -> bool:
+        if isinstance(operand, Element) and self._has_minus_or_subselect(operand):
+            lookup_work = plan.weigh_nested_lookups(lookup_work)
+        return plan.prefers_hash_join(standalone, lookup_work)
 
     def _create_stage(self, operand: Operand, method: JoinMethod, inner: OperandPlan, known: Bindings) -> Stage:
         is_backward = isinstance(operand, Pattern) and self._estimator.prefers_backward_search(operand, known)
@@ -357,6 +363,10 @@ class JoinPlanner:
 
 def _always_binds(plan: PartialPlan, names: Iterable[str]) -> bool:
     return all(name in plan.scope and plan.bindings[name].is_always_bound for name in names)
+
+
+def _has_minus_or_subselect(element: Element) -> bool:
+    return any(isinstance(node, tree.Minus | tree.SubSelect) for node in tree.walk(element.node))
 
 
 def _can_look_up_element(element: Element, outer_variables: AbstractSet[str]) -> bool:

@@ -143,6 +143,14 @@ class PartialPlan(NamedTuple):
         hash_work = discount_work(hash_join.work, hash_join.startup_work, self.read_share)
         return penalty * hash_work < lookup_work * self.read_share
 
+    def weigh_nested_lookups(self, lookup_work: float) -> float:
+        """Return the work that `prefers_hash_join` should assume for the lookups of a MINUS or a sub-SELECT.
+
+        Each of those lookups sets up an evaluation of its own, which cancels the advantage that lookups otherwise have.
+        They keep that advantage after a condition, which may pass far fewer rows than assumed.
+        """
+        return lookup_work if self.applied_conditions else _HASH_JOIN_PENALTY * lookup_work
+
     def _list_shared_variables(self, standalone: Estimate) -> list[str]:
         return [name for name in standalone.bindings if name in self.scope and name not in self.given]
 

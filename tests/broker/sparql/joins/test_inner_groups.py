@@ -160,6 +160,27 @@ def test_large_inner_group_is_looked_up_for_few_rows(figures, inner):
     assert "MINUS" not in text  # which also marks each hash join
 
 
+@pytest.mark.parametrize(
+    "inner",
+    [
+        "MINUS { ?s :in ?r }",
+        "{ SELECT ?s (COUNT(*) AS ?n) { ?s :in ?r } GROUP BY ?s HAVING(COUNT(*) > 1) }",
+        "OPTIONAL { SELECT ?s (COUNT(*) AS ?n) { ?s :in ?r } GROUP BY ?s }",
+    ],
+)
+def test_inner_group_is_evaluated_once_if_lookups_would_read_all_of_it(figures, inner):
+    text = plan(figures, f"SELECT * {{ ?s :value ?v {inner} }}")
+    assert "?s :in ?r" in text
+    assert "LATERAL" not in text.replace("LATERAL { ?s :value", "")
+
+
+def test_groups_that_having_keeps_start_the_join(figures):
+    patterns = "?s :value ?v ; :in ?r . ?r :partOf ?a . ?a :partOf ?b . ?b :partOf ?c"
+    groups = "SELECT ?s { ?s :value ?w ; :in ?room } GROUP BY ?s HAVING(SUM(?w) > 2990)"
+    text = plan(figures, f"SELECT * {{ {patterns} {{ {groups} }} }}")
+    assert text.index("HAVING") < text.index(":partOf")
+
+
 def test_small_minus_is_evaluated_once_for_many_rows(figures):
     assert "MINUS" in plan(figures, "SELECT * { ?s :value ?v MINUS { ?s :in ?r . ?r :partOf+ :n251 } }")
 
