@@ -89,12 +89,12 @@ class QueryJoins:
         return NeededFigures(keys, query.default_graphs, query.named_graphs, self._parsed.prologue, limits)
 
     def _has_join(self) -> bool:
-        """Check whether the query has more than one operand. A property path counts as a join of its own."""
+        """Check whether the query has more than one operand."""
         operand_count = len(self._given)
         for node in self._nodes:
             match node:
                 case tree.TriplesBlock(triples):
-                    operand_count += sum(1 if isinstance(path, tree.PredicatePath) else 2 for _, path, _ in triples)
+                    operand_count += sum(map(_count_operands, triples))
                 case tree.Filter(condition):
                     operand_count += len(list(list_equalities(condition)))
                 case tree.Values() | tree.Bind() | tree.Service():
@@ -183,6 +183,14 @@ def _list_own_triples(group: GroupGraphPattern) -> Iterator[tree.Triple]:
     for element in group.elements:
         if isinstance(element, tree.TriplesBlock):
             yield from element.triple_patterns
+
+
+def _count_operands(triple: tree.Triple) -> int:
+    """Count a property path as a join of its own, unless it is one search whose direction is given."""
+    subject, path, object_ = triple
+    has_variable_end = isinstance(subject, str) or isinstance(object_, str)
+    is_one_search = isinstance(path, tree.RepeatedPath) and path.is_transitive and has_variable_end
+    return 1 if isinstance(path, tree.PredicatePath) or is_one_search else 2
 
 
 def _can_plan(root: TreeNode) -> bool:

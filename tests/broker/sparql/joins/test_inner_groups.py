@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad, RdfFormat, Store
@@ -199,6 +200,13 @@ def test_small_minus_is_evaluated_once_for_many_rows(figures):
 )
 def test_path_is_searched_from_the_end_that_reaches_less(figures, query, search):
     assert search in plan(figures, query)
+
+
+@pytest.mark.parametrize("pattern", [":a1 :needs+ ?b", "?a :needs* :a1"])
+def test_single_search_needs_no_figures(pattern):
+    figures = Mock(return_value=None)
+    plan(figures, f"SELECT * {{ {pattern} }}")
+    figures.assert_not_called()
 
 
 def test_only_a_small_limit_replaces_one_large_search_with_many_small_ones(figures):
