@@ -62,6 +62,9 @@ class SharedSearches:
         self.reachabilities: Reachabilities = {}
         self.users: set[SearchUser] = set()
         self.counted_size = 0
+        # A write must not visit the searches of all other graphs.
+        self._origins_by_graph: dict[Graph, set[Origin]] = {}
+        self._open_origins: set[Origin] = set()
 
     @property
     def size(self) -> int:
@@ -85,6 +88,9 @@ class SharedSearches:
             self._discard(origin)  # a merged search, whose plan has yet to apply the write
         if (own := self.reachabilities.setdefault(origin, reachability)) is reachability:
             own.max_size, old_size = _FREE_GROWTH, 0
+            self._origins_by_graph.setdefault(origin.graph, set()).add(origin)
+            if own.is_open:
+                self._open_origins.add(origin)
         else:
             old_size = own.size
             own.merge(reachability)
@@ -93,15 +99,20 @@ class SharedSearches:
 
     def apply_links(self, max_growth: float) -> None:
         """Apply the write in progress to all searches that are not merged. Raises BrokerError."""
+        for origin in self._list_changed_origins():
+            if origin.sources is None:
+                self.apply_write(origin, SourceChanges(), max_growth)
+
+    def _list_changed_origins(self) -> list[Origin]:
         graphs = self.table.list_changed_graphs()
-        for origin in [origin for origin in self.reachabilities if origin.graph in graphs and origin.sources is None]:
-            self.apply_write(origin, SourceChanges(), max_growth)
+        return [origin for graph in graphs for origin in self._origins_by_graph.get(graph, ())]
 
     def apply_write(self, origin: Origin, sources: SourceChanges, max_growth: float) -> None:
         """Apply the write in progress to one search, unless another plan has done so. Raises BrokerError."""
         reachability = self.reachabilities[origin]
         if reachability.is_open:
             return
+        self._open_origins.add(origin)
         search = self.table.create_search(origin.graph, NEW)
         try:
             reachability.begin_write(search, sources)
@@ -113,15 +124,28 @@ class SharedSearches:
 
     def close(self) -> None:
         """Forget the old state at the end of a write, and discard the searches that have missed a changed link."""
-        graphs = self.table.list_changed_graphs()
-        for origin, reachability in list(self.reachabilities.items()):
-            if reachability.is_open:
-                reachability.commit()
-            elif origin.graph in graphs:
+        for origin in self._list_changed_origins():
+            if origin not in self._open_origins:
                 self._discard(origin)
+        while self._open_origins:
+            self.reachabilities[self._open_origins.pop()].commit()
+
+    def take_all(self) -> Reachabilities:
+        """End the write in progress, and hand all searches over to the caller."""
+        self.close()
+        reachabilities, self.reachabilities = self.reachabilities, {}
+        self._origins_by_graph.clear()
+        return reachabilities
+
+    def _remove(self, origin: Origin) -> None:
+        del self.reachabilities[origin]
+        self._open_origins.discard(origin)
+        self._origins_by_graph[origin.graph].remove(origin)
+        if not self._origins_by_graph[origin.graph]:
+            del self._origins_by_graph[origin.graph]
 
     def _discard(self, origin: Origin) -> None:
-        del self.reachabilities[origin]
+        self._remove(origin)
         for user in self.users:
             user.is_stale |= origin in user.roots
 
@@ -131,7 +155,7 @@ class SharedSearches:
             reachability = self.reachabilities[origin]
             roots = reachability.roots & set().union(*(user.roots.get(origin, ()) for user in self.users))
             if not roots:
-                del self.reachabilities[origin]
+                self._remove(origin)
             elif len(roots) < len(reachability.roots):
                 reachability.keep_roots(roots)
                 reachability.max_size = compute_size_limit(reachability.size)

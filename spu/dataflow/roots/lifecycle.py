@@ -186,8 +186,7 @@ class PlanPaths:
                 root_sets = state.root_sets_by_instance[key]
                 for root_set in root_sets:
                     if (own := searches[root_set.rule.path.source]) is not shared[root_set.rule.path.source]:
-                        own.close()
-                        root_set.searches, own.reachabilities = own.reachabilities, {}
+                        root_set.searches = own.take_all()
                 self.install(key, LoadedPaths(root_sets, set()))
             finally:
                 state.remove(key)

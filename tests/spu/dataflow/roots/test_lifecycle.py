@@ -355,3 +355,16 @@ def test_large_hierarchy_is_not_stored_until_its_links_form_a_cycle():
     assert core.count_changes("INSERT DATA { :n0 :partOf :n2999 }") == (1, 0)
     assert core.registry.network.state_row_count > 3000
     core.assert_results_are_current()
+
+
+def test_searches_of_different_graphs_change_and_end_separately():
+    core = CountingCore(f"GRAPH :g{number} {{ :a :p :b }}" for number in range(4))
+    query = "SELECT ?x {{ GRAPH :g{} {{ :a :p+ ?x }} }}".format
+    spuids = [core.subscribe(query(number)).spuid for number in range(4)]
+    assert core.count_changes("INSERT DATA { GRAPH :g0 { :b :p :c } GRAPH :g1 { :b :p :c } }") == (2, 0)
+    for spuid in spuids[1:]:
+        core.unsubscribe(spuid)
+    assert core.count_changes("INSERT DATA { GRAPH :g1 { :c :p :d } }") == (0, 0)
+    core.subscribe(query(1))
+    assert core.count_changes("DELETE DATA { GRAPH :g1 { :b :p :c } }") == (0, 2)
+    core.assert_results_are_current()
