@@ -23,7 +23,7 @@ from triplewire.broker.sparql.prologue import Prologue, end_of_declarations
 from triplewire.broker.sparql.validation import check_syntax
 
 from .branches import InvalidRuleError
-from .clauses import Atom, Clause, Rule, is_variable
+from .clauses import Asserted, Atom, Clause, Rule, is_variable, iter_nested_items
 from .facts import AUXILIARY_PREFIX, Fact, FactSet, is_auxiliary, parse_term
 from .owl_rl import OWL_RL, complete_owl_rules
 from .paths import TooManyBranchesError
@@ -70,7 +70,14 @@ class RuleSet:
     @property
     def signatures(self) -> list[list[list[list[str]]]]:
         """The meaning of the rules, for digests. It does not depend on their order or their files."""
-        return sorted(rule.signature for rule in self.rules)
+        return sorted([*(rule.signature for rule in self.rules), *self._iter_restrictions()])
+
+    def _iter_restrictions(self) -> Iterator[list[list[list[str]]]]:
+        """Yield the patterns of SHACL rules that read only asserted triples, because `schema` can change those."""
+        for clause in self.clauses:
+            tests = [item for item in iter_nested_items(clause.items) if isinstance(item, Asserted)]
+            if clause.breaks_cycles and tests:
+                yield [list(map(list, clause.head)), [list(test.terms) for test in tests]]
 
     @property
     def infers_from_nothing(self) -> bool:

@@ -30,6 +30,7 @@ _VALUE_TESTS = frozenset(
     {"datatype", "nodeKind", "minLength", "maxLength", "languageIn", "in"}
     | {"minExclusive", "minInclusive", "maxExclusive", "maxInclusive"}
 )
+_LIST_PARAMETERS = frozenset({"languageIn", "in"})
 _MAX_JOINED_VALUES = 2  # more values are counted by a total, because their combinations would be too many
 _MAX_DEPTH = 12
 _MAX_SHAPE_USES = 2000
@@ -127,7 +128,7 @@ class ConditionWriter:
         """Return filters that hold if one value fulfills a constraint."""
         condition = constraint.condition
         if parameter.name in _VALUE_TESTS:
-            function = name_step(parameter.name, str(parameter.graph.to_stored_term(parameter.value)))
+            function = name_step(parameter.name, _spell_value(parameter))
             self.tests[function] = _ValueTest(condition)
             return f"FILTER({function}({value}))"
         operands = [self._write(shape, value) for shape in (*condition.required_shapes, *condition.negated_shapes)]
@@ -170,6 +171,12 @@ class ConditionWriter:
         condition = constraint.condition
         operands = [self._write(shape, value) for shape in (*condition.required_shapes, *condition.negated_shapes)]
         return _join([*operands[:1], *map(_negate, operands[1:])])
+
+
+def _spell_value(parameter: Parameter) -> str:
+    """Return a text that changes with the meaning of a parameter's value, which the name of a list does not."""
+    parts = parameter.to_members() if parameter.name in _LIST_PARAMETERS else [parameter]
+    return " ".join(str(parameter.graph.to_stored_term(part.value)) for part in parts)
 
 
 def _reach(shape: Shape, node: str, value: str) -> str:

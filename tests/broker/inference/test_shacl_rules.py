@@ -307,3 +307,48 @@ def test_rules_continue_in_a_named_graph_after_a_restart(tmp_path):
         assert broker.select(query) == ["air", "device", "fan"]
         broker.update("DELETE DATA { :Fan rdfs:subClassOf :Device }")
         assert broker.select(query) == ["air", "fan"]
+
+
+def mark_conforming(constraint):
+    condition = f"; sh:condition [ sh:property [ sh:path :v ; {constraint} ] ]"
+    return shape(":S", "sh:targetClass :T", triple_rule("rdf:type", ":R", condition))
+
+
+COPY_VALUES = shape(":P", "sh:targetClass :U", triple_rule(":v", "[ sh:path :w ]"))
+TWO_NEGATIONS = "FILTER NOT EXISTS { $this ex:v ?v } FILTER NOT EXISTS { $this ex:z ?z }"
+
+
+@pytest.mark.parametrize(
+    ("rules", "old_text", "new_text", "old_nodes", "new_nodes"),
+    [
+        pytest.param(
+            mark_conforming("sh:in :list"),
+            ":list rdf:first 1 ; rdf:rest ( 2 3 ) .",
+            ":list rdf:first 4 ; rdf:rest ( 2 3 ) .",
+            ["a", "b", "c"],
+            ["c"],
+            id="named list",
+        ),
+        pytest.param(mark_conforming("sh:minCount 3"), "", ":R rdfs:subClassOf :U .", ["a", "b"], ["b"], id="total"),
+        pytest.param(
+            shape(":S", "sh:targetClass :T", sparql_rule("$this a ex:R", TWO_NEGATIONS)),
+            "",
+            ":R rdfs:subClassOf :U .",
+            ["c"],
+            ["a", "c"],
+            id="negation",
+        ),
+    ],
+)
+def test_start_infers_again_if_other_triples_of_the_file_change_a_rule(
+    tmp_path, *, rules, old_text, new_text, old_nodes, new_nodes
+):
+    def start_with(text):
+        inference = {"rules": [write(tmp_path, COPY_VALUES + rules + text)]}
+        return AutomatedBroker(store={"data": str(tmp_path / "data")}, inference=inference)
+
+    with start_with(old_text) as broker:
+        broker.update("INSERT DATA { :a a :T, :U ; :w 1, 2, 3 . :b a :T ; :v 1, 2, 3 . :c a :T }")
+        assert broker.select("SELECT * { ?x a :R }") == old_nodes
+    with start_with(new_text) as broker:
+        assert broker.select("SELECT * { ?x a :R }") == new_nodes
