@@ -13,7 +13,13 @@ from triplewire.broker.values.control_characters import escape_control_character
 from triplewire.broker.values.namespaces import STANDARD_PREFIXES, XSD
 from triplewire.jsap.prologue import prefixes_declared_at_start, used_prefixes
 
-_UNQUOTED_LITERAL_DATATYPES = {XSD + name for name in ("integer", "decimal", "double", "boolean")}
+# For each datatype, the pattern of its unquoted literals in Turtle, and the suffix that a value may need to match it.
+_UNQUOTED_LITERAL_DATATYPES = {
+    XSD + "integer": (r"[+-]?[0-9]+", ""),
+    XSD + "decimal": (r"[+-]?[0-9]*\.[0-9]+", ".0"),
+    XSD + "double": (r"[+-]?[0-9]+(\.[0-9]*)?[eE][+-]?[0-9]+", "e0"),
+    XSD + "boolean": ("true|false", ""),
+}
 # Narrower than PN_LOCAL: only names that need no escapes and do not end with a period.
 _PREFIXED_LOCAL_NAME_PATTERN = re.compile(r"[A-Za-z0-9_](?:[\w.\-]*[\w\-])?")
 
@@ -41,6 +47,16 @@ class TermFormatter:
         """Return a term in SPARQL syntax, with prefixed names and escaped control characters."""
         return escape_control_characters(self._format_term(term))
 
+    def format_exactly(self, term: Term) -> str:
+        """Return a term as `format` does, but spell a number so that it has the same datatype when it is read back."""
+        if not isinstance(term, Literal) or term.datatype.value not in _UNQUOTED_LITERAL_DATATYPES:
+            return self.format(term)
+        pattern, suffix = _UNQUOTED_LITERAL_DATATYPES[term.datatype.value]
+        for text in (term.value, term.value + suffix):
+            if re.fullmatch(pattern, text):
+                return text
+        return escape_control_characters(self._quote_literal(term))
+
     def _format_term(self, term: Term) -> str:
         if isinstance(term, NamedNode):
             return self._format_iri(term)
@@ -64,4 +80,7 @@ class TermFormatter:
             return str(literal)
         if datatype.value in _UNQUOTED_LITERAL_DATATYPES:
             return literal.value
-        return f"{Literal(literal.value)}^^{self._format_iri(datatype)}"
+        return self._quote_literal(literal)
+
+    def _quote_literal(self, literal: Literal) -> str:
+        return f"{Literal(literal.value)}^^{self._format_iri(literal.datatype)}"

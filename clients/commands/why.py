@@ -63,11 +63,11 @@ def why(*, triple: tuple[str, ...], graph: str | None, url: str, access: Credent
 
 def _describe_proof(proof: Proof, formatter: TermFormatter) -> Iterator[str]:
     def format_statement(statement: Statement) -> str:
-        text = " ".join(map(formatter.format, statement[:3]))
+        text = " ".join(map(formatter.format_exactly, statement[:3]))
         return f"{text} in {formatter.format(statement.graph)}" if isinstance(statement.graph, NamedNode) else text
 
     def format_pattern(pattern: Pattern) -> str:
-        return " ".join(token if isinstance(token, str) else formatter.format(token) for token in pattern)
+        return " ".join(token if isinstance(token, str) else formatter.format_exactly(token) for token in pattern)
 
     if not proof.steps:
         yield "the triple is asserted"

@@ -33,6 +33,23 @@ FORMATTER = TermFormatter({"ex": "http://example.org/", "exns": "http://example.
 )
 def test_terms_are_formatted_with_prefixes(term, short):
     assert FORMATTER.format(term) == short
+    assert FORMATTER.format_exactly(term) == short
+
+
+@pytest.mark.parametrize(
+    ("value", "datatype", "text"),
+    [
+        ("230", "decimal", "230.0"),
+        ("-0.25", "decimal", "-0.25"),
+        ("1.5", "double", "1.5e0"),
+        ("2", "double", "2e0"),
+        ("1E3", "double", "1E3"),
+        ("INF", "double", '"INF"^^xsd:double'),
+        ("many", "integer", '"many"^^xsd:integer'),
+    ],
+)
+def test_exact_spelling_of_a_number_shows_its_datatype(value, datatype, text):
+    assert FORMATTER.format_exactly(Literal(value, datatype=NamedNode(XSD + datatype))) == text
 
 
 def test_prefixes_are_read_from_query_but_not_from_strings_or_comments():
