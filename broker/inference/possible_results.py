@@ -162,12 +162,15 @@ class ResultSearch:
         conditions = [item for item in items if isinstance(item, Compute) and item.target == TRUE]
         return _Passage(head, atoms, constants, conditions)
 
-    def build_graph(self, find: Finder, sources: Sequence[Clause] | None = None) -> ResultGraph:
+    def build_graph(
+        self, find: Finder, sources: Sequence[Clause] | None = None, *, may_scan: bool = True
+    ) -> ResultGraph:
         """Return the edges of each node that `sources` lead to, which are by default all sources.
 
         `find` returns the facts that match a lookup. It must have all that depend on no negation or total.
+        Without `may_scan`, a predicate or a class stays open if only all matches of a pattern could tell its values.
         """
-        schema = _Schema(find, self._columns)
+        schema = _Schema(find, self._columns, may_scan=may_scan)
         while True:
             uncertain_count = len(schema.uncertain.lookups)
             graph: ResultGraph = {}
@@ -210,8 +213,9 @@ class ResultSearch:
 class _Schema:
     """The facts that `find` returns, for the patterns that no result in `uncertain` can match."""
 
-    def __init__(self, find: Finder, columns: Collection[str]) -> None:
+    def __init__(self, find: Finder, columns: Collection[str], *, may_scan: bool) -> None:
         self.uncertain = LookupSet()
+        self._may_scan = may_scan
         self._find = find
         self._columns = columns
 
@@ -256,7 +260,8 @@ class _Schema:
         if kind is None and head is not None and head.has_open_kind:
             return None
         linked = (atom for atom in atoms if atom.predicate in self._columns or not values.keys().isdisjoint(atom))
-        return next(chain(linked, (atom for atom in atoms if kind in atom)), None)
+        scanned = (atom for atom in atoms if self._may_scan and kind in atom)
+        return next(chain(linked, scanned), None)
 
 
 def omit_instances(atom: Atom, fact: Fact) -> Lookup:

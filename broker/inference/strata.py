@@ -73,6 +73,12 @@ class Dependencies:
 
     def check_schema(self, find: Finder) -> None:
         """Raise `CycleError` if a graph's schema closes a cycle. `find` is as for `ResultSearch.build_graph`."""
+        if not self.recursions:
+            # A pattern such as `?x :wants ?class` can have as many matches as the data. Most rules have no cycle
+            # whatever those are.
+            graph = self._search.build_graph(find, self._search.open_sources, may_scan=False)
+            if not _describe_negative_cycle(graph) and not list_recursive_steps(graph):
+                return
         graph = self._search.build_graph(find, self._search.open_sources)
         if cycle := _describe_negative_cycle(graph):
             raise CycleError(cycle)

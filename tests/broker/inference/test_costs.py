@@ -92,3 +92,12 @@ def test_random_switchings_in_a_meshed_network_agree_with_a_search(tmp_path):
                 grid.toggle(rng.choice(sorted(grid.open_switches) if len(grid.open_switches) > 4 else switches))
             )
             assert broker.select(WITHOUT_POWER) == sorted(grid.find_customers_without_power())
+
+
+def test_new_class_for_a_rule_with_a_negation_does_not_read_all_others(tmp_path):
+    rules = "CONSTRUCT { ?x a ?class } WHERE { ?x :wants ?class FILTER NOT EXISTS { ?x :blocked true } }"
+    wishes = " ".join(f":x{number} :wants :C{number % 10} ." for number in range(2000))
+    with start(tmp_path, rules) as broker:
+        broker.update(f"INSERT DATA {{ {wishes} }}")
+        assert count_steps(broker, "INSERT DATA { :y :wants :New }") < MAX_STEPS_FOR_FEW_TRIPLES
+        assert broker.select("SELECT ?x { ?x a :New }") == ["y"]
