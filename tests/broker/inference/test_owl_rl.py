@@ -228,9 +228,34 @@ def test_inconsistency_is_a_triple_with_a_proof_while_it_lasts(broker, term, con
             ":p rdfs:subPropertyOf :q",
             ":R rdfs:subClassOf :S",
         ),
+        (":p owl:inverseOf :q . :a :p :b . :c :q :d", ":b :q :a . :d :p :c"),
+        (":p a owl:SymmetricProperty, owl:TransitiveProperty . :a :p :b . :c :p :b", ":a :p :c"),
+        (":p a owl:FunctionalProperty . :x :p :a, :b . :a :q :y . :z :q :a", ":b :q :y . :z :q :b"),
+        (":p a owl:InverseFunctionalProperty . :a :p :x . :b :p :x", ":a owl:sameAs :b"),
+        (":p owl:sameAs :q . :q owl:equivalentProperty :r . :a :p :b", ":a :r :b"),
+        (
+            ":p rdfs:subPropertyOf :q . :q rdfs:domain :A ; rdfs:range :B . :A owl:equivalentClass :C . "
+            ":B rdfs:subClassOf :D . :a :p :b",
+            ":a a :C . :b a :D . :p rdfs:domain :C ; rdfs:range :D",
+        ),
+        (
+            ":p owl:propertyChainAxiom :l . :l rdf:first :q ; rdf:rest :m . :m rdf:first :r ; rdf:rest () . "
+            ":a :q :b . :b :r :c",
+            ":a :p :c",
+        ),
+        (
+            ":C owl:intersectionOf :l . :D owl:unionOf :l . :E owl:oneOf :l . "
+            ":l rdf:first :A ; rdf:rest :m . :m rdf:first :B ; rdf:rest () . :a a :A, :B . :b a :B",
+            ":a a :C . :b a :D . :B a :E",
+        ),
+        (
+            ":R owl:onProperty :p ; owl:someValuesFrom :C . :S owl:onProperty :p ; owl:allValuesFrom :C . "
+            ":T owl:onProperty :p ; owl:hasValue :b . :a a :S, :T . :c :p :b",
+            ":b a :C . :c a :R, :T",
+        ),
     ],
 )
-def test_rules_that_random_ontologies_seldom_reach_agree_with_owlrl(broker, ontology, conclusion):
+def test_small_ontology_has_the_conclusions_of_owlrl(broker, ontology, conclusion):
     asserted = read_turtle(f"{ontology} .")
     broker.update(f"INSERT DATA {{ {write_data(asserted)} }}")
     quads = select_compared(broker.quads)
