@@ -58,7 +58,7 @@ QUESTIONS = {
             "?start :name 'T10' ; :next+ ?track . ?track :fault ?fault",
             "?track :fault ?fault FILTER EXISTS { ?track ^:next+/:name 'T10' }",
         ],
-        [":track10 :name 'T10'", ":track40 :next :track41", ":track500 :fault 'ice'"],
+        [":track40 :next :track41", ":track500 :fault 'ice'"],
     ),
 }
 
