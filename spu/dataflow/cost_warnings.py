@@ -305,7 +305,7 @@ class _ScanFinder:
             required_count -= position < required_count
             if (key := (id(item), id(start), self._order.get_slots(item).intersection(known))) not in self._visited:
                 self._visited.add(key)
-                for body in () if _stops_at_first_match(item) else self._list_bodies(item):
+                for body in () if _stops_at_first_match(item, known) else self._list_bodies(item):
                     yield from self._follow_join(start, set(known), body, (), ())
             known |= self._order.get_slots(item)
 
@@ -386,9 +386,11 @@ def _is_class_test(lookup: Lookup) -> bool:
     return isinstance(lookup.source, QuadSource) and lookup.source.predicate == RDF_TYPE
 
 
-def _stops_at_first_match(item: Item) -> bool:
-    """Check whether an item is an EXISTS that any row of its lookups satisfies."""
-    if not isinstance(item, Exists) or len(item.body) != 1:
+def _stops_at_first_match(item: Item, known: set[Slot]) -> bool:
+    """Check whether an item only tests that a match exists, and any row of its lookups is one."""
+    if not isinstance(item, Exists | Distinct) or len(item.body) != 1:
+        return False
+    if isinstance(item, Distinct) and not known.issuperset(item.slots):
         return False
     return all(len(body) == 1 for part in walk_items(item.body) for body in list_inner_bodies(part))
 
