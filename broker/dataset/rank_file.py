@@ -35,7 +35,7 @@ _BYTES_PER_READ = 1024 * 1024
 
 
 class RankSummary(NamedTuple):
-    """What the header says about the state after the record `sequence`."""
+    """The header fields that describe the state after the record `sequence`."""
 
     sequence: int
     triple_count: int

@@ -37,7 +37,7 @@ _MAX_NEEDLESS_SOLUTIONS = 1000
 
 
 class Search(NamedTuple):
-    """What a join reads.
+    """The graph and the callbacks that a join uses.
 
     Attributes:
         get_rank: Returns the rank of a fact of the graph, which is 0 if the fact is asserted.

@@ -1,4 +1,4 @@
-"""What the results of negations and totals can lead to, judged by predicates and classes.
+"""An analysis of the predicates and classes that can follow from the results of negations and totals.
 
 Theory of operation. A *possible result* is a lookup, such as `(None, rdf:type, :Dark)`. This module builds a graph
 whose nodes are possible results and *sources*, which are the clauses with a negation or a total. A source leads to

@@ -34,7 +34,7 @@ from .totals import build_group_atoms, build_reading_items, compute_aggregate
 
 
 class PatternTranslator(Protocol):
-    """What the translation of a sub-SELECT needs from that of its rule."""
+    """The interface of a rule's translator that `SelectTranslator` uses."""
 
     location: str
     head: tuple[Atom, ...]

@@ -461,9 +461,9 @@ class CompiledRule:
     def evaluate(
         self, run: Run, instance: ParameterRow, key: Row = (), limit: RowLimit | None = None, state: int = NEW
     ) -> RowChanges:
-        """Return the rule's rows for one instance, in one state of the dataset. With `limit`, stop after that many.
+        """Return the rule's rows for one instance, in one state of the dataset.
 
-        A non-empty `key` filters the rows by their first columns.
+        `limit` is the number of rows after which to stop. A non-empty `key` filters the rows by their first columns.
         """
         if (len(key), state) not in self._evaluations:
             join_items = [JoinItem(item, state) for item in self._body]

@@ -99,7 +99,7 @@ class LazyEnds:
         search: The search.
         path: The path.
         start: The term.
-        count_terms: A function that is told the number of further terms that are stored.
+        count_terms: A callback that receives the number of newly stored terms.
 
     Attributes:
         terms: The terms that have been found so far.
