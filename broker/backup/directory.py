@@ -33,15 +33,15 @@ from dataclasses import dataclass
 from pathlib import Path, PurePath
 
 from triplewire.broker.config import Config
-from triplewire.broker.dataset.epochs import read_epochs
-from triplewire.broker.dataset.opening import describe_missing_journal
-from triplewire.broker.dataset.protection_file import (
+from triplewire.broker.dataset.directory.epochs import read_epochs
+from triplewire.broker.dataset.directory.protection_file import (
     PROTECTION_FILE_NAME,
     Protection,
     find_protections,
     read_protections,
     write_protections,
 )
+from triplewire.broker.dataset.opening import describe_missing_journal
 from triplewire.broker.errors import ConfigError, StoreError
 from triplewire.broker.history.storage.backup import copy_history
 from triplewire.broker.journal.backup import BackupResult, back_up, copy_data_directory, create_backup_directory

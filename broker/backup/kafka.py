@@ -16,8 +16,8 @@ import time
 from pathlib import Path
 
 from triplewire.broker.config import Config
+from triplewire.broker.dataset.disk.store_draft import create_draft
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.dataset.store_draft import create_draft
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.backup import create_backup_directory, verify_backup
 from triplewire.broker.journal.receipts import read_receipt_checkpoint, write_receipt_checkpoint

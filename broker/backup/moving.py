@@ -22,9 +22,9 @@ from pathlib import Path
 from triplewire.broker.automation.confirmed_ages import AGES_FILE_NAME, AgesInFile, AgesInKafka, decode_ages
 from triplewire.broker.config import Config, JournalConfig, StoreConfig
 from triplewire.broker.config.connectors import OutputConfig
-from triplewire.broker.dataset.copy_files import CopyFiles
+from triplewire.broker.dataset.copies.copy_files import CopyFiles
+from triplewire.broker.dataset.disk.store_draft import DRAFT_PREFIX
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.dataset.store_draft import DRAFT_PREFIX
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.inspection import iter_journal_records
 from triplewire.broker.journal.point_in_time import PointInTime

@@ -16,7 +16,7 @@ from pathlib import Path
 from triplewire.broker.config import Config
 from triplewire.broker.config.connector_kinds import FEED
 from triplewire.broker.config.state_folders import choose_umask
-from triplewire.broker.dataset.epochs import start_epoch_after
+from triplewire.broker.dataset.directory.epochs import start_epoch_after
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.backup import copy_earlier_segments, create_backup_directory
 from triplewire.broker.journal.point_in_time import PointInTime

@@ -19,15 +19,15 @@ from pathlib import Path, PurePath
 
 from triplewire.broker.automation.confirmed_ages import AGES_FILE_NAME, decode_ages
 from triplewire.broker.config import Config
-from triplewire.broker.dataset.dataset_id import DATASET_ID_FILE
-from triplewire.broker.dataset.engine_file import ENGINE_FILE_NAME
-from triplewire.broker.dataset.own_files import LOADING_FOLDER
-from triplewire.broker.dataset.protection_file import (
+from triplewire.broker.dataset.directory.dataset_id import DATASET_ID_FILE
+from triplewire.broker.dataset.directory.engine_file import ENGINE_FILE_NAME
+from triplewire.broker.dataset.directory.own_files import LOADING_FOLDER
+from triplewire.broker.dataset.directory.protection_file import (
     GIVEN_UP_LOGINS_FILE_NAME,
     PROTECTION_FILE_NAME,
     decode_protections,
 )
-from triplewire.broker.dataset.rank_file import RANK_FILE_PATH
+from triplewire.broker.dataset.directory.rank_file import RANK_FILE_PATH
 from triplewire.broker.history.storage.schema import FILE_SUFFIX, HISTORY_FOLDER, connect_for_reading
 from triplewire.broker.journal.copy_folder import COPY_FOLDER
 from triplewire.broker.journal.directory_format import FORMAT_FILE_NAME

@@ -20,6 +20,22 @@ from pathlib import Path
 
 from pyoxigraph import RdfFormat
 
+from triplewire.broker.dataset.costs import write_costs
+from triplewire.broker.dataset.costs.churn import DeletedQuadTracker
+from triplewire.broker.dataset.costs.lookup_cache import LookupCache
+from triplewire.broker.dataset.costs.memory_floor import MemoryFloor
+from triplewire.broker.dataset.disk.checkpoint_restore import restore_checkpoint
+from triplewire.broker.dataset.disk.file_exchange import exchange_files, settle_exchange
+from triplewire.broker.dataset.disk.store_files import open_read_only
+from triplewire.broker.dataset.writes.batch_writer import BatchWriter
+from triplewire.broker.dataset.writes.copying import copy_store, load_nquads_dump
+from triplewire.broker.dataset.writes.delta_writer import (
+    QUADS_PER_INSERT_BATCH,
+    revert_write,
+    translate_write_errors,
+    write_delta,
+    write_delta_without_isolation,
+)
 from triplewire.broker.errors import NotEnoughMemory, StoreError
 from triplewire.broker.journal.snapshot_writer import SnapshotDraft, write_snapshot_draft
 from triplewire.broker.model import QuadDelta
@@ -28,23 +44,6 @@ from triplewire.broker.readers.store_copies import StoreCopier, get_checkpoint_p
 from triplewire.broker.runtime.memory import MAX_UNCHECKED_QUADS, require_memory
 from triplewire.broker.runtime.threads import FairLock
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
-
-from . import write_costs
-from .batch_writer import BatchWriter
-from .checkpoint_restore import restore_checkpoint
-from .churn import DeletedQuadTracker
-from .copying import copy_store, load_nquads_dump
-from .delta_writer import (
-    QUADS_PER_INSERT_BATCH,
-    revert_write,
-    translate_write_errors,
-    write_delta,
-    write_delta_without_isolation,
-)
-from .file_exchange import exchange_files, settle_exchange
-from .lookup_cache import LookupCache
-from .memory_floor import MemoryFloor
-from .store_files import open_read_only
 
 _DUMP_BUFFER_BYTES = 1024 * 1024
 _CLOSING_POLL_INTERVAL_S = 0.005

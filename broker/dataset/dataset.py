@@ -3,11 +3,12 @@
 A delta is written in one of three ways:
 
 - Without a data directory, it goes only into the in-memory store.
-- With a data directory, it goes into the journal and then into the store (persistence.py).
+- With a data directory, it goes into the journal and then into the store (durability/persistence.py).
 - If several brokers share a journal, it goes into the store and into a queue for that journal
-  (shared_journal_queue.py).
+  (durability/shared_journal_queue.py).
 
-The store of a follower or a broker on Kafka can be on disk too, as a copy of the journal elsewhere (disk_copy.py).
+The store of a follower or a broker on Kafka can be on disk too, as a copy of the journal elsewhere
+(copies/disk_copy.py).
 
 The core calls `write_delta` with `store_lock` held, on the core thread or inline on the event loop. One maintenance
 thread calls `run_maintenance`, and any thread may call `sync`.
@@ -23,6 +24,21 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
+from triplewire.broker.dataset.copies.copy_files import CopyFiles
+from triplewire.broker.dataset.copies.disk_copy import DiskCopy
+from triplewire.broker.dataset.costs.churn import DeletedQuadTracker
+from triplewire.broker.dataset.costs.write_costs import (
+    MAX_WEIGHT_WITHOUT_DISK_CHECK,
+    estimate_disk_bytes,
+    require_disk_space,
+)
+from triplewire.broker.dataset.durability.disk_engine import DiskStoreManager
+from triplewire.broker.dataset.durability.persistence import DurableWriter, PersistentStorage
+from triplewire.broker.dataset.durability.shared_journal_queue import SharedJournalQueue, UncommittedWrite
+from triplewire.broker.dataset.maintenance.compaction import MemoryStoreCompactor
+from triplewire.broker.dataset.maintenance.rewrite import DiskStoreRewriter
+from triplewire.broker.dataset.maintenance.schedule import DatasetMaintenance
+from triplewire.broker.dataset.writes.delta_writer import add_implicitly_created_graphs
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.snapshot_writer import SnapshotDraft
 from triplewire.broker.model import JournalReplayRequest, QuadDelta, QuadMatcher
@@ -34,19 +50,8 @@ from triplewire.broker.runtime.file_guard import guard_file
 from triplewire.broker.runtime.memory import measure_available_bytes
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
-from .churn import DeletedQuadTracker
-from .compaction import MemoryStoreCompactor
-from .copy_files import CopyFiles
 from .current_store import OxigraphStoreHolder
-from .delta_writer import add_implicitly_created_graphs
 from .digests import GraphDigests
-from .disk_copy import DiskCopy
-from .disk_engine import DiskStoreManager
-from .maintenance import DatasetMaintenance
-from .persistence import DurableWriter, PersistentStorage
-from .rewrite import DiskStoreRewriter
-from .shared_journal_queue import SharedJournalQueue, UncommittedWrite
-from .write_costs import MAX_WEIGHT_WITHOUT_DISK_CHECK, estimate_disk_bytes, require_disk_space
 
 
 class RecordListener(Protocol):

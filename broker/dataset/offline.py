@@ -1,9 +1,9 @@
 """Loading files into the data directory of a broker that is not running.
 
 An empty dataset is filled by Oxigraph's bulk loader, and gets one snapshot. On disk, that is written from the same
-quads (first_snapshot.py). For any other dataset, a file is first loaded into a staging store. Its new quads are then
-written as ordinary deltas, so that the journal has the complete history. Either way, a file that can't be parsed leaves
-nothing behind.
+quads (durability/first_snapshot.py). For any other dataset, a file is first loaded into a staging store. Its new quads
+are then written as ordinary deltas, so that the journal has the complete history. Either way, a file that can't be
+parsed leaves nothing behind.
 
 The loader does not know the rules of inference. It keeps the inferred triples of a dump with their markers
 (`broker/rdf_files/dumps.py`), and the broker's next start corrects them. They then do not count toward its limit on
@@ -22,6 +22,16 @@ import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, NamedNode, Quad, RdfFormat
 
 from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.dataset.directory.epochs import forget_epochs
+from triplewire.broker.dataset.directory.own_files import LOADING_FOLDER, check_store_folder, remove_store
+from triplewire.broker.dataset.directory.protection_file import (
+    Protection,
+    build_protection_error,
+    read_protections,
+    write_protections,
+)
+from triplewire.broker.dataset.durability.first_snapshot import FirstSnapshot
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.errors import Forbidden
 from triplewire.broker.journal.authors import LOAD_ORIGIN
 from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers
@@ -30,12 +40,7 @@ from triplewire.broker.model.derived_graphs import INFERRED_GRAPH, DerivedKind, 
 from triplewire.broker.rdf_files.dumps import build_marker
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore, move_default_graph
 
-from .delta_writer import write_delta
-from .epochs import forget_epochs
-from .first_snapshot import FirstSnapshot
 from .opening import open_dataset
-from .own_files import LOADING_FOLDER, check_store_folder, remove_store
-from .protection_file import Protection, build_protection_error, read_protections, write_protections
 
 _QUADS_PER_JOURNAL_RECORD = 10_000
 _REPLACEMENTS_PER_JOURNAL_RECORD = 1000

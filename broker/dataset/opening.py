@@ -16,6 +16,37 @@ import time
 from pathlib import Path
 
 from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.dataset.copies.copy_files import CopyFiles
+from triplewire.broker.dataset.costs.churn import DeletedQuadTracker
+from triplewire.broker.dataset.directory.engine_file import choose_engine, has_disk_store, remember_engine
+from triplewire.broker.dataset.directory.epochs import JournalEpochHistory, forget_epochs, read_sequence_at_last_opening
+from triplewire.broker.dataset.directory.own_files import (
+    LOADING_FOLDER,
+    check_no_foreign_files,
+    check_store_folder,
+    move_store,
+    remove_store,
+    remove_temporary_files,
+)
+from triplewire.broker.dataset.directory.quad_count import find_quad_count, read_counted_sequence
+from triplewire.broker.dataset.directory.reserved_graphs import check_reserved_graphs
+from triplewire.broker.dataset.disk.checkpoint_restore import settle_store_files
+from triplewire.broker.dataset.disk.read_only_store import open_after_lack_of_space, open_instead_of_rebuilding
+from triplewire.broker.dataset.disk.store_aside import AsideStores
+from triplewire.broker.dataset.disk.store_encoding import open_migrated_store
+from triplewire.broker.dataset.disk.store_files import (
+    combine_records,
+    complete_change,
+    is_empty,
+    open_store,
+    read_journal_position,
+    remove_journal_position_file,
+    write_journal_position,
+)
+from triplewire.broker.dataset.durability.disk_engine import DiskStoreManager
+from triplewire.broker.dataset.durability.persistence import PersistentStorage
+from triplewire.broker.dataset.durability.shared_journal_queue import SharedJournalQueue
+from triplewire.broker.dataset.writes.copying import copy_store
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.directory_format import FORMAT_WITHOUT_FILE, check_format, record_format
 from triplewire.broker.journal.journal import Journal
@@ -31,38 +62,7 @@ from triplewire.broker.runtime.files import set_aside
 from triplewire.broker.runtime.progress import log_progress
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 
-from .checkpoint_restore import settle_store_files
-from .churn import DeletedQuadTracker
-from .copy_files import CopyFiles
-from .copying import copy_store
 from .dataset import Dataset
-from .disk_engine import DiskStoreManager
-from .engine_file import choose_engine, has_disk_store, remember_engine
-from .epochs import JournalEpochHistory, forget_epochs, read_sequence_at_last_opening
-from .own_files import (
-    LOADING_FOLDER,
-    check_no_foreign_files,
-    check_store_folder,
-    move_store,
-    remove_store,
-    remove_temporary_files,
-)
-from .persistence import PersistentStorage
-from .quad_count import find_quad_count, read_counted_sequence
-from .read_only_store import open_after_lack_of_space, open_instead_of_rebuilding
-from .reserved_graphs import check_reserved_graphs
-from .shared_journal_queue import SharedJournalQueue
-from .store_aside import AsideStores
-from .store_encoding import open_migrated_store
-from .store_files import (
-    combine_records,
-    complete_change,
-    is_empty,
-    open_store,
-    read_journal_position,
-    remove_journal_position_file,
-    write_journal_position,
-)
 
 log = logging.getLogger("triplewire.broker.dataset")
 

@@ -1,8 +1,8 @@
 """Keeping the reasoner's in-memory state on disk, so that a start need not infer again.
 
 Theory of operation. That state is the ranks of each graph (`closure.py`), which also say which unstored facts exist.
-The cache is a log of their changes, and a start replays it. `broker/dataset/rank_file.py` decides whether the log
-belongs to the dataset. If it does not, the start infers again. So no failure of the cache fails an update.
+The cache is a log of their changes, and a start replays it. `broker/dataset/directory/rank_file.py` decides whether the
+log belongs to the dataset. If it does not, the start infers again. So no failure of the cache fails an update.
 
 The log grows with each change. When it has become much longer than the state, the maintenance thread *rewrites* it from
 a copy of the ranks. The changes that arrive meanwhile go into the old file, and are kept for the end of the new one.
@@ -16,9 +16,9 @@ import threading
 import time
 from collections.abc import Collection, Iterable
 
-from triplewire.broker.dataset.persistence import PersistentStorage
-from triplewire.broker.dataset.rank_file import RANK_FILE_PATH, RankFile, RankSummary, delete_rank_file
-from triplewire.broker.dataset.stamp import digest_settings
+from triplewire.broker.dataset.directory.rank_file import RANK_FILE_PATH, RankFile, RankSummary, delete_rank_file
+from triplewire.broker.dataset.durability.persistence import PersistentStorage
+from triplewire.broker.dataset.durability.stamp import digest_settings
 from triplewire.broker.errors import NotEnoughMemory
 from triplewire.broker.runtime.backoff import Backoff
 from triplewire.broker.runtime.memory import has_memory, require_memory

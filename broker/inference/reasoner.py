@@ -25,7 +25,7 @@ from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.dataset.stamp import DerivationStamp
+from triplewire.broker.dataset.durability.stamp import DerivationStamp
 from triplewire.broker.errors import Conflict, DeadlineExceeded, RequestTooLarge
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.model.derived_graphs import DerivedKind, SourceGraph, parse_derived_graph

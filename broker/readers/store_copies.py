@@ -7,7 +7,8 @@ write or notifies subscribers.
 
 A large write holds that lock for long, and the store has only a part of it meanwhile. So the writer first makes a
 *checkpoint*, which is one more copy. Until the write has ended, new processes copy that instead. If the write fails,
-the checkpoint is *kept*, and goes on serving until it has replaced the store (`broker/dataset/checkpoint_restore.py`).
+the checkpoint is *kept*, and goes on serving until it has replaced the store
+(`broker/dataset/disk/checkpoint_restore.py`).
 
 Without space for a copy, a process opens the broker's own files. While those have a part of a write, a lock on their
 folder makes it open the checkpoint instead.

@@ -16,7 +16,7 @@ from aiokafka.errors import (
 )
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.dataset.store_draft import create_draft
+from triplewire.broker.dataset.disk.store_draft import create_draft
 from triplewire.broker.errors import JournalTopicDamaged, StoreError
 from triplewire.broker.journal.record import JournalRecord, encode_record
 from triplewire.broker.outbound.kafka import describe_error

@@ -1,8 +1,8 @@
 """The steps that keep the files of a follower or a broker on Kafka a provable copy of the journal.
 
-`broker/dataset/copy_files.py` explains the evidence: the checkpoint, the watermark and its witness, and revisions. The
-leader and Kafka differ only in the witness, and in the details that a checkpoint needs. For a dataset in memory, there
-is never a saved copy, and nothing to mark.
+`broker/dataset/copies/copy_files.py` explains the evidence: the checkpoint, the watermark and its witness, and
+revisions. The leader and Kafka differ only in the witness, and in the details that a checkpoint needs. For a dataset in
+memory, there is never a saved copy, and nothing to mark.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import NamedTuple, TypeVar
 
-from triplewire.broker.dataset.copy_evidence import CopyCheckpoint, CopyEvidence, UnprovenCopy
+from triplewire.broker.dataset.copies.copy_evidence import CopyCheckpoint, CopyEvidence, UnprovenCopy
+from triplewire.broker.dataset.copies.disk_copy import DiskCopy
+from triplewire.broker.dataset.copies.saved_copy import SavedCopy, StoreBehindWatermark
+from triplewire.broker.dataset.costs.write_costs import estimate_disk_bytes, require_disk_space
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.dataset.disk_copy import DiskCopy
-from triplewire.broker.dataset.saved_copy import SavedCopy, StoreBehindWatermark
-from triplewire.broker.dataset.store_draft import DiskStoreDraft, StoreDraft, create_draft
-from triplewire.broker.dataset.store_files import open_store
-from triplewire.broker.dataset.write_costs import estimate_disk_bytes, require_disk_space
+from triplewire.broker.dataset.disk.store_draft import DiskStoreDraft, StoreDraft, create_draft
+from triplewire.broker.dataset.disk.store_files import open_store
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.segment import MAX_SEQUENCE_NUMBER
 from triplewire.broker.model import QuadDelta

@@ -27,10 +27,10 @@ from typing import Any
 import httpx
 
 from triplewire.broker.config import Config
-from triplewire.broker.dataset.copy_evidence import UnprovenCopy
+from triplewire.broker.dataset.copies.copy_evidence import UnprovenCopy
+from triplewire.broker.dataset.copies.saved_copy import SavedCopy
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.dataset.saved_copy import SavedCopy
-from triplewire.broker.dataset.store_draft import StoreDraft
+from triplewire.broker.dataset.disk.store_draft import StoreDraft
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
     BrokerError,

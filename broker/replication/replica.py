@@ -28,9 +28,9 @@ import httpx
 from aiokafka.errors import KafkaError, OffsetOutOfRangeError
 
 from triplewire.broker.config import Config
-from triplewire.broker.dataset.copy_evidence import UnprovenCopy
-from triplewire.broker.dataset.saved_copy import SavedCopy
-from triplewire.broker.dataset.store_draft import StoreDraft
+from triplewire.broker.dataset.copies.copy_evidence import UnprovenCopy
+from triplewire.broker.dataset.copies.saved_copy import SavedCopy
+from triplewire.broker.dataset.disk.store_draft import StoreDraft
 from triplewire.broker.engine.scheduler import Scheduler
 from triplewire.broker.errors import (
     BrokerError,

@@ -20,7 +20,7 @@ from typing import Any
 
 from aiokafka import AIOKafkaProducer
 
-from triplewire.broker.dataset.store_draft import DRAFT_PREFIX, StoreDraft
+from triplewire.broker.dataset.disk.store_draft import DRAFT_PREFIX, StoreDraft
 from triplewire.broker.errors import JournalTopicDamaged, StoreError
 from triplewire.broker.journal.feed import SnapshotStream
 from triplewire.broker.journal.receipts import (

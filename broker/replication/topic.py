@@ -28,7 +28,7 @@ from typing import Any, NamedTuple
 from aiokafka import AIOKafkaProducer, TopicPartition
 from aiokafka.errors import KafkaError
 
-from triplewire.broker.dataset.shared_journal_queue import extend_records_checksum
+from triplewire.broker.dataset.durability.shared_journal_queue import extend_records_checksum
 from triplewire.broker.errors import JournalTopicDamaged, StoreError
 from triplewire.broker.journal.quad_lines import WRITER_VERSION
 from triplewire.broker.journal.record import JournalRecord
@@ -105,7 +105,7 @@ class TopicPosition(NamedTuple):
 
     @property
     def witness(self) -> str:
-        """The witness for a watermark of this position's records (`broker/dataset/copy_files.py`)."""
+        """The witness for a watermark of this position's records (`broker/dataset/copies/copy_files.py`)."""
         return str(self.records_checksum)
 
     def advance(self, offset: int, key: bytes | None, value: bytes, sequence: int) -> TopicPosition:

@@ -13,7 +13,7 @@ from aiokafka import TopicPartition, errors
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 
-from triplewire.broker.dataset.shared_journal_queue import MAX_RECORD_BYTES
+from triplewire.broker.dataset.durability.shared_journal_queue import MAX_RECORD_BYTES
 from triplewire.broker.errors import JournalTopicDamaged, StoreError
 from triplewire.broker.outbound.kafka import close_admin, fetch_committed_offsets, raise_connection_failure
 from triplewire.clients.kafka.journal import KafkaJournalTopics

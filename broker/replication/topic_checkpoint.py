@@ -17,8 +17,8 @@ import zlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from triplewire.broker.dataset.copy_evidence import CopyEvidence, CopyWatermark, UnprovenCopy
-from triplewire.broker.dataset.saved_copy import SavedCopy
+from triplewire.broker.dataset.copies.copy_evidence import CopyEvidence, CopyWatermark, UnprovenCopy
+from triplewire.broker.dataset.copies.saved_copy import SavedCopy
 from triplewire.broker.errors import JournalTopicDamaged
 from triplewire.broker.journal.receipts import decode_receipts, encode_receipts
 from triplewire.broker.model import IdempotencyReceipt

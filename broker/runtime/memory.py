@@ -3,7 +3,8 @@
 Theory of operation. Running out of memory cannot be handled afterward: Oxigraph aborts the process if an allocation
 fails, and the kernel kills a process that exceeds the limit of its control group. So code whose memory grows with the
 size of a request calls `require_memory` as it goes, and stops while a reserve is left. That measures instead of
-predicting. Only the last step of a write, which cannot stop halfway, is estimated (`broker/dataset/write_costs.py`).
+predicting. Only the last step of a write, which cannot stop halfway, is estimated
+(`broker/dataset/costs/write_costs.py`).
 
 A measurement reads several files. It is therefore reused for as long as the process cannot have filled the memory that
 was free then.
@@ -29,7 +30,7 @@ _T = TypeVar("_T")
 
 # For the allocations between two checks, for RocksDB's threads, and for the other clients.
 RESERVE_BYTES = 48 * 1024 * 1024
-# Writes below these sizes skip the memory check. `broker/dataset/memory_floor.py` adds up what they insert.
+# Writes below these sizes skip the memory check. `broker/dataset/costs/memory_floor.py` adds up what they insert.
 MAX_UNCHECKED_TEXT_BYTES = 2_000_000
 MAX_UNCHECKED_QUADS = 5000
 # The hash tables of an in-memory store double at nearly the same time. Within 1,000 insertions, that takes up to this

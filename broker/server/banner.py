@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 
 from triplewire.broker.config import Config
-from triplewire.broker.dataset.engine_file import choose_engine
+from triplewire.broker.dataset.directory.engine_file import choose_engine
 from triplewire.broker.runtime.owner_file import DEFAULT_DATA_DIRECTORY
 from triplewire.broker.values.listings import shorten_listing
 from triplewire.broker.values.redaction import redact_url, redact_url_credentials

@@ -1,4 +1,4 @@
-"""The refusal of a start that would drop a protection of its site. See `broker/dataset/protection_file.py`."""
+"""The refusal of a start that would drop a protection of its site (`broker/dataset/directory/protection_file.py`)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import time
 from pathlib import Path, PurePath
 
 from triplewire.broker.config import Config
-from triplewire.broker.dataset.protection_file import (
+from triplewire.broker.dataset.directory.protection_file import (
     PROTECTION_FILE_NAME,
     Protection,
     build_protection_error,

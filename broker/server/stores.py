@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 from triplewire.broker.config import Config, LimitsConfig, SchedulerConfig
-from triplewire.broker.dataset.churn import DeletedQuadTracker
+from triplewire.broker.dataset.costs.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.journal.copy_folder import check_is_not_copy, check_may_hold_copy

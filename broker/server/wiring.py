@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
-from triplewire.broker.dataset.dataset_id import ensure_dataset_id
+from triplewire.broker.dataset.directory.dataset_id import ensure_dataset_id
 from triplewire.broker.errors import ConfigError
 from triplewire.broker.model.dataset_facts import DatasetFacts
 from triplewire.broker.runtime.supervisor import Supervisor

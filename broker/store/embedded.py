@@ -17,7 +17,7 @@ from pyoxigraph import Quad
 
 from triplewire.broker.config import IdempotencyConfig, LimitsConfig, SparqlConfig
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.dataset.delta_writer import add_implicitly_created_graphs
+from triplewire.broker.dataset.writes.delta_writer import add_implicitly_created_graphs
 from triplewire.broker.errors import Conflict, UpdateAlreadyApplied, UpdateTimedOut
 from triplewire.broker.journal.authors import encode_author
 from triplewire.broker.journal.record_kinds import RecordKind

@@ -21,7 +21,7 @@ from typing import NamedTuple
 
 from triplewire.broker.config import IdempotencyConfig
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.dataset.persistence import PersistentStorage
+from triplewire.broker.dataset.durability.persistence import PersistentStorage
 from triplewire.broker.errors import (
     IdempotencyKeyOutOfOrder,
     IdempotencyKeyReused,

@@ -10,8 +10,8 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from triplewire.broker.dataset.disk_copy import DiskCopy
-from triplewire.broker.dataset.disk_engine import DiskStoreManager
+from triplewire.broker.dataset.copies.disk_copy import DiskCopy
+from triplewire.broker.dataset.durability.disk_engine import DiskStoreManager
 from triplewire.broker.errors import RequestError, StoreError
 from triplewire.broker.model import QueryForm
 from triplewire.broker.readers.query import SerializedResultSink

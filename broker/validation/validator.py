@@ -8,7 +8,8 @@ is rolled back therefore leaves nothing behind.
 The results of SPARQL constraints and targets are not part of that delta. They follow in a write of their own
 (query_results.py), and the validator leaves them as they are.
 
-A start validates everything, unless a stamp shows that the reports are still right (`broker/dataset/stamp.py`).
+A start validates everything, unless a stamp shows that the reports are still right
+(`broker/dataset/durability/stamp.py`).
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from triplewire.broker.config import Config
 from triplewire.broker.config.derived import select_source_graphs
 from triplewire.broker.config.graph_settings import expand_selection
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.dataset.stamp import DerivationStamp
+from triplewire.broker.dataset.durability.stamp import DerivationStamp
 from triplewire.broker.errors import BrokerError, DeadlineExceeded, RequestTooLarge
 from triplewire.broker.journal.line_sets import amend_quad_set
 from triplewire.broker.model import Bindings, BindingsDelta, QuadDelta, Query

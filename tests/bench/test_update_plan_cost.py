@@ -9,7 +9,7 @@ import pyoxigraph
 import pytest
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
-from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.guard import check_update_limits
 from triplewire.broker.sparql.network_access import restrict_remote_access

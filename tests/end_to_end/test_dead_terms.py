@@ -15,7 +15,7 @@ from support.simulated_disk import SimulatedDisk
 from support.value_histories import HTTP, read_health, update
 from support.waiting import wait_until
 
-from triplewire.broker.dataset.store_files import measure_tables
+from triplewire.broker.dataset.disk.store_files import measure_tables
 
 pytestmark = pytest.mark.slow
 

@@ -21,7 +21,7 @@ from support.readers import EX, WORST, ring, watch_for_work
 from support.running import RunningBroker
 from support.waiting import wait_until
 
-from triplewire.broker.dataset import store_files
+from triplewire.broker.dataset.disk import store_files
 from triplewire.broker.runtime.files import write_and_fsync
 
 SCRIPTS = Path(__file__).parents[1] / "support" / "other_systems"

@@ -8,7 +8,7 @@ import re
 
 import httpx
 
-from triplewire.broker.dataset.copy_evidence import CopyWatermark
+from triplewire.broker.dataset.copies.copy_evidence import CopyWatermark
 
 from .following import dataset, following
 from .running import RunningBroker

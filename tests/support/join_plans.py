@@ -3,7 +3,7 @@
 from functools import partial
 from unittest import mock
 
-from triplewire.broker.dataset.churn import DeletedQuadTracker
+from triplewire.broker.dataset.costs.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.sparql import translation
 from triplewire.broker.sparql.joins.figures import Figures

@@ -10,7 +10,7 @@ import psutil
 import pyoxigraph
 from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
 
-from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.errors import DeadlineExceeded
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.readers.launchers import DiskStoreReaderProcessLauncher, ForkedReaderProcessLauncher

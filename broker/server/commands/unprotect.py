@@ -29,7 +29,7 @@ def unprotect(data: Path, names: tuple[str, ...]) -> None:
     forget those that you name, until a broker runs with them again. It changes neither the data nor the settings.
     """
     from triplewire.broker.backup.directory import is_data_directory
-    from triplewire.broker.dataset.protection_file import Protection, give_up_protections, read_protections
+    from triplewire.broker.dataset.directory.protection_file import Protection, give_up_protections, read_protections
     from triplewire.broker.journal.copy_folder import is_copy
     from triplewire.broker.journal.directory_format import check_format
     from triplewire.broker.journal.lock import DirectoryLock

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from triplewire.broker.config import Config
-from triplewire.broker.dataset.rank_file import delete_rank_file
+from triplewire.broker.dataset.directory.rank_file import delete_rank_file
 from triplewire.broker.errors import Conflict, InvalidSetting, RequestTooLarge
 from triplewire.broker.journal.record_kinds import RecordKind
 from triplewire.broker.model import QuadDelta

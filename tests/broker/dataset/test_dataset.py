@@ -13,12 +13,14 @@ from support.deltas import EX, ModelDataset, examples, histories, replacement
 from support.faults import fill_disk, small_disk
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.dataset import compaction, current_store, store_files
-from triplewire.broker.dataset.churn import DeletedQuadTracker
-from triplewire.broker.dataset.copying import copy_store
+from triplewire.broker.dataset import current_store
+from triplewire.broker.dataset.costs.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
-from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.dataset.disk import store_files
+from triplewire.broker.dataset.maintenance import compaction
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.dataset.writes.copying import copy_store
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.inspection import iter_journal_records
 from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers

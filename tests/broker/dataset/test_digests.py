@@ -12,7 +12,7 @@ from support.deltas import EX, examples, histories
 
 from triplewire.broker.config import JournalConfig, StoreConfig
 from triplewire.broker.dataset import digests
-from triplewire.broker.dataset.churn import DeletedQuadTracker
+from triplewire.broker.dataset.costs.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.model import QuadDelta

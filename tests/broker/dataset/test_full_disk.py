@@ -11,14 +11,14 @@ from pyoxigraph import Literal, NamedNode, Quad, Store
 from support.faults import fill_disk, small_disk
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.dataset.epochs import read_epochs
-from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.dataset.read_only_store import open_instead_of_rebuilding
-from triplewire.broker.dataset.store_files import (
+from triplewire.broker.dataset.directory.epochs import read_epochs
+from triplewire.broker.dataset.disk.read_only_store import open_instead_of_rebuilding
+from triplewire.broker.dataset.disk.store_files import (
     read_journal_position,
     remove_journal_position_file,
     write_journal_position,
 )
+from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.snapshot import list_snapshot_sequence_numbers, snapshot_path
@@ -167,7 +167,7 @@ def test_disk_store_with_a_trace_of_a_failed_write_is_not_served(disk, change):
 def test_disk_store_gets_a_snapshot_before_the_first_write_after_a_power_loss(disk, monkeypatch):
     write_two_snapshots(disk, "disk")
     with monkeypatch.context() as patch:
-        patch.setattr("triplewire.broker.dataset.store_files.read_boot_id", lambda: "an earlier boot")
+        patch.setattr("triplewire.broker.dataset.disk.store_files.read_boot_id", lambda: "an earlier boot")
         write_journal_position(disk / "data", 6)
     filler = fill_disk(disk)
     with open_on(disk, engine="disk") as dataset:

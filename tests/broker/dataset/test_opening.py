@@ -15,7 +15,7 @@ from pyoxigraph import BlankNode, NamedNode, Quad
 from support.deltas import replacement
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.dataset import store_files
+from triplewire.broker.dataset.disk import store_files
 from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.dataset.opening import open_dataset
 from triplewire.broker.errors import JournalDamaged, StoreError

@@ -21,7 +21,7 @@ from support.rule_programs import (
 )
 from support.stores import EX
 
-from triplewire.broker.dataset.rank_file import RANK_FILE_PATH
+from triplewire.broker.dataset.directory.rank_file import RANK_FILE_PATH
 from triplewire.broker.errors import Conflict, StoreError
 from triplewire.broker.model import JournalReplayRequest
 from triplewire.broker.model.derived_graphs import DerivedKind

@@ -13,7 +13,7 @@ from support.examples import examples, slow_after
 from support.stores import EX
 
 from triplewire.broker.config import LimitsConfig
-from triplewire.broker.dataset.rank_file import RANK_FILE_PATH
+from triplewire.broker.dataset.directory.rank_file import RANK_FILE_PATH
 from triplewire.broker.errors import RequestError
 from triplewire.broker.model.derived_graphs import INFERRED_GRAPH
 from triplewire.broker.model.proofs import Proof

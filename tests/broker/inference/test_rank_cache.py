@@ -16,8 +16,8 @@ from support.rule_programs import RandomProgram, draw_triple
 from support.stores import EX
 
 from triplewire.broker.config import Config, build_section
+from triplewire.broker.dataset.directory.rank_file import RANK_FILE_PATH
 from triplewire.broker.dataset.offline import OfflineRdfLoader
-from triplewire.broker.dataset.rank_file import RANK_FILE_PATH
 from triplewire.broker.errors import NotEnoughMemory
 from triplewire.broker.inference import rank_cache
 from triplewire.broker.inference.budget import Budget

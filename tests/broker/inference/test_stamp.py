@@ -14,9 +14,9 @@ from support.examples import examples
 from support.stores import EX
 
 from triplewire.broker.config import JournalConfig, StoreConfig
+from triplewire.broker.dataset.directory.rank_file import RANK_FILE_PATH
 from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.dataset.opening import open_dataset
-from triplewire.broker.dataset.rank_file import RANK_FILE_PATH
 from triplewire.broker.inference.reasoner import RuleReasoner
 from triplewire.broker.journal.backup import back_up
 from triplewire.broker.model import QuadDelta

@@ -22,7 +22,7 @@ import sys
 from pathlib import Path
 import pyoxigraph
 from support.deltas import replacement
-from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.journal.snapshot_writer import take_snapshot
 from triplewire.broker.config import JournalConfig
 from triplewire.broker.journal.journal import Journal

@@ -21,9 +21,9 @@ from support.deltas import (
 )
 
 from triplewire.broker.config import JournalConfig, StoreConfig
-from triplewire.broker.dataset.delta_writer import write_delta
 from triplewire.broker.dataset.offline import OfflineRdfLoader
 from triplewire.broker.dataset.opening import open_dataset
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.errors import JournalDamaged, StoreError
 from triplewire.broker.journal.journal import Journal
 from triplewire.broker.journal.quad_lines import parse_graph_name, parse_quads

@@ -11,7 +11,7 @@ from hypothesis import given
 from pyoxigraph import BlankNode, Literal, NamedNode, Quad
 from support.deltas import EX, ModelDataset, examples, fresh_directory, histories
 
-from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal import snapshot_writer
 from triplewire.broker.journal.quad_lines import parse_graph_name, parse_quads

@@ -14,7 +14,7 @@ from support.deltas import ModelDataset, record, replacement, replacements
 from support.processes import find_open_path
 
 from triplewire.broker.config import JournalConfig
-from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal import snapshot_writer
 from triplewire.broker.journal.recovery import recover

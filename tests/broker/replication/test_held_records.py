@@ -7,7 +7,7 @@ from random import Random
 import pytest
 from pyoxigraph import DefaultGraph, Literal, NamedNode, Quad
 
-from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.journal.authors import LOAD_ORIGIN, encode_author, read_author
 from triplewire.broker.journal.feed import JournalFeedParser, JournalHeartbeat
 from triplewire.broker.journal.quad_lines import WRITER_VERSION

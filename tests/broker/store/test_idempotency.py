@@ -84,7 +84,7 @@ def test_idempotency_keys_survive_journal_pruning_and_backup(open_store, tmp_pat
 
 
 def test_few_idempotency_keys_do_not_keep_a_quiet_journal(open_store, monkeypatch):
-    monkeypatch.setattr("triplewire.broker.dataset.maintenance._compute_next_run_time", lambda *_: 0.0)
+    monkeypatch.setattr("triplewire.broker.dataset.maintenance.schedule._compute_next_run_time", lambda *_: 0.0)
     store = open_store()
     try_update(store, "key")
     later_s = time.time() + 9 * 86_400

@@ -11,8 +11,8 @@ from support.stores import MemoryResultSink
 from support.waiting import wait_until
 
 from triplewire.broker.config import Config, SchedulerConfig, StoreConfig
-from triplewire.broker.dataset import write_costs
-from triplewire.broker.dataset.batch_writer import BatchWriter
+from triplewire.broker.dataset.costs import write_costs
+from triplewire.broker.dataset.writes.batch_writer import BatchWriter
 from triplewire.broker.errors import StoreError
 from triplewire.broker.journal import line_sets
 from triplewire.broker.model import JournalReplayRequest, QuadDelta, Query, Update

@@ -6,7 +6,7 @@ import pyoxigraph
 import pytest
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
-from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.errors import MalformedRequest, SparqlSyntaxError
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore

@@ -109,8 +109,8 @@ def test_random_writes_as_lines_equal_those_as_quads(monkeypatch, sections):
 @pytest.mark.parametrize(("engine", "isolation"), [("memory", "thread"), ("memory", "process"), ("disk", "thread")])
 def test_deltas_of_random_writes_are_exact_and_recovered(tmp_path, monkeypatch, engine, isolation):
     use_lines_for_few_quads(monkeypatch)
-    monkeypatch.setattr("triplewire.broker.dataset.delta_writer.QUADS_PER_INSERT_BATCH", 2)
-    monkeypatch.setattr("triplewire.broker.dataset.delta_writer._MAX_QUADS_DELETED_ONE_BY_ONE", 2)
+    monkeypatch.setattr("triplewire.broker.dataset.writes.delta_writer.QUADS_PER_INSERT_BATCH", 2)
+    monkeypatch.setattr("triplewire.broker.dataset.writes.delta_writer._MAX_QUADS_DELETED_ONE_BY_ONE", 2)
     rng = random.Random(engine)
     pool = make_pool(rng)
     settings = {"data": str(tmp_path), "engine": engine, "isolation": isolation, "journal": JournalConfig()}

@@ -10,7 +10,7 @@ from pyoxigraph import CanonicalizationAlgorithm, Dataset
 from support.deltas import examples
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
-from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.model import Update
 from triplewire.broker.update.plain_data import InsertOrDeleteDataPlanner
 

@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from triplewire.broker.config import LimitsConfig, SparqlConfig
-from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.model import Update
 from triplewire.broker.sparql.oxigraph.store import OxigraphStore
 from triplewire.broker.update.operations import parse_operations

@@ -10,7 +10,7 @@ from pyoxigraph import BlankNode, DefaultGraph, Literal, NamedNode, Quad
 from support.deltas import EX, XSD, ModelDataset, examples
 from support.large_writes import use_lines_for_few_quads
 
-from triplewire.broker.dataset.delta_writer import write_delta
+from triplewire.broker.dataset.writes.delta_writer import write_delta
 from triplewire.broker.model import QuadDelta
 from triplewire.broker.update.staged import PendingQuadChanges
 

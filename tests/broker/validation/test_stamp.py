@@ -14,8 +14,8 @@ from support.examples import examples
 from support.validation import PREFIXES, PROLOGUE, SENSOR_SHAPE, ValidatingBroker
 
 from triplewire.broker.config import Config
+from triplewire.broker.dataset.directory.protection_file import Protection, write_protections
 from triplewire.broker.dataset.offline import OfflineRdfLoader
-from triplewire.broker.dataset.protection_file import Protection, write_protections
 from triplewire.broker.journal.backup import back_up
 from triplewire.broker.model.derived_graphs import PENDING
 from triplewire.broker.server.parts.deriver_swap import DeriverSections, DeriverSwap

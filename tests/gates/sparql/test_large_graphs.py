@@ -11,7 +11,7 @@ from pyoxigraph import NamedNode, Quad, Store
 from support.running import RunningBroker
 from support.waiting import wait_until
 
-from triplewire.broker.dataset.churn import DeletedQuadTracker
+from triplewire.broker.dataset.costs.churn import DeletedQuadTracker
 from triplewire.broker.dataset.dataset import Dataset
 from triplewire.broker.dataset.digests import MAX_SMALL_GRAPH_QUADS
 from triplewire.broker.dataset.offline import OfflineRdfLoader
